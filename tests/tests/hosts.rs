@@ -10,6 +10,9 @@
 //! `NETABASE_HOSTS_SECONDS` (20) sets the duration. `NETABASE_SEED` repeats a run.
 #![cfg(target_os = "linux")]
 
+#[path = "hosts/leaders.rs"]
+mod leaders;
+
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -23,7 +26,7 @@ const DAY_S: i64 = 24 * 60 * 60;
 /// The nodes whose clocks are wrong.
 const CLOCK_AHEAD: usize = 1;
 const CLOCK_BEHIND: usize = 2;
-/// NodeSettings long the network conditions stay the same, unless the test is shorter.
+/// How long the network conditions stay the same, unless the test is shorter.
 const CONDITIONS_DURATION: Duration = Duration::from_secs(15);
 /// The longest time until a write succeeds after all faults are repaired.
 const RECOVERY: Duration = Duration::from_secs(60);
@@ -145,86 +148,6 @@ fn writes_continue_after_all_addresses_changed() -> Result<(), TestError> {
     for node in 0..NODES {
         cluster.wait_for_same_hash()?;
         assert_eq!(cluster.ask(node, "counted 100")?, "2");
-    }
-    Ok(())
-}
-
-/// On bad connections without other faults, the leader must keep its role if the heartbeats fit. Leader changes with
-/// the default heartbeats are only printed: in a short run there are too few for a check.
-#[test]
-fn leaders_keep_their_role_on_bad_links_with_slow_heartbeats() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
-    let duration = Duration::from_secs(seconds()) / 3;
-    let (seed, _) = Random::from_environment();
-    for (what, settings) in [
-        ("with heartbeats that fit", SLOW_HEARTBEATS),
-        ("with default heartbeats", DEFAULT_HEARTBEATS),
-        ("over QUIC", QUIC),
-    ] {
-        let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
-        let net = net(seed)?;
-        let mut cluster = cluster(&net, dir.path(), settings)?;
-        cluster.leader()?;
-        net.conditions(LinkConditions::BAD);
-        for node in 0..NODES {
-            cluster.ask(node, "changes")?;
-            cluster.send(node, &format!("write {} {CALLERS}", (node as u64 + 1) << 32))?;
-        }
-        std::thread::sleep(duration);
-        let (mut changes, writes) = (0, cluster.acknowledged_count());
-        for node in 0..NODES {
-            changes += cluster.ask(node, "changes")?.parse::<u64>().unwrap_or(u64::MAX);
-        }
-        let stall = cluster.longest_stall();
-        println!("{what}, {duration:?}: {writes} writes, {changes} leader changes, longest stall {stall:?}");
-        if writes == 0 {
-            return Err(TestError(format!("{what}, seed {seed}: nothing was written")));
-        }
-        // Each node counts every change. On a busy machine, there can be a change without a network fault.
-        let allowed = NODES as u64 * (1 + duration.as_secs() / 10);
-        if settings.slow_heartbeats && changes > allowed {
-            return Err(TestError(format!("{what}, seed {seed}: {changes} leader changes, at most {allowed} allowed")));
-        }
-    }
-    Ok(())
-}
-
-/// The leader cannot receive, cannot send, or neither. The other nodes must continue without it.
-#[test]
-fn writes_continue_without_a_partly_disconnected_leader() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
-    let (seed, _) = Random::from_environment();
-    let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
-    let net = net(seed)?;
-    let mut cluster = cluster(&net, dir.path(), DEFAULT_HEARTBEATS)?;
-    for (turn, (what, receives, sends)) in
-        (1..).zip([("cannot receive", false, true), ("cannot send", true, false), ("can do neither", false, false)])
-    {
-        let leader = cluster.leader()?;
-        let survivor = (leader + 1) % NODES;
-        // Write one record at a time, so that the time contains no waiting in a queue.
-        assert_eq!(cluster.ask(survivor, &format!("put {}", turn * 10))?, "ok", "before");
-        for other in (0..NODES).filter(|other| *other != leader) {
-            if !receives {
-                net.cut(other, leader);
-            }
-            if !sends {
-                net.cut(leader, other);
-            }
-        }
-        let cut = Instant::now();
-        let said = cluster.ask(survivor, &format!("put {}", turn * 10 + 1))?;
-        println!("a leader that {what}: a write of another node is answered after {:?}: {said}", cut.elapsed());
-        let next = Instant::now();
-        let then = cluster.ask(survivor, &format!("put {}", turn * 10 + 2))?;
-        println!("    the next one after {:?}: {then}", next.elapsed());
-        net.heal();
-        cluster.wait_for_same_hash()?;
-        assert_eq!((said.as_str(), then.as_str()), ("ok", "ok"), "a leader that {what}, seed {seed}");
     }
     Ok(())
 }

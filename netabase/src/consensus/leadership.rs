@@ -29,6 +29,9 @@ use super::id::{Ballot, Voters};
 const REJECTION_PAUSE: Duration = Duration::from_secs(1);
 const REJECTION_PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// A busy node may need this long for an answer, even on the fastest network.
+const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(200);
+
 /// The settings of the failure detector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Timing {
@@ -47,6 +50,14 @@ impl Default for Timing {
             election_timeout: Duration::from_millis(250),
             jitter: Duration::from_millis(100),
         }
+    }
+}
+
+impl Timing {
+    /// Returns the timeout of a heartbeat, a pre-vote or a read confirmation. It grows with the election timeout, which the
+    /// operator has adapted to the round trip: an answer after it counts as silence.
+    pub(crate) fn answer_timeout(self) -> Duration {
+        (self.election_timeout * 4 / 5).max(ANSWER_TIMEOUT_MIN)
     }
 }
 

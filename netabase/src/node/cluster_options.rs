@@ -79,6 +79,8 @@ impl Tuning {
     /// Sets how often a leader sends heartbeats, and after how much silence the other nodes suspect that it failed. The
     /// defaults are 50 ms and 250 ms. A node then waits for up to 40% of `election_timeout` before it campaigns, so that
     /// the nodes rarely campaign at the same time.
+    ///
+    /// Choose an `election_timeout` of at least five round trips between the nodes.
     #[must_use]
     pub fn heartbeat(mut self, every: Duration, election_timeout: Duration) -> Self {
         self.cluster.timing.heartbeat = every;

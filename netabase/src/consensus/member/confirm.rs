@@ -16,14 +16,13 @@
 //! channel.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::ConsensusTask;
 use super::answer::answer_with;
-use super::lead::PULSE_TIMEOUT;
 use super::report::Report;
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::{Ballot, Incarnation, Round};
@@ -36,9 +35,6 @@ use crate::error::Error;
 use crate::network::{Channel, RequestError};
 use crate::schema::codec;
 use crate::tasks;
-
-/// Timeout of a follower's request for a read index.
-const INDEX_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl ConsensusTask {
     /// Moves reads forward: from the handle to the voters or the leader, and from a known read index to the answer.
@@ -79,7 +75,8 @@ impl ConsensusTask {
         let Ok(payload) = codec::encode(&HeartbeatMessage::InEpoch(request)).map(Bytes::from) else { return };
         let number = self.reads.ask_voters(ballot, index, voters.majority() - 1, voters.len() - 1);
         for &peer in voters.iter().filter(|peer| **peer != self.context.config.me) {
-            let answer = self.context.network.request(peer, Channel::Heartbeat, payload.clone(), PULSE_TIMEOUT);
+            let answer =
+                self.context.network.request(peer, Channel::Heartbeat, payload.clone(), self.timing.answer_timeout());
             let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
             tasks::spawn_local(async move {
                 let promise = answer.await.ok().and_then(|bytes| promise(&context, &peer, &bytes));
@@ -132,7 +129,9 @@ impl ConsensusTask {
         let Some(leader) = leader.filter(|_| self.reads.is_due(now)) else { return };
         let Ok(payload) = self.context.envelope(ForwardRequest::Read).encode() else { return };
         let number = self.reads.ask_leader(leader);
-        let answer = self.context.network.request(leader, Channel::Forward, payload, INDEX_TIMEOUT);
+        // The leader may first finish one confirmation, and then needs another one.
+        let timeout = self.timing.answer_timeout() * 5 / 2;
+        let answer = self.context.network.request(leader, Channel::Forward, payload, timeout);
         let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
         tasks::spawn_local(async move {
             let answer = answer.await.and_then(|bytes| match Envelope::<ForwardAnswer>::decode(&bytes) {

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use libp2p::PeerId;
 
-use super::lead::{PULSE_TIMEOUT, pulse};
+use super::lead::pulse;
 use super::report::Report;
 use super::{ConsensusTask, Control};
 use crate::consensus::id::{Ballot, Round};
@@ -123,7 +123,7 @@ impl ConsensusTask {
         else {
             return;
         };
-        let answer = self.context.network.request(peer, Channel::Heartbeat, payload, PULSE_TIMEOUT);
+        let answer = self.context.network.request(peer, Channel::Heartbeat, payload, self.timing.answer_timeout());
         let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
         tasks::spawn_local(async move {
             let agrees =

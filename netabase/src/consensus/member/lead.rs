@@ -23,8 +23,6 @@ use crate::network::{Channel, RequestError};
 use crate::schema::codec;
 use crate::tasks;
 
-/// Timeout of a heartbeat-sized request.
-pub(super) const PULSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Timeout of a request that forwards commands to the leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after the leader refused forwarded commands.
@@ -107,7 +105,8 @@ impl ConsensusTask {
         };
         let epoch = self.context.config.epoch;
         for peer in self.heartbeat_receivers() {
-            let answer = self.context.network.request(peer, Channel::Heartbeat, payload.clone(), PULSE_TIMEOUT);
+            let answer =
+                self.context.network.request(peer, Channel::Heartbeat, payload.clone(), self.timing.answer_timeout());
             let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
             tasks::spawn_local(async move {
                 if let Some(HeartbeatAnswer::Heartbeat { promised, applied, durable, checkpoints, clock_ms }) =
@@ -135,7 +134,8 @@ impl ConsensusTask {
         let mut asked = Vec::new();
         let epoch = self.context.config.epoch;
         for &peer in self.context.config.voters.iter().filter(|peer| **peer != self.context.config.me) {
-            let answer = self.context.network.request(peer, Channel::Heartbeat, payload.clone(), PULSE_TIMEOUT);
+            let answer =
+                self.context.network.request(peer, Channel::Heartbeat, payload.clone(), self.timing.answer_timeout());
             let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
             asked.push(async move {
                 let answer = pulse_or_greeting(&context, peer, answer.await, &reports).await;
