@@ -150,12 +150,17 @@ async fn call(
     }
 }
 
-/// Each caller uses the keys in a different pseudo-random order (SplitMix64; Steele, Lea and Flood, 2014).
+/// Each caller uses the keys in a different pseudo-random order.
 fn random_id(caller: u64, call: u64) -> u64 {
-    let mut mixed = (caller << 40).wrapping_add(call).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    mix((caller << 40).wrapping_add(call)) % KEYS
+}
+
+/// Returns a different pseudo-random number for each number (SplitMix64; Steele, Lea and Flood, 2014).
+pub(crate) fn mix(number: u64) -> u64 {
+    let mut mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    (mixed ^ (mixed >> 31)) % KEYS
+    mixed ^ (mixed >> 31)
 }
 
 /// Counts latencies in buckets whose width is 1/32 of their value. A list of all latencies of a fast database would

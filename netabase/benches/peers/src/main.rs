@@ -8,6 +8,7 @@
 //! The callers never run in this process, so the memory and the CPU time of a system are those of its own processes.
 
 mod chart;
+mod growth;
 mod load;
 mod plan;
 mod process;
@@ -64,6 +65,10 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
         println!("{}", plan::HELP);
         return Ok(());
     };
+    std::fs::create_dir_all(&plan.dir)?;
+    if plan.growth.records > 0 {
+        return growth::run(&plan).await;
+    }
     let mut report = Report::new(&plan);
     let mut systems = plan.systems.clone();
     systems.retain(|system| match system.version() {
@@ -76,12 +81,11 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
             false
         }
     });
-    std::fs::create_dir_all(&plan.dir)?;
     let mut failures = 0;
     for turn in 1..=plan.turns {
         for &system in &systems {
             println!("turn {turn} of {}: {}", plan.turns, system.name());
-            let directory = tempfile::Builder::new().prefix("netabase-peers-").tempdir_in(&plan.dir)?;
+            let directory = plan.new_directory()?;
             if let Err(error) = measure(system, directory.path(), &plan, &mut report).await {
                 eprintln!("{} failed: {error}", system.name());
                 failures += 1;

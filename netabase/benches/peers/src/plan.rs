@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::Result;
+use crate::growth::Growth;
 use crate::load::Operation;
 use crate::systems::System;
 
@@ -12,7 +13,8 @@ pub(crate) const HELP: &str = "\
 Compares Netabase with other databases. Without arguments, it takes about 40 minutes.
 
   --short          one turn with 3 seconds per measurement: about 5 minutes
-  --only NAME,…    these systems: etcd, client, client_follower, embedded, redb, native_db
+  --only NAME,…    these systems: etcd, client, client_follower, embedded, redb, native_db,
+                   and hiqlite with the cargo feature of that name
   --puts           only puts
   --gets           only gets
   --callers N,…    these numbers of callers (1,16,64,256)
@@ -20,7 +22,11 @@ Compares Netabase with other databases. Without arguments, it takes about 40 min
   --turns N        how often to measure each system (5)
   --dir DIR        where to store the databases (./target); must be on a disk, not in memory
   --json FILE      write all results to a file
-  --svg FILE       draw the puts per second";
+  --svg FILE       draw the puts per second
+
+  --growth N       instead: load N records of 100 bytes into one node of Netabase, kill it, and restart it
+  --random         with random keys instead of ascending ones
+  --fjall          with the engine fjall instead of redb";
 
 /// The parts of the benchmark to run, and where its output goes.
 pub(crate) struct Plan {
@@ -32,6 +38,7 @@ pub(crate) struct Plan {
     pub(crate) dir: PathBuf,
     pub(crate) json: Option<PathBuf>,
     pub(crate) svg: Option<PathBuf>,
+    pub(crate) growth: Growth,
 }
 
 impl Plan {
@@ -48,6 +55,7 @@ impl Plan {
             dir: "target".into(),
             json: None,
             svg: None,
+            growth: Growth::default(),
         };
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("`{argument}` needs a value"));
@@ -63,6 +71,9 @@ impl Plan {
                 "--dir" => plan.dir = value()?.into(),
                 "--json" => plan.json = Some(value()?.into()),
                 "--svg" => plan.svg = Some(value()?.into()),
+                "--growth" => plan.growth.records = positive(&value()?)? as u64,
+                "--random" => plan.growth.random = true,
+                "--fjall" => plan.growth.fjall = true,
                 other => return Err(format!("unknown argument `{other}`: see --help").into()),
             }
         }
@@ -72,6 +83,11 @@ impl Plan {
         plan.time = Duration::from_secs(seconds.unwrap_or(if short { 3 } else { 5 }) as u64);
         plan.turns = turns.unwrap_or(if short { 1 } else { 5 });
         Ok(Some(plan))
+    }
+
+    /// Creates a directory for the files of one turn.
+    pub(crate) fn new_directory(&self) -> Result<tempfile::TempDir> {
+        Ok(tempfile::Builder::new().prefix("netabase-peers-").tempdir_in(&self.dir)?)
     }
 }
 

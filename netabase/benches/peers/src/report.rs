@@ -112,16 +112,7 @@ impl fmt::Display for Report {
 
 /// Returns the median of each value.
 fn median(turns: &[Measurement]) -> Measurement {
-    let of = |value: fn(&Measurement) -> Option<f64>| {
-        let mut values: Vec<f64> = turns.iter().filter_map(value).collect();
-        values.sort_by(f64::total_cmp);
-        let middle = values.len() / 2;
-        if values.len() % 2 == 1 {
-            Some(values[middle])
-        } else {
-            Some((values.get(middle)? + values[middle - 1]) / 2.0)
-        }
-    };
+    let of = |value: fn(&Measurement) -> Option<f64>| median_of(turns.iter().filter_map(value).collect());
     Measurement {
         per_second: of(|turn| Some(turn.per_second)).unwrap_or_default(),
         p50_us: of(|turn| Some(turn.p50_us)).unwrap_or_default(),
@@ -129,6 +120,12 @@ fn median(turns: &[Measurement]) -> Measurement {
         cpu_us_per_call: of(|turn| turn.cpu_us_per_call),
         memory_bytes: of(|turn| turn.memory_bytes.map(|bytes| bytes as f64)).map(|bytes| bytes as u64),
     }
+}
+
+pub(crate) fn median_of(mut values: Vec<f64>) -> Option<f64> {
+    values.sort_by(f64::total_cmp);
+    let middle = values.len() / 2;
+    if values.len() % 2 == 1 { Some(values[middle]) } else { Some((values.get(middle)? + values[middle - 1]) / 2.0) }
 }
 
 /// Returns the commit of Netabase. If files have changed since, it ends with `-dirty`.

@@ -2,6 +2,8 @@
 //! its callers.
 
 pub(crate) mod etcd;
+#[cfg(feature = "hiqlite")]
+pub(crate) mod hiqlite;
 pub(crate) mod native_db;
 pub(crate) mod netabase;
 pub(crate) mod redb;
@@ -24,13 +26,23 @@ pub(crate) enum System {
     Client,
     ClientFollower,
     Embedded,
+    #[cfg(feature = "hiqlite")]
+    Hiqlite,
     Redb,
     NativeDb,
 }
 
 impl System {
-    pub(crate) const ALL: &[System] =
-        &[System::Etcd, System::Client, System::ClientFollower, System::Embedded, System::Redb, System::NativeDb];
+    pub(crate) const ALL: &[System] = &[
+        System::Etcd,
+        System::Client,
+        System::ClientFollower,
+        System::Embedded,
+        #[cfg(feature = "hiqlite")]
+        System::Hiqlite,
+        System::Redb,
+        System::NativeDb,
+    ];
 
     pub(crate) fn parse(name: &str) -> Result<Self> {
         let found = System::ALL.iter().copied().find(|system| system.name() == name);
@@ -43,6 +55,8 @@ impl System {
             System::Client => "client",
             System::ClientFollower => "client_follower",
             System::Embedded => "embedded",
+            #[cfg(feature = "hiqlite")]
+            System::Hiqlite => "hiqlite",
             System::Redb => "redb",
             System::NativeDb => "native_db",
         }
@@ -58,6 +72,8 @@ impl System {
         let package = match self {
             System::Etcd => return Ok(("etcd", etcd::version()?)),
             System::Client | System::ClientFollower | System::Embedded => "netabase",
+            #[cfg(feature = "hiqlite")]
+            System::Hiqlite => "hiqlite",
             System::Redb => "redb",
             System::NativeDb => "native_db",
         };
@@ -71,6 +87,8 @@ impl System {
             System::Client => netabase::start_with_client(directory, true).await,
             System::ClientFollower => netabase::start_with_client(directory, false).await,
             System::Embedded => netabase::start(directory).await,
+            #[cfg(feature = "hiqlite")]
+            System::Hiqlite => hiqlite::start(directory).await,
             System::Redb => redb::start(directory).await,
             System::NativeDb => native_db::start(directory).await,
         }

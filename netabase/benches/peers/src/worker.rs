@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::Result;
+use crate::growth;
 use crate::load::{self, Calls, Operation, Store};
+#[cfg(feature = "hiqlite")]
+use crate::systems::hiqlite;
 use crate::systems::{etcd, native_db, netabase, redb};
 
 /// The hidden argument in front of the role.
@@ -17,7 +20,10 @@ pub(crate) const ARGUMENT: &str = "worker";
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Role {
     EtcdClient(etcd::Client),
+    #[cfg(feature = "hiqlite")]
+    HiqliteNode(hiqlite::Node),
     NetabaseNode(netabase::Node),
+    NetabaseSingleNode(netabase::SingleNode),
     NetabaseClient(netabase::Client),
     NativeDb(native_db::File),
     Redb(redb::File),
@@ -26,6 +32,7 @@ pub(crate) enum Role {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     Fill,
+    Grow { first: u64, random: bool },
     HasExpectedLeader,
     Run { operation: Operation, callers: u64, time: Duration },
 }
@@ -43,7 +50,10 @@ pub(crate) enum Reply {
 pub(crate) async fn run(role: String) -> Result<()> {
     let outcome = match serde_json::from_str(&role)? {
         Role::EtcdClient(role) => serve(role.connect().await).await,
+        #[cfg(feature = "hiqlite")]
+        Role::HiqliteNode(role) => serve(role.start().await).await,
         Role::NetabaseNode(role) => serve(role.start().await).await,
+        Role::NetabaseSingleNode(role) => serve(role.start().await).await,
         Role::NetabaseClient(role) => serve(role.connect().await).await,
         Role::NativeDb(role) => serve(role.open()).await,
         Role::Redb(role) => serve(role.open()).await,
@@ -67,6 +77,10 @@ async fn answer(store: &impl Store, request: Request) -> Result<Reply> {
     Ok(match request {
         Request::Fill => {
             load::fill(store).await?;
+            Reply::Done
+        }
+        Request::Grow { first, random } => {
+            growth::load_step(store, first, random).await?;
             Reply::Done
         }
         Request::HasExpectedLeader => Reply::HasExpectedLeader(store.has_expected_leader().await?),

@@ -44,6 +44,13 @@ pub(crate) struct Client {
     to_leader: bool,
 }
 
+/// A cluster of one.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SingleNode {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) fjall: bool,
+}
+
 #[derive(Clone)]
 pub(crate) struct Handle {
     db: Netabase<Blob>,
@@ -91,6 +98,14 @@ impl Node {
     pub(crate) async fn start(self) -> Result<Handle> {
         let db = Netabase::<Blob>::start().data_dir(self.data_dir).listen(self.listen).founders(self.founders).await?;
         std::fs::write(self.invite, db.invite(Role::Client).await?.to_string())?;
+        Ok(Handle { leader: db.peer_id(), db })
+    }
+}
+
+impl SingleNode {
+    pub(crate) async fn start(self) -> Result<Handle> {
+        let engine = if self.fjall { StoreKind::Fjall } else { StoreKind::Redb };
+        let db = Netabase::<Blob>::start().data_dir(self.data_dir).store(engine).await?;
         Ok(Handle { leader: db.peer_id(), db })
     }
 }
