@@ -69,6 +69,8 @@ pub(crate) struct Field {
     pub(crate) index: Option<FieldIndex>,
     pub(crate) unique: Option<FieldIndex>,
     pub(crate) merge: Option<Ident>,
+    pub(crate) since: Option<VersionNumber>,
+    pub(crate) retired: Option<VersionNumber>,
 }
 
 impl Field {
@@ -81,6 +83,7 @@ impl Field {
 #[derive(Default)]
 pub(crate) struct Variant {
     pub(crate) name: Option<LitStr>,
+    pub(crate) retired: Option<Ident>,
 }
 
 pub(crate) fn container(attributes: &[Attribute], position: Position, mistakes: &mut Mistakes) -> Container {
@@ -119,6 +122,8 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             }
             keyword::INDEX => once(&mut field.index, Some(index::of_field(&item, mistakes)), &item, mistakes),
             keyword::UNIQUE => once(&mut field.unique, Some(index::of_field(&item, mistakes)), &item, mistakes),
+            keyword::SINCE => once(&mut field.since, version::number(&item, mistakes), &item, mistakes),
+            keyword::RETIRED => once(&mut field.retired, version::number(&item, mistakes), &item, mistakes),
             keyword::MERGE => {
                 bare(&item, mistakes);
                 once(&mut field.merge, Some(item.word.clone()), &item, mistakes);
@@ -134,6 +139,9 @@ pub(crate) fn variant(attributes: &[Attribute], mistakes: &mut Mistakes) -> Vari
     for item in items(attributes, Position::Variant, mistakes) {
         if item.word == keyword::NAME {
             once(&mut variant.name, name(&item, mistakes), &item, mistakes);
+        } else {
+            bare(&item, mistakes);
+            once(&mut variant.retired, Some(item.word.clone()), &item, mistakes);
         }
     }
     variant

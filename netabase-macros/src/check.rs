@@ -349,7 +349,12 @@ fn schema(input: &DeriveInput, data: &DataEnum, mistakes: &mut Mistakes) -> Opti
             mistakes.at(&field.ty, message);
             continue;
         }
-        variants.push(Variant { ident: ident.clone(), ty: ty.clone(), stored_name: attributes.name });
+        variants.push(Variant {
+            ident: ident.clone(),
+            ty: ty.clone(),
+            stored_name: attributes.name,
+            is_retired: attributes.retired.is_some(),
+        });
     }
     if variants.is_empty() {
         return None;

@@ -14,6 +14,8 @@ pub(crate) const MERGE: &str = "merge";
 pub(crate) const NAME: &str = "name";
 pub(crate) const OLDEST: &str = "oldest";
 pub(crate) const PUBLISH: &str = "publish";
+pub(crate) const RETIRED: &str = "retired";
+pub(crate) const SINCE: &str = "since";
 pub(crate) const TTL: &str = "ttl";
 pub(crate) const UNIQUE: &str = "unique";
 pub(crate) const VERSION: &str = "version";
@@ -47,9 +49,9 @@ impl Position {
     pub(crate) fn words(self) -> &'static [&'static str] {
         match self {
             Position::Record => &[NAME, CRATE, INDEX, VERSION, FROM, INTO, OLDEST, TTL, CONSISTENCY, PUBLISH],
-            Position::Field => &[KEY, INDEX, UNIQUE, MERGE],
+            Position::Field => &[KEY, INDEX, UNIQUE, MERGE, SINCE, RETIRED],
             Position::Schema | Position::OwnKey => &[CRATE],
-            Position::Variant => &[NAME],
+            Position::Variant => &[NAME, RETIRED],
         }
     }
 

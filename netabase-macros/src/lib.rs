@@ -13,6 +13,7 @@ mod check;
 mod diagnostics;
 mod expand;
 mod fallback;
+mod history;
 mod keyword;
 mod model;
 mod runtime_path;
@@ -23,7 +24,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// Makes a struct a record, or an enum of records a schema.
 ///
 /// On an enum, each variant holds one record, and at most 1,024 variants are allowed. `#[netabase(name = "…")]` on a
-/// variant stores its record under another name.
+/// variant stores its record under another name. `#[netabase(retired)]` on a variant **removes all its records**, see below.
 ///
 /// On a struct, with or without field names (`struct Point(#[netabase(key)] u64, String);`):
 ///
@@ -33,6 +34,8 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `index` | a field | an index, searched with `Account::by_city(…)`; its key type is `AccountByCityKey` |
 /// | `unique` | a field | an index in which no two records have the same value |
 /// | `merge` | a `Counter`, `Set` or `Text` field | the changes of all nodes count; only with `consistency = "eventual"` |
+/// | `since = 2` | a field | version 2 of the record has added this field, see below |
+/// | `retired = 3` | a field | version 3 no longer stores this field, see below |
 /// | `index(name = "by_town")`, `unique(name = "by_town")` | a field | the same with another name |
 /// | `index(name = "by_city_balance", fields(city, balance))` | the struct | an index over several fields |
 /// | `name = "accounts"` | the struct | the stored name; by default the name of the struct in snake case |
@@ -79,9 +82,30 @@ use syn::{DeriveInput, parse_macro_input};
 /// generated key type has the parameters that it uses, with their bounds. If the only key field is a `T::Id`, create
 /// the key with `TaggedKey(id)`: there is no `From` conversion.
 ///
+/// # Adding and retiring
+///
+/// To add a field, give it the next version number. Stored records get its `Default` value. To retire a field, also tell
+/// serde to skip it:
+///
+/// ```text
+/// #[netabase(since = 2, index)]
+/// nickname: Option<String>,
+/// #[netabase(retired = 3)]
+/// #[serde(skip)]
+/// fax: String,
+/// ```
+///
+/// Then restart one node after the other. Until all of them run the new program, a write with another value than the default in
+/// a new field fails with `Error::UpgradePending`, because the value would be lost. The derive generates a private struct for
+/// each earlier version, such as `AccountVersion1`. When `status()` reports that all records have version 3, you can write
+/// `#[netabase(version = 3, oldest)]` on the struct, and delete the attributes and the retired field.
+///
+/// To retire a record type, write `#[netabase(retired)]` on its variant. The program can no longer read or write it. When all
+/// nodes run such a program, the cluster removes the records.
+///
 /// # Versions
 ///
-/// `from = AccountV1` names the struct of the previous version, with its arguments if it is generic (`Tagged<u64>`).
+/// For other changes, keep the old struct. `from = AccountV1` names the struct of the previous version, with its arguments if it is generic (`Tagged<u64>`).
 /// Records of that version are read through `impl From<AccountV1> for Account`, and so on for as many versions as have
 /// a `from`. Each struct has its own derive and version number, and all have the same key. The stored name is that of
 /// the newest struct.
@@ -141,6 +165,10 @@ pub fn netabase_schema(input: TokenStream) -> TokenStream {
 
 fn schema(input: &DeriveInput) -> proc_macro2::TokenStream {
     let mut mistakes = diagnostics::Mistakes::default();
+    if let Some(history) = history::History::of(input, &mut mistakes) {
+        let expansion = history.expand(&mut mistakes);
+        return mistakes.with_errors(expansion);
+    }
     let model = check::check(input, &mut mistakes);
     let expansion = match &model {
         Some(model) => expand::expand(model, &input.attrs),

@@ -60,6 +60,8 @@ pub(crate) struct Previous {
     pub(crate) path: Path,
     /// Whether records are also written in that version, until every member can read the newer one.
     pub(crate) written: bool,
+    /// Whether the derive has generated that struct. A record is then only written in it if it loses nothing.
+    pub(crate) is_generated: bool,
 }
 
 pub(crate) enum Key {
@@ -160,6 +162,8 @@ pub(crate) struct Variant {
     pub(crate) ident: Ident,
     pub(crate) ty: Type,
     pub(crate) stored_name: Option<LitStr>,
+    /// Whether the program no longer uses the records, so that they can be removed.
+    pub(crate) is_retired: bool,
 }
 
 /// A user-defined type with `#[derive(NetabaseKey)]`.

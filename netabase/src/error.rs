@@ -138,11 +138,11 @@ pub enum Error {
 
     /// The schema of this program differs from that of the data directory, the backup or another node.
     #[error(
-        "the schemas differ (ours: {ours}, theirs: {theirs}): use the program that wrote the data, or change the \
-         schema back"
+        "the schemas differ (ours: {ours}, theirs: {theirs}): use the program that wrote the data, or declare the \
+         change: `since` on a new field, `retired` on an old field or record type, `version` and `from` for the rest"
     )]
     SchemaMismatch {
-        /// The name and fingerprint of the first record type that differs, in this program.
+        /// The first record type that differs, in this program: with the field that differs, or with its fingerprint.
         ours: String,
         /// The same for the other schema.
         theirs: String,

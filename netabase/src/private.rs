@@ -8,6 +8,7 @@ pub use ::core::any::Any;
 pub use ::core::clone::Clone;
 pub use ::core::cmp::{Eq, Ord, Ordering, PartialEq, PartialOrd};
 pub use ::core::convert::{From, TryFrom};
+pub use ::core::default::Default;
 pub use ::core::fmt::{self, Debug, Display, Formatter};
 pub use ::core::hash::{Hash, Hasher};
 pub use ::core::marker::{Send, Sync, Unpin};
@@ -16,7 +17,7 @@ pub use ::core::primitive::{bool, i128, str, u8, u16, u64, usize};
 pub use ::core::result::Result::{self, Err, Ok};
 pub use ::core::{assert, unreachable};
 pub use ::serde::de::DeserializeOwned;
-pub use ::serde::{Deserialize, Deserializer, Serialize, Serializer};
+pub use ::serde::{self, Deserialize, Deserializer, Serialize, Serializer};
 pub use ::std::string::String;
 pub use ::std::vec::Vec;
 
@@ -26,6 +27,6 @@ pub use crate::schema::{
     Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants, LogEntry, Merge, MergedField, NotMerged,
     PartReader, PartWriter, Query, Record, RecordClone, RecordDeserialize, RecordFor, RecordOf, RecordSendSync,
     RecordSendSyncFor, RecordSerialize, RecordVtable, SameKeyAs, Schema, SchemaKey, Text, TextFor, UpgradeFrom, cast,
-    decode_merged, describe, deserialize_variant, encode_merged, eventual, expiry_form, fields_form, is_unused_name,
-    is_version, merged, named, published, serialize_variant, vtable,
+    decode_merged, describe, deserialize_variant, encode_merged, encode_without_loss, eventual, expiry_form,
+    fields_form, is_unused_name, is_version, merged, named, published, retired, serialize_variant, vtable,
 };

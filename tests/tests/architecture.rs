@@ -101,6 +101,7 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
     ("tests/tests/discovery/published.rs", "polls other processes, with a deadline"),
     ("tests/tests/fire.rs", "tests faults at random times"),
     ("tests/tests/hosts.rs", "tests faults at random times"),
+    ("tests/tests/hosts/leaders.rs", "counts the changes of the leader during a fixed time"),
     ("tests/tests/nat.rs", "polls the connections of the kernel, with a deadline"),
     ("tests/tests/upgrading.rs", "polls other processes, with a deadline"),
     ("tests/tests/large.rs", "measures writes per second, and polls with a deadline"),

@@ -1,6 +1,9 @@
 //! The nodes of a running cluster are upgraded one after the other to a program with a later version of the record
 //! type.
 
+#[path = "upgrading/attributes.rs"]
+mod attributes;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

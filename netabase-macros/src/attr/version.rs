@@ -1,4 +1,4 @@
-//! Parses `version`, `from`, `into` and `oldest` on a struct.
+//! Parses `version`, `from`, `into` and `oldest` on a struct, and `since` and `retired` on a field.
 
 use proc_macro2::Ident;
 use syn::{Expr, ExprLit, Lit, Path, PathArguments};
@@ -7,7 +7,7 @@ use super::{Item, Value};
 use crate::diagnostics::Mistakes;
 use crate::keyword;
 
-/// `version = 2`
+/// `version = 2`, `since = 2` or `retired = 2`
 pub(crate) struct VersionNumber {
     pub(crate) word: Ident,
     pub(crate) value: u8,
@@ -20,6 +20,7 @@ pub(crate) struct PreviousStruct {
 }
 
 pub(super) fn number(item: &Item, mistakes: &mut Mistakes) -> Option<VersionNumber> {
+    let word = &item.word;
     match &item.value {
         Value::Assigned(Expr::Lit(ExprLit { lit: Lit::Int(literal), .. })) => {
             match literal.base10_parse::<u8>() {
@@ -27,9 +28,11 @@ pub(super) fn number(item: &Item, mistakes: &mut Mistakes) -> Option<VersionNumb
                 _ => mistakes.at(literal, "the version must be a number from 1 to 255"),
             };
         }
-        Value::Assigned(other) => mistakes.at(other, "the version must be a number from 1 to 255: write `version = 2`"),
+        Value::Assigned(other) => {
+            mistakes.at(other, format!("the version must be a number from 1 to 255: write `{word} = 2`"))
+        }
         Value::None | Value::Path(_) | Value::List(_) => {
-            mistakes.at(item, "`version` needs a value: write `version = 2`")
+            mistakes.at(item, format!("`{word}` needs a value: write `{word} = 2`"))
         }
     }
     None

@@ -7,7 +7,7 @@ use syn::{Generics, Visibility};
 
 use super::{key, place};
 use crate::check;
-use crate::model::{Record, Schema};
+use crate::model::{Record, Schema, Variant};
 use crate::runtime_path::Runtime;
 
 /// Generates an alias for the log entries of a schema or a record.
@@ -54,7 +54,6 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
     let private = schema.runtime.private();
     let ident = &schema.ident;
     let key = check::key_type(ident);
-    let types: Vec<_> = schema.variants.iter().map(|variant| &variant.ty).collect();
     let names: Vec<_> = schema
         .variants
         .iter()
@@ -67,7 +66,17 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
         })
         .collect();
     let members = schema.variants.iter().enumerate().map(|(index, variant)| {
-        let (variant, ty) = (&variant.ident, &variant.ty);
+        let (is_retired, variant, ty) = (variant.is_retired, &variant.ident, &variant.ty);
+        let record_of = quote! {
+            #[automatically_derived]
+            impl #private::RecordOf<#ident> for #ty
+            where
+                for<'__netabase> #ty: #private::RecordFor<'__netabase>,
+            {
+                const __POSITION: #private::usize = #index;
+            }
+        };
+        let record_of = (!is_retired).then_some(record_of);
         let others = if schema.variants.len() > 1 || schema.has_others {
             quote!(__other => #private::Err(__other),)
         } else {
@@ -82,13 +91,7 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
             );
         };
         quote! {
-            #[automatically_derived]
-            impl #private::RecordOf<#ident> for #ty
-            where
-                for<'__netabase> #ty: #private::RecordFor<'__netabase>,
-            {
-                const __POSITION: #private::usize = #index;
-            }
+            #record_of
 
             #distinct
 
@@ -111,9 +114,10 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
             }
         }
     });
-    let vtables = types.iter().enumerate().map(|(index, ty)| {
+    let vtables = schema.variants.iter().enumerate().map(|(index, Variant { ty, is_retired, .. })| {
         let record = key::as_record(&schema.runtime, ty);
         let vtable = quote_spanned!(place(ty)=> #record::__VTABLE);
+        let vtable = if *is_retired { quote!(#private::retired(#vtable)) } else { vtable };
         quote!(#private::named(__NAMES[#index], #vtable))
     });
     let local = Ident::new("__key", Span::call_site());

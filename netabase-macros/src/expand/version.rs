@@ -39,12 +39,17 @@ pub(super) fn decode(record: &Record) -> TokenStream {
 
 /// Returns `__encode_as`. `None` if the default implementation is sufficient.
 pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
-    let Previous { path, .. } = record.version.previous.as_ref().filter(|previous| previous.written)?;
+    let Previous { path, is_generated, .. } = record.version.previous.as_ref().filter(|previous| previous.written)?;
     let private = record.runtime.private();
     let here = record.runtime.private_at(place(path));
     let number = record.version.number;
     let written = quote_spanned!(place(path)=> <Self as #here::DowngradeTo<#path>>::__written_as);
     let encode = quote_spanned!(place(path)=> <#path as #here::Record>::__encode_as);
+    let encode = if *is_generated {
+        quote!(#private::encode_without_loss(self, __record, __version))
+    } else {
+        quote!(#encode(&__record, __version))
+    };
     Some(quote! {
         fn __encode_as(
             &self,
@@ -55,7 +60,7 @@ pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
         > {
             if __version < #number {
                 let __record = #written(<Self as #private::Record>::__clone(self));
-                #encode(&__record, __version)
+                #encode
             } else {
                 #private::Result::map(
                     <Self as #private::Record>::__encode(self),

@@ -43,6 +43,7 @@ pub(super) const VTABLE: RecordVtable = RecordVtable {
     before: None,
     eventual: false,
     published: false,
+    retired: false,
     merged: None,
 };
 

@@ -18,9 +18,9 @@ use crate::schema::RecordId;
 use crate::storage::{RowBounds, Rows, WriteSet, as_slice, layout};
 
 /// The most rows that one step reads. It delays the rounds after it.
-const STEP_ROWS: usize = 256;
+pub(super) const STEP_ROWS: usize = 256;
 /// A step ends after this many bytes of values.
-const STEP_BYTES: usize = 1 << 20;
+pub(super) const STEP_BYTES: usize = 1 << 20;
 
 /// Performs one step of the pass over a record type. Returns the changes and the new progress. Records that have
 /// expired by `now_ms` are removed.

@@ -102,7 +102,7 @@ impl Sweep {
                     return Ok(());
                 }
                 // A record that cannot be decoded remains and stops the clock: its index rows cannot be found.
-                let Some(changes) = write_rules.remove_expired(draft, versions, (record, &key), round)? else {
+                let Some(changes) = write_rules.removal(draft, versions, (record, &key), round)? else {
                     self.first_left_ms = self.first_left_ms.min(expires_at_ms);
                     stuck += 1;
                     continue;

@@ -27,6 +27,7 @@ pub(super) static RECORDS: [RecordVtable; 2] = [
         before: None,
         eventual: false,
         published: false,
+        retired: false,
         merged: None,
     },
     RecordVtable {
@@ -42,6 +43,7 @@ pub(super) static RECORDS: [RecordVtable; 2] = [
         before: None,
         eventual: false,
         published: false,
+        retired: false,
         merged: None,
     },
 ];

@@ -18,7 +18,7 @@ use super::requests::{Requests, recorded};
 use super::roster::Roster;
 use super::schema::{RoundSource, bind_schema};
 use super::sessions::{self, Admission, CapturedSession, LogPosition, SessionLimits, Sessions, WriteReply};
-use super::upgrade::upgrade;
+use super::upgrade::{retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
@@ -41,7 +41,7 @@ pub(crate) enum CommandAnswer {
 pub(crate) enum DueUpgrade {
     /// All members can read a later version, which can be activated.
     Activate,
-    /// Rows of an earlier version are still to be converted.
+    /// Rows of an earlier version are still to be converted, or those of a retired record type to be removed.
     Rows,
     /// All rows were tried, and some could not be converted. They are tried again later.
     Stuck,
@@ -95,6 +95,10 @@ impl Machine {
         self.store.overlay_bytes()
     }
 
+    pub(crate) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
     /// Returns the members as of the last applied round.
     pub(crate) fn roster(&self) -> &Arc<Roster> {
         &self.roster
@@ -119,9 +123,10 @@ impl Machine {
         if let Some(record) = records.find(|record| self.roster.readable(*record) > self.versions.active(*record)) {
             return Some((record, DueUpgrade::Activate));
         }
-        let waits = |(record, _): (RecordId, _)| {
-            let stored = self.versions.get(record).filter(|stored| stored.is_converting())?;
-            Some((record, if stored.stuck().is_some() { DueUpgrade::Stuck } else { DueUpgrade::Rows }))
+        let waits = |(record, vtable): (RecordId, &RecordVtable)| {
+            let is_retired = vtable.retired && self.roster.has_retired(record);
+            let stored = self.versions.get(record).filter(|stored| is_retired || stored.is_converting())?;
+            Some((record, if stored.stuck().is_some() && !is_retired { DueUpgrade::Stuck } else { DueUpgrade::Rows }))
         };
         let mut due: Vec<_> = self.catalog.records().filter_map(waits).collect();
         due.retain(|(record, due)| may(*record, *due));
@@ -209,6 +214,12 @@ impl Machine {
                                     let rules = (&self.write_rules, &self.versions);
                                     expire(rules, &mut draft, *now_ms, round, RemovalLimits::PER_ROUND)
                                         .map(|removed| Ok(Applied { round, existed: removed > 0 }))
+                                }
+                                Action::Upgrade(record) | Action::UpgradeAt { record, .. }
+                                    if self.roster.has_retired(*record) =>
+                                {
+                                    retire(&self.write_rules, &mut self.versions, &mut draft, *record, round)
+                                        .map(|()| Ok(Applied { round, existed: false }))
                                 }
                                 Action::Upgrade(record) | Action::UpgradeAt { record, .. } => {
                                     let now_ms =

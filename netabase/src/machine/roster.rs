@@ -160,6 +160,13 @@ impl Roster {
         nodes.map(|member| member.reads.get(&record).copied()).min().flatten()
     }
 
+    /// Returns whether every voter and learner has announced a program that does not use this record type.
+    pub(crate) fn has_retired(&self, record: RecordId) -> bool {
+        let mut nodes = self.members.values().filter(|member| member.role.is_node()).peekable();
+        // A new member has announced nothing yet.
+        nodes.peek().is_some() && nodes.all(|node| !node.reads.is_empty() && !node.reads.contains_key(&record))
+    }
+
     /// Returns the voters and learners that cannot read this version of a record type.
     pub(crate) fn members_unable_to_read(&self, record: RecordId, version: u8) -> impl Iterator<Item = &MemberId> {
         let reads = move |member: &MemberInfo| member.reads.get(&record).is_some_and(|newest| *newest >= version);

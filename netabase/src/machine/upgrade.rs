@@ -12,7 +12,7 @@ use super::schema::descriptor_row;
 use super::versions::{self, StoredVersions, Versions};
 use super::write_rules::WriteRules;
 use crate::Error;
-use crate::schema::{Catalog, RecordId};
+use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::{Draft, Rows, WriteSet, layout};
 
 /// Activates the newest version that all members can read. If it is active already, converts more rows, and removes
@@ -57,6 +57,37 @@ pub(super) fn upgrade(
     Ok(())
 }
 
+/// Removes the next records of a retired type. If there are none, removes its versions, so that it can no longer be written and
+/// programs need not know it.
+pub(super) fn retire(
+    write_rules: &WriteRules,
+    versions: &mut Versions,
+    draft: &mut Draft<'_>,
+    record: RecordId,
+    round: u64,
+) -> Result<(), Error> {
+    let (mut removals, mut bytes) = (Vec::new(), 0);
+    for row in draft.scan_prefix(&layout::record_prefix(record))?.take(convert::STEP_ROWS) {
+        let (row_key, row) = row?;
+        let key = layout::split_record_key(&row_key).unwrap_or_default();
+        // The index rows of a damaged record cannot be found, and stay.
+        removals.push(write_rules.removal(draft, versions, (record, &key), round)?.unwrap_or_else(|| {
+            let mut removal = WriteSet::default();
+            removal.replace(row_key, Some(&row), None);
+            removal
+        }));
+        bytes += row.len();
+        if bytes >= convert::STEP_BYTES {
+            break;
+        }
+    }
+    if removals.is_empty() {
+        removals.push(versions.remove(record));
+    }
+    removals.into_iter().for_each(|removal| draft.write(removal));
+    Ok(())
+}
+
 /// Returns the next record type that a store without a node must upgrade to the version of its program. `walked`
 /// contains the record types whose rows were all tried.
 pub(crate) fn next_standalone_upgrade(
@@ -64,13 +95,13 @@ pub(crate) fn next_standalone_upgrade(
     versions: &Versions,
     walked: &HashSet<RecordId>,
 ) -> Option<RecordId> {
-    catalog.records().map(|(record, vtable)| (record, vtable.version, versions.get(record))).find_map(
-        |(record, newest, stored)| {
-            let rises = stored.is_none_or(|stored| stored.active < newest);
-            let waits = stored.is_some_and(StoredVersions::is_converting) && !walked.contains(&record);
-            (rises || waits).then_some(record)
-        },
-    )
+    let is_due = |(record, vtable): &(RecordId, &RecordVtable)| match versions.get(*record) {
+        None => !vtable.retired,
+        Some(stored) => {
+            vtable.retired || stored.active < vtable.version || (stored.is_converting() && !walked.contains(record))
+        }
+    };
+    catalog.records().find(is_due).map(|(record, _)| record)
 }
 
 /// Performs one step of that upgrade. Returns whether all rows of the record type were tried.
@@ -80,6 +111,11 @@ pub(crate) fn upgrade_standalone(
     draft: &mut Draft<'_>,
     record: RecordId,
 ) -> Result<bool, Error> {
+    if catalog.record(record).is_some_and(|vtable| vtable.retired) {
+        // The round is only part of the outcome of a removal, which no caller gets.
+        retire(write_rules, versions, draft, record, 0)?;
+        return Ok(versions.get(record).is_none());
+    }
     let was_converting = versions.get(record).is_some_and(StoredVersions::is_converting);
     // The time is 0, since the caller has removed expired records before.
     upgrade((catalog, write_rules), versions, draft, record, (catalog.record(record).map(|vtable| vtable.version), 0))?;

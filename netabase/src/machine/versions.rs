@@ -17,7 +17,7 @@ use super::schema::RoundSource;
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, codec};
-use crate::storage::{Rows, StoreError, layout};
+use crate::storage::{Rows, StoreError, WriteSet, layout};
 
 /// The versions of every record type that may be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -154,6 +154,14 @@ impl Versions {
         self.of.insert(record, stored);
     }
 
+    /// Removes a record type, and returns the removal of its row.
+    pub(super) fn remove(&mut self, record: RecordId) -> WriteSet {
+        self.of.remove(&record);
+        let mut removal = WriteSet::default();
+        removal.remove(layout::version_key(record));
+        removal
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.of.is_empty()
     }
@@ -174,14 +182,14 @@ impl Versions {
     }
 
     /// Returns whether this program is too new for these versions: it can write all of them, or later ones, but lacks
-    /// an earlier version in which rows may be stored.
+    /// an earlier version in which rows may be stored, or a record type that may have been retired since.
     pub(crate) fn are_too_old_for(&self, catalog: &Catalog) -> bool {
         let mut known = self.of.iter().map(|(&record, stored)| (catalog.record(record), stored));
         let is_later = |(vtable, stored): (Option<&RecordVtable>, &StoredVersions)| {
-            vtable.is_none_or(|vtable| vtable.version < stored.active)
+            vtable.is_some_and(|vtable| vtable.version < stored.active)
         };
         let is_gone = |(vtable, stored): (Option<&RecordVtable>, &StoredVersions)| {
-            vtable.is_some_and(|vtable| vtable.at(stored.floor).is_none())
+            vtable.is_none_or(|vtable| vtable.at(stored.floor).is_none())
         };
         !known.clone().any(is_later) && known.any(is_gone)
     }

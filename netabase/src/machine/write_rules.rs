@@ -130,9 +130,9 @@ impl WriteRules {
         self.records.values().filter(|record| record.versions[0].vtable.expires()).map(|record| record.id)
     }
 
-    /// Returns the changes that remove an expired record. `None` if it cannot be decoded, or is not stored under the
-    /// key that the expiry index names.
-    pub(super) fn remove_expired(
+    /// Returns the changes that remove an expired or retired record. `None` if it cannot be decoded, or is not stored
+    /// under this key.
+    pub(super) fn removal(
         &self,
         rows: &dyn Rows,
         versions: &Versions,

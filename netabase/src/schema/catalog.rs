@@ -122,6 +122,9 @@ impl Catalog {
             let reason = if vtable.expires() {
                 "has `consistency = \"eventual\"` and `ttl`, which nodes do not support together yet: remove one of \
                  them, or use `netabase::store::Store`"
+            } else if vtable.retired {
+                "has `consistency = \"eventual\"`, so the nodes cannot agree to retire it: remove its records, then \
+                 delete its variant"
             } else if vtable.versions().skip(1).any(|vtable| vtable.merged.is_some()) {
                 "has an earlier version with `merge`, which cannot be converted: give the new record type another \
                  `name`, and copy the records"
@@ -165,9 +168,9 @@ impl Catalog {
         Summary::of(&self.inner.descriptor)
     }
 
-    /// Returns the newest version of each record type.
+    /// Returns the newest version of each record type that is not retired.
     pub(crate) fn newest(&self) -> SortedMap<RecordId, u8> {
-        self.records().map(|(id, vtable)| (id, vtable.version)).collect()
+        self.records().filter(|(_, vtable)| !vtable.retired).map(|(id, vtable)| (id, vtable.version)).collect()
     }
 
     pub(crate) fn descriptor(&self) -> &Descriptor {

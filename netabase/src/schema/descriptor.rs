@@ -140,15 +140,19 @@ impl Descriptor {
                 if ours.fingerprint == theirs.fingerprint {
                     continue;
                 }
-                let show = |version: &VersionDescriptor| {
-                    let what = if ours.indexes == theirs.indexes {
+                let show = |version: &VersionDescriptor, other: &VersionDescriptor| {
+                    let what = if let Some(difference) = version.shape.difference(&other.shape) {
+                        difference
+                    } else if ours.key_fields != theirs.key_fields {
+                        format!("with the key `{}`", version.key_fields.join(", "))
+                    } else if ours.indexes == theirs.indexes {
                         format!("({})", version.fingerprint.short())
                     } else {
                         format!("with {}", version.show_indexes())
                     };
                     format!("`{}` version {} {what}", our.name, version.version)
                 };
-                return Err(Error::SchemaMismatch { ours: show(ours), theirs: show(theirs) });
+                return Err(Error::SchemaMismatch { ours: show(ours, theirs), theirs: show(theirs, ours) });
             }
         }
         Ok(())

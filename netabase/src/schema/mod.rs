@@ -51,7 +51,7 @@ pub use self::query::Query;
 pub(crate) use self::record::RecordRows;
 pub use self::record::{
     IndexVtable, Record, RecordClone, RecordDeserialize, RecordFor, RecordSendSync, RecordSendSyncFor, RecordSerialize,
-    RecordVtable, describe, eventual, is_unused_name, is_version, named, published, vtable,
+    RecordVtable, describe, eventual, is_unused_name, is_version, named, published, retired, vtable,
 };
 pub(crate) use self::schema_type::assert_no_merged_fields;
 #[cfg(feature = "native")]
@@ -62,7 +62,7 @@ pub(crate) use self::selection::Bounds;
 #[cfg(any(feature = "chrono", feature = "time", feature = "uuid"))]
 pub(crate) use self::selection::{FirstFields, IntoFirst};
 pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
-pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom};
+pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
 
 #[cfg(any(feature = "dht", feature = "client"))]
 pub(crate) use self::fingerprint::Fingerprint;

@@ -116,6 +116,8 @@ pub struct RecordVtable {
     pub eventual: bool,
     /// Whether the record type is declared `publish`: nodes with a DHT send copies of its records there.
     pub published: bool,
+    /// Whether its variant is declared `retired`: the program keeps the type only to remove its records.
+    pub retired: bool,
     /// Creates the fields with `merge`. `None` if there are none.
     pub merged: Option<NewMergedFields>,
 }
@@ -225,6 +227,7 @@ pub const fn vtable<R: Record>(
         before,
         eventual: false,
         published: false,
+        retired: false,
         merged: None,
     }
 }
@@ -241,6 +244,13 @@ pub const fn eventual(vtable: RecordVtable) -> RecordVtable {
 #[must_use]
 pub const fn published(vtable: RecordVtable) -> RecordVtable {
     RecordVtable { published: true, ..vtable }
+}
+
+/// Marks a record type as retired.
+#[doc(hidden)]
+#[must_use]
+pub const fn retired(vtable: RecordVtable) -> RecordVtable {
+    RecordVtable { retired: true, ..vtable }
 }
 
 fn rows<R: Record>(value: &[u8]) -> Result<RecordRows, String> {
@@ -326,6 +336,9 @@ pub fn describe(
     };
     let shape = shape?;
     merge::check_places(&shape, vtable.merged.map_or(0, |fields| fields().len()))?;
+    if vtable.merged.is_none() {
+        shape.check_skipped_fields(vtable)?;
+    }
     versions.push(VersionDescriptor::new(vtable.version, key_fields, key, shape, indexes));
     Ok(RecordDescriptor { name: vtable.name.to_owned(), versions })
 }

@@ -9,7 +9,9 @@
 //! `serde-reflection` a separate call for every nested enum, so neither is used.
 
 mod access;
+mod difference;
 mod sample;
+mod skipped;
 mod tracer;
 mod walk;
 

@@ -1,6 +1,9 @@
 //! The requirements on two versions of a record type. Each has its own trait, so that each mistake gives exactly one error,
 //! with its own message.
 
+use super::record::Record;
+use crate::error::Result;
+
 /// Requires `From<Before>`, to read records that were stored in the previous version.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be created from `{Before}`, its previous version",
@@ -48,4 +51,16 @@ pub trait SameKeyAs<Parts> {
     /// Generated code names this constant, so that the compiler checks the bound.
     #[doc(hidden)]
     const SAME: () = ();
+}
+
+/// Encodes `earlier`, which is `record` without its newest fields, in this version. Returns `None` if that would lose a value.
+#[doc(hidden)]
+pub fn encode_without_loss<R: Record + From<E>, E: Record>(
+    record: &R,
+    earlier: E,
+    version: u8,
+) -> Result<Option<Vec<u8>>> {
+    let value = earlier.__encode_as(version)?;
+    let is_complete = R::from(earlier).__encode()? == record.__encode()?;
+    Ok(value.filter(|_| is_complete))
 }

@@ -37,7 +37,7 @@ impl ConsensusTask {
         let Some(known) = roster.member(&me) else { return };
         let addresses = self.sorted_addresses();
         let moved = !addresses.is_empty() && known.addresses != addresses;
-        let reads = self.schema.newest();
+        let reads = self.context.replica.machine().catalog().newest();
         let is_same = known.vote_log == Some(self.own) && known.reads == reads;
         if is_same && (!moved || roster.is_as_founded()) {
             return;

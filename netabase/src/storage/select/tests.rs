@@ -20,6 +20,7 @@ static VTABLE: RecordVtable = RecordVtable {
     before: None,
     eventual: false,
     published: false,
+    retired: false,
     merged: None,
 };
 
