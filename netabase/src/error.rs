@@ -218,10 +218,19 @@ pub enum Error {
         bytes_max: usize,
     },
 
-    /// An option or an argument is invalid. Nothing was written.
+    /// A method was called with an invalid argument, or at a time when it cannot work. Nothing was written.
+    #[error("`{call}` failed: {reason}")]
+    InvalidCall {
+        /// The name of the method.
+        call: &'static str,
+        /// The fault, and a valid alternative.
+        reason: String,
+    },
+
+    /// An option is invalid. Nothing was written.
     #[error("the option `{option}` cannot be used: {reason}")]
     Configuration {
-        /// The name of the option, or of the method.
+        /// The name of the option.
         option: &'static str,
         /// The fault, and a valid alternative.
         reason: String,

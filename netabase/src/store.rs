@@ -224,7 +224,7 @@ impl<S: Schema> Store<S> {
     /// Changes the record with this key and returns the new record, or `None` if there is none.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if the closure changes the key; otherwise as for [`Store::put_record`].
+    /// [`Error::InvalidCall`] if the closure changes the key; otherwise as for [`Store::put_record`].
     pub fn update_record<R: RecordOf<S>>(
         &self,
         key: impl IntoKey<R::Key>,
@@ -235,8 +235,8 @@ impl<S: Schema> Store<S> {
             let Some(mut record) = tx.get_record::<R>(key.clone())? else { return Ok(None) };
             change(&mut record);
             if record.key() != key {
-                return Err(Error::Configuration {
-                    option: "update_record",
+                return Err(Error::InvalidCall {
+                    call: "update_record",
                     reason: format!(
                         "the closure changed the key of the `{}`: remove the record and insert another one",
                         R::NAME

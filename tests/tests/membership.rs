@@ -88,7 +88,7 @@ async fn a_voter_that_is_needed_for_a_majority_cannot_be_removed() -> netabase::
         loop {
             // Retry until the leader has detected that the other node is down.
             match cluster.node(here).remove_member(cluster.peer_id(leader)).await {
-                Err(Error::Configuration { reason, .. }) => {
+                Err(Error::InvalidCall { reason, .. }) => {
                     assert!(reason.contains(&cluster.peer_id(away).to_string()), "{reason}");
                     return Ok(());
                 }
@@ -102,7 +102,7 @@ async fn a_voter_that_is_needed_for_a_majority_cannot_be_removed() -> netabase::
     cluster.node(here).put_record(note(1)).await?;
     assert!(matches!(
         cluster.node(here).remove_member(netabase::PeerId::random()).await,
-        Err(Error::Configuration { .. })
+        Err(Error::InvalidCall { .. })
     ));
     cluster.shutdown().await
 }

@@ -294,7 +294,7 @@ async fn a_cursor_of_another_cluster_is_refused() -> netabase::Result<()> {
     Netabase::<Note>::restore(&backup, &restored).await?;
     let db = Netabase::<Note>::start().data_dir(&restored).await?;
     let refused = db.watch(<Note as netabase::Record>::all()).after(cursor).await;
-    assert!(matches!(refused, Err(Error::Configuration { option: "after", .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::InvalidCall { call: "after", .. })), "{refused:?}");
     db.shutdown().await
 }
 

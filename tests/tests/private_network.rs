@@ -96,7 +96,7 @@ async fn addresses_can_be_added_while_a_node_runs() -> netabase::Result<()> {
     second.shutdown().await?;
     wait_until(|| async { network.connected_peers().is_empty() }).await;
     for wrong in [listen, "/ip4/127.0.0.1/tcp/0/p2p/x"] {
-        assert!(matches!(network.add_address(wrong), Err(Error::Configuration { option: "address", .. })));
+        assert!(matches!(network.add_address(wrong), Err(Error::InvalidCall { call: "add_address", .. })));
     }
     first.shutdown().await
 }

@@ -253,8 +253,8 @@ async fn invalid_calls_return_errors(handle_kind: HandleKind) -> netabase::Resul
     })
     .await?;
     let kept = kept.into_inner().expect("no test panics here").expect("the closure ran");
-    assert!(matches!(kept.put_record(account(8, 1)), Err(Error::Configuration { option: "transaction", .. })));
-    assert!(matches!(kept.get_record::<Account>(1).await, Err(Error::Configuration { .. })));
+    assert!(matches!(kept.put_record(account(8, 1)), Err(Error::InvalidCall { call: "transaction", .. })));
+    assert!(matches!(kept.get_record::<Account>(1).await, Err(Error::InvalidCall { .. })));
 
     let large = db
         .transaction(async |tx: Tx<Bank>| {
@@ -273,7 +273,7 @@ async fn invalid_calls_return_errors(handle_kind: HandleKind) -> netabase::Resul
     assert!(matches!(greedy, Err(Error::TransactionTooLarge { .. })), "{greedy:?}");
 
     let moved = db.update_record::<Account>(1, |account| account.id = 2).await.expect_err("the update changes the key");
-    assert!(matches!(moved, Error::Configuration { option: "update_record", .. }), "{moved}");
+    assert!(matches!(moved, Error::InvalidCall { call: "update_record", .. }), "{moved}");
     assert!(db.update_record::<Account>(77, |account| account.balance = 1).await?.is_none());
 
     // Another writer changes the record in every run, so the transaction gives up.

@@ -243,7 +243,7 @@ async fn invalid_watches_are_refused_and_future_rounds_are_allowed() -> netabase
     let cluster = Cluster::<Note>::start(3).await?;
     let db = cluster.node(0);
     let refused =
-        |watched: netabase::Result<Changes<Note>>| matches!(watched, Err(Error::Configuration { option: "watch", .. }));
+        |watched: netabase::Result<Changes<Note>>| matches!(watched, Err(Error::InvalidCall { call: "watch", .. }));
     assert!(refused(db.watch(Note::all().limit(3)).await));
     assert!(refused(db.watch(Note::all().reverse()).await));
     assert!(refused(db.watch(Note::all().after(3)).await));

@@ -247,8 +247,8 @@ impl Run {
 impl State {
     fn check_running(&mut self) -> Result<()> {
         if self.over {
-            return Err(Error::Configuration {
-                option: "transaction",
+            return Err(Error::InvalidCall {
+                call: "transaction",
                 reason: "its `tx` was used after the closure had returned: await everything inside the closure".into(),
             });
         }

@@ -284,7 +284,7 @@ impl From<Error> for ServerError {
             Error::Compacted { oldest } => ServerError::Compacted { oldest },
             Error::Overloaded { limit } => ServerError::Overloaded { limit: limit as u64 },
             Error::Codec { record, reason } => ServerError::Codec { record, reason },
-            Error::Configuration { reason, .. } => ServerError::After { reason },
+            Error::InvalidCall { reason, .. } => ServerError::After { reason },
             Error::TransactionTooLarge { reason } => ServerError::TransactionTooLarge { reason },
             Error::IndexNotReady { record, index } => ServerError::IndexNotReady { record, index },
             Error::NotAuthorized { reason } => ServerError::NotAuthorized { reason },

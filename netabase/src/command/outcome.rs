@@ -129,8 +129,7 @@ impl MembershipRefusal {
     /// Returns the error for the caller that requested the change.
     pub(crate) fn into_error(self) -> Error {
         let invite = |reason: &str| Error::InvalidInvite { reason: reason.to_owned() };
-        let configuration =
-            |option: &'static str, reason: &str| Error::Configuration { option, reason: reason.to_owned() };
+        let call = |call: &'static str, reason: &str| Error::InvalidCall { call, reason: reason.to_owned() };
         match self {
             MembershipRefusal::UnknownInvite => {
                 invite("the cluster does not know it, since it was revoked or never issued: request a new one")
@@ -139,13 +138,13 @@ impl MembershipRefusal {
                 invite("it was used already, and each invite admits one member only: request a new one")
             }
             MembershipRefusal::Departed => Error::Removed,
-            MembershipRefusal::NotAMember => configuration("remove_member", "no member of the cluster has this id"),
-            MembershipRefusal::LastVoter => configuration(
+            MembershipRefusal::NotAMember => call("remove_member", "no member of the cluster has this id"),
+            MembershipRefusal::LastVoter => call(
                 "remove_member",
                 "it is the only voter: invite another voter first, or shut the node down to end the cluster",
             ),
             MembershipRefusal::TooMany => {
-                configuration("invite", "the cluster has the maximum number of members of this kind: remove one first")
+                call("invite", "the cluster has the maximum number of members of this kind: remove one first")
             }
         }
     }

@@ -157,8 +157,8 @@ pub(super) fn check_log(of_cursor: ClusterId, watched: ClusterId) -> Result<()> 
     if of_cursor == watched {
         return Ok(());
     }
-    Err(Error::Configuration {
-        option: "after",
+    Err(Error::InvalidCall {
+        call: "after",
         reason: format!(
             "the cursor belongs to cluster {of_cursor}, but this is {watched}: start with the current records \
              (`with_current()`)"
@@ -182,8 +182,8 @@ impl FromStr for Cursor {
             let (round, position) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
             parts.next().is_none().then_some(Cursor { cluster, round, position })
         };
-        parsed().ok_or_else(|| Error::Configuration {
-            option: "after",
+        parsed().ok_or_else(|| Error::InvalidCall {
+            call: "after",
             reason: format!(
                 "`{text}` is not a cursor: expected the id of a cluster, a round and a position, like `6e0c…:1042:3`"
             ),

@@ -162,7 +162,7 @@ impl JsonRecords {
     /// Returns the record with this key, as [`Netabase::get_record`] does.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if the schema has no such record type, or if the key has another type.
+    /// [`Error::InvalidCall`] if the schema has no such record type, or if the key has another type.
     pub async fn get_record(&self, record_type: &str, key: &Value) -> Result<Option<Value>> {
         let record_type = self.record_type(record_type)?;
         let value = self.stored(record_type, record_type.key(key)?).await?;
@@ -215,7 +215,7 @@ impl JsonRecords {
     /// Removes the record with this key, as [`Netabase::remove_record`] does.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if the schema has no such record type, or if the key has another type.
+    /// [`Error::InvalidCall`] if the schema has no such record type, or if the key has another type.
     pub async fn remove_record(&self, record_type: &str, key: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let write = Write::Remove { record: record_type.id, key: record_type.key(key)?.into() };
@@ -225,7 +225,7 @@ impl JsonRecords {
     /// Returns the records that a query selects, as [`Netabase::query`] does.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if there is no such record type or index, or if a value has another type.
+    /// [`Error::InvalidCall`] if there is no such record type or index, or if a value has another type.
     pub async fn query(&self, record_type: &str, query: &JsonQuery) -> Result<Vec<Value>> {
         let record_type = self.record_type(record_type)?;
         let plan = query.plan(record_type, self.written_version(record_type)?)?;
@@ -301,7 +301,7 @@ impl RecordType<'_> {
 }
 
 fn invalid(reason: String) -> Error {
-    Error::Configuration { option: "json", reason }
+    Error::InvalidCall { call: "json", reason }
 }
 
 #[cfg(test)]

@@ -96,7 +96,7 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// - [`Error::Configuration`] if it is not a member, or if the cluster could not continue without it. Nothing was
+    /// - [`Error::InvalidCall`] if it is not a member, or if the cluster could not continue without it. Nothing was
     ///   changed, and the message says what to do.
     /// - [`Error::Timeout`] if the removal takes too long. It still happens as soon as possible.
     /// - [`Error::NotAuthorized`] on a client.

@@ -82,8 +82,8 @@ impl NodeNetwork {
     /// Adds an address, and returns whether it is new.
     fn add(&self, address: &str) -> Result<(PeerId, bool)> {
         let (peer, address) = parse_peer_address("address", address)?;
-        let is_new = self.0.network().add_address(peer, address).ok_or_else(|| Error::Configuration {
-            option: "address",
+        let is_new = self.0.network().add_address(peer, address).ok_or_else(|| Error::InvalidCall {
+            call: "add_address",
             reason: format!("{peer} does not belong to this cluster: let it join with an invite"),
         })?;
         Ok((peer, is_new))

@@ -176,8 +176,8 @@ impl State {
     /// Returns the rows to read and write. Fails if the closure has returned or the view was released.
     fn running(&mut self) -> Result<&mut OpenTransaction> {
         if self.has_returned {
-            return Err(Error::Configuration {
-                option: "transaction",
+            return Err(Error::InvalidCall {
+                call: "transaction",
                 reason: "its `tx` was used after the closure had returned: await everything inside the closure".into(),
             });
         }
@@ -275,7 +275,7 @@ impl<S: Schema> Tx<S> {
     /// Changes the record with this key and returns the new record, or `None` if there is none.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if the closure changes the key, and otherwise as for [`Tx::get_record`] and
+    /// [`Error::InvalidCall`] if the closure changes the key, and otherwise as for [`Tx::get_record`] and
     /// [`Tx::put_record`].
     pub async fn update_record<R: RecordOf<S> + Agreed>(
         &self,

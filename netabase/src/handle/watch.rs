@@ -59,7 +59,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// Awaiting the `Watch` returns:
-    /// - [`Error::Configuration`] if the query has a `limit`, `reverse` or `after`, or if more than one start was
+    /// - [`Error::InvalidCall`] if the query has a `limit`, `reverse` or `after`, or if more than one start was
     ///   given.
     /// - [`Error::Compacted`] if the requested changes are no longer kept.
     /// - [`Error::ShutDown`] or [`Error::Storage`] if the node has stopped.
@@ -164,7 +164,7 @@ impl<R: Record> Watch<R> {
     /// the node from which it comes.
     ///
     /// Awaiting the watch returns [`Error::Compacted`] if the next changes are no longer kept, and
-    /// [`Error::Configuration`] if the cursor belongs to another cluster, for example to the one before a restore.
+    /// [`Error::InvalidCall`] if the cursor belongs to another cluster, for example to the one before a restore.
     pub fn after(mut self, cursor: Cursor) -> Self {
         self.cursor = Some(cursor);
         self.starting(Start::At(cursor.position().next()))
@@ -206,7 +206,7 @@ impl<R: Record> Watch<R> {
 
     /// Returns where the watch starts, if it is valid.
     fn check(&mut self) -> Result<Start> {
-        let refused = |reason: &str| Err(Error::Configuration { option: "watch", reason: reason.into() });
+        let refused = |reason: &str| Err(Error::InvalidCall { call: "watch", reason: reason.into() });
         if self.plan.limit.is_some() || self.plan.reverse || self.plan.after.is_some() {
             return refused(
                 "a watch has no end and reports changes in the order of the writes: remove `limit`, `reverse` and \

@@ -181,7 +181,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// Nothing was written:
-    /// - [`Error::Configuration`] if the closure changes the key.
+    /// - [`Error::InvalidCall`] if the closure changes the key.
     /// - [`Error::Conflict`] if other writes changed the record during each of 64 attempts.
     /// - [`Error::NoQuorum`] if the record does not exist here and no majority can confirm that.
     ///
@@ -292,8 +292,8 @@ pub(super) fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)
     let key = record.key();
     change(&mut record);
     if record.key() != key {
-        return Err(Error::Configuration {
-            option: "update_record",
+        return Err(Error::InvalidCall {
+            call: "update_record",
             reason: format!(
                 "the closure changed the key of the `{}`: remove the record and insert another one",
                 R::NAME

@@ -86,7 +86,7 @@ fn check_absent(path: &Path) -> Result<()> {
 }
 
 fn refused(path: &Path, why: &str) -> Error {
-    Error::Configuration { option: "backup", reason: format!("`{}`: {why}", path.display()) }
+    Error::InvalidCall { call: "backup", reason: format!("`{}`: {why}", path.display()) }
 }
 
 fn failed(path: &Path, error: std::io::Error) -> Error {

@@ -69,7 +69,7 @@ impl Node {
             asked.map_err(|_| gone())?;
             match tasks::answer(&self.control, answered).await.ok_or_else(gone)? {
                 Err(Error::NoQuorum) if began.elapsed() < self.request_timeout => {}
-                Err(Error::Configuration { .. }) if began.elapsed() < OBJECTION_GRACE_PERIOD => {}
+                Err(Error::InvalidCall { .. }) if began.elapsed() < OBJECTION_GRACE_PERIOD => {}
                 verdict => return verdict,
             }
         }

@@ -177,7 +177,7 @@ fn unusable(backup: &Path, error: ArchiveError) -> Error {
             source: None,
         },
         ArchiveError::Foreign(what) => {
-            Error::Configuration { option: "backup", reason: format!("`{}`: {what}", backup.display()) }
+            Error::InvalidCall { call: "backup", reason: format!("`{}`: {what}", backup.display()) }
         }
         ArchiveError::Stopped => Error::ShutDown,
         ArchiveError::Disk(error) => StoreError::Io(error).into_error(),

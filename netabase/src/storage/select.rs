@@ -197,8 +197,8 @@ pub(crate) trait RowsExt: Rows {
                     None => None,
                 };
                 // Without the record, its key does not determine a position in the index.
-                let index_key = index_key.ok_or_else(|| Error::Configuration {
-                    option: "after",
+                let index_key = index_key.ok_or_else(|| Error::InvalidCall {
+                    call: "after",
                     reason: format!(
                         "no `{}` with this key is in the index now, so the query cannot continue after it: \
                          use `after_record(&last)`",

@@ -126,7 +126,7 @@ async fn a_watch_reports_a_change_of_the_member() -> netabase::Result<()> {
     let change = next(&mut changes).await?;
     assert_eq!(change.key().0, 5, "the watch continues with the newest changes");
     let refused = db.watch(Draft::all()).after(cursors[3]).await.map(drop);
-    assert!(matches!(refused, Err(Error::Configuration { option: "after", .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::InvalidCall { call: "after", .. })), "{refused:?}");
     assert!(db.watch(Draft::all()).after(change.cursor()).await.is_ok());
     cluster.shutdown().await
 }

@@ -53,7 +53,7 @@ impl ConsensusTask {
 fn verdict(answer: ForwardAnswer) -> Result<()> {
     match answer {
         ForwardAnswer::Taken => Ok(()),
-        ForwardAnswer::Refused { reason } => Err(Error::Configuration { option: "remove_member", reason }),
+        ForwardAnswer::Refused { reason } => Err(Error::InvalidCall { call: "remove_member", reason }),
         _ => Err(Error::NoQuorum),
     }
 }

@@ -82,7 +82,9 @@ impl ConsensusTask {
                     JoinAnswer::Admitted(admission_for(&admitted_one, &context, admission(&context, &told, round)))
                 }
                 Err(Error::InvalidInvite { reason }) => JoinAnswer::Invalid(reason),
-                Err(Error::Configuration { reason, .. }) => JoinAnswer::Invalid(reason),
+                Err(Error::Configuration { reason, .. } | Error::InvalidCall { reason, .. }) => {
+                    JoinAnswer::Invalid(reason)
+                }
                 Err(_) => JoinAnswer::Later,
             };
             answer(reply, body);

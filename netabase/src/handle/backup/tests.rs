@@ -73,7 +73,7 @@ async fn a_backup_during_writes_has_the_state_of_its_round() {
     drop(log);
 
     let refused = db.backup(&path).await;
-    assert!(matches!(refused, Err(Error::Configuration { option: "backup", .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::InvalidCall { call: "backup", .. })), "{refused:?}");
     assert_eq!(std::fs::read_dir(directory.path()).expect("it exists").count(), 1, "no other file may remain");
     cluster.shutdown().await.expect("the node stops");
 }
@@ -218,7 +218,7 @@ async fn two_backups_do_not_write_to_the_same_file() {
     let other = std::fs::File::create(&unfinished).expect("a new file");
     other.lock().expect("no other process uses the file");
     let refused = db.backup(&path).await;
-    assert!(matches!(refused, Err(Error::Configuration { option: "backup", .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::InvalidCall { call: "backup", .. })), "{refused:?}");
     assert!(unfinished.exists(), "the other backup is still written");
     drop(other);
     db.backup(&path).await.expect("the file is free");

@@ -120,7 +120,7 @@ fn plans_over_an_index() {
     let after_key = |key: u8| Plan { after: Some(After::Key(vec![key])), ..all.clone() };
     assert_eq!(selected(&store, &after_key(6)), [9, 2, 5, 8]);
     let missing = store.view().select(&after_key(10), &VTABLE).map(drop);
-    assert!(matches!(missing, Err(Error::Configuration { option: "after", .. })));
+    assert!(matches!(missing, Err(Error::InvalidCall { call: "after", .. })));
 }
 
 #[test]
