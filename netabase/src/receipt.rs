@@ -44,6 +44,11 @@ impl Receipt {
         Receipt { round: 0, existed: false }
     }
 
+    /// Returns one receipt for the writes of both.
+    pub(crate) fn and(self, other: Receipt) -> Self {
+        Receipt { round: self.round.max(other.round), existed: self.existed || other.existed }
+    }
+
     /// Returns the consensus round in which the write was decided. Later writes have higher rounds.
     ///
     /// `None` if nothing was written, or if the write was made by a [`Store`](crate::store::Store).
@@ -52,7 +57,7 @@ impl Receipt {
         (self.round > 0).then_some(self.round)
     }
 
-    /// Returns whether a record with this key existed before the write.
+    /// Returns whether a record with this key existed before the write. After `put_records`: whether any of them did.
     #[must_use]
     pub fn existed(&self) -> bool {
         self.existed

@@ -56,7 +56,7 @@ struct Pipeline {
     running: VecDeque<(u64, Vec<u8>, BoxFuture<'static, Result<Receipt>>)>,
     keys: HashSet<Vec<u8>>,
     applied: u64,
-    last: Receipt,
+    receipt: Receipt,
     /// The first record that is known to have failed, by its position in the input.
     failed: Option<(u64, Error)>,
     /// The number of records whose outcome is unknown.
@@ -69,7 +69,7 @@ impl Default for Pipeline {
             running: VecDeque::new(),
             keys: HashSet::new(),
             applied: 0,
-            last: Receipt::nothing(),
+            receipt: Receipt::nothing(),
             failed: None,
             unknown: 0,
         }
@@ -105,7 +105,7 @@ impl Pipeline {
         match result {
             Ok(receipt) => {
                 self.applied += 1;
-                self.last = receipt;
+                self.receipt = self.receipt.and(receipt);
             }
             Err(source) => self.fail(index, source),
         }
@@ -117,7 +117,7 @@ impl Pipeline {
             self.finish_one().await;
         }
         match self.failed {
-            None => Ok(self.last),
+            None => Ok(self.receipt),
             Some((index, source)) => {
                 // `source` already describes the outcome of the first failed record.
                 let unknown = self.unknown - u64::from(source.may_have_happened());
@@ -130,6 +130,15 @@ impl Pipeline {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_receipt_covers_writes_that_were_applied_out_of_order() {
+        let receipt = |round, existed| Receipt::of(crate::command::Applied { round, existed });
+        let mut pipeline = Pipeline::default();
+        pipeline.push(0, vec![0], async move { Ok(receipt(9, true)) });
+        pipeline.push(1, vec![1], async move { Ok(receipt(8, false)) });
+        assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
+    }
 
     #[tokio::test]
     async fn a_write_whose_task_panicked_may_have_happened() {

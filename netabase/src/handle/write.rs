@@ -122,7 +122,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// The records are read from the iterator as they are sent, so they need not fit into memory. Records with the same
     /// key are stored in their order. This is not a transaction: other callers may see some of the records before the
-    /// rest is stored. Returns the receipt of the last record.
+    /// rest is stored. Returns one receipt for all: as of its round, all records are stored.
     ///
     /// ```
     /// # use netabase::prelude::*;

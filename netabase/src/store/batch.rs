@@ -20,7 +20,7 @@ impl<S: Schema> Store<S> {
     /// [`Error::Batch`] with the index of the first record that failed, the reason, and the number of records stored
     /// before it.
     pub fn put_records<R: RecordOf<S>>(&self, records: impl IntoIterator<Item = R>) -> Result<Receipt> {
-        let mut all = PartResult { done: 0, last: Receipt::nothing(), error: None, ended: false };
+        let mut all = PartResult { done: 0, receipt: Receipt::nothing(), error: None, ended: false };
         let mut records = records.into_iter();
         let failed =
             |done, unknown, source| Error::Batch { applied: done, index: done, unknown, source: Box::new(source) };
@@ -30,20 +30,19 @@ impl<S: Schema> Store<S> {
             let part = self.inner.write_part::<S, R>(&mut writer, &mut records);
             // Commit also after an error: the records before the failed one are kept.
             writer.commit().map_err(|source| failed(all.done, part.done.saturating_sub(1), source))?;
-            let last = if part.done > 0 { part.last } else { all.last };
-            all = PartResult { done: all.done + part.done, last, ..part };
+            all = PartResult { done: all.done + part.done, receipt: all.receipt.and(part.receipt), ..part };
             if let Some(source) = all.error {
                 return Err(failed(all.done, 0, source));
             }
         }
-        Ok(all.last)
+        Ok(all.receipt)
     }
 }
 
 /// The result of writing one part.
 struct PartResult {
     done: u64,
-    last: Receipt,
+    receipt: Receipt,
     error: Option<Error>,
     /// Whether the iterator has no more records.
     ended: bool,
@@ -57,7 +56,7 @@ impl Inner {
     ) -> PartResult {
         let round = writer.store.applied() + 1;
         let mut draft = writer.store.draft();
-        let mut part = PartResult { done: 0, last: Receipt::nothing(), error: None, ended: false };
+        let mut part = PartResult { done: 0, receipt: Receipt::nothing(), error: None, ended: false };
         let mut bytes = 0;
         while part.done < PART_RECORDS && bytes < PART_BYTES {
             let Some(record) = records.next() else {
@@ -75,7 +74,7 @@ impl Inner {
             match written {
                 Ok(applied) => {
                     part.done += 1;
-                    part.last = Receipt::local(applied);
+                    part.receipt = part.receipt.and(Receipt::local(applied));
                 }
                 Err(error) => {
                     part.error = Some(error);
@@ -86,7 +85,7 @@ impl Inner {
         if part.done > 0
             && let Err(error) = draft.install(round)
         {
-            part = PartResult { done: 0, last: Receipt::nothing(), ended: true, error: Some(error) };
+            part = PartResult { done: 0, receipt: Receipt::nothing(), ended: true, error: Some(error) };
         }
         part
     }
