@@ -193,7 +193,7 @@ impl<S: Schema> Netabase<S> {
         self.origin.peer_id()
     }
 
-    /// Returns the current state of this node and its cluster.
+    /// Returns the current state of this node and its cluster, also after the node has [failed](Status::failure).
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -205,16 +205,13 @@ impl<S: Schema> Netabase<S> {
     /// # let directory = tempfile::tempdir().expect("a temporary directory");
     /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
     /// let status = db.status().await?;
-    /// println!("cluster {}, {} voters, leader {:?}", status.cluster, status.members.len(), status.leader);
+    /// println!("cluster {}, {} voters, leader {:?}", status.cluster, status.voters().count(), status.leader);
     /// assert_eq!(status.leader, Some(db.peer_id())); // a cluster of one leads itself
     /// # db.shutdown().await
     /// # }
     /// ```
     ///
     /// # Errors
-    /// - The reason for which the node stopped by itself: [`Error::Storage`](crate::Error::Storage),
-    ///   [`Error::Removed`](crate::Error::Removed), [`Error::Quarantined`](crate::Error::Quarantined),
-    ///   [`Error::Superseded`](crate::Error::Superseded) or [`Error::SchemaMismatch`](crate::Error::SchemaMismatch).
     /// - [`Error::ShutDown`](crate::Error::ShutDown) after a shutdown.
     /// - [`Error::NoQuorum`](crate::Error::NoQuorum) if a client reaches no member.
     pub async fn status(&self) -> Result<Status> {

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use netabase::{Event, Invite, Netabase, Role};
+use netabase::{Event, Invite, Netabase, Role, Status};
 use netabase_tests::{Note, NoteV2, StoredNote, VERSION, apply_environment, words};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -79,8 +79,9 @@ async fn node<N: StoredNote>() -> ExitCode {
                 print_line(&format!("dht {}", addresses.first().map_or_else(|| "-".to_owned(), ToString::to_string)));
             }
             "members" => {
-                let members = db.status().await.map(|status| status.members).unwrap_or_default();
-                let members: Vec<String> = members.iter().map(|member| member.peer_id.to_string()).collect();
+                let status = db.status().await.ok().filter(|status| status.failure.is_none());
+                let members: Vec<String> =
+                    status.iter().flat_map(Status::voters).map(|member| member.peer_id.to_string()).collect();
                 print_line(&format!("members {}", members.join(" ")));
             }
             "invite" => match db.invite(Role::Voter).await {

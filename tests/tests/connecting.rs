@@ -111,7 +111,7 @@ async fn a_client_switches_to_a_member_that_its_invite_does_not_name() -> netaba
     let mut changes = app.watch(Note::all()).from_round(1).await?;
     // Wait until the client's member reports the others, so that the client can store their addresses.
     let all_members_known = async {
-        while app.status().await?.members.len() < 3 {
+        while app.status().await?.voters().count() < 3 {
             tokio::task::yield_now().await;
         }
         Ok::<_, Error>(())

@@ -145,3 +145,17 @@ async fn strangers_are_counted() -> netabase::Result<()> {
     other.abort();
     db.shutdown().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_lists_learners_and_can_be_serialised() -> netabase::Result<()> {
+    let mut cluster = Cluster::<Note>::start(1).await?;
+    let learner = cluster.join(0, "learner".parse()?).await?;
+    for db in [cluster.node(0), cluster.node(learner), cluster.client().await?] {
+        let status = serde_json::json!(db.status().await?);
+        assert_eq!(status["members"][0]["role"], "voter");
+        assert_eq!(status["members"][1]["role"], "learner");
+        assert_eq!(status["members"][1]["peer_id"], cluster.peer_id(learner).to_string());
+    }
+    assert_eq!(serde_json::json!(Event::CaughtUp { round: 7 }).to_string(), r#"{"CaughtUp":{"round":7}}"#);
+    cluster.shutdown().await
+}

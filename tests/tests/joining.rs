@@ -48,7 +48,7 @@ async fn three_nodes_join_by_invite_and_reconnect_after_a_restart() -> netabase:
     b.put_record(note(2)).await?;
     let c = join_cluster(directories[2].path(), &addresses[2], &invite).await?;
     c.put_record(note(3)).await?;
-    assert_eq!(a.status().await?.members.len(), 3);
+    assert_eq!(a.status().await?.voters().count(), 3);
 
     a.shutdown().await?;
     c.put_record(note(4)).await?;
@@ -125,7 +125,7 @@ async fn a_removed_node_is_informed_and_can_join_again() -> netabase::Result<()>
     b.shutdown().await?;
     a.remove_member(removed).await?;
     let b = Netabase::<Note>::start().data_dir(directories[1].path()).listen(&there).without_waiting().await?;
-    wait_until(|| async { matches!(b.status().await, Err(Error::Removed)) }).await;
+    wait_until(|| async { matches!(b.failure(), Some(Error::Removed)) }).await;
     assert!(matches!(b.put_record(note(2)).await, Err(Error::Removed)));
     let _ = b.shutdown().await;
     assert!(matches!(Netabase::<Note>::start().data_dir(directories[1].path()).await, Err(Error::Removed)));

@@ -27,7 +27,7 @@ async fn a_cluster_grows_to_five_nodes_and_shrinks_to_three() -> netabase::Resul
         assert_eq!(cluster.node(node).get_record::<Note>(id).await?, Some(note(id)));
     }
     cluster.converged().await?;
-    assert_eq!(cluster.node(0).status().await?.members.len(), 5);
+    assert_eq!(cluster.node(0).status().await?.voters().count(), 5);
 
     // The cluster accepts writes without a minority of its nodes.
     cluster.crash(1).await;
@@ -43,7 +43,7 @@ async fn a_cluster_grows_to_five_nodes_and_shrinks_to_three() -> netabase::Resul
         let by = (0..5).find(|by| *by != gone && cluster.is_running(*by) && *by != other).unwrap_or(leader);
         cluster.node(by).remove_member(cluster.peer_id(gone)).await?;
         let handle = cluster.node(gone);
-        wait_until(|| async { matches!(handle.status().await, Err(Error::Removed)) }).await;
+        wait_until(|| async { matches!(handle.failure(), Some(Error::Removed)) }).await;
         cluster.crash(gone).await;
         assert!(
             matches!(cluster.restart(gone).await, Err(Error::Removed)),
@@ -51,7 +51,7 @@ async fn a_cluster_grows_to_five_nodes_and_shrinks_to_three() -> netabase::Resul
         );
     }
     let left = (0..5).find(|node| cluster.is_running(*node)).expect("three nodes are running");
-    assert_eq!(cluster.node(left).status().await?.members.len(), 3);
+    assert_eq!(cluster.node(left).status().await?.voters().count(), 3);
     cluster.node(left).put_record(note(300)).await?;
     cluster.converged().await?;
     for id in (0..50).chain(100..104).chain([200, 300]) {

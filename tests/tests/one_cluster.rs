@@ -15,7 +15,7 @@ async fn cluster_of(db: &Netabase<Note>) -> String {
 
 /// Returns the error with which a node has stopped, or an empty string while it is running.
 async fn failure(db: &Netabase<Note>) -> String {
-    db.status().await.err().map_or_else(String::new, |error| error.to_string())
+    db.status().await.expect("a node that has failed has a status").failure.unwrap_or_default()
 }
 
 /// Three founders and four nodes that joined with invites. Two founders lose their disks while the third one is down.
@@ -104,7 +104,7 @@ async fn a_longer_list_of_founders_adds_voters() -> netabase::Result<()> {
         assert_eq!(cluster_of(db).await, cluster);
         assert_eq!(db.get_record::<Note>(1).await?, Some(Note::of(1)));
     }
-    wait_until(async || nodes[0].status().await.is_ok_and(|status| status.members.len() == 3)).await;
+    wait_until(async || nodes[0].status().await.is_ok_and(|status| status.voters().count() == 3)).await;
     shut_down(nodes).await
 }
 
@@ -229,7 +229,7 @@ async fn recover_alone_takes_effect_once() -> netabase::Result<()> {
     survivor.shutdown().await?;
     let survivor = start().await?;
     assert_eq!(cluster_of(&survivor).await, cluster);
-    wait_until(async || survivor.status().await.is_ok_and(|status| status.members.len() == 3)).await;
+    wait_until(async || survivor.status().await.is_ok_and(|status| status.voters().count() == 3)).await;
     write_until_accepted(&survivor, 2).await?;
     wait_until(async || matches!(nodes[0].get_record::<Note>(2).await, Ok(Some(_)))).await;
     let other = "00000000000000000000000000000000";

@@ -5,7 +5,7 @@ use libp2p::PeerId;
 /// Something that happened to this node or to its cluster, as this node sees it.
 ///
 /// Read events with `db.events()`. The current state is in `db.status()`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub enum Event {
     /// This node is connected to another one.

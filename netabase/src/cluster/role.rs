@@ -1,12 +1,16 @@
 //! The roles of a peer in its cluster.
 
 use std::fmt;
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
 
 /// The role of a peer in its cluster, or the role that an invite grants.
 // The order of the variants is part of an invite's bytes: add new ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Role {
     /// Holds a full copy and votes.
@@ -26,6 +30,18 @@ impl fmt::Display for Role {
             Role::Learner => "learner",
             Role::Client => "client",
             Role::Reader => "reader",
+        })
+    }
+}
+
+impl FromStr for Role {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let roles = [Role::Voter, Role::Learner, Role::Client, Role::Reader];
+        roles.into_iter().find(|role| text.eq_ignore_ascii_case(&role.to_string())).ok_or_else(|| Error::InvalidCall {
+            call: "parse",
+            reason: format!("`{text}` is not a role: write `voter`, `learner`, `client` or `reader`"),
         })
     }
 }

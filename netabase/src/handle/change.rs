@@ -37,7 +37,8 @@ use crate::storage::ChangePosition;
 /// # db.shutdown().await
 /// # }
 /// ```
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(bound = "R: Serialize, R::Key: Serialize")]
 pub enum Change<R: Record> {
     /// A record was stored.
     #[non_exhaustive]

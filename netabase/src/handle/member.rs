@@ -50,6 +50,13 @@ impl<S: Schema> Netabase<S> {
         self.origin.node("invite")?.invite(role).await
     }
 
+    /// Returns why this member of a cluster has stopped by itself: [`Error::Storage`], [`Error::Removed`],
+    /// [`Error::Quarantined`], [`Error::Superseded`] or [`Error::SchemaMismatch`]. `None` while it runs, and on a client.
+    #[must_use]
+    pub fn failure(&self) -> Option<Error> {
+        self.origin.node("failure").ok()?.failure()
+    }
+
     /// Revokes an invite, so that it can no longer be used to join. A member that has already used it stays.
     ///
     /// ```no_run

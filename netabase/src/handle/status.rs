@@ -25,7 +25,7 @@ mod private_network;
 /// [`Netabase::status`](crate::Netabase::status).
 ///
 /// On a client, the values are those of the member that it uses.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Status {
     /// The id of this node or client.
@@ -35,9 +35,13 @@ pub struct Status {
     /// The role of this node or client. In a private network, every node is a [`Role::Learner`]: it has a copy of all
     /// records and no vote.
     pub role: Role,
+    /// Why this node has stopped by itself, and what to do. `None` while it runs. A stopped node has no vote, no leader and no
+    /// connections, and the other values are its last ones.
+    pub failure: Option<String>,
     /// The leader; `None` if this node follows none. Writes then wait.
     pub leader: Option<PeerId>,
-    /// The voters, in the order in which the cluster numbers them. Learners and clients are not listed.
+    /// The voters, in the order in which the cluster numbers them, and then the learners. A new voter is a learner until
+    /// it has its vote. Clients are not listed.
     pub members: Vec<MemberStatus>,
     /// How often the list of voters has changed.
     pub epoch: u64,
@@ -83,12 +87,19 @@ pub struct Status {
     pub records: Vec<RecordStatus>,
 }
 
+impl Status {
+    /// Returns the members that vote.
+    pub fn voters(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.members.iter().filter(|member| member.role == Role::Voter)
+    }
+}
+
 /// The version in which a record type is written, and why it is not the newest one.
 ///
 /// To upgrade, restart one member after the other with the new program. While some member cannot read the new version,
 /// the cluster writes the old one, and you can roll back. After that, it writes the new version, refuses old programs,
 /// and converts the stored records in the background.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct RecordStatus {
     /// The stored name of the record type.
@@ -96,7 +107,7 @@ pub struct RecordStatus {
     /// The newest version that this program knows.
     pub newest: u8,
     /// The version that the cluster writes. `None` if some member does not know the record type, so it cannot be
-    /// written yet.
+    /// written yet, and after the records of a retired type were removed.
     pub active: Option<u8>,
     /// The oldest version of the stored records. Equal to `active` when all are converted. `None` on a client.
     pub oldest: Option<u8>,
@@ -108,7 +119,7 @@ pub struct RecordStatus {
 }
 
 /// The state of a member, as reported by this node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct MemberStatus {
     /// The id of the member.
@@ -123,7 +134,7 @@ pub struct MemberStatus {
 }
 
 /// A node with which this one exchanges eventually consistent records.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct PeerStatus {
     /// The id of the other node.
@@ -133,6 +144,13 @@ pub struct PeerStatus {
     /// The number of writes that this node has and the other one lacked when it last asked for them. A connected node
     /// asks every few seconds. `None` if it has not asked since this node started.
     pub missing_writes: Option<u64>,
+}
+
+/// Returns the voters, and then the other nodes as learners.
+#[cfg(feature = "client")]
+fn with_roles(voters: &[PeerId], nodes: &[PeerId]) -> Vec<(PeerId, Role)> {
+    let learners = nodes.iter().filter(|node| !voters.contains(node)).map(|node| (*node, Role::Learner));
+    voters.iter().map(|voter| (*voter, Role::Voter)).chain(learners).collect()
 }
 
 fn known(catalog: &Catalog) -> impl Iterator<Item = (RecordId, String, u8)> {

@@ -210,6 +210,12 @@ impl Node {
         self.with_files(|files| Arc::clone(&files.replica))
     }
 
+    /// Returns the replica and the eventually consistent records, even if their records must no longer be read.
+    pub(crate) fn status_sources(&self) -> Result<(Arc<Replica>, Option<ExchangedRecords>)> {
+        let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
+        files.as_ref().map(|files| (Arc::clone(&files.replica), files.eventual.clone())).ok_or(Error::ShutDown)
+    }
+
     fn with_files<T>(&self, look: impl FnOnce(&OpenFiles) -> T) -> Result<T> {
         // These failures mean that the local records are wrong or obsolete. After any other failure they stay readable.
         if let Some(failure @ (NodeFailure::Quarantined { .. } | NodeFailure::Superseded { .. })) = self.failure.get() {

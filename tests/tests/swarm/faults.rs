@@ -113,9 +113,9 @@ pub(super) async fn repair<S: Schema>(cluster: &mut Cluster<S>) -> netabase::Res
         let db = cluster.node(node);
         if cluster.log_disk(node).syncs_failed() + cluster.store_disk(node).syncs_failed() > 0 {
             // The node stops by itself after a failed sync, but may need a moment.
-            wait_until(|| async { db.status().await.is_err() }).await;
+            wait_until(|| async { db.failure().is_some() }).await;
         }
-        if db.status().await.is_err() {
+        if db.failure().is_some() {
             cluster.crash(node).await;
         }
     }

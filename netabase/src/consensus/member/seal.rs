@@ -52,7 +52,8 @@ impl ConsensusTask {
             return;
         }
         let Some(first) = self.select_first_candidate(&voters) else { return };
-        tracing::info!(epoch = roster.epoch, ?voters, ?first, "sealing the epoch");
+        let peers: Vec<PeerId> = voters.iter().filter_map(peer_of).collect();
+        tracing::info!(epoch = roster.epoch, voters = ?peers, first = ?peer_of(&first), "sealing the epoch");
         self.proposer.seal(Batch::seal(Seal { epoch: roster.epoch, voters, first }));
     }
 

@@ -13,9 +13,11 @@ use crate::testing::fixture::Item;
 use crate::testing::{Cluster, Unsynced};
 
 async fn failure(handle: &Netabase<Item>) -> String {
-    until(|| futures::executor::block_on(handle.status()).is_err()).await;
-    match handle.status().await {
-        Err(error @ Error::Storage { .. }) => error.to_string(),
+    until(|| handle.failure().is_some()).await;
+    let status = handle.status().await.unwrap();
+    assert_eq!((status.failure, status.leader), (handle.failure().map(|error| error.to_string()), None));
+    match handle.failure() {
+        Some(error @ Error::Storage { .. }) => error.to_string(),
         other => panic!("not a storage error: {other:?}"),
     }
 }

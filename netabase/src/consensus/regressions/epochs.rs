@@ -204,7 +204,7 @@ async fn a_lagging_node_does_not_become_a_voter() {
     cluster.node(0).put_record(item(1_000)).await.unwrap();
     // The leader has received some heartbeat answers of the node by now.
     until(|| received.load(Ordering::Relaxed) > 20).await;
-    assert_eq!(cluster.node(0).status().await.unwrap().members.len(), 1);
+    assert_eq!(cluster.node(0).status().await.unwrap().voters().count(), 1);
     assert_eq!(cluster.node(joining).status().await.unwrap().role, Role::Learner);
     cluster.fabric().set_filter(None);
     until(|| cluster.local_status(joining).votes).await;
@@ -250,7 +250,7 @@ async fn a_removed_leader_serves_until_the_next_epoch_runs() {
     cluster.crash(leader).await;
     put_until_acknowledged(&cluster, stays, 2).await;
     assert_eq!(cluster.node(stays).get_record::<Item>(1_u64).await.unwrap(), Some(item(1)));
-    assert_eq!(cluster.node(stays).status().await.unwrap().members.len(), 1);
+    assert_eq!(cluster.node(stays).status().await.unwrap().voters().count(), 1);
     cluster.crash(stays).await;
 }
 

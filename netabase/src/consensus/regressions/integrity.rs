@@ -74,7 +74,7 @@ async fn a_node_contradicted_by_a_majority_is_quarantined_until_rebuilt() {
 
     let read = cluster.node(victim).get_record::<Item>(2_u64).await;
     assert!(matches!(read, Err(Error::Quarantined { .. })), "{read:?}");
-    assert!(matches!(cluster.node(victim).status().await, Err(Error::Quarantined { .. })));
+    assert!(matches!(cluster.node(victim).failure(), Some(Error::Quarantined { .. })));
     let mut told = Vec::new();
     while let Some(event) = events.next().await {
         told.push(event);

@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 
-use super::{MemberStatus, RecordStatus, Status, known};
+use super::{MemberStatus, RecordStatus, Status, known, with_roles};
 use crate::client::Shared;
 use crate::client_server::Permission;
 use crate::cluster::Role;
@@ -12,12 +12,9 @@ use crate::network::Refused;
 /// Returns the status that the member reports about itself and the cluster.
 pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
     let welcome = client.greet().await?;
-    let member = |peer_id: PeerId| MemberStatus {
-        peer_id,
-        role: Role::Voter,
-        connected: client.is_connected(peer_id),
-        applied_round: None,
-    };
+    let nodes: Vec<PeerId> = welcome.members.iter().map(|(peer, _)| *peer).collect();
+    let member =
+        |(peer_id, role)| MemberStatus { peer_id, role, connected: client.is_connected(peer_id), applied_round: None };
     Ok(Status {
         peer_id: client.peer_id,
         cluster: client.target.cluster.to_string(),
@@ -25,8 +22,9 @@ pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
             Permission::Write => Role::Client,
             Permission::Read => Role::Reader,
         },
+        failure: None,
         leader: welcome.leader,
-        members: welcome.voters.into_iter().map(member).collect(),
+        members: with_roles(&welcome.voters, &nodes).into_iter().map(member).collect(),
         epoch: welcome.epoch,
         listen_addresses: Vec::new(),
         dht_addresses: Vec::new(),

@@ -3,38 +3,42 @@
 use libp2p::PeerId;
 
 use super::private_network::peers;
-use super::{MemberStatus, RecordStatus, Status, known};
+use super::{MemberStatus, RecordStatus, Status, known, with_roles};
 use crate::cluster::Role;
 use crate::consensus::{Replica, peer_of};
 use crate::error::Result;
+use crate::eventual::ClusterNodes as _;
 use crate::node::Node;
 use crate::schema::{Catalog, RecordId};
 
 /// Returns the status of a member.
 pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
-    if let Some(failure) = node.failure() {
-        return Err(failure);
+    let (replica, eventual) = node.status_sources()?;
+    let (failure, mut local_status) = (node.failure(), node.local_status());
+    if failure.is_some() {
+        (local_status.votes, local_status.leader, local_status.peers) = (false, None, Default::default());
     }
-    let replica = node.replica()?;
-    let local_status = node.local_status();
+    let voters: Vec<PeerId> = local_status.voters.iter().copied().collect();
     let applied_round = local_status.applied.max(replica.applied());
-    let member = |&peer_id: &PeerId| {
+    let member = |(peer_id, role)| {
         let told = local_status.peers.get(&peer_id).copied();
         let own = peer_id == node.peer_id;
         MemberStatus {
             peer_id,
-            role: Role::Voter,
+            role,
             connected: own || told.is_some(),
             applied_round: if own { Some(applied_round) } else { told.flatten().filter(|_| local_status.leads) },
         }
     };
-    let eventual = node.eventual()?;
+    // The disk of a stopped node may be unreadable.
+    let eventual = eventual.filter(|_| failure.is_none());
     Ok(Status {
         peer_id: node.peer_id,
         cluster: node.cluster.to_string(),
         role: if local_status.votes { Role::Voter } else { Role::Learner },
+        failure: failure.map(|failure| failure.to_string()),
         leader: local_status.leader,
-        members: local_status.voters.iter().map(member).collect(),
+        members: with_roles(&voters, &replica.list()).into_iter().map(member).collect(),
         epoch: local_status.epoch.0,
         listen_addresses: node.network.listen_addresses(),
         dht_addresses: node.network.dht_addresses(),

@@ -32,6 +32,7 @@ pub(in crate::handle) fn of_private_node(node: &PrivateNode) -> Result<Status> {
         peer_id: node.peer_id,
         cluster: node.network_id.to_string(),
         role: Role::Learner,
+        failure: None,
         leader: None,
         members: Vec::new(),
         epoch: 0,
