@@ -15,6 +15,7 @@ mod explain;
 mod json;
 mod local_node;
 mod origin;
+mod page;
 mod pipeline;
 mod read;
 mod status;
@@ -75,6 +76,7 @@ pub use self::explain::QueryPlan;
 pub use self::json::{JsonChange, JsonChanges, JsonQuery, JsonRecords, typescript};
 use self::local_node::LocalNode;
 use self::origin::Origin;
+pub use self::page::{Page, PageToken};
 #[cfg(feature = "dht")]
 use self::published::Progress;
 #[cfg(feature = "dht")]
@@ -125,7 +127,7 @@ use crate::schema::Schema;
 ///
 /// - Get a handle: [`start`](Self::start) a node, or [`connect`](Self::connect) to a cluster.
 /// - Read: [`get_record`](Self::get_record), [`get_records`](Self::get_records), [`query`](Self::query),
-///   [`first`](Self::first), [`count`](Self::count), and [`stream`](Self::stream) for results that do not fit into
+///   [`first`](Self::first), [`page`](Self::page), [`count`](Self::count), and [`stream`](Self::stream) for results that do not fit into
 ///   memory.
 /// - Write: [`put_record`](Self::put_record), [`insert_record`](Self::insert_record),
 ///   [`update_record`](Self::update_record), [`remove_record`](Self::remove_record), and

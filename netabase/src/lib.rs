@@ -243,8 +243,8 @@ pub use schema::{
 pub use crate::{
     cluster::{Event, Role},
     handle::{
-        Answer, Change, Changes, ContentHash, Cursor, Events, MemberStatus, Netabase, PeerStatus, QueryPlan,
-        RecordStatus, Records, Status, Watch,
+        Answer, Change, Changes, ContentHash, Cursor, Events, MemberStatus, Netabase, Page, PageToken, PeerStatus,
+        QueryPlan, RecordStatus, Records, Status, Watch,
     },
     network::{Identity, Refused},
 };

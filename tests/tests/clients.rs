@@ -358,3 +358,26 @@ async fn a_thousand_callers_share_one_client() -> netabase::Result<()> {
     }
     cluster.shutdown().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_token_works_on_other_handles_after_its_record_was_removed() -> netabase::Result<()> {
+    let cluster = Cluster::<Note>::start(3).await?;
+    let handles = [cluster.node(0), cluster.client().await?, cluster.node(1)];
+    let mut earlier = Some(serde_json::from_str(r#""damaged""#).expect("a string"));
+    for query in [Note::all(), Note::all().reverse(), Note::by_writer(..), Note::by_writer(..).reverse()] {
+        let refused = handles[0].page(query.clone(), earlier.take()).await;
+        assert!(matches!(refused, Err(Error::InvalidCall { call: "page", .. })), "{refused:?}");
+        handles[0].put_records((0..12).map(Note::of)).await?;
+        let expected = handles[0].query(query.clone()).await?;
+        let mut token = None;
+        for (db, expected) in handles.iter().zip(expected.chunks(4)) {
+            earlier.clone_from(&token);
+            let page = db.linearizable().page(query.clone().limit(4), token).await?;
+            assert_eq!(page.records, expected);
+            db.remove_record::<Note>(expected[3].id).await?;
+            token = page.next.map(|next| next.to_string().parse()).transpose()?;
+        }
+        assert_eq!(token, None);
+    }
+    cluster.shutdown().await
+}

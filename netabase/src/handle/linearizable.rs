@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::origin::Origin;
-use super::{Answer, Netabase, Records};
+use super::{Answer, Netabase, Page, PageToken, Records};
 use crate::error::Error;
 use crate::schema::{Agreed, IntoKey, Query, RecordOf, Schema};
 use crate::tasks::time;
@@ -152,6 +152,14 @@ impl<S: Schema> Linearizable<S> {
     /// As for [`Linearizable::get_record`].
     pub fn stream<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<Records<R>> {
         self.read(move |db| Answer::ready(Ok(db.stream(query))))
+    }
+
+    /// Returns a page of the records that a query selects, like [`Netabase::page`].
+    ///
+    /// # Errors
+    /// As for [`Netabase::page`] and [`get_record`](Self::get_record).
+    pub fn page<R: RecordOf<S> + Agreed>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Page<R>> {
+        self.read(move |db| db.page(query, token))
     }
 
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&Netabase<S>) -> Answer<T> + Send + 'static) -> Answer<T> {

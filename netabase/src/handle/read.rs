@@ -100,7 +100,7 @@ impl<S: Schema> Netabase<S> {
     /// Returns the records that a query selects, in the order of the query.
     ///
     /// All records are read at the same moment, and returned in one `Vec`. Use [`stream`](Self::stream) if they may not
-    /// fit into memory. To read page by page, pass the last record of a page to [`Query::after_record`].
+    /// fit into memory. To read page by page, use [`page`](Self::page).
     ///
     /// ```
     /// # use netabase::prelude::*;

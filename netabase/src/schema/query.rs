@@ -83,6 +83,11 @@ impl<R: Record> Query<R> {
         self
     }
 
+    /// Returns only records after this position.
+    pub(crate) fn after_position(self, after: After) -> Self {
+        Query { after: Some(after), is_past_end: false, ..self }
+    }
+
     /// The name of the index that the query reads. `None` if it reads by key.
     pub(crate) fn index(&self) -> Option<&'static str> {
         self.index
