@@ -185,3 +185,77 @@ async fn a_node_with_rules_exchanges_nothing_with_an_older_copy() -> netabase::R
     app.shutdown().await?;
     node.shutdown().await
 }
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// `NETABASE_CLIENT_RESTARTS` (60) sets the number of clients.
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_a_shared_invite_leave_nothing_in_the_cluster() -> netabase::Result<()> {
+    let directory = TempDir::new().expect("a temporary directory can be created");
+    let db = found_cluster(directory.path()).await?;
+    let invite = db.shared_invite(Role::Client, HOUR).await?.to_string();
+    let members = async || {
+        Ok::<_, Error>(db.status().await?.members.into_iter().map(|member| member.peer_id).collect::<Vec<_>>())
+    };
+    let before = members().await?;
+    let restarts = std::env::var("NETABASE_CLIENT_RESTARTS").ok().and_then(|number| number.parse().ok()).unwrap_or(60);
+    // More of them run at the same time than one identity may have connections.
+    let mut running = std::collections::VecDeque::new();
+    for id in 0..restarts {
+        let job = Netabase::<Note>::connect(invite.parse()?).await?;
+        job.put_record(note(id)).await?;
+        running.push_back(job);
+        running.drain(..running.len().saturating_sub(12));
+    }
+    assert_eq!(db.count(Note::all()).await?, restarts);
+    assert_eq!(members().await?, before);
+    assert_eq!(db.status().await?.refused.connections, 0);
+    let removed = db.remove_member(running[0].peer_id()).await;
+    assert!(matches!(removed, Err(Error::InvalidCall { .. })), "a client has become a member: {removed:?}");
+    db.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shared_invite_survives_its_node_and_ends_when_it_expires_or_is_revoked() -> netabase::Result<()> {
+    let directory = TempDir::new().expect("a temporary directory can be created");
+    let first = found_cluster(&directory.path().join("a")).await?;
+    let invite = first.shared_invite(Role::Client, HOUR).await?;
+    let tuning = netabase::Tuning::default().request_timeout(Duration::from_secs(2));
+    let job = Netabase::<Note>::connect(invite.clone()).tuning(tuning).await?;
+    refusal_reason(Netabase::<Note>::connect(invite.clone()).identity(Identity::generate()).await);
+    assert!(matches!(first.shared_invite(Role::Voter, HOUR).await, Err(Error::InvalidCall { .. })));
+
+    let start = Netabase::<Note>::start().data_dir(directory.path().join("b")).listen(address());
+    let second = start.join(first.invite(Role::Voter).await?).await?;
+    wait_until(async || job.status().await.is_ok_and(|status| status.members.iter().all(|member| member.connected)))
+        .await;
+    second.remove_member(first.peer_id()).await?;
+    wait_until(async || first.failure().is_some() && job.put_record(note(1)).await.is_ok()).await;
+
+    let brief = second.shared_invite(Role::Reader, Duration::from_secs(5)).await?;
+    let reader = Netabase::<Note>::connect(brief.clone()).tuning(tuning).await?;
+    assert!(matches!(reader.put_record(note(2)).await, Err(Error::NotAuthorized { .. })));
+    second.revoke(&invite).await?;
+    assert!(job.get_record::<Note>(1).await.is_err());
+    wait_until(async || reader.get_record::<Note>(1).await.is_err_and(|error| error.to_string().contains("expired")))
+        .await;
+    assert!(refusal_reason(Netabase::<Note>::connect(brief).await).contains("expired"));
+    second.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_learns_that_it_is_slowed_down() -> netabase::Result<()> {
+    let directory = TempDir::new().expect("a temporary directory can be created");
+    let limits = netabase::NetworkLimits::default().requests_per_second_max(10);
+    let db = Netabase::<Note>::start().data_dir(directory.path()).listen(address()).network_limits(limits).await?;
+    let client = Netabase::<Note>::connect(db.invite(Role::Client).await?).await?;
+    let mut events = client.events();
+    let slowed_down =
+        async { while !matches!(events.next().await.expect("the client runs"), netabase::Event::SlowedDown { .. }) {} };
+    tokio::select! {
+        () = slowed_down => {}
+        () = wait_until(async || client.get_record::<Note>(1).await.is_err()) => panic!("a read has failed"),
+    }
+    assert!(db.status().await?.refused.too_fast > 0);
+    db.shutdown().await
+}

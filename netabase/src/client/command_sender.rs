@@ -25,6 +25,8 @@ use crate::tasks::{self, time};
 
 /// How long a member may take to report outcomes. It is longer than the member itself waits for them.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a client that stops waits until a member has received its last request.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often to check for commands that must be sent again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a member did not accept commands.
@@ -99,16 +101,21 @@ impl CommandSender {
                     None => answer.await,
                 };
                 command_sender.shared.leave_if_failed(member, &answer);
-                command_sender.on_answer(&outgoing, answer);
+                command_sender.on_answer(member, &outgoing, answer);
                 command_sender.returned.notify_one();
             });
         }
     }
 
-    fn on_answer(&self, outgoing: &[OutgoingCommand], answer: Result<Submitted, RequestFailure>) {
+    fn on_answer(
+        &self,
+        member: CurrentMember,
+        outgoing: &[OutgoingCommand],
+        answer: Result<Submitted, RequestFailure>,
+    ) {
         let submitter = &self.shared.submitter;
         match answer {
-            Ok(submitted) if submitted.settled.len() == outgoing.len() => self.on_settled(outgoing, submitted),
+            Ok(submitted) if submitted.settled.len() == outgoing.len() => self.on_settled(member, outgoing, submitted),
             // The member may have accepted the commands.
             Ok(_) | Err(RequestFailure::Lost) => {}
             Err(failure) => {
@@ -122,13 +129,14 @@ impl CommandSender {
         }
     }
 
-    fn on_settled(&self, outgoing: &[OutgoingCommand], submitted: Submitted) {
+    fn on_settled(&self, member: CurrentMember, outgoing: &[OutgoingCommand], submitted: Submitted) {
         self.shared.note_seen(submitted.applied);
         let mut answers = Vec::new();
         for (outgoing, settled) in outgoing.iter().zip(submitted.settled) {
             let reply = match settled {
                 CommandStatus::Opened(session) => {
                     if let Some(CommandKey::Opening(nonce)) = name(outgoing) {
+                        *self.shared.session_member() = Some(member.peer);
                         answers.push(CommandAnswer::Opened { nonce, session });
                     }
                     continue;
@@ -161,6 +169,14 @@ impl CommandSender {
 
     fn pause(&self) {
         self.not_before.set(Some(Instant::now() + PAUSE));
+    }
+}
+
+impl Shared {
+    /// Ends the session of a client that stops. Otherwise the cluster keeps it until newer ones replace it.
+    pub(super) async fn close_session(&self) {
+        let Some(member) = self.session_member().take() else { return };
+        let _ = self.ask_peer::<()>(member, &Request::Close, CLOSE_TIMEOUT).await;
     }
 }
 

@@ -122,7 +122,7 @@ impl MemberSelector {
             looks
         });
         let shared = Arc::clone(&self.shared);
-        let mut leaderless = 0;
+        let (mut leaderless, mut delayed) = (0, welcome.delayed_requests);
         loop {
             let has_refused_commands = tokio::select! {
                 biased;
@@ -143,6 +143,12 @@ impl MemberSelector {
             };
             shared.on_welcome(&welcome);
             self.follow(&welcome);
+            let requests =
+                welcome.delayed_requests.saturating_sub(std::mem::replace(&mut delayed, welcome.delayed_requests));
+            if requests > 0 {
+                tracing::warn!(%peer, requests, "the member delays requests, because this client sends too many");
+                shared.event_bus.publish(&Event::SlowedDown { requests });
+            }
             leaderless = if welcome.leader.is_none() { leaderless + 1 } else { 0 };
             if leaderless >= LEADERLESS_MAX || (leaderless > 0 && has_refused_commands) {
                 if self.prefer_member_with_leader(peer).await {

@@ -1,7 +1,7 @@
 //! The state that the handle and the client's thread share: the current member, and what the client has seen.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use libp2p::PeerId;
@@ -51,6 +51,8 @@ pub(crate) struct Shared {
     pub(super) timeout: Duration,
     pub(super) connection: watch::Sender<ConnectionState>,
     seen: AtomicU64,
+    /// The member through which the session was opened.
+    session_member: Mutex<Option<PeerId>>,
     record_bytes_max: AtomicUsize,
     /// The version in which each record type is written, as last reported by the member.
     active: Mutex<SortedMap<RecordId, u8>>,
@@ -92,6 +94,7 @@ impl Shared {
             timeout,
             connection: watch::Sender::new(ConnectionState::Looking),
             seen: AtomicU64::new(0),
+            session_member: Mutex::default(),
             record_bytes_max: AtomicUsize::new(0),
             active: Mutex::default(),
             eventual: Mutex::default(),
@@ -116,6 +119,10 @@ impl Shared {
     /// Returns the greatest round that the handle has seen.
     pub(crate) fn seen(&self) -> Round {
         self.seen.load(Ordering::Acquire)
+    }
+
+    pub(super) fn session_member(&self) -> MutexGuard<'_, Option<PeerId>> {
+        self.session_member.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn note_seen(&self, round: Round) {

@@ -123,7 +123,8 @@ impl Client {
         let members: Vec<String> = self.shared.target.members.iter().map(member).collect();
         Error::Network {
             reason: format!(
-                "no member of the cluster could be reached, at {}: check that one is running and reachable from here",
+                "no member of the cluster could be reached, at {}: check that one is running and reachable from here, \
+                 and that the invite was not revoked",
                 members.join(", ")
             ),
         }
@@ -174,6 +175,7 @@ async fn run(parts: ClientParts, ready: oneshot::Sender<Result<Arc<Shared>>>, st
         _ = stopped => {}
     }
     shared.close();
+    shared.close_session().await;
 }
 
 async fn open(

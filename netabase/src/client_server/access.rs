@@ -92,9 +92,19 @@ fn allows(record: RecordId, rule: impl FnOnce() -> bool) -> bool {
 /// A client whose request is being served.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
+    /// With a shared invite, this id is derived from the connection.
     pub(super) peer: PeerId,
+    /// The identity of the shared invite, if the client uses one.
+    pub(super) shared: Option<PeerId>,
     pub(super) permission: Permission,
     pub(super) access: Access,
+}
+
+/// Returns an id for one of the clients that share an identity. No peer has its key.
+pub(super) fn derived_id(shared: PeerId, number: u64) -> PeerId {
+    let hash = blake3::Hasher::new().update(&shared.to_bytes()).update(&number.to_be_bytes()).finalize();
+    PeerId::from_bytes(&[&[0, 32], &hash.as_bytes()[..]].concat())
+        .expect("an identity multihash of 32 bytes is a peer id")
 }
 
 /// The clients that are logged in.

@@ -41,6 +41,8 @@ pub(crate) enum Request {
     /// Makes a write to an eventually consistent record: `Option<Outcome>`. With `replaces`, only if the current value has
     /// this hash. Otherwise the answer is `None`.
     Write { id: WriteId, replaces: Option<ValueHash>, write: Write },
+    /// Ends the session that the client has opened through this member: `()`.
+    Close,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +122,8 @@ pub(crate) struct Welcome {
     pub(crate) active: SortedMap<RecordId, u8>,
     /// The version in which this member returns each type of eventually consistent records: that of its program.
     pub(crate) eventual: SortedMap<RecordId, u8>,
+    /// How many requests of this client had to wait for its rate limit so far.
+    pub(crate) delayed_requests: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The thread of the client server: receives requests, serves each in a task of its own, and removes expired leases.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,16 +10,17 @@ use libp2p::PeerId;
 use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use super::access::{Client, Logins, Rules};
+use super::access::{Client, Logins, Rules, derived_id};
 use super::lease::Leases;
 use super::message::{Confirmed, Hello, Read, Request, ServerError, Step, Welcome};
 use super::read::stopping_error;
 use super::transact::Writes;
 use super::write::RecentWrites;
 use super::{COMMANDS_IN_PROGRESS_MAX, Permission, REQUESTS_MAX};
-use crate::cluster::{Round, Submitter};
+use crate::cluster::{Invite, Round, Submitter};
 use crate::collections::SortedMap;
-use crate::consensus::{Addresses, LocalStatus, ReadQueue, Replica, member_id};
+use crate::command::SessionId;
+use crate::consensus::{Addresses, LocalStatus, ReadQueue, Replica, invite_of, member_id};
 use crate::error::Result;
 use crate::event::Hub;
 use crate::eventual::EventualRecords;
@@ -121,9 +122,20 @@ pub(super) struct ClientRequestHandler {
     logins: RefCell<Logins>,
     pub(super) leases: RefCell<Leases>,
     pub(super) recent_writes: RefCell<RecentWrites>,
+    /// The sessions that clients have opened through this member, oldest first.
+    pub(super) sessions: RefCell<VecDeque<(PeerId, SessionId)>>,
     pub(super) long_reads: Semaphore,
     /// The unanswered requests and commands of each client that has any.
     in_progress: Rc<RefCell<HashMap<PeerId, Load>>>,
+}
+
+/// The [`Client`] of a request, before its login is checked.
+#[derive(Clone, Copy)]
+struct Sender {
+    peer: PeerId,
+    shared: Option<PeerId>,
+    permission: Permission,
+    delayed_requests: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -166,6 +178,7 @@ impl ClientRequestHandler {
             logins: RefCell::new(Logins::new(rules)),
             leases: RefCell::default(),
             recent_writes: RefCell::default(),
+            sessions: RefCell::default(),
             long_reads: Semaphore::new(LONG_READS_MAX),
             in_progress: Rc::default(),
         }
@@ -173,7 +186,7 @@ impl ClientRequestHandler {
 
     /// Serves a request in a task of its own.
     fn begin(self: &Rc<Self>, inbound: Inbound) {
-        let Inbound { from, payload, reply, .. } = inbound;
+        let Inbound { from, connection, delayed_requests, payload, reply, .. } = inbound;
         if self.local_status.borrow().rebuilding {
             reply.refuse("this node is fetching all records again");
             return;
@@ -183,7 +196,17 @@ impl ClientRequestHandler {
             send::<()>(reply, Err(ServerError::Removed));
             return;
         }
-        let Some(permission) = roster.member(&id).and_then(|member| Permission::of(member.role)) else {
+        let (role, shared) = match roster.member(&id) {
+            Some(member) => (Some(member.role), None),
+            None => match invite_of(&from).and_then(|invite| roster.shared_invite(&invite)) {
+                Some((_, expires_at_ms)) if Invite::has_expired(expires_at_ms) => {
+                    return reply.refuse("the shared invite has expired: ask for a new one");
+                }
+                invite => (invite.map(|(role, _)| role), Some(from)),
+            },
+        };
+        let peer = shared.map_or(from, |shared| derived_id(shared, connection));
+        let Some(permission) = role.and_then(Permission::of) else {
             reply.refuse("not a client of this cluster");
             return;
         };
@@ -192,28 +215,29 @@ impl ClientRequestHandler {
             reply.refuse("not a valid request");
             return;
         };
-        let Some(in_progress) = self.load(from, Load { requests: 1, commands: 0 }) else {
+        let Some(in_progress) = self.load(peer, Load { requests: 1, commands: 0 }) else {
             self.network.refusals().count(RefusalReason::TooFast);
             reply.refuse("too many unanswered requests");
             return;
         };
         let handler = Rc::clone(self);
         tasks::spawn_local(async move {
-            handler.answer(from, permission, request, reply).await;
+            handler.answer(Sender { peer, shared, permission, delayed_requests }, request, reply).await;
             drop(in_progress);
         });
     }
 
-    async fn answer(&self, from: PeerId, permission: Permission, request: Request, reply: Reply) {
+    async fn answer(&self, sender: Sender, request: Request, reply: Reply) {
+        let Sender { peer, shared, permission, .. } = sender;
         // Read rows only for a client that has received its earlier answers: a slow client must not make this thread
         // collect them without limit.
         reply.room().await;
         if let Request::Hello(hello) = &request {
-            let log_in = || self.logins.borrow_mut().log_in(Instant::now(), from, &hello.token);
-            return send(reply, self.hello(permission, hello).and_then(|welcome| log_in().map(|()| welcome)));
+            let log_in = || self.logins.borrow_mut().log_in(Instant::now(), peer, &hello.token);
+            return send(reply, self.hello(sender, hello).and_then(|welcome| log_in().map(|()| welcome)));
         }
-        let client = match self.logins.borrow().access(Instant::now(), from) {
-            Ok(access) => Client { peer: from, permission, access },
+        let client = match self.logins.borrow().access(Instant::now(), peer) {
+            Ok(access) => Client { peer, shared, permission, access },
             Err(error) => return send::<()>(reply, Err(error)),
         };
         let client = &client;
@@ -251,10 +275,15 @@ impl ClientRequestHandler {
                 send(reply, Ok(()));
             }
             Request::Write { id, replaces, write } => send(reply, self.write(client, id, replaces, write).await),
+            Request::Close => {
+                self.close_sessions(client);
+                send(reply, Ok(()));
+            }
         }
     }
 
-    fn hello(&self, permission: Permission, hello: &Hello) -> Result<Welcome, ServerError> {
+    fn hello(&self, sender: Sender, hello: &Hello) -> Result<Welcome, ServerError> {
+        let Sender { permission, delayed_requests, .. } = sender;
         if hello.cluster != self.cluster {
             return Err(ServerError::OtherCluster { cluster: self.cluster });
         }
@@ -289,6 +318,7 @@ impl ClientRequestHandler {
             active: versions.all_active(),
             eventual,
             known: local_status.known,
+            delayed_requests,
         })
     }
 

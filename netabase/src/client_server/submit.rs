@@ -21,6 +21,8 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long commands wait for a leader. Then the client is told to use another member. If the client timed out by
 /// itself, it could not know that no leader had received the commands.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// For how many sessions a member keeps the client that has opened them.
+const SESSIONS_MAX: usize = 4_096;
 
 impl ClientRequestHandler {
     pub(super) async fn submit(&self, client: &Client, commands: Vec<Bytes>) -> Result<Submitted, ServerError> {
@@ -81,6 +83,25 @@ impl ClientRequestHandler {
                 Ok(None) | Err(_) => relayed.cancel().into(),
             });
         }
+        for status in &settled {
+            if let CommandStatus::Opened(session) = status {
+                let mut sessions = self.sessions.borrow_mut();
+                if sessions.len() == SESSIONS_MAX {
+                    sessions.pop_front();
+                }
+                sessions.push_back((client.peer, *session));
+            }
+        }
         Ok(Submitted { applied: self.replica.applied(), settled })
+    }
+
+    /// Ends the sessions of a client. It does not name them, so it cannot end those of others.
+    pub(super) fn close_sessions(&self, client: &Client) {
+        self.sessions.borrow_mut().retain(|(owner, session)| {
+            if *owner == client.peer {
+                self.submitter.close_session(*session);
+            }
+            *owner != client.peer
+        });
     }
 }

@@ -17,6 +17,7 @@ use libp2p::PeerId;
 use tokio::sync::OnceCell;
 
 use super::WRITES_MAX;
+use super::access::derived_id;
 use super::access::{Access, Client};
 use super::message::{ServerError, ValueHash, WriteId};
 use super::read::record_vtable;
@@ -90,7 +91,9 @@ impl ClientRequestHandler {
     ) -> WriteResult {
         client.permission.check_write()?;
         let records = self.check_write(&write, replaces.is_some())?;
-        let result = self.recent_writes.borrow_mut().find(Instant::now(), client.peer, id)?;
+        // A write may be repeated on another connection.
+        let writer = client.shared.map_or(client.peer, |shared| derived_id(shared, id.client));
+        let result = self.recent_writes.borrow_mut().find(Instant::now(), writer, id)?;
         result.get_or_init(|| self.make_write(&client.access, records, replaces, write)).await.clone()
     }
 

@@ -82,6 +82,12 @@ pub enum Event {
         /// The number of refusals since the node started.
         total: u64,
     },
+    /// This client sends more requests per second than its member allows, so they have to wait. Raise
+    /// `NetworkLimits::requests_per_second_max` on the nodes, or read more records with each call.
+    SlowedDown {
+        /// The number of delayed requests since the last such event.
+        requests: u64,
+    },
     /// The disk is nearly full. This node refuses new writes; everything else continues.
     DiskNearlyFull {
         /// The free space in bytes.

@@ -1,4 +1,4 @@
-//! An invite: one line of text that lets a new node or client into a cluster (see "JoinInMemory" in `docs/architecture.md`).
+//! An invite: one line of text that lets a new node or client into a cluster (see "Joining" in `docs/architecture.md`).
 //!
 //! ```text
 //! netabase-invite- base64url( version | total length | body | signature of the inviter over everything before it )
@@ -31,6 +31,8 @@ use crate::schema::codec;
 const PREFIX: &str = "netabase-invite-";
 /// Must be raised with every change of [`Body`].
 const VERSION: u8 = 1;
+/// This bit of the version marks a shared invite.
+const SHARED: u8 = 0x80;
 /// The version and the total length.
 const HEADER_BYTES: usize = 3;
 const SIGNATURE_BYTES: usize = 64;
@@ -52,7 +54,7 @@ const TEXT_BYTES_MAX: usize = (1 << 16) * 4 / 3 + PREFIX.len() + 2;
 /// client presents it when it joins or connects.
 ///
 /// The string is a secret: anyone who has it can use it until it was used, was revoked, or has expired. It is bound to
-/// the first identity that uses it, which may use it again.
+/// the first identity that uses it, which may use it again. Only a [shared invite](crate::Netabase::shared_invite) serves many clients.
 ///
 /// ```
 /// use netabase::{Error, Invite};
@@ -86,7 +88,13 @@ impl Invite {
         self.body.role
     }
 
-    /// Returns until when the invite may be used for the first time.
+    /// Returns whether any number of clients can connect with it.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.bytes.first().is_some_and(|version| version & SHARED != 0)
+    }
+
+    /// Returns until when the invite may be used for the first time. A shared invite cannot be used at all after that.
     #[must_use]
     pub fn expires_at(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_millis(self.body.expires_at_ms)
@@ -119,14 +127,26 @@ impl Invite {
         Self::signed(identity, Body { cluster, secret, role, expires_at_ms, members, signer })
     }
 
-    /// Creates an invite that is valid from now on, for the default time.
+    /// Creates an invite that is valid from now on.
     pub(crate) fn issue_now(
         identity: &Identity,
         cluster: ClusterId,
         role: Role,
         members: impl IntoIterator<Item = (PeerId, Vec<Multiaddr>)>,
+        lasts: Duration,
     ) -> Result<Self> {
-        Self::issue(identity, cluster, role, members, clock::now(), Self::LASTS)
+        Self::issue(identity, cluster, role, members, clock::now(), lasts)
+    }
+
+    /// Marks a new invite as shared.
+    pub(crate) fn into_shared(self, identity: &Identity) -> Result<Self> {
+        let body = &self.bytes[HEADER_BYTES..self.bytes.len() - SIGNATURE_BYTES];
+        Ok(Invite { bytes: sign(identity, VERSION | SHARED, body)?, body: self.body })
+    }
+
+    /// Returns whether an invite with this expiry has expired by this machine's clock.
+    pub(crate) fn has_expired(expires_at_ms: u64) -> bool {
+        check_expiry(expires_at_ms, clock::now()).is_err()
     }
 
     /// Fails if the invite has expired by this machine's clock.
@@ -136,14 +156,14 @@ impl Invite {
 
     fn signed(identity: &Identity, body: Body) -> Result<Self> {
         let encoded = codec::encode(&body).map_err(|error| unsigned(&error))?;
-        let bytes = sign(identity, &encoded)?;
+        let bytes = sign(identity, VERSION, &encoded)?;
         Ok(Invite { body, bytes })
     }
 
     /// Returns the text of an invite with this encoded body.
     #[cfg(feature = "fuzzing")]
     pub(crate) fn text_of(identity: &Identity, body: &[u8]) -> Option<String> {
-        let bytes = sign(identity, body).ok()?;
+        let bytes = sign(identity, VERSION, body).ok()?;
         Some(format!("{PREFIX}{}", BASE64URL_NOPAD.encode(&bytes)))
     }
 
@@ -260,10 +280,10 @@ fn unsigned(what: &dyn fmt::Display) -> Error {
 }
 
 /// Returns the whole token for an encoded body.
-fn sign(identity: &Identity, encoded: &[u8]) -> Result<Vec<u8>> {
+fn sign(identity: &Identity, version: u8, encoded: &[u8]) -> Result<Vec<u8>> {
     let length = HEADER_BYTES + encoded.len() + SIGNATURE_BYTES;
     let length = u16::try_from(length).map_err(|_| unsigned(&"the members' addresses are too long"))?;
-    let mut bytes = [&[VERSION], length.to_be_bytes().as_slice(), encoded].concat();
+    let mut bytes = [&[version], length.to_be_bytes().as_slice(), encoded].concat();
     let signature = identity.keypair().sign(&to_sign(&bytes)).map_err(|error| unsigned(&error))?;
     bytes.extend(signature);
     Ok(bytes)
@@ -294,7 +314,7 @@ impl FromStr for Invite {
             DecodeKind::Symbol | DecodeKind::Padding => invalid(CHANGED.into()),
         })?;
         let [version, length @ ..] = bytes.first_chunk::<HEADER_BYTES>().ok_or_else(|| invalid(CUT_SHORT.into()))?;
-        if *version != VERSION {
+        if version & !SHARED != VERSION {
             return Err(invalid(format!(
                 "it has format {version}, but this program reads format {VERSION}: use the version of Netabase that \
                  created it"

@@ -49,6 +49,8 @@ struct State {
     session: Session,
     next: u64,
     pending: BTreeMap<u64, Pending>,
+    /// The sessions of clients that have stopped.
+    closing: Vec<SessionId>,
     /// The error for all commands, once the submitter is closed.
     closed: Option<ErrorFactory>,
     /// Whether new commands are refused because the node is stopping.
@@ -100,6 +102,8 @@ pub(crate) enum CommandSource {
     Own(u64),
     /// A command of a client.
     Client(RelayId),
+    /// The command ends the session of a client. It is sent only once.
+    Closing,
 }
 
 impl std::fmt::Debug for Submitter {
@@ -164,6 +168,15 @@ impl Submitter {
         &self.relay
     }
 
+    /// Ends the session of a client, if that is possible soon.
+    pub(crate) fn close_session(&self, session: SessionId) {
+        let mut state = self.state();
+        if state.closing.len() < OUTSTANDING_MAX {
+            state.closing.push(session);
+            self.wake.notify_one();
+        }
+    }
+
     /// Resolves when there may be commands to send.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
@@ -180,6 +193,12 @@ impl Submitter {
         let mut outgoing = self.take_own(now, commands_max, bytes_max);
         let bytes: usize = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().len()).sum();
         self.relay.take(commands_max - outgoing.len(), bytes_max.saturating_sub(bytes), &mut outgoing);
+        if outgoing.is_empty()
+            && let Some(session) = self.state().closing.pop()
+        {
+            outgoing
+                .push(OutgoingCommand { source: CommandSource::Closing, command: Command::Close { session }.encode() });
+        }
         outgoing
     }
 
@@ -237,7 +256,7 @@ impl Submitter {
         for source in outgoing.iter().map(|outgoing| outgoing.source) {
             match (source, &mut state.session) {
                 (CommandSource::Opening, Session::Opening { sent, .. }) => *sent = None,
-                (CommandSource::Opening, _) => {}
+                (CommandSource::Opening | CommandSource::Closing, _) => {}
                 (CommandSource::Client(ticket), _) => self.relay.requeue(ticket),
                 (CommandSource::Own(number), _) => {
                     if let Some(pending) = state.pending.get_mut(&number) {

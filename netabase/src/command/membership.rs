@@ -84,6 +84,8 @@ pub(crate) enum MembershipChange {
     /// Admits a voter because a member was started with a list of founders that names it. Has no effect on a voter, and
     /// is refused if the node was removed before.
     AdmitFounder { member: MemberId },
+    /// Issues an invite with which any number of clients connect, without becoming members.
+    SharedInvite { hash: InviteHash, role: MemberRole, expires_at_ms: u64 },
 }
 
 /// Identifies the vote log in which a node records its votes (D9, D14).
@@ -130,6 +132,7 @@ impl Bounded for MembershipChange {
     fn is_within_bounds(&self) -> bool {
         match self {
             MembershipChange::Invite { .. } | MembershipChange::Revoke { .. } => true,
+            MembershipChange::SharedInvite { role, .. } => !role.is_node(),
             MembershipChange::Remove { member }
             | MembershipChange::Admit { member, .. }
             | MembershipChange::AdmitFounder { member } => is_valid_id(member),

@@ -85,7 +85,11 @@ impl Addresses {
         let clients = roster.members().filter(|(_, membership)| !membership.role.is_node());
         let clients =
             clients.filter_map(|(member, _)| peer_of(member)).map(|peer| (peer, Access::Only(CLIENT_CHANNELS)));
-        let invited = roster.invites().filter_map(invite_holder).map(|peer| (peer, Access::Only(JOIN_CHANNELS)));
+        let invited = roster.invites().filter_map(|invite| {
+            let access =
+                if roster.shared_invite(invite).is_some() { Access::Shared } else { Access::Only(JOIN_CHANNELS) };
+            Some((invite_holder(invite)?, access))
+        });
         let gone = roster.departed().filter_map(peer_of).map(|peer| (peer, Access::Former));
         let recaller = self.recaller.map(|peer| (peer, Access::Only(JOIN_CHANNELS)));
         // A former member could have sent the recall, so the limits hold until the log names these peers.
@@ -118,6 +122,11 @@ pub(crate) fn add_missing(known: &mut Vec<Multiaddr>, addresses: impl Iterator<I
 pub(crate) fn invite_holder(invite: &InviteHash) -> Option<PeerId> {
     let key = libp2p::identity::ed25519::PublicKey::try_from_bytes(invite).ok()?;
     Some(PeerId::from_public_key(&key.into()))
+}
+
+/// Returns the invite of a peer, if the peer is its holder: a peer id ends with the public key.
+pub(crate) fn invite_of(holder: &PeerId) -> Option<InviteHash> {
+    holder.as_ref().digest().last_chunk().copied().filter(|invite| invite_holder(invite) == Some(*holder))
 }
 
 /// Returns the id under which the log stores a peer.

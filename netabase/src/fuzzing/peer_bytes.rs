@@ -126,7 +126,11 @@ fn request(bytes: &[u8]) {
             }
         }
         Request::Write { write, .. } => apply_any(&eventual_catalog(), &write),
-        Request::Hello(_) | Request::Confirm | Request::Release { .. } | Request::Read { read: Read::Hash, .. } => {}
+        Request::Hello(_)
+        | Request::Confirm
+        | Request::Close
+        | Request::Release { .. }
+        | Request::Read { read: Read::Hash, .. } => {}
     }
 }
 

@@ -271,6 +271,7 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
         applied: 10,
         durable: 9,
         known: 11,
+        delayed_requests: 0,
         active: catalog().newest(),
         eventual: catalog().newest(),
     };

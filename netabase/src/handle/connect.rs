@@ -126,7 +126,7 @@ impl<S: Schema> Connect<S> {
     }
 
     /// Sets the key pair of the client. Without a key and a key file, the client has a new identity each time, and
-    /// needs a new invite.
+    /// needs a new invite or a [shared one](Netabase::shared_invite).
     pub fn identity(mut self, identity: impl Into<Identity>) -> Self {
         self.identity = Some(identity.into());
         self
@@ -204,6 +204,12 @@ impl<S: Schema> Connect<S> {
         #[cfg(not(feature = "native"))]
         let file = None::<&Path>;
         match (&self.identity, file, files) {
+            (None, None, None) if self.invite.is_shared() => self.invite.invite_holder(),
+            _ if self.invite.is_shared() => Err(Error::InvalidInvite {
+                reason: "it is shared, so its clients have no key or copy of their own: remove `identity`, \
+                         `identity_file` and `data_dir`, or ask for an invite for this client alone"
+                    .into(),
+            }),
             (None, None, None) => Ok(Identity::generate()),
             (None, None, Some(files)) => Ok(files.identity.clone()),
             (Some(identity), None, None) => Ok(identity.clone()),
@@ -238,6 +244,10 @@ impl<S: Schema> Connect<S> {
         sockets.search_for(invite.cluster());
         let target = match files.as_ref().map(|files| files.target(&invite)).transpose()?.flatten() {
             Some(target) => target,
+            None if invite.is_shared() => {
+                invite.check_now()?;
+                ClientTarget::of(invite.cluster(), &[], &invite)
+            }
             None => {
                 let temporary_network = TemporaryNetwork::Libp2p(sockets.clone());
                 let admission = join_request(temporary_network, &invite, identity.peer_id(), &catalog, None).await?;

@@ -1,5 +1,7 @@
 //! Invites, and the removal of members.
 
+use std::time::Duration;
+
 use libp2p::PeerId;
 
 use super::Netabase;
@@ -39,6 +41,40 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Otherwise as for [`put_record`](Self::put_record). If the invite may have been created, create another one.
     pub async fn invite(&self, role: Role) -> Result<Invite> {
+        self.check_reachable()?;
+        self.origin.node("invite")?.invite(role).await
+    }
+
+    /// Creates an invite for any number of clients without state: short-lived jobs, containers, web pages.
+    ///
+    /// These clients need no key file and do not become members, so they leave nothing in the cluster. They can work until the
+    /// invite expires or you [`revoke`](Self::revoke) it. Treat the invite like a password. The cluster keeps the 256 shared
+    /// invites that expire last.
+    ///
+    /// ```no_run
+    /// # use netabase::prelude::*;
+    /// # #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64 }
+    /// # async fn run(db: Netabase<Account>) -> netabase::Result<()> {
+    /// let invite = db.shared_invite(Role::Client, std::time::Duration::from_secs(30 * 86_400)).await?;
+    /// // In each job:
+    /// let client = Netabase::<Account>::connect(invite).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the role is that of a node, and otherwise as for [`invite`](Self::invite).
+    pub async fn shared_invite(&self, role: Role, valid_for: Duration) -> Result<Invite> {
+        if !matches!(role, Role::Client | Role::Reader) {
+            let reason = format!("each {role} needs its own invite: use `invite`");
+            return Err(Error::InvalidCall { call: "shared_invite", reason });
+        }
+        self.check_reachable()?;
+        self.origin.node("shared_invite")?.shared_invite(role, valid_for).await
+    }
+
+    fn check_reachable(&self) -> Result<()> {
         if self.origin.node("invite")?.member_addresses()?.iter().all(|(_, addresses)| addresses.is_empty()) {
             return Err(Error::Configuration {
                 option: "listen",
@@ -47,7 +83,7 @@ impl<S: Schema> Netabase<S> {
                     .into(),
             });
         }
-        self.origin.node("invite")?.invite(role).await
+        Ok(())
     }
 
     /// Returns why this member of a cluster has stopped by itself: [`Error::Storage`], [`Error::Removed`],
@@ -57,7 +93,8 @@ impl<S: Schema> Netabase<S> {
         self.origin.node("failure").ok()?.failure()
     }
 
-    /// Revokes an invite, so that it can no longer be used to join. A member that has already used it stays.
+    /// Revokes an invite, so that it can no longer be used to join. A member that has already used it stays. The clients of a
+    /// shared invite lose their connections.
     ///
     /// ```no_run
     /// # use netabase::prelude::*;

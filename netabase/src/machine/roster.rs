@@ -26,6 +26,8 @@ use crate::storage::{Rows, StoreError, WriteSet, layout};
 
 /// Invites that are kept, used or not.
 const INVITES_MAX: usize = 1_024;
+/// Shared invites among them. When there is one more, the one that expires first is removed.
+const SHARED_INVITES_MAX: usize = 256;
 /// Members that store the records: voters and learners.
 const NODES_MAX: usize = 256;
 /// Clients and readers. When there is one more, the client that was admitted first is removed.
@@ -60,8 +62,16 @@ pub(crate) struct Voter {
 struct IssuedInvite {
     role: MemberRole,
     expires_at_ms: u64,
-    used_by: Option<MemberId>,
+    usage: InviteUsage,
     given: LogPosition,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum InviteUsage {
+    Unused,
+    UsedBy(MemberId),
+    /// Any number of clients connect with it. It admits no member.
+    Shared,
 }
 
 /// The roster as of one round.
@@ -190,15 +200,24 @@ impl Roster {
     /// Returns the role that this member gets with this invite, or why it may not use it.
     pub(crate) fn invited(&self, hash: &InviteHash, member: &MemberId) -> Result<MemberRole, MembershipRefusal> {
         let invited = self.invites.get(hash).ok_or(MembershipRefusal::UnknownInvite)?;
-        match &invited.used_by {
-            Some(other) if other != member => Err(MembershipRefusal::UsedInvite),
+        match &invited.usage {
+            InviteUsage::Shared => Err(MembershipRefusal::UsedInvite),
+            InviteUsage::UsedBy(other) if other != member => Err(MembershipRefusal::UsedInvite),
             _ => Ok(invited.role),
         }
     }
 
+    /// Returns the role and the expiry of a shared invite.
+    pub(crate) fn shared_invite(&self, hash: &InviteHash) -> Option<(MemberRole, u64)> {
+        let invite = self.invites.get(hash).filter(|invite| invite.usage == InviteUsage::Shared)?;
+        Some((invite.role, invite.expires_at_ms))
+    }
+
     /// Returns whether this member has joined with this invite.
     pub(crate) fn has_used(&self, hash: &InviteHash, member: &MemberId) -> bool {
-        self.invites.get(hash).is_some_and(|invited| invited.used_by.as_ref() == Some(member))
+        self.invites
+            .get(hash)
+            .is_some_and(|invited| matches!(&invited.usage, InviteUsage::UsedBy(user) if user == member))
     }
 
     /// Returns when this invite expires, in Unix milliseconds. The member that accepts the invite compares this with
@@ -237,13 +256,18 @@ impl Roster {
         log_position: LogPosition,
     ) -> Result<(), MembershipRefusal> {
         match change_membership {
-            MembershipChange::Invite { hash, role, expires_at_ms } => {
-                let invited =
-                    IssuedInvite { role: *role, expires_at_ms: *expires_at_ms, used_by: None, given: log_position };
-                self.invites.get_or_insert_with(*hash, || invited);
-                while self.invites.len() > INVITES_MAX {
-                    drop_oldest(&mut self.invites, |invited| Some(invited.given));
-                }
+            &MembershipChange::Invite { hash, role, expires_at_ms } => {
+                self.add_invite(
+                    hash,
+                    IssuedInvite { role, expires_at_ms, usage: InviteUsage::Unused, given: log_position },
+                );
+                Ok(())
+            }
+            &MembershipChange::SharedInvite { hash, role, expires_at_ms } => {
+                self.add_invite(
+                    hash,
+                    IssuedInvite { role, expires_at_ms, usage: InviteUsage::Shared, given: log_position },
+                );
                 Ok(())
             }
             MembershipChange::Revoke { hash } => {
@@ -264,6 +288,18 @@ impl Roster {
         }
     }
 
+    fn add_invite(&mut self, hash: InviteHash, invite: IssuedInvite) {
+        self.invites.get_or_insert_with(hash, || invite);
+        // Running programs depend on shared invites, so the others never replace them.
+        let is_shared = |invite: &IssuedInvite| invite.usage == InviteUsage::Shared;
+        while self.invites.values().filter(|invite| is_shared(invite)).count() > SHARED_INVITES_MAX {
+            drop_oldest(&mut self.invites, |invite| is_shared(invite).then_some(invite.expires_at_ms));
+        }
+        while self.invites.len() > INVITES_MAX {
+            drop_oldest(&mut self.invites, |invite| (!is_shared(invite)).then_some(invite.given));
+        }
+    }
+
     fn admit(
         &mut self,
         hash: &InviteHash,
@@ -271,15 +307,14 @@ impl Roster {
         log_position: LogPosition,
     ) -> Result<(), MembershipRefusal> {
         let role = self.invited(hash, member)?;
-        let used = self.invites.get(hash).is_some_and(|invited| invited.used_by.is_some());
-        if used {
+        if self.has_used(hash, member) {
             // The member presents its invite again. Either it is a member, or it was removed meanwhile, which an old
             // invite does not undo.
             return if self.members.contains_key(member) { Ok(()) } else { Err(MembershipRefusal::UsedInvite) };
         }
         self.add_member(member, role, log_position)?;
         if let Some(invited) = self.invites.get_mut(hash) {
-            invited.used_by = Some(member.clone());
+            invited.usage = InviteUsage::UsedBy(member.clone());
         }
         Ok(())
     }
@@ -364,10 +399,9 @@ impl Roster {
     }
 }
 
-/// Removes the value with the lowest log position. Values without a position are kept.
-fn drop_oldest<K: Clone + Ord, V>(entries: &mut SortedMap<K, V>, log_position: impl Fn(&V) -> Option<LogPosition>) {
-    let oldest =
-        entries.iter().filter_map(|(key, value)| Some((log_position(value)?, key))).min().map(|(_, key)| key.clone());
+/// Removes the value with the earliest time or log position. Values without one are kept.
+fn drop_oldest<K: Clone + Ord, V, T: Ord>(entries: &mut SortedMap<K, V>, time: impl Fn(&V) -> Option<T>) {
+    let oldest = entries.iter().filter_map(|(key, value)| Some((time(value)?, key))).min().map(|(_, key)| key.clone());
     if let Some(oldest) = oldest {
         entries.remove(&oldest);
     }

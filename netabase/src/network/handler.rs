@@ -87,8 +87,10 @@ impl Handler {
         events: &mpsc::Sender<NetworkEvent>,
     ) -> Self {
         let limits = directory.limits();
+        let connection = u64::from_be_bytes(crate::entropy::bytes());
         let sources = Channel::ALL.map(|channel| Source {
             peer,
+            connection,
             channel,
             payload_bytes_max: limits.payload_bytes_max(channel),
             peer_limits: Arc::clone(&peer_limits),

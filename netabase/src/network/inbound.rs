@@ -49,6 +49,10 @@ impl Routes {
 #[derive(Debug)]
 pub(crate) struct Inbound {
     pub(crate) from: PeerId,
+    /// A random number of the connection. It tells programs apart that share an identity.
+    pub(crate) connection: u64,
+    /// How many requests of the sender had to wait for its rate limit so far.
+    pub(crate) delayed_requests: u64,
     pub(crate) channel: Channel,
     pub(crate) payload: Bytes,
     pub(crate) reply: Reply,

@@ -36,6 +36,7 @@ use crate::tasks::time::{Instant, Sleep, sleep_until};
 #[derive(Debug, Clone)]
 pub(super) struct Source {
     pub(super) peer: PeerId,
+    pub(super) connection: u64,
     pub(super) channel: Channel,
     pub(super) payload_bytes_max: usize,
     pub(super) peer_limits: Arc<PeerLimits>,
@@ -142,8 +143,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
             permit,
             answers: self.answer.clone(),
         });
-        let Source { peer: from, channel, .. } = self.source;
-        Poll::Ready(Ok(Inbound { from, channel, payload: frame.payload, reply }))
+        let Source { peer: from, connection, channel, .. } = self.source;
+        let delayed_requests = self.source.peer_limits.delayed_requests();
+        Poll::Ready(Ok(Inbound { from, connection, delayed_requests, channel, payload: frame.payload, reply }))
     }
 }
 
@@ -158,7 +160,12 @@ impl<S> Inlet<S> {
                 Ok(()) => (self.rate_checked, self.pause) = (true, None),
                 Err(due) => {
                     if self.pause.is_none() {
-                        self.source.directory.refusals().count(RefusalReason::TooFast);
+                        self.source.peer_limits.count_delayed_request();
+                        let delayed = self.source.directory.refusals().count(RefusalReason::TooFast);
+                        if delayed.is_power_of_two() {
+                            let peer = self.source.peer;
+                            tracing::warn!(%peer, delayed, "a peer sends too many requests: see `NetworkLimits`");
+                        }
                     }
                     self.pause = Some(Box::pin(sleep_until(due)));
                 }

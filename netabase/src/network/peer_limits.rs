@@ -6,7 +6,10 @@
 
 use std::{
     array,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use crate::tasks::time::Instant;
@@ -32,6 +35,8 @@ pub(crate) enum Access {
     Former,
     /// These channels, rate-limited.
     Only(&'static [Channel]),
+    /// An identity that many clients use at the same time: their channel only, and each connection has its own limits.
+    Shared,
 }
 
 #[derive(Debug)]
@@ -39,6 +44,7 @@ pub(super) struct PeerLimits {
     access: Mutex<Access>,
     pub(super) in_flight_limits: PerChannel<Arc<InFlightLimit>>,
     requests: Mutex<TokenBucket>,
+    delayed_requests: AtomicU64,
     connections: Mutex<TokenBucket>,
     streams: Mutex<TokenBucket>,
     bad_messages: Mutex<TokenBucket>,
@@ -57,6 +63,7 @@ impl PeerLimits {
                 InFlightLimit::new(UNANSWERED_MAX, bytes_max(Channel::ALL[channel]))
             }),
             requests: Mutex::new(TokenBucket::new(rate, rate, now)),
+            delayed_requests: AtomicU64::new(0),
             connections: Mutex::new(TokenBucket::new(
                 limits.connections_per_peer_max.saturating_mul(2),
                 NEW_CONNECTIONS_PER_SECOND,
@@ -75,10 +82,15 @@ impl PeerLimits {
         *locked(&self.access) == Access::Node
     }
 
+    pub(super) fn is_shared(&self) -> bool {
+        *locked(&self.access) == Access::Shared
+    }
+
     pub(super) fn may_use(&self, channel: Channel) -> bool {
         match *locked(&self.access) {
             Access::Node | Access::Former => true,
             Access::Only(channels) => channels.contains(&channel),
+            Access::Shared => channel == Channel::Client,
         }
     }
 
@@ -88,6 +100,14 @@ impl PeerLimits {
             return Err(next_token);
         }
         if self.is_node() { Ok(()) } else { locked(&self.requests).take(now) }
+    }
+
+    pub(super) fn count_delayed_request(&self) {
+        self.delayed_requests.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn delayed_requests(&self) -> u64 {
+        self.delayed_requests.load(Ordering::Relaxed)
     }
 
     /// Counts a bad message of this peer.

@@ -26,11 +26,21 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Node {
     pub(crate) async fn invite(&self, role: Role) -> Result<Invite> {
-        let members = self.member_addresses()?;
-        let invite = Invite::issue_now(&self.identity, self.cluster, role, members)?;
+        let invite = self.issue(role, Invite::LASTS)?;
         let expires_at_ms = invite.expires_at_ms();
         self.change(MembershipChange::Invite { hash: invite.hash()?, role: role.into(), expires_at_ms }).await?;
         Ok(invite)
+    }
+
+    pub(crate) async fn shared_invite(&self, role: Role, lasts: Duration) -> Result<Invite> {
+        let invite = self.issue(role, lasts)?.into_shared(&self.identity)?;
+        let expires_at_ms = invite.expires_at_ms();
+        self.change(MembershipChange::SharedInvite { hash: invite.hash()?, role: role.into(), expires_at_ms }).await?;
+        Ok(invite)
+    }
+
+    fn issue(&self, role: Role, lasts: Duration) -> Result<Invite> {
+        Invite::issue_now(&self.identity, self.cluster, role, self.member_addresses()?, lasts)
     }
 
     pub(crate) async fn revoke(&self, hash: InviteHash) -> Result<()> {

@@ -55,7 +55,7 @@ impl ConsensusTask {
     }
 
     fn on_request(&mut self, inbound: Inbound) -> Result<()> {
-        let Inbound { from, channel, payload, reply } = inbound;
+        let Inbound { from, channel, payload, reply, .. } = inbound;
         if channel == Channel::Heartbeat {
             return self.on_pulse(from, &payload, reply);
         }

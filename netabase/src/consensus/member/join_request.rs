@@ -15,7 +15,7 @@ use libp2p::PeerId;
 use super::ConsensusTask;
 use crate::clock;
 use crate::command::{Action, InviteHash, MemberId, MembershipChange, MembershipRefusal};
-use crate::consensus::addresses::{Addresses, invite_holder};
+use crate::consensus::addresses::{Addresses, invite_of};
 use crate::consensus::context::EpochContext;
 use crate::consensus::genesis::Admission;
 use crate::consensus::handshake::{limits_that_differ, truncated};
@@ -30,7 +30,7 @@ impl ConsensusTask {
     /// Handles a join request.
     pub(super) fn on_join_request(&mut self, from: PeerId, join_request: &JoinRequest, reply: Reply) {
         let roster = self.context.replica.roster();
-        let invite = roster.invites().find(|invite| invite_holder(invite) == Some(from)).copied();
+        let invite = invite_of(&from).filter(|invite| roster.expires_at_ms(invite).is_some());
         let Some(invite) = invite else {
             let unknown = JoinAnswer::Invalid(UNKNOWN.to_owned());
             return answer(reply, if self.is_roster_current() { unknown } else { JoinAnswer::Later });

@@ -140,7 +140,8 @@ impl Delivery {
                 continue;
             }
             let reply = Reply::new(AnswerPath { id, fabric: self.fabric.clone() });
-            let request = NetworkEvent::Request(Inbound { from, channel, payload, reply });
+            let request =
+                NetworkEvent::Request(Inbound { from, connection: 0, delayed_requests: 0, channel, payload, reply });
             let queue = self.routes.queue_for(channel, &self.events);
             if channel == Channel::Client {
                 // Over sockets, each channel has its own queue. Here a slow client server must not delay the other
