@@ -86,6 +86,13 @@ pub enum Error {
     )]
     Conflict,
 
+    /// The lease of a lock has expired, or the lock was released. Nothing was written.
+    #[error("the lock `{name}` is no longer held: stop the work that needs it, and acquire it again")]
+    LockLost {
+        /// The name of the lock.
+        name: String,
+    },
+
     /// The closure of a transaction aborted it with [`Error::abort`]. Nothing was written.
     #[error("the transaction was aborted: {0}")]
     Aborted(#[source] Box<dyn StdError + Send + Sync>),

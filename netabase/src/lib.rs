@@ -135,6 +135,7 @@
 //! | `native` | yes | [`Netabase`] for [private networks](Start::private_network), with eventually consistent records |
 //! | `browser` | no | [`Netabase::connect`] in a web page. Only for the target `wasm32-unknown-unknown`, and without the default features |
 //! | `paxos` | yes | clusters: records on which the nodes agree, invites, transactions, clients and backups. Includes `native` |
+//! | `coordination` | no | `netabase::coordination`: locks with fencing tokens, leader election and sequences |
 //! | `quic` | no | QUIC addresses such as `/ip4/10.0.0.1/udp/4001/quic-v1`, next to TCP |
 //! | `websocket` | no | WebSocket addresses such as `/ip4/10.0.0.1/tcp/8080/ws`, through which browsers connect |
 //! | `discovery` | no | `start().discover(Discovery::local())`: nodes find each other on the local network |
@@ -200,6 +201,9 @@ mod tasks;
 mod client;
 #[cfg(feature = "client")]
 mod client_server;
+
+#[cfg(feature = "coordination")]
+pub mod coordination;
 
 #[cfg(feature = "paxos")]
 mod consensus;

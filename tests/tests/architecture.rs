@@ -76,8 +76,19 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
 const USED_BY_ALL: &[&str] = &["collections", "error"];
 
 /// Modules that may use all others. `lib` and `private` only re-export.
-const UNRESTRICTED: &[&str] =
-    &["lib", "docs", "prelude", "private", "handle", "receipt", "store", "client", "testing", "fuzzing"];
+const UNRESTRICTED: &[&str] = &[
+    "lib",
+    "docs",
+    "prelude",
+    "private",
+    "handle",
+    "receipt",
+    "store",
+    "client",
+    "coordination",
+    "testing",
+    "fuzzing",
+];
 
 /// Names that no source file may contain, and what to do instead.
 const BANNED: &[(&str, &str)] = &[
@@ -134,6 +145,7 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/network/discovery/dht/node.rs", "removes these records"),
     ("netabase/src/handle/published/publishing.rs", "signs these records with the time"),
     ("netabase/src/handle/published/content.rs", "hides published records with a `ttl` that have expired"),
+    ("netabase/src/coordination.rs", "sets the end of a lease; fencing does not depend on it"),
     ("netabase/src/entropy.rs", "a fallback for systems without a random number generator"),
     (
         "netabase/src/consensus/member/join_request.rs",
