@@ -1,5 +1,6 @@
 //! A schema that was checked and traced when the store or node started, with lookup by id.
 
+use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
 
@@ -35,7 +36,15 @@ impl RecordId {
 
     /// Returns the id of `R` in the schema `S`, whose variant may store it under another name.
     pub(crate) fn of_member<S: Schema, R: RecordOf<S>>() -> RecordId {
-        RecordId::named(R::__NAME)
+        RecordId::cached(R::__NAME)
+    }
+
+    /// Every read needs an id, usually the same as the one before.
+    fn cached(name: &'static str) -> RecordId {
+        thread_local!(static LAST: Cell<Option<(&'static str, RecordId)>> = const { Cell::new(None) });
+        let id = LAST.get().filter(|(last, _)| *last == name).map_or_else(|| RecordId::named(name), |(_, id)| id);
+        LAST.set(Some((name, id)));
+        id
     }
 }
 

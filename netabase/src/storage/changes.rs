@@ -23,8 +23,9 @@ use crate::Error;
 /// it.
 pub(super) const CHANGE_BYTES_MAX: u64 = 64 << 20;
 
-/// A row of the table is about this large; a round with more changes has several rows.
-const ROW_BYTES: usize = 64 << 10;
+/// A row of the table is about this large; a round with more changes has several rows. With its key, it must stay
+/// below a power of two, to which redb rounds the size of a page.
+const ROW_BYTES: usize = 63 << 10;
 
 /// No table ever held more bytes. Larger values are damage; rejecting them prevents an overflow of the counters.
 const BYTES_EVER_MAX: u64 = 1 << 62;

@@ -14,7 +14,7 @@ use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::store::applied_row;
 use super::sum::Sum;
-use super::view::Overlay;
+use super::view::{Overlay, OverlayKey};
 use crate::Error;
 
 /// Rounds to write durably. After an error the engine accepts no more writes and must be reopened.
@@ -40,7 +40,7 @@ impl Flush {
     /// of the changes, in key order, because the engine is fastest with sorted rows.
     pub(crate) fn run(&self, extra: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<FlushDone, Error> {
         let between = [layout::SPACE_SESSION];
-        let owned = |(key, value): (&Bytes, &Option<Bytes>)| (key.clone(), value.clone());
+        let owned = |(key, value): (&OverlayKey, &Option<Bytes>)| (key.bytes.clone(), value.clone());
         let below = self.rows.range::<_, [u8]>((Bound::Unbounded, Bound::Excluded(&between[..]))).map(owned);
         let above = self.rows.range::<_, [u8]>((Bound::Included(&between[..]), Bound::Unbounded)).map(owned);
         let mut rows = below.chain(extra).chain(above).chain([applied_row(self.round), self.sum.row()]);

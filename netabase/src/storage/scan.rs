@@ -11,7 +11,7 @@ use bytes::Bytes;
 use imbl::shared_ptr::DefaultSharedPtr;
 
 use super::engine::{self, StoreError, is_empty_range};
-use super::view::{Layers, Overlay, Pending};
+use super::view::{Layers, Overlay, OverlayKey, Pending};
 use crate::Error;
 
 /// Rows in key order, or in reverse. Ends after the first error.
@@ -123,15 +123,15 @@ struct Cursor<'a> {
 }
 
 enum Run<'a> {
-    Overlay(imbl::ordmap::RangedIter<'a, Bytes, Option<Bytes>, DefaultSharedPtr>),
+    Overlay(imbl::ordmap::RangedIter<'a, OverlayKey, Option<Bytes>, DefaultSharedPtr>),
     Pending(btree_map::Range<'a, Bytes, Option<Bytes>>),
 }
 
 impl<'a> Run<'a> {
     fn next(&mut self, reverse: bool) -> Option<(&'a Bytes, &'a Option<Bytes>)> {
         match (self, reverse) {
-            (Run::Overlay(rows), false) => rows.next(),
-            (Run::Overlay(rows), true) => rows.next_back(),
+            (Run::Overlay(rows), false) => rows.next().map(|(key, value)| (&key.bytes, value)),
+            (Run::Overlay(rows), true) => rows.next_back().map(|(key, value)| (&key.bytes, value)),
             (Run::Pending(rows), false) => rows.next(),
             (Run::Pending(rows), true) => rows.next_back(),
         }

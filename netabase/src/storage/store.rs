@@ -18,7 +18,7 @@ use super::flush::{Flush, FlushDone, RetiredRows};
 use super::layout;
 use super::scan::Scan;
 use super::sum::Sum;
-use super::view::{EngineKeepAlive, Layers, Overlay, Pending, Rows, View, Views};
+use super::view::{EngineKeepAlive, Layers, Overlay, OverlayKey, Pending, Rows, View, Views};
 use crate::Error;
 
 /// The greatest valid round. A node that applies a million rounds per second reaches it after a hundred thousand years.
@@ -26,8 +26,9 @@ use crate::Error;
 /// continues.
 pub(crate) const ROUND_MAX: u64 = 1 << 62;
 
-/// Approximate memory of a row in an overlay, in addition to its bytes: two handles and a share of a tree node.
-const ROW_OVERHEAD_BYTES: usize = 128;
+/// Approximate memory of a row in an overlay, in addition to its bytes: its share of a half-full tree node,
+/// and the overhead of its allocations.
+const ROW_OVERHEAD_BYTES: usize = 256;
 
 /// Rows in an engine, with the applied rounds on top.
 pub(crate) struct Store {
@@ -349,7 +350,7 @@ impl Draft<'_> {
         for (key, value) in pending {
             let key_bytes = key.len();
             *active_bytes += value.as_ref().map_or(0, Bytes::len);
-            match newest.layers.active.insert(key, value) {
+            match newest.layers.active.insert(OverlayKey::new(key), value) {
                 Some(before) => *active_bytes -= before.map_or(0, |before| before.len()),
                 None => *active_bytes += key_bytes + ROW_OVERHEAD_BYTES,
             }

@@ -3,6 +3,7 @@
 //! A lookup searches `active`, then `flushing`, then `base`. `None` in an overlay is a removed row and hides the row
 //! below it. A view never changes after it was taken. It can be shared and needs no locks.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound;
@@ -21,7 +22,31 @@ use crate::Error;
 use crate::clock;
 
 /// Rows that are not in the engine yet. `None` is a removed row.
-pub(super) type Overlay = OrdMap<Bytes, Option<Bytes>>;
+pub(super) type Overlay = OrdMap<OverlayKey, Option<Bytes>>;
+
+/// The key of a row, with a copy of its first bytes. Most comparisons in a search then need only the node of the tree, instead
+/// of one cache miss for each key. The order is that of the bytes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct OverlayKey {
+    /// Big-endian, filled up with zeros.
+    head: u128,
+    pub(super) bytes: Bytes,
+}
+
+impl OverlayKey {
+    pub(super) fn new(bytes: Bytes) -> Self {
+        let mut head = [0; 16];
+        let length = bytes.len().min(head.len());
+        head[..length].copy_from_slice(&bytes[..length]);
+        OverlayKey { head: u128::from_be_bytes(head), bytes }
+    }
+}
+
+impl Borrow<[u8]> for OverlayKey {
+    fn borrow(&self) -> &[u8] {
+        &self.bytes
+    }
+}
 
 /// The rows of the round that is being applied. Changed in place, then moved into an overlay.
 pub(super) type Pending = BTreeMap<Bytes, Option<Bytes>>;
@@ -69,11 +94,11 @@ pub(super) type EngineKeepAlive = Arc<OnceLock<Arc<dyn Engine>>>;
 
 impl Rows for Layers {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        if let Some(row) = self.active.get(key) {
-            return Ok(row.clone());
-        }
-        if let Some(row) = self.flushing.as_ref().and_then(|rows| rows.get(key)) {
-            return Ok(row.clone());
+        if !self.active.is_empty() || self.flushing.is_some() {
+            let key = OverlayKey::new(Bytes::copy_from_slice(key));
+            if let Some(row) = self.active.get(&key).or_else(|| self.flushing.as_ref()?.get(&key)) {
+                return Ok(row.clone());
+            }
         }
         self.base.get(key).map_err(StoreError::into_error)
     }

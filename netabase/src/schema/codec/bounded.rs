@@ -98,7 +98,6 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         deserialize_i32 => visit_i32;
         deserialize_i64 => visit_i64;
         deserialize_i128 => visit_i128;
-        deserialize_u8 => visit_u8;
         deserialize_u16 => visit_u16;
         deserialize_u32 => visit_u32;
         deserialize_u64 => visit_u64;
@@ -110,6 +109,15 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         deserialize_string => visit_borrowed_str;
         deserialize_bytes => visit_borrowed_bytes;
         deserialize_byte_buf => visit_borrowed_bytes;
+    }
+
+    /// serde reads a `Vec<u8>` byte by byte, so this avoids the way through bincode.
+    #[inline]
+    fn deserialize_u8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        match self.input.split_off_first() {
+            Some(byte) => visitor.visit_u8(*byte),
+            None => Err(DecodeError::UnexpectedEnd { additional: 1 }),
+        }
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
