@@ -55,6 +55,7 @@ use self::seal::NodeProgress;
 use super::addresses::{Addresses, member_id};
 use super::context::EpochContext;
 use super::entries::EntryFactory;
+use super::flush_schedule::FlushSchedule;
 use super::handshake::Handshakes;
 use super::id::Round;
 use super::instance::{InstanceError, PaxosInstance};
@@ -143,8 +144,7 @@ pub(crate) struct ConsensusTask {
     fetch: fetch::Fetch,
     /// The flush of the store that is in progress.
     flushing: Option<JoinHandle<Option<Result<FlushDone>>>>,
-    flush_after: Instant,
-    flush_began: Instant,
+    flush_schedule: FlushSchedule,
     /// Set when this node stops: operations that wait for free disk space then give up.
     leaving: Arc<AtomicBool>,
     /// The progress that each node reported in its last answer to a heartbeat.
@@ -245,8 +245,7 @@ impl ConsensusTask {
             pruned: 0,
             fetch: fetch::Fetch::default(),
             flushing: None,
-            flush_after: Instant::now(),
-            flush_began: Instant::now(),
+            flush_schedule: FlushSchedule::new(Instant::now(), crate::entropy::fraction),
             leaving: Arc::default(),
             progress: HashMap::new(),
             room: room::DiskSpace::default(),

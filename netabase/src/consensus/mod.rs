@@ -42,6 +42,7 @@ mod election;
 mod entries;
 #[cfg(test)]
 mod fixture;
+mod flush_schedule;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
 mod guard;

@@ -23,6 +23,7 @@ use super::room::logged;
 use crate::command::Entry;
 use crate::consensus::acceptor::Acceptor;
 use crate::consensus::context::EpochContext;
+use crate::consensus::flush_schedule::FLUSH_BYTES;
 use crate::consensus::id::{Epoch, Round};
 use crate::consensus::leadership::LeadershipRole;
 use crate::consensus::log::Log;
@@ -36,15 +37,6 @@ use crate::tasks;
 const MISSING_ROUND_DELAY: Duration = Duration::from_millis(20);
 /// Pause after a peer had no new rows.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The store is flushed at this interval, or when this many bytes wait. Random keys are much more expensive to write
-/// than the log, so rows are gathered and written in key order.
-const FLUSH_EVERY: Duration = Duration::from_secs(1);
-const FLUSH_BYTES: usize = 32 << 20;
-/// After a flush, the next one waits for this many times as long as the flush took, unless `FLUSH_BYTES` wait. Under load
-/// the disk then has time for the log, and each page of the store is written less often.
-const FLUSH_PAUSE_FACTOR: u32 = 4;
-/// The longest such pause. A flush can take hours if the disk is full.
-const FLUSH_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// When this many bytes wait for the store, no new commands are accepted and no rows are fetched. Rounds are applied
 /// faster than they can be written at random keys, so memory would grow without bound.
 const OVERLAY_BYTES_MAX: usize = 2 * FLUSH_BYTES;
@@ -328,17 +320,17 @@ impl ConsensusTask {
 
     /// Flushes the store in the background. The log must sync the chosen rows first (D10).
     pub(super) fn flush(&mut self) {
-        let now = Instant::now();
-        let rows_wait = self.context.replica.machine().overlay_bytes() >= FLUSH_BYTES;
-        if self.flushing.is_some() || self.is_installing() || !(rows_wait || self.flush_after <= now) {
+        if self.flushing.is_some() || self.is_installing() {
             return;
         }
-        // The random part keeps nodes that share a disk from flushing at the same time.
-        self.flush_after = now + FLUSH_EVERY.mul_f64(0.8 + 0.4 * crate::entropy::fraction());
+        let bytes = self.context.replica.machine().overlay_bytes();
+        let is_log_full = self.context.log.round_to_prune(self.log_bytes_max) > self.durable_round();
+        if !self.flush_schedule.take_due(Instant::now(), bytes, is_log_full) {
+            return;
+        }
         let Some(flush) = self.context.replica.machine().begin_flush() else { return };
         let (replica, leaving) = (Arc::clone(&self.context.replica), Arc::clone(&self.leaving));
         let reports = self.reports.clone();
-        self.flush_began = now;
         self.flushing = Some(tasks::spawn_local(async move {
             let durable = logged(|| replica.log(), &leaving, Log::barrier).await;
             let done = if durable { tasks::spawn_blocking(move || flush.run()).await.ok() } else { None };
@@ -351,9 +343,6 @@ impl ConsensusTask {
     pub(super) async fn end_flush(&mut self) -> Result<()> {
         let Some(flushing) = self.flushing.take() else { return Ok(()) };
         let Ok(Some(done)) = flushing.await else { return Ok(()) };
-        let now = Instant::now();
-        let pause = (now - self.flush_began).saturating_mul(FLUSH_PAUSE_FACTOR).min(FLUSH_PAUSE_MAX);
-        self.flush_after = self.flush_after.max(now + pause);
         let retired = self.context.replica.end_flush(done?)?;
         // Freeing the rows takes milliseconds, which would block this task.
         drop(tasks::spawn_blocking(move || drop(retired)));

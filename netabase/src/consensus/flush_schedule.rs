@@ -1,0 +1,58 @@
+//! Decides when the store is flushed. It is pure: the time and the sizes are arguments.
+//!
+//! The log already makes each write durable. A flush only bounds the memory, the log, and the work of a restart. With random
+//! keys it writes a whole page for each row, so a busy node gathers rows until one of these bounds is reached.
+
+use std::time::{Duration, Instant};
+
+/// A flush begins when this many bytes wait for it.
+pub(super) const FLUSH_BYTES: usize = 32 << 20;
+/// At this interval, a node flushes unless it is busy.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A node is busy if it has gathered this many bytes since the last check.
+const BUSY_BYTES: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(super) struct FlushSchedule {
+    next_check: Instant,
+    /// The bytes that waited after the last check.
+    checked_bytes: usize,
+    /// Returns a random number from 0 to 1, which keeps nodes that share a disk from flushing at the same time.
+    jitter: fn() -> f64,
+}
+
+impl FlushSchedule {
+    pub(super) fn new(now: Instant, jitter: fn() -> f64) -> Self {
+        FlushSchedule { next_check: now, checked_bytes: 0, jitter }
+    }
+
+    /// Returns whether to flush these bytes now. `is_log_full`: only a flush lets the log return below its limit.
+    pub(super) fn take_due(&mut self, now: Instant, bytes: usize, is_log_full: bool) -> bool {
+        if bytes < FLUSH_BYTES && now < self.next_check {
+            return false;
+        }
+        let is_due = bytes >= FLUSH_BYTES || is_log_full || bytes < self.checked_bytes + BUSY_BYTES;
+        self.next_check = now + CHECK_INTERVAL.mul_f64(0.8 + 0.4 * (self.jitter)());
+        self.checked_bytes = if is_due { 0 } else { bytes };
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_node_flushes_only_at_a_bound() {
+        let start = Instant::now();
+        let mut schedule = FlushSchedule::new(start, || 0.5);
+        let mut is_due =
+            |ms, bytes, is_log_full| schedule.take_due(start + Duration::from_millis(ms), bytes, is_log_full);
+        assert!(is_due(0, 100, false));
+        assert!(!is_due(500, 100, false), "too early");
+        assert!(!is_due(1_000, BUSY_BYTES, false) && !is_due(2_000, 2 * BUSY_BYTES, false), "busy");
+        assert!(is_due(3_000, 2 * BUSY_BYTES + 100, false), "no longer busy");
+        assert!(is_due(3_001, FLUSH_BYTES, false));
+        assert!(is_due(5_000, BUSY_BYTES, true));
+    }
+}
