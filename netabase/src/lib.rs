@@ -152,6 +152,7 @@
 //!
 //! # Guides
 //!
+//! - [Everyday tasks](docs::everyday): schema changes, pages, short-lived clients, web servers and locks.
 //! - [Consistency](docs::consistency): records on which the nodes agree, and records that every node writes alone.
 //! - [Guarantees](docs::guarantees): what you can rely on, and under which conditions.
 //! - [Web pages](docs::web_pages): how a page uses a cluster, in Rust or JavaScript.

@@ -277,6 +277,11 @@ impl Machine {
         HashableState::new(self.store.view(), self.sessions.capture())
     }
 
+    #[cfg(all(test, feature = "paxos"))]
+    pub(crate) fn open_sessions(&self) -> usize {
+        self.sessions.capture().len()
+    }
+
     /// Returns the hash of the state as of the last applied round. Reads all rows.
     #[cfg(test)]
     pub(crate) fn state_hash(&self) -> Result<StateHash, Error> {

@@ -105,7 +105,7 @@ impl Default for NetworkLimits {
             connections_max: 2048,
             streams_max: 64,
             bytes_in_flight_max: 16 << 20,
-            requests_per_second_max: 10_000,
+            requests_per_second_max: 100_000,
             strangers_per_second_max: 32,
             slow_reader_timeout: Duration::from_secs(10),
             pending_incoming_max: 64,
@@ -157,8 +157,8 @@ impl NetworkLimits {
     }
 
     /// Sets how many requests per second are accepted from one client, or from a member that was removed. The default
-    /// is 10,000. After a pause, as many may arrive at the same time. Further requests wait. A request may carry many
-    /// commands. Members have no such limit.
+    /// is 100,000. After a pause, as many may arrive at the same time. Further requests wait. A request may carry many
+    /// commands. Members have no such limit. A client whose requests wait gets [`Event::SlowedDown`](crate::Event::SlowedDown).
     #[must_use]
     pub fn requests_per_second_max(mut self, requests: u32) -> Self {
         self.requests_per_second_max = requests;

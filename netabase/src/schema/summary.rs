@@ -76,12 +76,6 @@ impl Summary {
         })
     }
 
-    /// Returns the newest version of each record type.
-    pub(crate) fn newest(&self) -> SortedMap<RecordId, u8> {
-        let newest = |versions: &SortedMap<u8, String>| versions.keys().next_back().copied();
-        self.0.iter().filter_map(|(name, versions)| Some((RecordId::named(name), newest(versions)?))).collect()
-    }
-
     /// Keeps the record types that `other` has, too.
     pub(crate) fn intersection(&self, other: &Summary) -> Summary {
         let common = self.0.iter().filter(|(name, _)| other.0.contains_key(*name));

@@ -26,9 +26,8 @@ use crate::Error;
 /// continues.
 pub(crate) const ROUND_MAX: u64 = 1 << 62;
 
-/// Approximate memory of a row in an overlay, in addition to its bytes: its share of a half-full tree node,
-/// and the overhead of its allocations.
-const ROW_OVERHEAD_BYTES: usize = 256;
+/// Approximate memory of a row in an overlay, in addition to its bytes: two handles and a share of a tree node.
+const ROW_OVERHEAD_BYTES: usize = 128;
 
 /// Rows in an engine, with the applied rounds on top.
 pub(crate) struct Store {

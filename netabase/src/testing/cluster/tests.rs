@@ -167,3 +167,21 @@ async fn a_node_joins_and_restarts_with_delayed_messages() {
     assert_holds(&cluster.node(joined), 1..=2).await;
     cluster.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_session_of_a_client_ends_with_its_handle() {
+    let cluster = Cluster::<Item>::start(1).await.unwrap();
+    let (stopped, dropped) = (cluster.client().await.unwrap(), cluster.client().await.unwrap());
+    let replica = cluster.replica(0);
+    let before = replica.machine().open_sessions();
+    for client in [&stopped, &dropped] {
+        client.remove_record::<Item>(1).await.unwrap();
+    }
+    assert_eq!(replica.machine().open_sessions(), before + 2);
+    stopped.shutdown().await.unwrap();
+    drop(dropped);
+    let mut applied = replica.follow();
+    while replica.machine().open_sessions() > before {
+        tokio::time::timeout(Duration::from_secs(20), applied.changed()).await.unwrap().unwrap();
+    }
+}
