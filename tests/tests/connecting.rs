@@ -259,3 +259,18 @@ async fn a_client_learns_that_it_is_slowed_down() -> netabase::Result<()> {
     assert!(db.status().await?.refused.too_fast > 0);
     db.shutdown().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_a_shared_invite_do_not_share_their_login() -> netabase::Result<()> {
+    let directory = TempDir::new().expect("a temporary directory can be created");
+    let rules =
+        ClientRules::new(|token: &str| token.parse::<u64>().ok()).allow_reads(|user, note: &Note| note.id == *user);
+    let db = Netabase::<Note>::start().data_dir(directory.path()).listen(address()).client_rules(rules).await?;
+    db.put_records([note(1), note(2)]).await?;
+    let invite = db.shared_invite(Role::Reader, HOUR).await?;
+    let connect = |user: &str| Netabase::<Note>::connect(invite.clone()).token(user);
+    for (user, client) in [(1, connect("1").await?), (2, connect("2").await?)] {
+        assert_eq!(client.query(Note::all()).await?, [note(user)]);
+    }
+    db.shutdown().await
+}
