@@ -137,6 +137,9 @@ impl FjallEngine {
 
 impl Engine for FjallEngine {
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        // When a thread of fjall has written a table, it makes all earlier sequence numbers visible, also that of a batch that
+        // is only partly inserted.
+        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let snapshot = catch_panic("reading the database", || Ok(self.database.fjall().1.snapshot()))?;
         Ok(Arc::new(FjallSnapshot { snapshot, database: Arc::clone(&self.database) }))
     }
