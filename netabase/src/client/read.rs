@@ -20,10 +20,13 @@ use crate::error::{Error, Result};
 use crate::machine::Recorded;
 use crate::network::Channel;
 use crate::schema::{After, Plan, RecordId, codec};
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 /// How long a member may take to count or hash all rows.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
+/// Gets without an answer are sent a second time after this. One request serves many callers, and they would all fail at
+/// their timeout if it was lost.
+const GET_AGAIN: Duration = Duration::from_secs(2);
 /// How often a read starts over after its snapshot was lost.
 const SNAPSHOT_RETRIES_MAX: u32 = 8;
 /// How many keys one request contains, and how many bytes they may have.
@@ -72,7 +75,16 @@ impl MemberReader {
         keys: &[Bytes],
     ) -> Result<Vec<Option<Bytes>>, ReadFailure> {
         let request = || self.request(Read::Get { record, keys: keys.to_vec() });
-        let Values { applied, values } = self.shared.read_within(self.shared.timeout, request).await?;
+        let read = || self.shared.read_within(self.shared.timeout, request);
+        let read_again = async {
+            time::sleep(GET_AGAIN).await;
+            read().await
+        };
+        let Values { applied, values } = tokio::select! {
+            biased;
+            answer = read() => answer?,
+            answer = read_again => answer?,
+        };
         self.shared.note_seen(applied);
         Ok(values)
     }
