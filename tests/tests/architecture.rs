@@ -146,6 +146,7 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/handle/published/publishing.rs", "signs these records with the time"),
     ("netabase/src/handle/published/content.rs", "hides published records with a `ttl` that have expired"),
     ("netabase/src/coordination.rs", "sets the end of a lease; fencing does not depend on it"),
+    ("netabase/src/network/peer_limits.rs", "refuses connections with an expired shared invite"),
     ("netabase/src/entropy.rs", "a fallback for systems without a random number generator"),
     (
         "netabase/src/consensus/member/join_request.rs",

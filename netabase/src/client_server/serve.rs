@@ -196,14 +196,12 @@ impl ClientRequestHandler {
             send::<()>(reply, Err(ServerError::Removed));
             return;
         }
-        let (role, shared) = match roster.member(&id) {
-            Some(member) => (Some(member.role), None),
-            None => match invite_of(&from).and_then(|invite| roster.shared_invite(&invite)) {
-                Some((_, expires_at_ms)) if Invite::has_expired(expires_at_ms) => {
-                    return reply.refuse("the shared invite has expired: ask for a new one");
-                }
-                invite => (invite.map(|(role, _)| role), Some(from)),
-            },
+        let (role, shared) = match invite_of(&from).and_then(|invite| roster.shared_invite(&invite)) {
+            Some((_, expires_at_ms)) if Invite::has_expired(expires_at_ms) => {
+                return reply.refuse("the shared invite has expired: ask for a new one");
+            }
+            Some((role, _)) => (Some(role), Some(from)),
+            None => (roster.member(&id).map(|member| member.role), None),
         };
         let peer = shared.map_or(from, |shared| derived_id(shared, connection));
         let Some(permission) = role.and_then(Permission::of) else {

@@ -86,8 +86,10 @@ impl Addresses {
         let clients =
             clients.filter_map(|(member, _)| peer_of(member)).map(|peer| (peer, Access::Only(CLIENT_CHANNELS)));
         let invited = roster.invites().filter_map(|invite| {
-            let access =
-                if roster.shared_invite(invite).is_some() { Access::Shared } else { Access::Only(JOIN_CHANNELS) };
+            let access = match roster.shared_invite(invite) {
+                Some((_, expires_at_ms)) => Access::Shared { expires_at_ms },
+                None => Access::Only(JOIN_CHANNELS),
+            };
             Some((invite_holder(invite)?, access))
         });
         let gone = roster.departed().filter_map(peer_of).map(|peer| (peer, Access::Former));
@@ -124,9 +126,11 @@ pub(crate) fn invite_holder(invite: &InviteHash) -> Option<PeerId> {
     Some(PeerId::from_public_key(&key.into()))
 }
 
-/// Returns the invite of a peer, if the peer is its holder: a peer id ends with the public key.
+/// The reverse of [`invite_holder`]. It decodes no key, since it runs for each request of a client.
 pub(crate) fn invite_of(holder: &PeerId) -> Option<InviteHash> {
-    holder.as_ref().digest().last_chunk().copied().filter(|invite| invite_holder(invite) == Some(*holder))
+    /// An identity multihash of 36 bytes, with the protobuf of an Ed25519 key of 32 bytes.
+    const BEFORE_KEY: [u8; 6] = [0, 36, 8, 1, 18, 32];
+    holder.to_bytes().strip_prefix(&BEFORE_KEY)?.try_into().ok()
 }
 
 /// Returns the id under which the log stores a peer.

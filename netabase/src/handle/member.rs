@@ -49,7 +49,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// These clients need no key file and do not become members, so they leave nothing in the cluster. They can work until the
     /// invite expires or you [`revoke`](Self::revoke) it. Treat the invite like a password. The cluster keeps the 256 shared
-    /// invites that expire last.
+    /// invites that expire last. The clients of one invite get at most half of `NetworkLimits::connections_max`.
     ///
     /// ```no_run
     /// # use netabase::prelude::*;

@@ -26,7 +26,6 @@ use super::{
     handle::Transport,
     handler::{Handler, ProtocolViolation},
     inbound::NetworkEvent,
-    peer_limits::{Access, PeerLimits},
     refused::RefusalReason,
 };
 use crate::tasks::time::Instant;
@@ -69,7 +68,8 @@ impl PaxosBehaviour {
         connection: ConnectionId,
         from: Option<&Multiaddr>,
     ) -> Result<Handler, ConnectionDenied> {
-        let Some(peer_limits) = self.directory.admit(peer) else {
+        let limits = self.directory.limits();
+        let Some(peer_limits) = self.directory.admit(peer).and_then(|admitted| admitted.for_connection(limits)) else {
             let refused = self.directory.refusals().count(RefusalReason::Stranger);
             if let Some(from) = from {
                 self.directory.strangers.note(from, Instant::now());
@@ -80,16 +80,15 @@ impl PaxosBehaviour {
             }
             return Err(ConnectionDenied::new(DenyReason::Stranger(peer)));
         };
-        let limits = self.directory.limits();
-        let is_shared = peer_limits.is_shared();
-        let peer_limits = if is_shared { PeerLimits::new(limits, Access::Shared, Instant::now()) } else { peer_limits };
         let established = self.established.values().filter(|other| **other == peer).count();
         let crowded = || self.directory.count_restricted(self.established.values()) >= limits.connections_max as usize;
         let own_max = limits.connections_per_peer_max as usize;
         // The old connections of a node that was cut off may take long to close. They must not keep out its new ones.
         let is_full = match peer_limits.is_node() {
             true => self.directory.connections_of(peer) >= own_max || established >= CLOSING_FACTOR * own_max,
-            false => !is_shared && established >= own_max,
+            // Leaves room for other clients, and for nodes that join.
+            false if peer_limits.is_shared() => 2 * established >= limits.connections_max as usize,
+            false => established >= own_max,
         };
         if is_full || !peer_limits.take_connection(Instant::now()) || !peer_limits.is_node() && crowded() {
             self.directory.refusals().count(RefusalReason::Connections);

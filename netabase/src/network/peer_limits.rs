@@ -36,7 +36,8 @@ pub(crate) enum Access {
     /// These channels, rate-limited.
     Only(&'static [Channel]),
     /// An identity that many clients use at the same time: their channel only, and each connection has its own limits.
-    Shared,
+    /// After its expiry it is a stranger.
+    Shared { expires_at_ms: u64 },
 }
 
 #[derive(Debug)]
@@ -83,14 +84,25 @@ impl PeerLimits {
     }
 
     pub(super) fn is_shared(&self) -> bool {
-        *locked(&self.access) == Access::Shared
+        matches!(*locked(&self.access), Access::Shared { .. })
+    }
+
+    /// Returns the limits of a new connection. `None` if the peer may no longer connect.
+    pub(super) fn for_connection(self: Arc<Self>, limits: &NetworkLimits) -> Option<Arc<Self>> {
+        let access = *locked(&self.access);
+        match access {
+            Access::Shared { expires_at_ms } => {
+                (crate::clock::now_ms() < expires_at_ms).then(|| PeerLimits::new(limits, access, Instant::now()))
+            }
+            _ => Some(self),
+        }
     }
 
     pub(super) fn may_use(&self, channel: Channel) -> bool {
         match *locked(&self.access) {
             Access::Node | Access::Former => true,
             Access::Only(channels) => channels.contains(&channel),
-            Access::Shared => channel == Channel::Client,
+            Access::Shared { .. } => channel == Channel::Client,
         }
     }
 

@@ -52,7 +52,9 @@ impl ConsensusTask {
         if let Some(reason) = limits_that_differ("the joining node", ours, theirs) {
             return answer(reply, JoinAnswer::Invalid(reason));
         }
-        let Ok(peer) = PeerId::from_bytes(&join_request.member) else {
+        // As a member, the identity of a shared invite would outlast the invite, and all its clients would have one login.
+        let is_shared = |peer: &PeerId| invite_of(peer).is_some_and(|invite| roster.shared_invite(&invite).is_some());
+        let Some(peer) = PeerId::from_bytes(&join_request.member).ok().filter(|peer| !is_shared(peer)) else {
             return answer(reply, JoinAnswer::Invalid("the join request contains no valid peer id".to_owned()));
         };
         let member = MemberId::new(peer.to_bytes());
