@@ -10,7 +10,7 @@
 use proc_macro2::{Ident, TokenStream, TokenTree};
 use quote::{format_ident, quote};
 use syn::ext::IdentExt;
-use syn::{Attribute, Data, DeriveInput, Field, Fields, parse_quote};
+use syn::{Attribute, Data, DeriveInput, Field, Fields, LitStr, Type, parse_quote};
 
 use crate::attr;
 use crate::diagnostics::Mistakes;
@@ -24,6 +24,8 @@ pub(crate) struct History<'a> {
     input: &'a DeriveInput,
     runtime: Runtime,
     fields: Vec<VersionedField<'a>>,
+    /// The field with the expiry time.
+    ttl: Option<String>,
     /// The version before the first change.
     first: u8,
     last: u8,
@@ -68,7 +70,14 @@ impl<'a> History<'a> {
             mistakes.at(&newest.word, message);
         }
         let (first, last) = (container.version.map_or(1, |version| version.value), newest.value);
-        let history = History { input, runtime: Runtime::new(container.runtime.as_ref()), fields, first, last };
+        let history = History {
+            input,
+            runtime: Runtime::new(container.runtime.as_ref()),
+            fields,
+            ttl: container.ttl.map(|ttl| ttl.value()),
+            first,
+            last,
+        };
         history.fields.iter().for_each(|field| history.check(field, mistakes));
         (mistakes.count() + syntax.count() == 0).then_some(history)
     }
@@ -78,6 +87,10 @@ impl<'a> History<'a> {
             |version| self.fields.iter().flat_map(VersionedField::changes).any(|other| other.value == version);
         let next = (self.first..=u8::MAX).skip(1).find(|version| !is_used(*version)).unwrap_or(u8::MAX);
         let is_skipped = attr::serde(&versioned.field.attrs).iter().any(|word| word == "skip");
+        let Field { ident, ty, .. } = versioned.field;
+        let is_ttl = ident.as_ref().is_some_and(|ident| self.ttl == Some(ident.unraw().to_string()));
+        let is_option =
+            matches!(ty, Type::Path(ty) if ty.path.segments.last().is_some_and(|last| last.ident == "Option"));
         for attr::VersionNumber { word, value } in versioned.changes() {
             let retires = word == keyword::RETIRED;
             if versioned.attributes.key.is_some() {
@@ -86,6 +99,11 @@ impl<'a> History<'a> {
                 mistakes.at(word, format!("the next version of this record is {next}: write `{word} = {next}`"));
             } else if retires && !is_skipped {
                 mistakes.at(word, "a retired field is no longer stored: add `#[serde(skip)]` to it");
+            } else if !retires && !is_option && is_ttl {
+                mistakes.at(ty, "all stored records would expire with the default of this field: make it an `Option`");
+            } else if !retires && !is_option && versioned.attributes.unique.is_some() {
+                mistakes
+                    .at(ty, "all stored records would have the same value in this unique field: make it an `Option`");
             }
         }
     }
@@ -167,14 +185,33 @@ impl<'a> History<'a> {
         }
     }
 
+    /// Returns the value of a new field in old records: the one that serde would use if the field was missing.
+    fn default_of(&self, Field { attrs, ident, ty, .. }: &Field) -> TokenStream {
+        let (private, record) = (self.runtime.path(), &self.input.ident);
+        let declared = |attributes: &[Attribute], ty: TokenStream| {
+            let attribute = filtered(attributes, SERDE, |word, _| word == "default").pop()?;
+            let mut function = quote!(<#ty as #private::Default>::default);
+            // Fails if there is no value. serde reports an invalid one.
+            let _ = attribute.parse_nested_meta(|item| {
+                function = item.value()?.parse::<LitStr>()?.parse()?;
+                Ok(())
+            });
+            Some(quote!(#function()))
+        };
+        declared(attrs, quote!(#ty))
+            .or_else(|| declared(&self.input.attrs, quote!(#record)).map(|record| quote!(#record.#ident)))
+            .unwrap_or_else(|| quote!(<#ty as #private::Default>::default()))
+    }
+
     fn conversion(&self, from: u8, to: u8) -> TokenStream {
         let (private, source, target) = (self.runtime.path(), self.name_of(from), self.name_of(to));
         let fields = self.fields.iter().filter(|field| field.exists_in(to)).map(|versioned| {
-            let Field { ident, ty, .. } = versioned.field;
+            let ident = &versioned.field.ident;
             if versioned.exists_in(from) {
                 quote!(#ident: __record.#ident)
             } else {
-                quote!(#ident: <#ty as #private::Default>::default())
+                let default = self.default_of(versioned.field);
+                quote!(#ident: #default)
             }
         });
         quote! {

@@ -84,8 +84,8 @@ use syn::{DeriveInput, parse_macro_input};
 ///
 /// # Adding and retiring
 ///
-/// To add a field, give it the next version number. Stored records get its `Default` value. To retire a field, also tell
-/// serde to skip it:
+/// To add a field, give it the next version number. Stored records get its `Default` value, or the one that
+/// `#[serde(default = "…")]` names. To retire a field, also tell serde to skip it:
 ///
 /// ```text
 /// #[netabase(since = 2, index)]

@@ -162,19 +162,25 @@ impl Roster {
 
     /// Returns the newest version of a record type that every voter and learner can read.
     pub(crate) fn readable(&self, record: RecordId) -> Option<u8> {
-        if self.voters.iter().any(|voter| !self.members.contains_key(&voter.id)) {
-            // A removed member still votes until the next seal, and its versions are no longer stored.
+        if self.has_removed_voter() {
             return None;
         }
         let nodes = self.members.values().filter(|member| member.role.is_node());
         nodes.map(|member| member.reads.get(&record).copied()).min().flatten()
     }
 
+    /// A removed member still votes until the next seal, and its versions are no longer stored.
+    fn has_removed_voter(&self) -> bool {
+        self.voters.iter().any(|voter| !self.members.contains_key(&voter.id))
+    }
+
     /// Returns whether every voter and learner has announced a program that does not use this record type.
     pub(crate) fn has_retired(&self, record: RecordId) -> bool {
         let mut nodes = self.members.values().filter(|member| member.role.is_node()).peekable();
         // A new member has announced nothing yet.
-        nodes.peek().is_some() && nodes.all(|node| !node.reads.is_empty() && !node.reads.contains_key(&record))
+        !self.has_removed_voter()
+            && nodes.peek().is_some()
+            && nodes.all(|node| !node.reads.is_empty() && !node.reads.contains_key(&record))
     }
 
     /// Returns the voters and learners that cannot read this version of a record type.

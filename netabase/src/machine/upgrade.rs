@@ -82,6 +82,8 @@ pub(super) fn retire(
         }
     }
     if removals.is_empty() {
+        let name = write_rules.vtable(record).map_or("?", |vtable| vtable.name);
+        tracing::info!(name, "removed all records of a retired type");
         removals.push(versions.remove(record));
     }
     removals.into_iter().for_each(|removal| draft.write(removal));

@@ -182,14 +182,14 @@ impl Versions {
     }
 
     /// Returns whether this program is too new for these versions: it can write all of them, or later ones, but lacks
-    /// an earlier version in which rows may be stored, or a record type that may have been retired since.
+    /// an earlier version in which rows may be stored.
     pub(crate) fn are_too_old_for(&self, catalog: &Catalog) -> bool {
         let mut known = self.of.iter().map(|(&record, stored)| (catalog.record(record), stored));
         let is_later = |(vtable, stored): (Option<&RecordVtable>, &StoredVersions)| {
-            vtable.is_some_and(|vtable| vtable.version < stored.active)
+            vtable.is_none_or(|vtable| vtable.version < stored.active)
         };
         let is_gone = |(vtable, stored): (Option<&RecordVtable>, &StoredVersions)| {
-            vtable.is_none_or(|vtable| vtable.at(stored.floor).is_none())
+            vtable.is_some_and(|vtable| vtable.at(stored.floor).is_none())
         };
         !known.clone().any(is_later) && known.any(is_gone)
     }

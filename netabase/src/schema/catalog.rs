@@ -99,6 +99,10 @@ impl Catalog {
                 ),
             });
         }
+        if !vtables.is_empty() && vtables.iter().all(|vtable| vtable.retired) {
+            let reason = "all its record types are retired: keep at least one".into();
+            return Err(Error::Configuration { option: "schema", reason });
+        }
         let mut records = SortedMap::new();
         let mut descriptors = Vec::with_capacity(vtables.len());
         for vtable in vtables {

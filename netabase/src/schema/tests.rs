@@ -317,14 +317,14 @@ fn difference<A: Schema, B: Schema>() -> Option<(String, String)> {
 #[test]
 fn changed_stored_bytes_are_a_schema_mismatch() {
     assert_eq!(difference::<base::Thing, same::Thing>(), None);
-    for found in [
-        difference::<base::Thing, swapped::Thing>(),
-        difference::<base::Thing, nested::Thing>(),
-        difference::<base::Thing, other_key::Thing>(),
+    for (found, named) in [
+        (difference::<base::Thing, swapped::Thing>(), "`thing` version 1 with `name: string` in `Thing`"),
+        (difference::<base::Thing, nested::Thing>(), "`thing` version 1 with `"),
+        (difference::<base::Thing, other_key::Thing>(), "`thing` version 1 with the key `"),
     ] {
         let (ours, theirs) = found.expect("they differ");
         assert!(
-            ours.starts_with("`thing` version 1 (") && theirs.starts_with("`thing` version 1 ("),
+            ours.starts_with(named) && theirs.starts_with("`thing` version 1 with") && ours != theirs,
             "{ours} {theirs}"
         );
     }

@@ -130,7 +130,10 @@ async fn a_record_type_is_removed_after_all_nodes_have_retired_it() -> Result<()
     let db = cluster.node(0);
     wait_until(async || db.status().await.is_ok_and(|status| status.records[0].active.is_none())).await;
     assert_eq!((db.count(Coupon::all()).await?, db.count(Coupon::by_code(..)).await?), (0, 0));
-    cluster.converged().await?;
+    let retired = db.status().await?.applied_round;
+    for node in (0..3).map(|host| cluster.node(host)) {
+        wait_until(async || node.status().await.is_ok_and(|status| status.durable_round >= retired)).await;
+    }
 
     cluster.change_schema::<User>()?;
     restart(&mut cluster, 1).await?;
@@ -147,6 +150,36 @@ fn a_store_removes_retired_records_when_it_is_opened() -> Result<()> {
     Store::<Shop>::open(&path, StoreKind::Redb)?.put_records(coupons())?;
     drop(Store::<NewShop>::open(&path, StoreKind::Redb)?);
     assert_eq!(Store::<Shop>::open(&path, StoreKind::Redb)?.count(Coupon::all())?, 0);
+    Ok(())
+}
+
+#[test]
+fn a_new_field_gets_the_default_that_serde_would_use() -> Result<()> {
+    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "user")]
+    #[serde(default = "guest")]
+    struct Changed {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(index)]
+        fax: String,
+        #[netabase(since = 2)]
+        #[serde(default = "quota")]
+        quota: u8,
+        #[netabase(since = 2)]
+        is_active: bool,
+    }
+    fn quota() -> u8 {
+        9
+    }
+    fn guest() -> Changed {
+        Changed { id: 0, fax: String::new(), quota: 1, is_active: true }
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("store");
+    Store::<User>::open(&path, StoreKind::Redb)?.put_record(user(1))?;
+    let changed = Store::<Changed>::open(&path, StoreKind::Redb)?.get_record::<Changed>(1)?;
+    assert_eq!(changed.map(|user| (user.quota, user.is_active)), Some((9, true)));
     Ok(())
 }
 
