@@ -74,14 +74,14 @@ impl NodeNetwork {
     /// [`remove_address`](Self::remove_address) is called.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if the address is not complete, or if the node does not belong to this cluster.
+    /// [`Error::InvalidCall`] if the address is not complete, or if the node does not belong to this cluster.
     pub fn add_address(&self, address: impl AsRef<str>) -> Result<PeerId> {
         self.add(address.as_ref()).map(|(peer, _)| peer)
     }
 
     /// Adds an address, and returns whether it is new.
     fn add(&self, address: &str) -> Result<(PeerId, bool)> {
-        let (peer, address) = parse_peer_address("address", address)?;
+        let (peer, address) = parse_argument("add_address", address)?;
         let is_new = self.0.network().add_address(peer, address).ok_or_else(|| Error::InvalidCall {
             call: "add_address",
             reason: format!("{peer} does not belong to this cluster: let it join with an invite"),
@@ -92,9 +92,9 @@ impl NodeNetwork {
     /// Removes an address that was added. An open connection stays open.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if the address is not complete.
+    /// [`Error::InvalidCall`] if the address is not complete.
     pub fn remove_address(&self, address: impl AsRef<str>) -> Result<()> {
-        let (peer, address) = parse_peer_address("address", address.as_ref())?;
+        let (peer, address) = parse_argument("remove_address", address.as_ref())?;
         self.0.network().remove_address(peer, &address);
         Ok(())
     }
@@ -129,4 +129,11 @@ impl NodeNetwork {
             ),
         })
     }
+}
+
+fn parse_argument(call: &'static str, address: &str) -> Result<(PeerId, Multiaddr)> {
+    parse_peer_address(call, address).map_err(|error| match error {
+        Error::Configuration { reason, .. } => Error::InvalidCall { call, reason },
+        other => other,
+    })
 }

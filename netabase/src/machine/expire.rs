@@ -134,5 +134,5 @@ pub(crate) fn is_due(write_rules: &WriteRules, rows: &dyn Rows, now_ms: u64) -> 
     Ok(false)
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "client"))]
 mod tests;

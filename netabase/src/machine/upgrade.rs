@@ -125,5 +125,5 @@ pub(crate) fn upgrade_standalone(
     Ok(was_converting && stored.is_none_or(|stored| !stored.is_converting() || stored.stuck().is_some()))
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "client"))]
 mod tests;

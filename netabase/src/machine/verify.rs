@@ -110,5 +110,5 @@ fn damaged(what: String) -> Error {
     StoreError::Damaged(what).into_error()
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "client"))]
 mod tests;

@@ -448,5 +448,5 @@ impl RecordType {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "client"))]
 mod tests;

@@ -352,5 +352,5 @@ fn from_redb(error: impl Into<redb::Error>) -> StoreError {
 
 #[cfg(test)]
 mod damage;
-#[cfg(test)]
+#[cfg(all(test, feature = "client"))]
 mod growth;

@@ -24,7 +24,7 @@ mod disk;
 #[cfg(feature = "native")]
 #[cfg_attr(not(all(test, feature = "paxos")), allow(dead_code, reason = "tests of this crate use all of it"))]
 mod fabric;
-#[cfg(all(test, feature = "paxos"))]
+#[cfg(test)]
 pub(crate) mod fixture;
 #[cfg(feature = "testing")]
 #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! Random numbers from a seed, so that a test can repeat its faults.
 
-use crate::entropy;
+use std::hash::{BuildHasher, RandomState};
 
 /// A random number generator that produces the same numbers for the same seed. Tests print their seed.
 ///
@@ -28,7 +28,7 @@ impl Random {
     #[must_use]
     pub fn from_environment() -> (u64, Self) {
         let seed = std::env::var("NETABASE_SEED").ok().and_then(|seed| seed.parse().ok());
-        let seed = seed.unwrap_or_else(|| u64::from(u32::from_be_bytes(entropy::bytes())));
+        let seed = seed.unwrap_or_else(|| RandomState::new().hash_one(0) >> 32);
         println!("NETABASE_SEED={seed}");
         (seed, Random(seed))
     }
