@@ -51,7 +51,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// After an error, no file is left behind:
-    /// - [`Error::Configuration`] if the file already exists.
+    /// - [`Error::InvalidCall`] if the file already exists.
     /// - [`Error::Storage`] if the file cannot be written, or the records cannot be read.
     /// - [`Error::NotAuthorized`] on a client.
     /// - [`Error::ShutDown`], or the reason why the node has stopped.
@@ -129,7 +129,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// After an error, nothing is left of the new directory:
-    /// - [`Error::Configuration`] if the directory exists and is not empty, or the file is not a backup.
+    /// - [`Error::Configuration`] if the directory exists and is not empty.
+    /// - [`Error::InvalidCall`] if the file is not a backup.
     /// - [`Error::SchemaMismatch`] if the backup was written with an incompatible schema.
     /// - [`Error::Storage`] if the backup is damaged, or a file cannot be read or written.
     pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
