@@ -60,7 +60,8 @@ pub(crate) trait CompactionFiles: fmt::Debug + Send + Sync {
 /// When a file is copied, and in which steps.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Smaller files are never compacted.
+    /// Smaller files are never compacted. A busy store needs up to about 200 MiB for its change table and its flushes, however
+    /// few records it has. With a lower limit, it would grow back at once and be copied all the time.
     pub(crate) file_bytes_min: u64,
     /// The file is copied if it takes more than this many times its live bytes. With a smaller factor, the copy would
     /// soon be as long again: rows at random keys leave pages a third empty, and each flush needs new pages for those
@@ -74,7 +75,7 @@ pub(crate) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Limits { file_bytes_min: 32 << 20, excess_factor: 2, chunk_bytes: 4 << 20, sync_bytes: 32 << 20 }
+        Limits { file_bytes_min: 512 << 20, excess_factor: 2, chunk_bytes: 4 << 20, sync_bytes: 32 << 20 }
     }
 }
 
