@@ -184,3 +184,20 @@ fn everything_is_bounded_and_the_oldest_goes_first() {
     let one_more = MembershipChange::Admit { hash, member: MemberId::new(vec![1]) };
     assert_eq!(roster.change_membership(&one_more, at(1 << 40)), Err(MembershipRefusal::TooMany));
 }
+
+#[test]
+fn a_record_type_is_retired_when_no_node_announces_it() {
+    let (kept, retired) = (RecordId(1), RecordId(2));
+    let nodes = [1, 2].map(|byte| MemberId::new(vec![byte]));
+    let mut roster = Roster::founded(nodes.clone(), SortedMap::from([(kept, 1), (retired, 1)]));
+    let position = LogPosition { round: 1, position: 0 };
+    for member in nodes {
+        assert!(!roster.has_retired(retired));
+        let (vote_log, reads) = (VoteLogId { incarnation: [1; 16], resets: 0 }, SortedMap::from([(kept, 1)]));
+        let announce = MembershipChange::Announce { member, vote_log, addresses: Vec::new(), reads };
+        roster.change_membership(&announce, position).unwrap();
+    }
+    assert!(roster.has_retired(retired) && !roster.has_retired(kept));
+    roster.add_member(&MemberId::new(vec![3]), MemberRole::Learner, position).unwrap();
+    assert!(!roster.has_retired(retired), "the new member may still use it");
+}
