@@ -203,6 +203,11 @@ async fn check_additions(
     for caller in callers {
         caller.await.expect("a caller does not panic")?;
     }
+    // Equal hashes are not enough: two nodes that each lack one addition of the other have the same sum.
+    for node in (0..cluster.len()).map(|node| cluster.node(node)) {
+        let has_all = |peer: &netabase::PeerStatus| peer.missing_writes == Some(0);
+        wait_until(async || node.status().await.is_ok_and(|status| status.peers.iter().all(has_all))).await;
+    }
     same_records(&cluster).await;
     let visits = cluster.node(0).get_record::<Page>(7).await?.expect("it was stored").visits.value();
     let (acknowledged, unknown) =
