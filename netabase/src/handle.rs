@@ -57,6 +57,8 @@ mod client_rules;
 mod expiry;
 #[cfg(feature = "paxos")]
 mod member;
+#[cfg(feature = "metrics")]
+mod metrics;
 #[cfg(feature = "paxos")]
 mod start_member;
 #[cfg(feature = "paxos")]
@@ -72,10 +74,14 @@ pub use self::change::{Change, Cursor};
 pub use self::content_hash::ContentHash;
 pub use self::events::Events;
 pub use self::explain::QueryPlan;
+#[cfg(feature = "tools")]
+pub(crate) use self::json::JsonSource;
 #[cfg(feature = "json")]
-pub use self::json::{JsonChange, JsonChanges, JsonQuery, JsonRecords, typescript};
+pub use self::json::{
+    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
+};
 use self::local_node::LocalNode;
-use self::origin::Origin;
+pub(crate) use self::origin::Origin;
 pub use self::page::{Page, PageToken};
 #[cfg(feature = "dht")]
 use self::published::Progress;
@@ -146,7 +152,7 @@ use crate::schema::Schema;
 /// may miss recent writes of other nodes. [`linearizable`](Self::linearizable) reads miss nothing, and cost a round
 /// trip.
 pub struct Netabase<S: Schema> {
-    origin: Origin,
+    pub(crate) origin: Origin,
     /// How far this node has published its records in the DHT. `None` if it does not publish any.
     #[cfg(feature = "dht")]
     publishing: Option<Progress>,

@@ -142,6 +142,9 @@
 //! | `dht` | no | `start().discover(Discovery::global(..))`: nodes also find each other beyond it, and publish records. Includes `discovery` |
 //! | `nat` | no | nodes behind NATs connect to each other, if another node of their network is reachable |
 //! | `json` | no | [`Netabase::json`](Netabase#method.json): records as JSON, for web servers, web pages and tools |
+//! | `console` | no | `netabase::console`: web pages that show the cluster and its records, and health probes, for axum. Includes `tools` |
+//! | `tools` | no | `netabase::tools`: the functions of the command line, for your own tools. Includes `json` |
+//! | `metrics` | no | `db.metrics(&mut registry)`, for prometheus-client |
 //! | `fjall` | no | `StoreKind::Fjall`: stores records with fjall instead of redb. Faster for writes with random keys |
 //! | `sled` | no | `StoreKind::Sled`: stores records with sled instead of redb |
 //! | `uuid`, `time`, `chrono` | no | keys and indexes with the types of these crates |
@@ -153,6 +156,7 @@
 //! # Guides
 //!
 //! - [Everyday tasks](docs::everyday): schema changes, pages, short-lived clients, web servers and locks.
+//! - [See your data](docs::tools): the command line, the console and the metrics.
 //! - [Consistency](docs::consistency): records on which the nodes agree, and records that every node writes alone.
 //! - [Guarantees](docs::guarantees): what you can rely on, and under which conditions.
 //! - [Web pages](docs::web_pages): how a page uses a cluster, in Rust or JavaScript.
@@ -197,14 +201,20 @@ mod handle;
 mod network;
 #[cfg(feature = "handle")]
 mod tasks;
+#[cfg(feature = "handle")]
+mod timing;
 
 #[cfg(feature = "client")]
 mod client;
 #[cfg(feature = "client")]
 mod client_server;
 
+#[cfg(feature = "console")]
+pub mod console;
 #[cfg(feature = "coordination")]
 pub mod coordination;
+#[cfg(feature = "tools")]
+pub mod tools;
 
 #[cfg(feature = "paxos")]
 mod consensus;
@@ -269,7 +279,9 @@ pub use crate::{
 };
 
 #[cfg(all(feature = "handle", feature = "json"))]
-pub use crate::handle::{JsonChange, JsonChanges, JsonQuery, JsonRecords, typescript};
+pub use crate::handle::{
+    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
+};
 #[cfg(feature = "discovery")]
 pub use crate::network::Discovery;
 #[cfg(feature = "dht")]

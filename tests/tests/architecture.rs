@@ -23,6 +23,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("entropy", &[]),
     ("error", &[]),
     ("tasks", &[]),
+    ("timing", &[]),
     ("schema", &[]),
     ("command", &["clock", "schema"]),
     ("storage", &["clock", "schema"]),
@@ -73,7 +74,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that all others may use.
-const USED_BY_ALL: &[&str] = &["collections", "error"];
+const USED_BY_ALL: &[&str] = &["collections", "error", "timing"];
 
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[
@@ -86,6 +87,8 @@ const UNRESTRICTED: &[&str] = &[
     "store",
     "client",
     "coordination",
+    "tools",
+    "console",
     "testing",
     "fuzzing",
 ];
@@ -147,6 +150,8 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/handle/published/content.rs", "hides published records with a `ttl` that have expired"),
     ("netabase/src/coordination.rs", "sets the end of a lease; fencing does not depend on it"),
     ("netabase/src/network/peer_limits.rs", "refuses connections with an expired shared invite"),
+    ("netabase/src/node/manage.rs", "reports the time, so that the doctor finds a wrong clock"),
+    ("netabase/src/tools/survey.rs", "compares that time with its own"),
     ("netabase/src/entropy.rs", "a fallback for systems without a random number generator"),
     (
         "netabase/src/consensus/member/join_request.rs",
@@ -207,7 +212,7 @@ fn only_listed_files_read_the_system_clock() {
 #[test]
 fn only_tests_call_unwrap() {
     let mut violations = Vec::new();
-    for folder in ["netabase/src", "netabase-macros/src", "examples/src"] {
+    for folder in ["netabase/src", "netabase/cli/src", "netabase-macros/src", "examples/src"] {
         let files = rust_files(&root().join(folder));
         let tests = test_files(&files);
         for path in files.into_iter().filter(|path| !is_test_file(path) && !tests.contains(path)) {

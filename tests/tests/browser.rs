@@ -1,9 +1,12 @@
 //! Web pages in Chromium. One uses a cluster of three nodes, while each of them is killed once. Another one writes to a store of
 //! the browser, which is killed, and a third one to the copy of a client. The others are written in JavaScript, and one of them is
-//! open in several tabs. `tests/browser` has the pages, and `tests/browser/run` builds them and runs these tests.
+//! open in several tabs. `tests/browser` has the pages, and `tests/browser/run` builds them and runs these tests. It also tests the
+//! console.
 
 #[path = "browser/chromium.rs"]
 mod chromium;
+#[path = "browser/console.rs"]
+mod console;
 #[path = "browser/copy.rs"]
 mod copy;
 #[path = "../browser/src/memo.rs"]

@@ -92,7 +92,7 @@ macro_rules! targets {
     };
 }
 
-targets! { archive chunks disk_bytes invite keys operations peer_bytes records texts }
+targets! { archive chunks disk_bytes invite json keys operations peer_bytes records texts }
 
 #[test]
 fn the_seeds_match_the_current_formats() {

@@ -16,7 +16,7 @@ use netabase_tests::{Note, TestError};
 const PAXOS: &str = "/netabase/paxos/1.0.0";
 const HEARTBEAT: &str = "/netabase/heartbeat/1.0.0";
 const FORWARD: &str = "/netabase/forward/1.0.0";
-const CLIENT: &str = "/netabase/client/5.0.0";
+const CLIENT: &str = "/netabase/client/6.0.0";
 const GIBIBYTE: usize = 1 << 30;
 
 fn request(id: u64, payload: &[u8]) -> Vec<u8> {

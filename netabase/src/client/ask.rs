@@ -9,7 +9,7 @@ use super::shared::{CurrentMember, Shared};
 use crate::client_server::message::{Request, ServerError};
 use crate::cluster::ErrorFactory;
 use crate::error::{Error, Result};
-use crate::network::{Channel, RequestError};
+use crate::network::{Channel, Network, RequestError};
 use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
 
@@ -76,19 +76,7 @@ impl Shared {
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RequestFailure> {
-        let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
-        match self.network.request(peer, Channel::Client, payload.into(), timeout).await {
-            // The member did receive the request, even if its answer cannot be decoded.
-            Ok(bytes) => match codec::decode::<Result<T, ServerError>>(&bytes) {
-                Ok(answer) => answer.map_err(RequestFailure::ServerError),
-                Err(_) => Err(RequestFailure::Lost),
-            },
-            Err(RequestError::NotConnected | RequestError::QueueFull | RequestError::TooLarge { .. }) => {
-                Err(RequestFailure::NotSent)
-            }
-            Err(RequestError::Refused(reason)) => Err(RequestFailure::Refused(reason)),
-            Err(RequestError::Timeout | RequestError::ConnectionLost) => Err(RequestFailure::Lost),
-        }
+        ask_node(&self.network, peer, request, timeout).await
     }
 
     /// Sends a request that may be repeated, to one member after the other, until the call times out.
@@ -158,6 +146,28 @@ impl Shared {
     }
 }
 
+/// Sends one request to a node.
+pub(super) async fn ask_node<T: DeserializeOwned>(
+    network: &Network,
+    peer: libp2p::PeerId,
+    request: &Request,
+    timeout: Duration,
+) -> Result<T, RequestFailure> {
+    let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
+    match network.request(peer, Channel::Client, payload.into(), timeout).await {
+        // The member did receive the request, even if its answer cannot be decoded.
+        Ok(bytes) => match codec::decode::<Result<T, ServerError>>(&bytes) {
+            Ok(answer) => answer.map_err(RequestFailure::ServerError),
+            Err(_) => Err(RequestFailure::Lost),
+        },
+        Err(RequestError::NotConnected | RequestError::QueueFull | RequestError::TooLarge { .. }) => {
+            Err(RequestFailure::NotSent)
+        }
+        Err(RequestError::Refused(reason)) => Err(RequestFailure::Refused(reason)),
+        Err(RequestError::Timeout | RequestError::ConnectionLost) => Err(RequestFailure::Lost),
+    }
+}
+
 /// Returns the error that the caller gets.
 pub(super) fn into_error(failure: RequestFailure) -> Error {
     let error = match failure {
@@ -181,6 +191,7 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
         },
         ServerError::SchemaMismatch { member, client } => Error::SchemaMismatch { ours: client, theirs: member },
         ServerError::Codec { record, reason } => Error::Codec { record, reason },
+        ServerError::Failed { reason } => Error::InvalidCall { call: "admin", reason },
         ServerError::After { reason } => Error::InvalidCall { call: "after", reason },
         ServerError::TransactionTooLarge { reason } => Error::TransactionTooLarge { reason },
         ServerError::IndexNotReady { record, index } => Error::IndexNotReady { record, index },

@@ -21,17 +21,23 @@ mod ask;
 mod command_sender;
 mod copy;
 mod get_sender;
+#[cfg(feature = "tools")]
+mod manage;
 mod member_selector;
 mod read;
 mod run;
 mod shared;
 mod thread;
+#[cfg(feature = "json")]
+mod tools;
 mod watch;
 mod write;
 
 use libp2p::{Multiaddr, PeerId};
 
 pub(crate) use self::copy::{ClientCopy, CopyFiles};
+#[cfg(feature = "tools")]
+pub(crate) use self::manage::ask_health;
 pub(crate) use self::read::{MemberReader, rest};
 pub(crate) use self::run::{PredictedRefusals, Run, RunResult};
 pub(crate) use self::shared::Shared;

@@ -150,7 +150,7 @@ impl Shared {
     }
 
     /// Like `read`, for requests that read many rows.
-    async fn read_long<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
+    pub(super) async fn read_long<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
         self.read_within(LONG_TIMEOUT, request).await.map_err(|failure| self.read_error(failure))
     }
 

@@ -172,7 +172,7 @@ impl Shared {
         self.eventual.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&welcome.eventual);
         self.set_unavailable_error(None);
         self.submitter.refuse(match welcome.permission {
-            Permission::Write => None,
+            Permission::Write | Permission::Admin => None,
             Permission::Read => Some(Arc::new(|| Error::NotAuthorized {
                 reason: "this client is a reader: connect with an invite for a client to write".into(),
             })),
@@ -199,7 +199,7 @@ impl Shared {
             .map(|unavailable_error| unavailable_error())
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         *self.connection.borrow() == ConnectionState::Ended
     }
 

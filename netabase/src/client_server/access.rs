@@ -53,7 +53,7 @@ impl fmt::Debug for Rules {
 /// The rights of one client.
 #[derive(Clone, Debug)]
 pub(super) enum Access {
-    /// The cluster has no rules.
+    /// The cluster has no rules, or the client is an admin.
     Unlimited,
     User(Arc<Rules>, User),
 }
@@ -140,9 +140,10 @@ impl Logins {
         Ok(())
     }
 
-    pub(super) fn access(&self, now: Instant, client: PeerId) -> Result<Access, ServerError> {
+    pub(super) fn access(&self, now: Instant, client: PeerId, permission: Permission) -> Result<Access, ServerError> {
         match (&self.rules, self.users.get(&client)) {
             (None, _) => Ok(Access::Unlimited),
+            _ if permission == Permission::Admin => Ok(Access::Unlimited),
             (Some(rules), Some((user, until))) if *until > now => Ok(Access::User(Arc::clone(rules), Arc::clone(user))),
             _ => Err(ServerError::Elsewhere { reason: "this client is not logged in".into() }),
         }

@@ -8,6 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
 use super::Permission;
+use super::tool_message::ToolRequest;
 use crate::cluster::{CancelOutcome, CommandOutcome, Round};
 use crate::collections::SortedMap;
 use crate::command::{Outcome, Refusal, RequestId, SessionId, Write};
@@ -43,6 +44,8 @@ pub(crate) enum Request {
     Write { id: WriteId, replaces: Option<ValueHash>, write: Write },
     /// Ends the session that the client has opened through this member: `()`.
     Close,
+    /// A request of a tool.
+    Tool(ToolRequest),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -273,6 +276,10 @@ pub(crate) enum ServerError {
     },
     /// The write may have been made.
     OutcomeUnknown,
+    /// The request of an admin has failed, for a reason that asking again does not change.
+    Failed {
+        reason: String,
+    },
 }
 
 impl ServerError {

@@ -19,9 +19,12 @@
 
 pub(crate) mod message;
 mod permission;
+pub(crate) mod tool_message;
 
 #[cfg(feature = "paxos")]
 mod access;
+#[cfg(feature = "paxos")]
+mod backup;
 #[cfg(feature = "paxos")]
 mod lease;
 #[cfg(feature = "paxos")]
@@ -32,6 +35,8 @@ mod serve;
 mod submit;
 #[cfg(all(test, feature = "paxos"))]
 mod tests;
+#[cfg(feature = "paxos")]
+mod tools;
 #[cfg(feature = "paxos")]
 mod transact;
 #[cfg(feature = "paxos")]
@@ -44,6 +49,7 @@ pub(crate) use self::permission::Permission;
 pub(crate) use self::{
     access::{Rules, User},
     serve::{ClientServer, ClientServerParts},
+    tools::{ManagedNode, NodeSlot, WriteBackup},
 };
 
 /// The most bytes of rows or changes in one answer. The last of them may exceed it by any size.

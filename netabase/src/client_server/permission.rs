@@ -10,6 +10,7 @@ use crate::command::MemberRole;
 pub(crate) enum Permission {
     Read,
     Write,
+    Admin,
 }
 
 impl Permission {
@@ -18,13 +19,23 @@ impl Permission {
         match role {
             MemberRole::Client => Some(Permission::Write),
             MemberRole::Reader => Some(Permission::Read),
+            MemberRole::Admin => Some(Permission::Admin),
             MemberRole::Voter | MemberRole::Learner => None,
+        }
+    }
+
+    pub(super) fn check_admin(self) -> Result<(), ServerError> {
+        match self {
+            Permission::Admin => Ok(()),
+            Permission::Read | Permission::Write => Err(ServerError::NotAuthorized {
+                reason: "only an admin manages the cluster: connect with an invite for an admin".into(),
+            }),
         }
     }
 
     pub(super) fn check_write(self) -> Result<(), ServerError> {
         match self {
-            Permission::Write => Ok(()),
+            Permission::Write | Permission::Admin => Ok(()),
             Permission::Read => Err(ServerError::NotAuthorized {
                 reason: "this client is a reader: connect with an invite for a client to write".into(),
             }),

@@ -14,8 +14,8 @@ use crate::cluster::Round;
 use crate::command::RequestId;
 use crate::error::Error;
 use crate::machine::recorded;
-use crate::schema::{After, Catalog, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{PAGE_ROWS, Pages, Rows, RowsExt, View};
+use crate::schema::{Catalog, IndexId, Plan, RecordId, RecordVtable};
+use crate::storage::{PAGE_ROWS, Pages, Row, Rows, RowsExt, View};
 use crate::tasks;
 
 impl ClientRequestHandler {
@@ -79,9 +79,10 @@ impl ClientRequestHandler {
         // This can read many rows to find a few.
         let _permit = self.long_reads.acquire().await;
         let access = client.access.clone();
-        let read = tasks::spawn_blocking(move || readable_page(&view, &plan, vtable, &access)).await;
-        let (values, next) = read.map_err(|_| stopping_error())??;
-        Ok(Page { applied, values, next })
+        let read = tasks::spawn_blocking(move || readable_rows(&view, &plan, vtable, &access)).await;
+        let (rows, has_more) = read.map_err(|_| stopping_error())??;
+        let next = rows.last().filter(|_| has_more).map(Row::place);
+        Ok(Page { applied, values: rows.into_iter().map(|row| row.value).collect(), next })
     }
 
     pub(super) async fn recorded(&self, seen: Round, id: RequestId) -> Result<RecordedCall, ServerError> {
@@ -116,30 +117,29 @@ impl ClientRequestHandler {
     }
 }
 
-/// Returns the first selected values that the client may read, and the position after the last one if there may be more.
-fn readable_page(
+/// Returns the first selected records that the client may read, and whether there may be more.
+pub(super) fn readable_rows(
     view: &View,
     plan: &Plan,
     vtable: &RecordVtable,
     access: &Access,
-) -> Result<(Vec<Bytes>, Option<After>), Error> {
+) -> Result<(Vec<Row>, bool), Error> {
     let (limit, all) = (plan.limit.unwrap_or(usize::MAX), Plan { limit: None, ..plan.clone() });
-    let (mut values, mut bytes) = (Vec::new(), 0);
+    let (mut rows, mut bytes) = (Vec::new(), 0);
     for row in view.select(&all, vtable)? {
-        if values.len() == limit {
+        if rows.len() == limit {
             break;
         }
         let row = row?;
         if access.may_read(plan.record, &row.value) {
-            let place = row.place();
-            bytes += row.value.len();
-            values.push(row.value);
-            if values.len() < limit && (values.len() == PAGE_ROWS || bytes >= PAGE_BYTES) {
-                return Ok((values, Some(place)));
+            bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
+            rows.push(row);
+            if rows.len() < limit && (rows.len() == PAGE_ROWS || bytes >= PAGE_BYTES) {
+                return Ok((rows, true));
             }
         }
     }
-    Ok((values, None))
+    Ok((rows, false))
 }
 
 /// Counts the selected records that the client may read.
@@ -160,7 +160,7 @@ fn count(view: &View, plan: &Plan, vtable: &RecordVtable, access: &Access) -> Re
 
 /// Returns the round of the view, for the client to remember. Eventually consistent records have none: each member numbers
 /// its own batches.
-fn applied(view: &View, vtable: &RecordVtable) -> Round {
+pub(super) fn applied(view: &View, vtable: &RecordVtable) -> Round {
     if vtable.eventual { 0 } else { view.applied() }
 }
 

@@ -11,15 +11,18 @@ use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::access::{Client, Logins, Rules, derived_id};
+use super::backup::BackupSender;
 use super::lease::Leases;
 use super::message::{Confirmed, Hello, Read, Request, ServerError, Step, Welcome};
 use super::read::stopping_error;
+use super::tool_message::ToolRequest;
+use super::tools::NodeSlot;
 use super::transact::Writes;
 use super::write::RecentWrites;
 use super::{COMMANDS_IN_PROGRESS_MAX, Permission, REQUESTS_MAX};
 use crate::cluster::{Invite, Round, Submitter};
 use crate::collections::SortedMap;
-use crate::command::SessionId;
+use crate::command::{MemberRole, SessionId};
 use crate::consensus::{Addresses, LocalStatus, ReadQueue, Replica, invite_of, member_id};
 use crate::error::Result;
 use crate::event::Hub;
@@ -55,6 +58,7 @@ pub(crate) struct ClientServerParts {
     pub(crate) local_status: watch::Receiver<LocalStatus>,
     /// The rules for clients. `None` if they may access everything.
     pub(crate) rules: Option<Arc<Rules>>,
+    pub(crate) node: NodeSlot,
 }
 
 /// A running client server. It ends when it is closed or dropped.
@@ -98,6 +102,7 @@ async fn serve(
             },
             _ = expire.tick() => {
                 handler.leases.borrow_mut().expire(Instant::now());
+                handler.backup.expire(Instant::now());
                 handler.logins.borrow_mut().expire(Instant::now());
             }
         }
@@ -119,6 +124,8 @@ pub(super) struct ClientRequestHandler {
     pub(super) submitter: Arc<Submitter>,
     reads: ReadQueue,
     pub(super) local_status: watch::Receiver<LocalStatus>,
+    pub(super) node: NodeSlot,
+    pub(super) backup: BackupSender,
     logins: RefCell<Logins>,
     pub(super) leases: RefCell<Leases>,
     pub(super) recent_writes: RefCell<RecentWrites>,
@@ -127,15 +134,6 @@ pub(super) struct ClientRequestHandler {
     pub(super) long_reads: Semaphore,
     /// The unanswered requests and commands of each client that has any.
     in_progress: Rc<RefCell<HashMap<PeerId, Load>>>,
-}
-
-/// The [`Client`] of a request, before its login is checked.
-#[derive(Clone, Copy)]
-struct Sender {
-    peer: PeerId,
-    shared: Option<PeerId>,
-    permission: Permission,
-    delayed_requests: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -160,6 +158,7 @@ impl ClientRequestHandler {
             reads,
             local_status,
             rules,
+            node,
         } = parts;
         ClientRequestHandler {
             cluster,
@@ -175,6 +174,8 @@ impl ClientRequestHandler {
             submitter,
             reads,
             local_status,
+            node,
+            backup: BackupSender::default(),
             logins: RefCell::new(Logins::new(rules)),
             leases: RefCell::default(),
             recent_writes: RefCell::default(),
@@ -204,6 +205,10 @@ impl ClientRequestHandler {
             None => (roster.member(&id).map(|member| member.role), None),
         };
         let peer = shared.map_or(from, |shared| derived_id(shared, connection));
+        let asks_for_health = || matches!(codec::decode(&payload), Ok(Request::Tool(ToolRequest::Health)));
+        if role.is_some_and(MemberRole::is_node) && asks_for_health() {
+            return send(reply, self.health());
+        }
         let Some(permission) = role.and_then(Permission::of) else {
             reply.refuse("not a client of this cluster");
             return;
@@ -220,31 +225,31 @@ impl ClientRequestHandler {
         };
         let handler = Rc::clone(self);
         tasks::spawn_local(async move {
-            handler.answer(Sender { peer, shared, permission, delayed_requests }, request, reply).await;
+            // Read rows only for a client that has received its earlier answers: a slow client must not make this thread
+            // collect them without limit.
+            reply.room().await;
+            if let Request::Hello(hello) = &request {
+                send(reply, handler.hello(peer, permission, delayed_requests, hello));
+            } else {
+                let access = handler.logins.borrow().access(Instant::now(), peer, permission);
+                match access {
+                    Ok(access) => handler.answer(&Client { peer, shared, permission, access }, request, reply).await,
+                    Err(error) => send::<()>(reply, Err(error)),
+                }
+            }
             drop(in_progress);
         });
     }
 
-    async fn answer(&self, sender: Sender, request: Request, reply: Reply) {
-        let Sender { peer, shared, permission, .. } = sender;
-        // Read rows only for a client that has received its earlier answers: a slow client must not make this thread
-        // collect them without limit.
-        reply.room().await;
-        if let Request::Hello(hello) = &request {
-            let log_in = || self.logins.borrow_mut().log_in(Instant::now(), peer, &hello.token);
-            return send(reply, self.hello(sender, hello).and_then(|welcome| log_in().map(|()| welcome)));
-        }
-        let client = match self.logins.borrow().access(Instant::now(), peer) {
-            Ok(access) => Client { peer, shared, permission, access },
-            Err(error) => return send::<()>(reply, Err(error)),
-        };
-        let client = &client;
+    async fn answer(&self, client: &Client, request: Request, reply: Reply) {
         match request {
             Request::Hello(_) => {}
+            Request::Tool(request) => self.answer_tool(client, request, reply).await,
             Request::Read { seen, linearizable, view, read } => {
                 if linearizable && let Err(error) = self.confirm().await {
                     return send::<()>(reply, Err(error));
                 }
+                let _timer = self.reads.timings().reads.start();
                 match read {
                     Read::Get { record, keys } => send(reply, self.get(client, seen, view, record, &keys).await),
                     Read::Page { plan } => send(reply, self.page(client, seen, view, plan).await),
@@ -280,8 +285,13 @@ impl ClientRequestHandler {
         }
     }
 
-    fn hello(&self, sender: Sender, hello: &Hello) -> Result<Welcome, ServerError> {
-        let Sender { permission, delayed_requests, .. } = sender;
+    fn hello(
+        &self,
+        peer: PeerId,
+        permission: Permission,
+        delayed_requests: u64,
+        hello: &Hello,
+    ) -> Result<Welcome, ServerError> {
         if hello.cluster != self.cluster {
             return Err(ServerError::OtherCluster { cluster: self.cluster });
         }
@@ -301,6 +311,9 @@ impl ClientRequestHandler {
         if let Some(name) = hello.schema.first_missing_in(&ours) {
             let (member, client) = (format!("no `{name}`"), format!("with `{name}`"));
             return Err(ServerError::SchemaMismatch { member, client });
+        }
+        if permission != Permission::Admin {
+            self.logins.borrow_mut().log_in(Instant::now(), peer, &hello.token)?;
         }
         let local_status = self.local_status.borrow().clone();
         Ok(Welcome {
@@ -386,7 +399,7 @@ impl Drop for InProgress {
     }
 }
 
-fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {
+pub(super) fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {
     match codec::encode(&answer) {
         Ok(bytes) => reply.send(bytes.into()),
         Err(error) => tracing::warn!(%error, "an answer to a client cannot be encoded"),

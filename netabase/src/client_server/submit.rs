@@ -5,6 +5,7 @@
 //! - Only commands that a handle can send are accepted, each within the limit of an entry.
 //! - The answer is sent after [`SETTLE_TIMEOUT`] at the latest. It says which outcomes are unknown by then.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -83,6 +84,7 @@ impl ClientRequestHandler {
                 Ok(None) | Err(_) => relayed.cancel().into(),
             });
         }
+        let duration = now.elapsed();
         for status in &settled {
             if let CommandStatus::Opened(session) = status {
                 let mut sessions = self.sessions.borrow_mut();
@@ -90,6 +92,10 @@ impl ClientRequestHandler {
                     sessions.pop_front();
                 }
                 sessions.push_back((client.peer, *session));
+            } else if cfg!(feature = "metrics") {
+                self.submitter.writes.record(duration);
+                let has_failed = !matches!(status, CommandStatus::Done(Ok(_)));
+                self.submitter.failed_writes.fetch_add(has_failed.into(), Ordering::Relaxed);
             }
         }
         Ok(Submitted { applied: self.replica.applied(), settled })

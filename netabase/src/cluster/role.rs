@@ -21,6 +21,9 @@ pub enum Role {
     Client,
     /// Holds no data; reads through a member, and may not write.
     Reader,
+    /// A client that can also manage the cluster with the command line: invite, remove members and take backups. The rules for
+    /// clients do not limit it.
+    Admin,
 }
 
 impl fmt::Display for Role {
@@ -30,6 +33,7 @@ impl fmt::Display for Role {
             Role::Learner => "learner",
             Role::Client => "client",
             Role::Reader => "reader",
+            Role::Admin => "admin",
         })
     }
 }
@@ -38,10 +42,10 @@ impl FromStr for Role {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let roles = [Role::Voter, Role::Learner, Role::Client, Role::Reader];
+        let roles = [Role::Voter, Role::Learner, Role::Client, Role::Reader, Role::Admin];
         roles.into_iter().find(|role| text.eq_ignore_ascii_case(&role.to_string())).ok_or_else(|| Error::InvalidCall {
             call: "parse",
-            reason: format!("`{text}` is not a role: write `voter`, `learner`, `client` or `reader`"),
+            reason: format!("`{text}` is not a role: write `voter`, `learner`, `client`, `reader` or `admin`"),
         })
     }
 }

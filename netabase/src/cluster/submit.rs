@@ -12,11 +12,13 @@
 //! - If a command may have been proposed, it never ends with an error that says it did not happen.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::coop;
+use tracing::Instrument as _;
 // `std::time::Instant`, except in a web page, where that panics.
 use web_time::Instant;
 
@@ -26,6 +28,7 @@ use crate::error::{Error, Result};
 use crate::machine::{CommandAnswer, WriteReply};
 use crate::schema::Catalog;
 use crate::tasks::time;
+use crate::timing::Histogram;
 
 /// The maximum number of commands of one session that wait for their outcome. The state machine refuses numbers that
 /// are farther above the floor.
@@ -42,6 +45,10 @@ pub(crate) struct Submitter {
     wake: Arc<Notify>,
     /// The commands of clients, which are sent together with those of this node.
     relay: Arc<Relay>,
+    /// The durations of the commands of this node and of its clients.
+    pub(crate) writes: Histogram,
+    /// The commands among them that were refused or got no outcome.
+    pub(crate) failed_writes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -122,6 +129,8 @@ impl Submitter {
             state: Mutex::default(),
             relay: Arc::new(Relay::new(Arc::clone(&wake))),
             wake,
+            writes: Histogram::default(),
+            failed_writes: AtomicU64::new(0),
         }
     }
 
@@ -134,6 +143,18 @@ impl Submitter {
     /// Waits first if too many commands are in progress. Dropping the future stops the wait, but the write may still
     /// happen.
     pub(crate) async fn submit(self: Arc<Self>, action: impl Into<Action>) -> Result<Applied> {
+        let _timer = self.writes.start();
+        let span = tracing::debug_span!("write", round = tracing::field::Empty);
+        let outcome = self.wait_for_outcome(action.into()).instrument(span.clone()).await;
+        if let Ok(applied) = &outcome {
+            span.record("round", applied.round);
+        } else {
+            self.failed_writes.fetch_add(1, Ordering::Relaxed);
+        }
+        outcome
+    }
+
+    async fn wait_for_outcome(&self, action: Action) -> Result<Applied> {
         // A closed semaphore does not do this. A loop of writes to a stopped node would then block its whole runtime.
         coop::consume_budget().await;
         let _permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| self.end())?;
@@ -151,10 +172,10 @@ impl Submitter {
             }
             let number = state.next;
             state.next += 1;
-            state.pending.insert(number, Pending { action: action.into(), sent: None, uncertain_sends: 0, answer });
+            state.pending.insert(number, Pending { action, sent: None, uncertain_sends: 0, answer });
             number
         };
-        let waiting = PendingGuard { submitter: &self, number };
+        let waiting = PendingGuard { submitter: self, number };
         self.wake.notify_one();
         match time::timeout(self.timeout, answered).await {
             Ok(Ok(answer)) => answer,

@@ -54,6 +54,8 @@ pub(crate) enum MemberRole {
     Client,
     /// Stores nothing; only reads.
     Reader,
+    /// Stores nothing; reads, writes and manages the cluster.
+    Admin,
 }
 
 impl MemberRole {

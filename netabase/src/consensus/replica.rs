@@ -21,6 +21,7 @@ use crate::command::Entry;
 use crate::error::Error;
 use crate::machine::{FlushDone, Machine, RetiredRows, Roster, Versions};
 use crate::tasks;
+use crate::timing::Histogram;
 
 /// The store or the log failed. The node stops with this error.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -40,6 +41,8 @@ pub(crate) struct Replica {
     durable: watch::Sender<Round>,
     roster: watch::Sender<Arc<Roster>>,
     checkpoints: Mutex<Checkpoints>,
+    /// The durations of the flushes of the store.
+    pub(crate) flushes: Histogram,
 }
 
 impl Replica {
@@ -55,7 +58,7 @@ impl Replica {
         let roster = watch::Sender::new(Arc::clone(machine.roster()));
         let (machine, log, checkpoints) = (Mutex::new(machine), Mutex::new(log), Checkpoints::new(checkpoint_rounds));
         let checkpoints = Mutex::new(checkpoints);
-        Replica { me, machine, log, submitter, applied, durable, roster, checkpoints }
+        Replica { me, machine, log, submitter, applied, durable, roster, checkpoints, flushes: Histogram::default() }
     }
 
     /// Returns the last applied round.
@@ -128,6 +131,7 @@ impl Replica {
             if machine.roster().epoch != epoch.0 {
                 return Ok(());
             }
+            let _span = tracing::debug_span!("apply", round).entered();
             let answers = machine.apply(round, entry).map_err(|error| ReplicaFailed(Arc::new(error)))?;
             self.lock_checkpoints().on_applied(round, || machine.sum());
             (answers, Arc::clone(machine.roster()))

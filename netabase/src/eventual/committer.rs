@@ -29,6 +29,7 @@ use crate::schema::Catalog;
 use crate::storage::{Engine, FlushDone, View, Views};
 use crate::tasks::time::{self, Instant};
 use crate::tasks::{self, Thread, spawn_blocking};
+use crate::timing::Histogram;
 
 /// The maximum number of requests that wait for the thread.
 const QUEUE_MAX: usize = 1_024;
@@ -48,6 +49,8 @@ pub(crate) struct EventualRecords {
     requests: mpsc::Sender<Request>,
     /// Without the rows that a power cut could undo.
     durable: Views,
+    /// The durations of the writes of this node and of its clients.
+    pub(crate) writes: Arc<Histogram>,
 }
 
 /// Returns why no write may be stored at the moment, if there is a reason.
@@ -118,6 +121,7 @@ impl EventualRecords {
         replaced: Option<Bytes>,
         write: Write,
     ) -> Result<Option<Outcome>> {
+        let _timer = self.writes.start();
         self.request(|done| Request::Write { request, replaced, write, done }).await
     }
 
@@ -231,7 +235,7 @@ impl Committer {
             }
             hub_to_close.close(failure.as_ref());
         })?;
-        let records = EventualRecords { copy: id, catalog, views, hub, requests, durable };
+        let records = EventualRecords { copy: id, catalog, views, hub, requests, durable, writes: Arc::default() };
         Ok((Committer { records, _open: open, thread }, own_rows))
     }
 

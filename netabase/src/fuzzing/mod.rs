@@ -16,6 +16,7 @@ mod chunks;
 mod disk_bytes;
 mod input;
 mod invite;
+mod json;
 mod keys;
 mod operations;
 mod oracle;
@@ -29,6 +30,7 @@ pub use self::archive::archive;
 pub use self::chunks::chunks;
 pub use self::disk_bytes::disk_bytes;
 pub use self::invite::invite;
+pub use self::json::json;
 pub use self::keys::keys;
 pub use self::operations::operations;
 pub use self::peer_bytes::peer_bytes;
@@ -45,6 +47,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("chunks", chunks),
     ("disk_bytes", disk_bytes),
     ("invite", invite),
+    ("json", json),
     ("keys", keys),
     ("operations", operations),
     ("peer_bytes", peer_bytes),

@@ -14,6 +14,7 @@ use super::sample::{catalog, entry_of, eventual_catalog, machine};
 use crate::client_server::message::{
     Confirmed, Count, Hash, Page, Read, Request, ServerError, Step, StepResult, Submitted, Values, Watched, Welcome,
 };
+use crate::client_server::tool_message::ToolRequest;
 use crate::command::{Batch, BatchBuilder, Command, EncodedCommand, Outcome, Transaction};
 use crate::consensus::fuzz::{self, KINDS};
 use crate::event::{Hub, Start, Watcher};
@@ -101,7 +102,12 @@ fn request(bytes: &[u8]) {
     let Some(request) = check_round_trip::<Request>(bytes) else { return };
     let view = machine().views().view();
     match request {
-        Request::Read { read: Read::Page { plan }, .. } => page(&view, plan),
+        Request::Tool(ToolRequest::History { record, key, limit, .. }) => {
+            drop(view.history(record, key.as_deref(), limit as usize).expect("reads cannot fail"));
+        }
+        Request::Read { read: Read::Page { plan }, .. } | Request::Tool(ToolRequest::Entries { plan, .. }) => {
+            page(&view, plan)
+        }
         Request::Read { read: Read::Count { plan }, .. } => {
             if let Some(vtable) = vtable(&plan) {
                 let _ = view.count(&plan, vtable);
@@ -129,6 +135,7 @@ fn request(bytes: &[u8]) {
         Request::Hello(_)
         | Request::Confirm
         | Request::Close
+        | Request::Tool(_)
         | Request::Release { .. }
         | Request::Read { read: Read::Hash, .. } => {}
     }

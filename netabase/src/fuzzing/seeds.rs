@@ -9,12 +9,13 @@ use bytes::Bytes;
 use super::sample::{
     Note, Page as WebPage, Person, catalog, entry, execute, member, note, person, put, record_id, rounds, value,
 };
-use super::{archive, records, texts};
+use super::{archive, json, records, texts};
 use crate::client_server::Permission;
 use crate::client_server::message::{
     CommandStatus, Confirmed, Count, Hash, Hello, LeaseRef, Page, Read as Ask, Request, ServerError, Step, StepResult,
     Submitted, Values, Watched, WatchedChange, Welcome, WriteId,
 };
+use crate::client_server::tool_message::ToolRequest;
 use crate::command::{
     Action, Applied, Batch, Command, Digest, MemberId, Outcome, RangeRead, Read, Refusal, RequestId, Seal, Transaction,
     Write,
@@ -46,6 +47,7 @@ pub fn seeds() -> Vec<Seed> {
         ("chunks", chunks()),
         ("disk_bytes", disk_bytes()),
         ("invite", invites()),
+        ("json", json::seeds()),
         ("keys", keys()),
         ("operations", operations()),
         ("peer_bytes", peer_bytes()),
@@ -231,6 +233,7 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         read(Ask::Hash),
         read(Ask::Recorded { id: RequestId([4; 16]) }),
         Request::Confirm,
+        Request::Tool(ToolRequest::History { seen: 1, record: record_id::<Person>(), key: None, limit: 3 }),
         Request::Submit { commands: commands[..4].to_vec() },
         watch(None, Start::Now),
         watch(Some("city"), Start::Current),

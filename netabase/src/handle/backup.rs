@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Netabase;
-use crate::error::{Error, Result};
-use crate::node::backup::{self, BackupParts, BackupSource};
-use crate::node::{Node, restore};
+#[cfg(any(doc, test))]
+use crate::error::Error;
+use crate::error::Result;
+use crate::node::backup::{self, BackupParts};
+use crate::node::restore;
 use crate::schema::{Catalog, Schema};
 use crate::tasks;
 
 /// A backup that was written. Returned by [`Netabase::backup`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Backup {
     /// The round of the backup: of the records on which the cluster agrees, it contains all writes up to this round, and
@@ -58,15 +60,14 @@ impl<S: Schema> Netabase<S> {
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<Backup> {
         let node = self.origin.local("backup")?;
         let member = Arc::clone(&node).cluster_node();
-        let (replicated, eventual) = match &member {
-            Some(member) => {
-                (Some(replicated_records(member).await?), member.eventual()?.map(|exchanged| exchanged.records))
+        let parts = match &member {
+            Some(member) => member.backup_parts().await?,
+            None => {
+                let records = node.eventual()?;
+                BackupParts { replicated: None, eventual: Some((records.copy(), records.durable_state())) }
             }
-            None => (None, Some(node.eventual()?)),
         };
-        let round = replicated.as_ref().map_or(0, |(_, state)| state.round());
-        let eventual = eventual.map(|records| (records.copy(), records.durable_state()));
-        let parts = BackupParts { replicated, eventual };
+        let round = parts.round();
         let path = path.as_ref().to_owned();
         let cancel_on_drop = CancelOnDrop(Arc::new(AtomicBool::new(true)));
         let is_awaited = Arc::clone(&cancel_on_drop.0);
@@ -76,20 +77,6 @@ impl<S: Schema> Netabase<S> {
         });
         Ok(Backup { round, bytes: written.await?? })
     }
-}
-
-/// Returns the records on which the cluster agrees, with every write that this node has applied.
-async fn replicated_records(node: &Node) -> Result<BackupSource> {
-    let (round, mut durable) = {
-        let replica = node.replica()?;
-        (replica.applied(), replica.follow_durable())
-    };
-    // Acknowledged writes are in the log. The store syncs them within about a second.
-    tokio::select! {
-        _ = durable.wait_for(|durable| *durable >= round) => {}
-        () = node.ended() => return Err(node.failure().unwrap_or(Error::ShutDown)),
-    }
-    Ok((node.cluster, node.replica()?.machine().durable_state()))
 }
 
 impl<S: Schema> Netabase<S> {

@@ -74,7 +74,7 @@ impl<S: Schema> Netabase<S> {
     /// Local reads return the member's copy, which is never older than what this handle has already read. Only a node
     /// can change the list of members and write backups.
     ///
-    /// The invite must be for a [`Role::Client`](crate::Role::Client) or a [`Role::Reader`](crate::Role::Reader).
+    /// The invite must be for a [`Role::Client`], a [`Role::Reader`] or a [`Role::Admin`].
     ///
     /// ```no_run
     /// # use netabase::prelude::*;
@@ -225,7 +225,7 @@ impl<S: Schema> Connect<S> {
 
     async fn run(self) -> Result<Netabase<S>> {
         match self.data_dir {
-            None => self.invite.check_role("connect", &[Role::Client, Role::Reader])?,
+            None => self.invite.check_role("connect", &[Role::Client, Role::Reader, Role::Admin])?,
             Some(_) => self.invite.check_role("connect` with `data_dir", &[Role::Client])?,
         }
         #[cfg(target_family = "wasm")]

@@ -7,7 +7,7 @@ use super::{Answer, Netabase};
 use crate::schema::{Key, KeyForm, Plan, Query, RecordOf, Schema, shown, successor};
 
 /// Which rows a query reads. Returned by [`Netabase::explain`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct QueryPlan {
     /// The stored name of the record type.
@@ -85,14 +85,20 @@ impl<S: Schema> Netabase<S> {
 fn explain<S: Schema, R: RecordOf<S>>(query: &Query<R>, plan: &Plan, rows: u64) -> QueryPlan {
     let index = query.index().and_then(|name| R::__VTABLE.indexes.iter().find(|index| index.name == name));
     let form = index.map_or_else(R::Key::form, |index| (index.form)());
-    QueryPlan {
-        record: R::__NAME.to_owned(),
-        index: query.index(),
-        range: range(&form, plan),
-        reverse: plan.reverse,
-        limit: plan.limit,
-        rows,
-        lookups: if index.is_some() { rows } else { 0 },
+    QueryPlan::new(R::__NAME, query.index(), &form, plan, rows)
+}
+
+impl QueryPlan {
+    pub(super) fn new(record: &str, index: Option<&'static str>, form: &KeyForm, plan: &Plan, rows: u64) -> Self {
+        QueryPlan {
+            record: record.to_owned(),
+            index,
+            range: range(form, plan),
+            reverse: plan.reverse,
+            limit: plan.limit,
+            rows,
+            lookups: if index.is_some() { rows } else { 0 },
+        }
     }
 }
 

@@ -1,24 +1,25 @@
 //! Records as JSON, for programs that do not know the record types: web servers, web pages and tools.
 
+mod browse;
 mod changes;
 mod query;
-
-use std::any::Any;
+mod write;
 
 use bytes::Bytes;
 use serde_json::Value;
 
+pub use self::browse::{JsonEntry, JsonIndex, JsonType, JsonWrite};
 pub use self::changes::{JsonChange, JsonChanges};
 pub use self::query::JsonQuery;
+use super::Netabase;
 use super::origin::{Origin, RecordsOrigin};
-use super::write::{check_size, submit};
-use super::{Netabase, Receipt};
-use crate::command::{RequestId, Write};
+use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::schema::{
-    self, Catalog, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor, key_from_json, merge,
+    self, Catalog, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor, key_from_json,
+    key_to_json, unreadable_value,
 };
-use crate::storage::RowsExt;
+use crate::storage::{RowsExt, View};
 
 /// Reads and writes records as JSON, by the stored name of their type. Returned by [`Netabase::json`]. Needs the cargo feature `json`.
 ///
@@ -67,23 +68,26 @@ use crate::storage::RowsExt;
 /// A key is the value of the key field, or an array if there are several.
 ///
 /// A stored value that cannot be shown, for example because its type has its own `Deserialize`, becomes an object with the fields
-/// `unreadable`, which says why, and `bytes`.
+/// `unreadable`, which says why, and `bytes`. You can store such an object again.
 #[derive(Clone, Debug)]
 pub struct JsonRecords {
-    origin: Origin,
+    source: JsonSource,
     catalog: Catalog,
     request: Option<RequestId>,
 }
 
-/// Stands for any schema: transactions of typed records need one.
-enum AnySchema {}
+#[derive(Clone, Debug)]
+pub(crate) enum JsonSource {
+    Running(Origin),
+    #[cfg(feature = "tools")]
+    Stopped(std::sync::Arc<crate::node::StoppedNode>),
+}
 
-impl Schema for AnySchema {
-    type Key = ();
-
-    const __RECORDS: &'static [RecordVtable] = &[];
-
-    fn __key(_: usize, _: &dyn Any) {}
+/// The place from which the records of one type are read.
+enum Reader {
+    View(View),
+    #[cfg(feature = "client")]
+    Member(crate::client::MemberReader),
 }
 
 /// A record type of the schema.
@@ -127,7 +131,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::Codec`] if the schema cannot be used.
     pub fn json(&self) -> Result<JsonRecords> {
-        Ok(JsonRecords { origin: self.origin.clone(), catalog: Catalog::of::<S>()?, request: None })
+        Ok(JsonRecords::new(JsonSource::Running(self.origin.clone()), Catalog::of::<S>()?))
     }
 }
 
@@ -169,74 +173,43 @@ impl JsonRecords {
         Ok(value.map(|value| record_type.descriptor.to_json(&value)))
     }
 
-    /// Stores a record, as [`Netabase::put_record`] does.
-    ///
-    /// A field with `merge` changes from its current value here to the given one. So a number that is one greater adds one.
-    /// Without a value, it stays as it is.
-    ///
-    /// # Errors
-    /// [`Error::Codec`] with the path of the field that is wrong, if the JSON does not fit the record type.
-    pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
-        let record_type = self.record_type(record_type)?;
-        let version = self.written_version(record_type)?;
-        if record_type.vtable.merged.is_none() {
-            let value = record_type.encode(version, record, None)?;
-            self.check_size(record_type, &value)?;
-            let write = Write::Put { record: record_type.id, value };
-            return submit::<AnySchema>(self.origin.clone(), *record_type.vtable, self.request, write).await;
-        }
-        let key = record_type.key_of(&record_type.encode(version, record, None)?)?;
-        loop {
-            let before = self.stored(record_type, key.clone()).await?;
-            let json = before.as_ref().map(|before| record_type.descriptor.to_json(before));
-            let value = record_type.encode(version, record, json.as_ref())?;
-            self.check_size(record_type, &value)?;
-            let write = Write::Put { record: record_type.id, value };
-            // Nothing is written if the record has changed meanwhile.
-            if let Some(applied) = self.origin.write_eventual(self.request, before, write).await? {
-                return Ok(Receipt::local(applied));
-            }
-        }
-    }
-
-    /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
-    /// concurrent changes of others remain. All other fields get their new values.
-    ///
-    /// # Errors
-    /// Those of [`put_record`](Self::put_record).
-    pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
-        let record_type = self.record_type(record_type)?;
-        let value = record_type.encode(self.written_version(record_type)?, record, Some(before))?;
-        self.check_size(record_type, &value)?;
-        let write = Write::Put { record: record_type.id, value };
-        submit::<AnySchema>(self.origin.clone(), *record_type.vtable, self.request, write).await
-    }
-
-    /// Removes the record with this key, as [`Netabase::remove_record`] does.
-    ///
-    /// # Errors
-    /// [`Error::InvalidCall`] if the schema has no such record type, or if the key has another type.
-    pub async fn remove_record(&self, record_type: &str, key: &Value) -> Result<Receipt> {
-        let record_type = self.record_type(record_type)?;
-        let write = Write::Remove { record: record_type.id, key: record_type.key(key)?.into() };
-        submit::<AnySchema>(self.origin.clone(), *record_type.vtable, self.request, write).await
-    }
-
     /// Returns the records that a query selects, as [`Netabase::query`] does.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if there is no such record type or index, or if a value has another type.
     pub async fn query(&self, record_type: &str, query: &JsonQuery) -> Result<Vec<Value>> {
         let record_type = self.record_type(record_type)?;
-        let plan = query.plan(record_type, self.written_version(record_type)?)?;
+        let plan = query.plan(record_type, self.read_version(record_type)?)?;
         let to_json = |value: &Bytes| record_type.descriptor.to_json(value);
-        match self.origin.of(record_type.vtable) {
-            RecordsOrigin::Local(node) => {
-                let view = node.view_of(record_type.vtable)?;
-                view.select(&plan, record_type.vtable)?.map(|row| Ok(to_json(&row?.value))).collect()
-            }
+        match self.reader(record_type)? {
+            Reader::View(view) => view.select(&plan, record_type.vtable)?.map(|row| Ok(to_json(&row?.value))).collect(),
             #[cfg(feature = "client")]
-            RecordsOrigin::Member(client) => Ok(client.query(plan).await?.iter().map(to_json).collect()),
+            Reader::Member(client) => Ok(client.query(plan).await?.iter().map(to_json).collect()),
+        }
+    }
+
+    pub(crate) fn new(source: JsonSource, catalog: Catalog) -> Self {
+        JsonRecords { source, catalog, request: None }
+    }
+
+    /// Returns the running node or client, which writes and watches need.
+    fn origin(&self) -> Result<&Origin> {
+        match &self.source {
+            JsonSource::Running(origin) => Ok(origin),
+            #[cfg(feature = "tools")]
+            JsonSource::Stopped(_) => Err(crate::tools::needs_running_cluster()),
+        }
+    }
+
+    fn reader(&self, record_type: RecordType<'_>) -> Result<Reader> {
+        match &self.source {
+            JsonSource::Running(origin) => match origin.of(record_type.vtable) {
+                RecordsOrigin::Local(node) => node.view_of(record_type.vtable).map(Reader::View),
+                #[cfg(feature = "client")]
+                RecordsOrigin::Member(client) => Ok(Reader::Member(client)),
+            },
+            #[cfg(feature = "tools")]
+            JsonSource::Stopped(node) => node.view(record_type.vtable.eventual).map(Reader::View),
         }
     }
 
@@ -251,7 +224,11 @@ impl JsonRecords {
 
     /// Returns the version in which records of this type are written.
     fn written_version<'s>(&self, record_type: RecordType<'s>) -> Result<&'s VersionDescriptor> {
-        let active = self.origin.active(record_type.id)?;
+        let active = match &self.source {
+            JsonSource::Running(origin) => origin.active(record_type.id)?,
+            #[cfg(feature = "tools")]
+            JsonSource::Stopped(_) => Some(record_type.vtable.version),
+        };
         let versions = &record_type.descriptor.versions;
         let written = active.and_then(|active| versions.iter().find(|known| known.version == active));
         let newest = versions.last().filter(|_| record_type.vtable.eventual);
@@ -259,40 +236,58 @@ impl JsonRecords {
         written.or(newest).ok_or_else(pending)
     }
 
-    /// The changes to merged fields have a limit of their own.
-    fn check_size(&self, record_type: RecordType<'_>, value: &Bytes) -> Result<()> {
-        let limited = record_type.vtable.merged.and_then(|_| merge::plain(value));
-        check_size(&self.origin, record_type.vtable.name, limited.as_ref().unwrap_or(value).len())
+    /// Returns the version whose indexes a query uses. A record type that cannot be written yet has no records.
+    fn read_version<'s>(&self, record_type: RecordType<'s>) -> Result<&'s VersionDescriptor> {
+        match self.written_version(record_type) {
+            Err(Error::UpgradePending { .. }) => record_type.newest(),
+            version => version,
+        }
     }
 
     async fn stored(&self, record_type: RecordType<'_>, key: Vec<u8>) -> Result<Option<Bytes>> {
-        match self.origin.of(record_type.vtable) {
-            RecordsOrigin::Local(node) => {
-                let view = node.view_of(record_type.vtable)?;
-                Ok(view.record(record_type.id, record_type.vtable, &key)?.map(|(_, value)| value))
-            }
+        match self.reader(record_type)? {
+            Reader::View(view) => Ok(view.record(record_type.id, record_type.vtable, &key)?.map(|(_, value)| value)),
             #[cfg(feature = "client")]
-            RecordsOrigin::Member(client) => client.get(record_type.id, key).await,
+            Reader::Member(client) => client.get(record_type.id, key).await,
         }
     }
 }
 
-impl RecordType<'_> {
+impl<'s> RecordType<'s> {
+    fn newest(&self) -> Result<&'s VersionDescriptor> {
+        self.descriptor.versions.last().ok_or_else(|| invalid("the schema is empty".to_owned()))
+    }
+
+    /// Returns the bytes of a whole key.
     fn key(&self, json: &Value) -> Result<Vec<u8>> {
-        let newest = self.descriptor.versions.last().ok_or_else(|| invalid("the schema is empty".to_owned()))?;
-        key_from_json(&newest.key, json)
-            .map_err(|reason| invalid(format!("the key of `{}`: {reason}", self.vtable.name)))
+        let newest = self.newest()?;
+        let wrong = |reason| invalid(format!("the key of `{}`: {reason}", self.vtable.name));
+        let key = key_from_json(&newest.key, json).map_err(wrong)?;
+        key_to_json(&newest.key, &key)
+            .map_err(|_| wrong(format!("expected an array with all of {}", newest.key_fields.join(", "))))?;
+        Ok(key)
+    }
+
+    fn key_to_json(&self, key: &[u8]) -> Result<Value> {
+        key_to_json(&self.newest()?.key, key).map_err(|error| self.codec_error(error.to_string()))
+    }
+
+    /// Returns the form of an index, or that of the key.
+    fn form<'v>(&self, version: &'v VersionDescriptor, index: Option<&str>) -> Result<&'v KeyForm> {
+        let Some(name) = index else { return Ok(&version.key) };
+        let indexes = || version.indexes.iter().filter(|index| index.name != EXPIRY);
+        indexes().find(|index| index.name == name).map(|index| &index.form).ok_or_else(|| {
+            let names: Vec<&str> = indexes().map(|index| index.name.as_str()).collect();
+            let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+            invalid(format!("`{}` has no index `{name}`: it has {names}", self.vtable.name))
+        })
     }
 
     fn encode(&self, version: &VersionDescriptor, record: &Value, before: Option<&Value>) -> Result<Bytes> {
-        let value = version.to_value(record, before).map_err(|reason| self.codec_error(reason))?;
-        // The type may have rules of its own.
-        self.key_of(&value)?;
-        Ok(value.into())
-    }
-
-    fn key_of(&self, value: &[u8]) -> Result<Vec<u8>> {
-        (self.vtable.rows)(value).map(|rows| rows.key).map_err(|reason| self.codec_error(reason))
+        // Stored bytes do not say how the merged fields have to change.
+        let unreadable = || unreadable_value(record).filter(|_| !version.has_merged_fields());
+        let value = version.to_value(record, before).or_else(|reason| unreadable().ok_or(reason));
+        value.map(Bytes::from).map_err(|reason| self.codec_error(reason))
     }
 
     fn codec_error(&self, reason: String) -> Error {

@@ -19,6 +19,7 @@ use crate::network::{ClusterId, Network};
 use crate::node::Node;
 use crate::schema::{RecordId, RecordVtable};
 use crate::storage::View;
+use crate::timing::Timer;
 
 #[cfg(feature = "client")]
 mod client_copy;
@@ -40,6 +41,11 @@ pub(crate) trait LocalRecords: Debug + Send + Sync {
     fn changes_of(&self, vtable: &RecordVtable) -> (Arc<Hub>, ClusterId);
     /// Returns the eventually consistent records, and their exchange with other nodes.
     fn exchanged(&self) -> Result<ExchangedRecords>;
+
+    /// Measures a read until the result is dropped.
+    fn time_read(&self) -> Option<Timer<'_>> {
+        None
+    }
 
     fn eventual(&self) -> Result<EventualRecords> {
         Ok(self.exchanged()?.records)

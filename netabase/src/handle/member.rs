@@ -41,8 +41,9 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Otherwise as for [`put_record`](Self::put_record). If the invite may have been created, create another one.
     pub async fn invite(&self, role: Role) -> Result<Invite> {
-        self.check_reachable()?;
-        self.origin.node("invite")?.invite(role).await
+        let node = self.origin.node("invite")?;
+        node.check_reachable()?;
+        node.invite(role).await
     }
 
     /// Creates an invite for any number of clients without state: short-lived jobs, containers, web pages.
@@ -66,24 +67,9 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::InvalidCall`] if the role is that of a node, and otherwise as for [`invite`](Self::invite).
     pub async fn shared_invite(&self, role: Role, valid_for: Duration) -> Result<Invite> {
-        if !matches!(role, Role::Client | Role::Reader) {
-            let reason = format!("each {role} needs its own invite: use `invite`");
-            return Err(Error::InvalidCall { call: "shared_invite", reason });
-        }
-        self.check_reachable()?;
-        self.origin.node("shared_invite")?.shared_invite(role, valid_for).await
-    }
-
-    fn check_reachable(&self) -> Result<()> {
-        if self.origin.node("invite")?.member_addresses()?.iter().all(|(_, addresses)| addresses.is_empty()) {
-            return Err(Error::Configuration {
-                option: "listen",
-                reason: "no member listens on an address, so a new member could not connect: start this node with \
-                         `.listen(\"/ip4/127.0.0.1/tcp/4001\")` or another address"
-                    .into(),
-            });
-        }
-        Ok(())
+        let node = self.origin.node("shared_invite")?;
+        node.check_reachable()?;
+        node.shared_invite(role, valid_for).await
     }
 
     /// Returns why this member of a cluster has stopped by itself: [`Error::Storage`], [`Error::Removed`],
@@ -147,11 +133,6 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Otherwise as for [`put_record`](Self::put_record).
     pub async fn remove_member(&self, member: PeerId) -> Result<()> {
-        let node = self.origin.node("remove_member")?;
-        match node.remove_member(member).await {
-            // This node stopped because of its removal before the call returned.
-            Err(Error::Removed) if member == node.peer_id => Ok(()),
-            result => result,
-        }
+        self.origin.node("remove_member")?.remove_member(member).await
     }
 }

@@ -118,6 +118,7 @@ impl Origin {
     pub(super) fn count(&self, plan: Plan, vtable: &RecordVtable) -> Answer<u64> {
         match self.of(vtable) {
             RecordsOrigin::Local(node) => {
+                let _timer = node.time_read();
                 Answer::ready(node.view_of(vtable).and_then(|view| view.count(&plan, vtable)))
             }
             #[cfg(feature = "client")]

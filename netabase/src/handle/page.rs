@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::schema::{After, IndexId, Plan, Query, RecordId, RecordOf, Schema, codec};
 
 /// The size of a page if the query has no limit.
-const PAGE_RECORDS: usize = 100;
+pub(super) const PAGE_RECORDS: usize = 100;
 
 /// A part of the result of a query. Returned by [`Netabase::page`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -40,7 +40,7 @@ fn order(plan: &Plan) -> Order {
 
 impl PageToken {
     /// Returns the token for the position after which the plan starts.
-    fn of(plan: &Plan) -> Option<PageToken> {
+    pub(super) fn of(plan: &Plan) -> Option<PageToken> {
         let bytes = codec::encode(&(order(plan), plan.after.as_ref()?)).expect("plain data always encodes");
         Some(PageToken(BASE64URL_NOPAD.encode(&bytes)))
     }
@@ -50,7 +50,7 @@ impl PageToken {
         codec::decode(&bytes).map_err(|_| invalid("the token is damaged: pass it unchanged, or start without one"))
     }
 
-    fn position_in(&self, plan: &Plan) -> Result<After> {
+    pub(super) fn position_in(&self, plan: &Plan) -> Result<After> {
         match self.decode()? {
             (ours, after) if ours == order(plan) => Ok(after),
             _ => Err(invalid("the token belongs to a query with another order: start without a token")),

@@ -27,9 +27,25 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
     records: impl Iterator<Item = R> + Send,
 ) -> Result<Receipt> {
     let record_id = RecordId::of_member::<S, R>();
+    let writes = records.map(|record| Ok((record.key().to_bytes(), encode::<S, R>(origin, &record)?)));
+    let put = |value| submit::<S>(origin.clone(), R::__VTABLE, None, Write::Put { record: record_id, value });
+    run_all(writes, put).await
+}
+
+/// Runs `put` for each value. Values with the same key are stored in their order.
+pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'static>(
+    keys_and_values: impl Iterator<Item = Result<(Vec<u8>, V)>>,
+    put: impl Fn(V) -> F,
+) -> Result<Receipt> {
     let mut pipeline = Pipeline::default();
-    for (index, record) in (0..).zip(records) {
-        let key = record.key().to_bytes();
+    for (index, next) in (0..).zip(keys_and_values) {
+        let (key, value) = match next {
+            Ok(next) => next,
+            Err(source) => {
+                pipeline.fail(index, source);
+                break;
+            }
+        };
         // Commands of one session may be applied in any order, so only one write to a key may be in flight.
         while pipeline.is_full() || pipeline.keys.contains(&key) {
             pipeline.finish_one().await;
@@ -37,16 +53,7 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
         if pipeline.failed.is_some() {
             break;
         }
-        match encode::<S, R>(origin, &record) {
-            Ok(value) => {
-                let write = Write::Put { record: record_id, value };
-                pipeline.push(index, key, submit::<S>(origin.clone(), R::__VTABLE, None, write));
-            }
-            Err(source) => {
-                pipeline.fail(index, source);
-                break;
-            }
-        }
+        pipeline.push(index, key, put(value));
     }
     pipeline.finish().await
 }

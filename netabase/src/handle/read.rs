@@ -42,6 +42,7 @@ impl<S: Schema> Netabase<S> {
     pub fn get_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Option<R>> {
         match self.origin.of(&R::__VTABLE) {
             RecordsOrigin::Local(node) => {
+                let _timer = node.time_read();
                 Answer::ready(node.view_of(&R::__VTABLE).and_then(|view| get::<S, R>(&view, &key.into_key())))
             }
             #[cfg(feature = "client")]
@@ -83,6 +84,7 @@ impl<S: Schema> Netabase<S> {
     ) -> Answer<Vec<Option<R>>> {
         match self.origin.of(&R::__VTABLE) {
             RecordsOrigin::Local(node) => {
+                let _timer = node.time_read();
                 let get_all = |view: View| keys.into_iter().map(|key| get::<S, R>(&view, &key.into_key())).collect();
                 Answer::ready(node.view_of(&R::__VTABLE).and_then(get_all))
             }
@@ -131,6 +133,7 @@ impl<S: Schema> Netabase<S> {
         let plan = query.plan::<S>();
         match self.origin.of(&R::__VTABLE) {
             RecordsOrigin::Local(node) => {
+                let _timer = node.time_read();
                 let select = |view: View| {
                     view.select(&plan, &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect::<Result<_>>()
                 };

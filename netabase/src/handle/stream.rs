@@ -118,6 +118,7 @@ impl PageSource for LocalPages {
             return Poll::Pending;
         }
         self.has_yielded = false;
+        let _timer = self.node.time_read();
         Poll::Ready(Some(match self.node.view_of(vtable) {
             Ok(view) => {
                 let rows = self.pages.read(&view, vtable);

@@ -112,7 +112,7 @@ impl Roster {
     }
 
     /// Loads the roster from the store. `None` if the log has not changed it yet.
-    pub(super) fn load(rows: &dyn Rows) -> Result<Option<Roster>, Error> {
+    pub(crate) fn load(rows: &dyn Rows) -> Result<Option<Roster>, Error> {
         let Some(row) = rows.get(&layout::roster_key())? else { return Ok(None) };
         let roster = codec::decode(&row).map_err(|error| {
             StoreError::Damaged(format!("the roster in the store cannot be decoded: {error}")).into_error()

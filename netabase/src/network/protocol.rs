@@ -34,7 +34,7 @@ impl Channel {
             Channel::Heartbeat => "/netabase/heartbeat/1.0.0",
             Channel::Forward => "/netabase/forward/1.0.0",
             Channel::Sync => "/netabase/sync/1.0.0",
-            Channel::Client => "/netabase/client/5.0.0",
+            Channel::Client => "/netabase/client/6.0.0",
             Channel::Records => "/netabase/records/2.0.0",
         })
     }

@@ -21,8 +21,7 @@ pub struct Refused {
     pub too_large: u64,
     /// Requests that were delayed or refused because the peer sent too many.
     pub too_fast: u64,
-    /// Messages of another cluster or epoch, or from an outdated data directory of a peer. A few are normal when the
-    /// members change.
+    /// Messages that cannot be decoded, or that break the protocol.
     pub malformed: u64,
     /// Messages of another cluster, of another epoch, or for an earlier directory of this node. A few are normal when
     /// the members change.

@@ -20,31 +20,27 @@ mod parts;
 /// Writes a backup to a new file, and returns its length. Calls `should_continue` from time to time, and stops if it
 /// returns `false`.
 pub(crate) fn write(parts: &BackupParts<BackupSource>, path: &Path, should_continue: &dyn Fn() -> bool) -> Result<u64> {
-    check_absent(path)?;
     let unfinished = PartialBackup::create(path)?;
-    let file = unfinished.file.try_clone().map_err(|error| failed(path, error))?;
-    let file = file_backend(file).map_err(StoreError::into_error)?;
-    let file: RandomAccessFile = Arc::new(file);
-    file.set_len(0).map_err(|error| failed(path, error))?;
+    let file = unfinished.open(path)?;
     let bytes = parts.write(&file, should_continue).map_err(|error| match error {
         ArchiveError::Stopped => Error::ShutDown,
         ArchiveError::Disk(error) => failed(path, error),
         ArchiveError::Store(error) => error.into_error(),
         error => Error::Storage { reason: format!("the backup cannot be written: {error}"), source: None },
     })?;
-    unfinished.file.sync_all().map_err(|error| failed(path, error))?;
     unfinished.finish(path)?;
     Ok(bytes)
 }
 
 /// The file under its temporary name, locked. Removed unless it is completed.
-struct PartialBackup {
+pub(crate) struct PartialBackup {
     file: File,
     path: PathBuf,
 }
 
 impl PartialBackup {
-    fn create(path: &Path) -> Result<Self> {
+    pub(crate) fn create(path: &Path) -> Result<Self> {
+        check_absent(path)?;
         let mut name = path.as_os_str().to_owned();
         name.push(".unfinished");
         let unfinished = PathBuf::from(name);
@@ -61,8 +57,15 @@ impl PartialBackup {
         Ok(PartialBackup { file, path: unfinished })
     }
 
-    /// Gives the file its final name, unless another file has that name by now.
-    fn finish(self, path: &Path) -> Result<()> {
+    /// Empties the file, and returns it for writing.
+    pub(crate) fn open(&self, path: &Path) -> Result<RandomAccessFile> {
+        let file = self.file.set_len(0).and_then(|()| self.file.try_clone()).map_err(|error| failed(path, error))?;
+        Ok(Arc::new(file_backend(file).map_err(StoreError::into_error)?))
+    }
+
+    /// Syncs the file and gives it its final name, unless another file has that name by now.
+    pub(crate) fn finish(self, path: &Path) -> Result<()> {
+        self.file.sync_all().map_err(|error| failed(path, error))?;
         check_absent(path)?;
         fs::rename(&self.path, path).map_err(|error| failed(path, error))?;
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -89,7 +92,7 @@ fn refused(path: &Path, why: &str) -> Error {
     Error::InvalidCall { call: "backup", reason: format!("`{}`: {why}", path.display()) }
 }
 
-fn failed(path: &Path, error: std::io::Error) -> Error {
+pub(crate) fn failed(path: &Path, error: std::io::Error) -> Error {
     Error::storage(
         format!(
             "the backup `{}` cannot be written: check the disk, its free space and the permissions",

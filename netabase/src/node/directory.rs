@@ -132,13 +132,17 @@ impl Disk for Directory {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        let stat = rustix::fs::statvfs(&self.path).ok()?;
-        Some(stat.f_bavail.saturating_mul(stat.f_frsize))
+        free_bytes(&self.path)
     }
 
     fn reserve_file(&self) -> Option<ReserveFile> {
         Some(ReserveFile::new(&self.path))
     }
+}
+
+pub(super) fn free_bytes(path: &Path) -> Option<u64> {
+    let stat = rustix::fs::statvfs(path).ok()?;
+    Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Resolves when the files are closed, so that another node can open them.

@@ -33,10 +33,26 @@ impl Node {
     }
 
     pub(crate) async fn shared_invite(&self, role: Role, lasts: Duration) -> Result<Invite> {
+        if MemberRole::from(role).is_node() {
+            let reason = format!("each {role} needs its own invite: use `invite`");
+            return Err(Error::InvalidCall { call: "shared_invite", reason });
+        }
         let invite = self.issue(role, lasts)?.into_shared(&self.identity)?;
         let expires_at_ms = invite.expires_at_ms();
         self.change(MembershipChange::SharedInvite { hash: invite.hash()?, role: role.into(), expires_at_ms }).await?;
         Ok(invite)
+    }
+
+    pub(crate) fn check_reachable(&self) -> Result<()> {
+        if self.member_addresses()?.iter().all(|(_, addresses)| addresses.is_empty()) {
+            return Err(Error::Configuration {
+                option: "listen",
+                reason: "no member listens on an address, so a new member could not connect: start this node with \
+                         `.listen(\"/ip4/127.0.0.1/tcp/4001\")` or another address"
+                    .into(),
+            });
+        }
+        Ok(())
     }
 
     fn issue(&self, role: Role, lasts: Duration) -> Result<Invite> {
@@ -48,6 +64,14 @@ impl Node {
     }
 
     pub(crate) async fn remove_member(&self, member: PeerId) -> Result<()> {
+        match self.remove_and_wait(member).await {
+            // This node stopped because of its removal before the call returned.
+            Err(Error::Removed) if member == self.peer_id => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn remove_and_wait(&self, member: PeerId) -> Result<()> {
         self.check_leave(member).await?;
         let id = member_id(&member);
         self.change(MembershipChange::Remove { member: id.clone() }).await?;
@@ -129,6 +153,7 @@ impl From<Role> for MemberRole {
             Role::Learner => MemberRole::Learner,
             Role::Client => MemberRole::Client,
             Role::Reader => MemberRole::Reader,
+            Role::Admin => MemberRole::Admin,
         }
     }
 }

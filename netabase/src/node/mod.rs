@@ -34,6 +34,8 @@ mod join;
 #[cfg(feature = "paxos")]
 mod lost_votes;
 #[cfg(feature = "paxos")]
+mod manage;
+#[cfg(feature = "paxos")]
 mod membership;
 #[cfg(feature = "paxos")]
 mod metadata;
@@ -47,6 +49,8 @@ mod recover_alone;
 mod restore;
 #[cfg(feature = "paxos")]
 mod snapshot_files;
+#[cfg(feature = "tools")]
+mod stopped;
 #[cfg(feature = "paxos")]
 mod thread;
 #[cfg(feature = "paxos")]
@@ -76,4 +80,10 @@ pub(crate) use self::{
     metadata::{NodeMetadata, StoredMetadata},
     reserve_file::ReserveFile,
     volume::{ReplacedStore, SnapshotFile, load_snapshot},
+};
+#[cfg(feature = "tools")]
+pub(crate) use self::{
+    restore::unusable as unusable_backup,
+    space::LOW_WATER_BYTES,
+    stopped::{LockedDirectory, StoppedNode},
 };

@@ -89,7 +89,7 @@ fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog) -> Result<Option<u
         let engine = volume.open_eventual_store()?;
         rows.into_engine(&*engine, RoundSource::Eventual.name().as_bytes(), &|| true).map_err(unusable)?;
         // Open both stores now, so that an error shows before the first start.
-        if let Some(catalog) = catalog.only_eventual()? {
+        if let Some(catalog) = catalog.only_eventual()?.filter(Catalog::has_types) {
             EventualRecords::check(engine, &catalog)?;
         }
     }
@@ -170,7 +170,7 @@ fn clear(directory: &Path) {
     }
 }
 
-fn unusable(backup: &Path, error: ArchiveError) -> Error {
+pub(crate) fn unusable(backup: &Path, error: ArchiveError) -> Error {
     match error {
         ArchiveError::Damaged(what) => Error::Storage {
             reason: format!("the backup `{}` is damaged ({what}): use another copy of it", backup.display()),

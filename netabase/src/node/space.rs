@@ -15,7 +15,7 @@ use crate::event::EventBus;
 use crate::tasks;
 
 /// Below this, the node refuses new writes. It still logs and votes for the writes of other nodes.
-pub(super) const LOW_WATER_BYTES: u64 = 64 << 20;
+pub(crate) const LOW_WATER_BYTES: u64 = 64 << 20;
 /// Below this, the reserve file is removed.
 pub(super) const FULL_BYTES: u64 = 16 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -19,7 +19,8 @@ use super::node_events;
 use super::recall::Recaller;
 use super::recover_alone::{self, Recovery};
 use super::space;
-use crate::client_server::{self, ClientServer};
+use super::volume::Volume;
+use crate::client_server::{self, ClientServer, NodeSlot};
 use crate::cluster::{ErrorFactory, Event, Genesis, Round, Submitter};
 use crate::consensus::{Addresses, Control, LocalStatus, ReadQueue, Replica};
 use crate::error::{Error, Result};
@@ -49,7 +50,7 @@ pub(crate) struct Node {
     pub(super) admitted: Round,
     pub(crate) recovery: Option<Recovery>,
     pub(crate) submitter: Arc<Submitter>,
-    reads: ReadQueue,
+    pub(crate) reads: ReadQueue,
     /// Delivers changes to watchers; closed when the node's thread ends.
     hub: Arc<Hub>,
     /// The same for eventually consistent records, which each node numbers by itself.
@@ -114,6 +115,8 @@ impl Node {
             admitted,
             addresses,
             recovery,
+            volume,
+            slot,
         } = started.await.map_err(|_| Error::ShutDown)??;
         let node = Arc::new(Node {
             peer_id,
@@ -128,7 +131,7 @@ impl Node {
             hub,
             eventual_changes: eventual.as_ref().map(|of| (Arc::clone(of.records.hub()), of.records.copy())),
             event_bus,
-            files: RwLock::new(Some(OpenFiles { replica, views, eventual })),
+            files: RwLock::new(Some(OpenFiles { replica, views, eventual, volume })),
             disk_full_policy,
             network,
             record_bytes_max,
@@ -143,6 +146,7 @@ impl Node {
             killed,
             thread: Mutex::new(Some(thread)),
         });
+        slot.get_or_init(|| Arc::<Node>::downgrade(&node));
         // Not a node that lost its votes: it can only follow.
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
@@ -210,6 +214,10 @@ impl Node {
         self.with_files(|files| Arc::clone(&files.replica))
     }
 
+    pub(crate) fn volume(&self) -> Result<Arc<dyn Volume>> {
+        self.with_files(|files| Arc::clone(&files.volume))
+    }
+
     /// Returns the replica and the eventually consistent records, even if their records must no longer be read.
     pub(crate) fn status_sources(&self) -> Result<(Arc<Replica>, Option<ExchangedRecords>)> {
         let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
@@ -249,9 +257,9 @@ impl Node {
 
     async fn close_files(&self) {
         let files = self.files.write().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(OpenFiles { replica, views, eventual }) = files {
+        if let Some(OpenFiles { replica, views, eventual, volume }) = files {
             let closed = replica.log_closed();
-            drop((replica, views, eventual));
+            drop((replica, views, eventual, volume));
             // A read that still runs in another task can keep the file open for longer than this timeout.
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
             // The last dropped store closes its file on a thread of its own.
@@ -274,6 +282,7 @@ struct OpenFiles {
     views: Views,
     /// `None` if the schema has no eventually consistent records.
     eventual: Option<ExchangedRecords>,
+    volume: Arc<dyn Volume>,
 }
 
 struct StartedNode {
@@ -289,6 +298,8 @@ struct StartedNode {
     admitted: Round,
     addresses: Addresses,
     recovery: Option<Recovery>,
+    volume: Arc<dyn Volume>,
+    slot: NodeSlot,
 }
 
 /// Closes the event bus when the thread ends, even after a panic.
@@ -391,6 +402,7 @@ async fn run(
         }
     };
     let hub = Hub::new(views.clone(), replica.follow());
+    let slot = NodeSlot::default();
     let parts = client_server::ClientServerParts {
         cluster,
         catalog,
@@ -405,6 +417,7 @@ async fn run(
         reads: reads.clone(),
         local_status: local_status.clone(),
         rules,
+        node: Arc::clone(&slot),
     };
     let client_server = match ClientServer::open(parts, network.serve(Channel::Client)) {
         Ok(client_server) => client_server,
@@ -427,6 +440,8 @@ async fn run(
         admitted,
         addresses,
         recovery,
+        volume: Arc::clone(&volume),
+        slot,
     }));
     let failed = tokio::select! {
         ended = member.run(inbox, events, control_requests) => ended.err(),

@@ -22,10 +22,12 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write};
+use std::path::Path;
 use std::sync::Arc;
 
 use redb::Database;
 
+pub(super) use self::store_directories::stores_in;
 use super::directory::{Directory, Disk, EVENTUAL, LOG, REDB, sync_directory};
 use crate::error::{Error, Result};
 use crate::machine::RoundSource;
@@ -39,6 +41,8 @@ pub(crate) trait Volume: Disk {
     fn read_metadata(&self) -> Result<Option<Vec<u8>>>;
     /// Replaces the node metadata file, atomically and durably.
     fn write_metadata(&self, metadata: &[u8]) -> Result<()>;
+    /// Returns the size of the files of the records, and that of the log.
+    fn file_bytes(&self) -> (u64, u64);
     fn has_log(&self) -> bool;
     /// Opens the log, or creates it.
     fn open_log(&self) -> Result<Database, StoreError>;
@@ -104,15 +108,15 @@ impl SnapshotFile {
     }
 }
 
-const METADATA_FILE: &str = "node";
+pub(super) const METADATA_FILE: &str = "node";
 const METADATA_FILE_NEW: &str = "node.new";
 const LOG_ASIDE: &str = "log.redb.damaged";
 const REDB_REPLACED: &str = "store.redb.replaced";
 const REDB_COMPACT: &str = "store.redb.compact";
 const REDB_NEW: &str = "store.redb.new";
-const SLED: &str = "store.sled";
+pub(super) const SLED: &str = "store.sled";
 const SLED_NEW: &str = "store.sled.new";
-const FJALL: &str = "store.fjall";
+pub(super) const FJALL: &str = "store.fjall";
 const FJALL_NEW: &str = "store.fjall.new";
 /// The snapshot from which a store in memory is loaded.
 const MEMORY: &str = "store.snapshot";
@@ -194,6 +198,10 @@ impl Volume for Directory {
 
     fn write_metadata(&self, metadata: &[u8]) -> Result<()> {
         self.replace(METADATA_FILE, METADATA_FILE_NEW, metadata)
+    }
+
+    fn file_bytes(&self) -> (u64, u64) {
+        file_bytes(&self.path)
     }
 
     fn has_log(&self) -> bool {
@@ -360,6 +368,19 @@ pub(crate) fn load_snapshot(engine: &MemoryEngine, file: &dyn redb::StorageBacke
         Err(ArchiveError::Disk(error)) => Err(error.into()),
         Err(ArchiveError::Store(error)) => Err(error),
         Err(error) => Err(StoreError::Damaged(format!("the snapshot from which it is loaded: {error}"))),
+    }
+}
+
+/// Returns the size of the files of the records in a directory, and that of the log.
+pub(super) fn file_bytes(directory: &Path) -> (u64, u64) {
+    let stores = [REDB, EVENTUAL, SLED, FJALL].into_iter().flat_map(|name| stores_in(directory, name));
+    (stores.map(|store| bytes_of(&store)).sum(), bytes_of(&directory.join(LOG)))
+}
+
+fn bytes_of(path: &Path) -> u64 {
+    match fs::symlink_metadata(path) {
+        Ok(file) if !file.is_dir() => file.len(),
+        _ => fs::read_dir(path).into_iter().flatten().flatten().map(|entry| bytes_of(&entry.path())).sum(),
     }
 }
 

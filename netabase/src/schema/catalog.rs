@@ -1,5 +1,8 @@
 //! A schema that was checked and traced when the store or node started, with lookup by id.
 
+#[cfg(feature = "tools")]
+mod described;
+
 use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
@@ -80,6 +83,7 @@ struct Inner {
     records: SortedMap<RecordId, &'static RecordVtable>,
     descriptor: Descriptor,
     fingerprint: Fingerprint,
+    has_types: bool,
 }
 
 impl Catalog {
@@ -124,7 +128,7 @@ impl Catalog {
         }
         let descriptor = Descriptor::new(descriptors);
         let fingerprint = descriptor.fingerprint();
-        Ok(Catalog { inner: Arc::new(Inner { records, descriptor, fingerprint }) })
+        Ok(Catalog { inner: Arc::new(Inner { records, descriptor, fingerprint, has_types: true }) })
     }
 
     /// Returns the eventually consistent record types. `None` if there are none.
@@ -151,12 +155,19 @@ impl Catalog {
         let descriptor = Descriptor::new(descriptors.filter(|record| is_eventual(&record.name)).cloned().collect());
         let fingerprint = descriptor.fingerprint();
         let is_empty = records.is_empty();
-        Ok((!is_empty).then(|| Catalog { inner: Arc::new(Inner { records, descriptor, fingerprint }) }))
+        Ok((!is_empty).then(|| Catalog {
+            inner: Arc::new(Inner { records, descriptor, fingerprint, has_types: self.has_types() }),
+        }))
     }
 
     #[cfg(test)]
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         self.inner.fingerprint
+    }
+
+    /// Whether this program has the Rust types of the records. A tool has only their descriptor.
+    pub(crate) fn has_types(&self) -> bool {
+        self.inner.has_types
     }
 
     pub(crate) fn record(&self, id: RecordId) -> Option<&'static RecordVtable> {

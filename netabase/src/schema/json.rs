@@ -25,11 +25,12 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use serde_json::{Map, Value};
 
-pub(crate) use self::key::{key_from_json, key_to_json};
+pub(crate) use self::key::{key_from_json, key_from_text, key_to_json, text_prefix};
 use self::read::Reader;
 pub(crate) use self::typescript::typescript;
 use self::write::Writer;
-use super::descriptor::{RecordDescriptor, VersionDescriptor};
+use super::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+use super::key::KeyForm;
 use super::merge;
 use super::shape::{Field, Form, Kind, TypeShape};
 
@@ -109,6 +110,22 @@ impl RecordDescriptor {
     }
 }
 
+impl IndexDescriptor {
+    /// Returns the fields that the index covers. Its form names them, unless it has the name of its only field.
+    pub(crate) fn fields(&self) -> Vec<String> {
+        match &self.form {
+            KeyForm::Fields(fields) => fields.iter().map(|(name, _)| name.clone()).collect(),
+            _ => vec![self.name.clone()],
+        }
+    }
+}
+
+/// Returns the stored value in the object that [`RecordDescriptor::to_json`] returns for an unreadable one.
+pub(crate) fn unreadable_value(json: &Value) -> Option<Vec<u8>> {
+    let object = json.as_object().filter(|object| object.len() == 2 && object.contains_key("unreadable"))?;
+    write::from_hex(object.get("bytes")?).ok()
+}
+
 impl VersionDescriptor {
     fn to_json(&self, value: &[u8]) -> Result<Value, String> {
         let merged = self.merged_fields();
@@ -150,10 +167,25 @@ impl VersionDescriptor {
 
     /// Returns the fields with `merge`. Their values are not stored with the others.
     fn merged_fields(&self) -> Vec<&Field> {
-        let types = &self.shape.types;
-        let Form::Type(root) = self.shape.root else { return Vec::new() };
-        let Some(Kind::Struct(fields)) = types.get(root as usize).map(|root| &root.kind) else { return Vec::new() };
-        fields.iter().filter(|field| merged_type(types, &field.form).is_some()).collect()
+        self.fields().iter().filter(|field| merged_type(&self.shape.types, &field.form).is_some()).collect()
+    }
+
+    pub(crate) fn has_merged_fields(&self) -> bool {
+        !self.merged_fields().is_empty()
+    }
+
+    /// Returns the names of the fields in their order. Empty if the record is no object in JSON.
+    pub(crate) fn field_names(&self) -> Vec<String> {
+        let is_object = matches!(Layout::of(self.fields()), Layout::Object);
+        self.fields().iter().filter(|_| is_object).map(|field| field.name.clone()).collect()
+    }
+
+    fn fields(&self) -> &[Field] {
+        let Form::Type(root) = self.shape.root else { return &[] };
+        match self.shape.types.get(root as usize).map(|root| &root.kind) {
+            Some(Kind::Struct(fields)) => fields,
+            _ => &[],
+        }
     }
 }
 

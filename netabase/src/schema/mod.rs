@@ -37,7 +37,7 @@ pub(crate) use self::descriptor::{RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form};
 pub(crate) use self::expiry::{expiry_key, expiry_of_key};
 #[cfg(feature = "json")]
-pub(crate) use self::json::{key_from_json, key_to_json, typescript};
+pub(crate) use self::json::{key_from_json, key_from_text, key_to_json, text_prefix, typescript, unreadable_value};
 pub(crate) use self::key::shown;
 pub use self::key::{
     DebugPart, FieldForm, IntoField, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants,

@@ -18,6 +18,7 @@ use super::layout;
 use super::scan::Scan;
 use super::view::{Layers, Pending, Rows, View};
 use crate::Error;
+use crate::schema::RecordId;
 
 /// The maximum size of the table; 0 disables it. A round that is larger is not kept, and neither are the rounds before
 /// it.
@@ -249,25 +250,54 @@ impl View {
         let (_, upper) = layout::change_bounds();
         let mut next = end;
         for row in self.scan(Bound::Included(&lower), Bound::Excluded(&upper), false)? {
-            let (key, mut row) = row?;
+            let (key, row) = row?;
             let first = place_of(&key)?;
             if bytes > 0 && bytes >= bytes_max {
                 next = first.max(from);
                 break;
             }
             bytes += row.len();
-            row.try_get_u64().map_err(|_| damaged("a row is too short"))?;
-            let mut place = first;
-            while !row.is_empty() {
-                let change = Change::decode_from(&mut row).ok_or_else(|| damaged("a change cannot be decoded"))?;
-                if place >= from {
-                    changes.push((place, change));
-                }
-                place = place.next();
-            }
+            changes.extend(decode_row(first, row)?.into_iter().filter(|(place, _)| *place >= from));
         }
         Ok(Changes::Page { changes, next })
     }
+
+    /// Returns the newest changes of a record type, or of one of its records, the newest first: at most `limit`, and about half a
+    /// page of bytes. May read the whole table.
+    #[cfg(any(feature = "paxos", feature = "json"))]
+    pub(crate) fn history(
+        &self,
+        record: RecordId,
+        key: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<(ChangePosition, Change)>, Error> {
+        let (lower, upper) = layout::change_bounds();
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for row in self.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)? {
+            let (row_key, row) = row?;
+            for (place, change) in decode_row(place_of(&row_key)?, row)?.into_iter().rev() {
+                if found.len() >= limit || bytes >= super::PAGE_BYTES / 2 {
+                    return Ok(found);
+                }
+                if change.record == record && key.is_none_or(|key| change.key == key) {
+                    bytes += change.encoded_bytes();
+                    found.push((place, change.detached()));
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Returns the changes in a row, of which the first one has this position.
+fn decode_row(mut place: ChangePosition, mut row: Bytes) -> Result<Vec<(ChangePosition, Change)>, Error> {
+    row.try_get_u64().map_err(|_| damaged("a row is too short"))?;
+    let mut changes = Vec::new();
+    while !row.is_empty() {
+        changes.push((place, Change::decode_from(&mut row).ok_or_else(|| damaged("a change cannot be decoded"))?));
+        place = place.next();
+    }
+    Ok(changes)
 }
 
 fn damaged(what: &str) -> Error {

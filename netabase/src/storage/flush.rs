@@ -39,6 +39,7 @@ impl Flush {
     /// Writes the rounds and syncs them. The keys of the `extra` rows must lie between those of the indexes and those
     /// of the changes, in key order, because the engine is fastest with sorted rows.
     pub(crate) fn run(&self, extra: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<FlushDone, Error> {
+        let _span = tracing::debug_span!("flush", last_round = self.round, rows = self.rows.len()).entered();
         let between = [layout::SPACE_SESSION];
         let owned = |(key, value): (&OverlayKey, &Option<Bytes>)| (key.bytes.clone(), value.clone());
         let below = self.rows.range::<_, [u8]>((Bound::Unbounded, Bound::Excluded(&between[..]))).map(owned);

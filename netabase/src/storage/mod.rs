@@ -24,6 +24,8 @@ pub(crate) mod layout;
 mod memory;
 #[cfg(target_family = "wasm")]
 pub(crate) mod opfs;
+#[cfg(feature = "tools")]
+mod read_only;
 mod redb;
 mod scan;
 mod select;
@@ -55,6 +57,8 @@ pub(crate) use fjall::FjallEngine;
 pub(crate) use flush::{Flush, FlushDone, RetiredRows};
 pub use kind::StoreKind;
 pub(crate) use memory::MemoryEngine;
+#[cfg(feature = "tools")]
+pub(crate) use read_only::ReadOnlyFile;
 pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database};
 pub(crate) use scan::Scan;
 #[cfg(test)]

@@ -319,7 +319,7 @@ pub(super) fn sync_directory(_path: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn from_database(error: DatabaseError) -> StoreError {
+pub(super) fn from_database(error: DatabaseError) -> StoreError {
     match error {
         DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => StoreError::Locked,
         DatabaseError::UpgradeRequired(version) => {

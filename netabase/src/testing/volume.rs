@@ -300,6 +300,10 @@ impl Volume for MountedDisks {
         Ok(())
     }
 
+    fn file_bytes(&self) -> (u64, u64) {
+        (0, 0)
+    }
+
     fn has_log(&self) -> bool {
         self.powered().is_ok_and(|files| files.log.is_some())
     }

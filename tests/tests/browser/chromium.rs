@@ -26,6 +26,7 @@ pub(crate) struct Chromium {
 
 pub(crate) struct Tab {
     id: Value,
+    session: Value,
 }
 
 impl Chromium {
@@ -78,7 +79,20 @@ impl Chromium {
 
     pub(crate) fn open_tab(&mut self, url: &str) -> Result<Tab, TestError> {
         let id = self.ask("Target.createTarget", &json!({ "url": url }))?["targetId"].take();
-        Ok(Tab { id })
+        let session =
+            self.ask("Target.attachToTarget", &json!({ "targetId": id, "flatten": true }))?["sessionId"].take();
+        Ok(Tab { id, session })
+    }
+
+    /// Runs JavaScript in a tab, and returns its value, or that of its promise.
+    pub(crate) fn evaluate(&mut self, tab: &Tab, script: &str) -> Result<Value, TestError> {
+        let parameters = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
+        let mut answer =
+            self.call(json!({ "method": "Runtime.evaluate", "params": parameters, "sessionId": tab.session }))?;
+        match answer.get("exceptionDetails") {
+            Some(exception) => Err(failed(format!("{script}: {exception}"))),
+            None => Ok(answer["result"]["value"].take()),
+        }
     }
 
     /// Closes a tab, as a user does.
@@ -88,14 +102,17 @@ impl Chromium {
 
     /// Kills the process of a tab.
     pub(crate) fn kill(&mut self, tab: Tab) -> Result<(), TestError> {
-        let session = self.ask("Target.attachToTarget", &json!({ "targetId": tab.id, "flatten": true }))?;
         // The process ends before it can answer.
-        self.send(json!({ "method": "Page.crash", "sessionId": session["sessionId"] })).map(drop)
+        self.send(json!({ "method": "Page.crash", "sessionId": tab.session })).map(drop)
     }
 
     /// Makes a call of the DevTools protocol, and returns its result.
     fn ask(&mut self, method: &str, parameters: &Value) -> Result<Value, TestError> {
-        let id = self.send(json!({ "method": method, "params": parameters }))?;
+        self.call(json!({ "method": method, "params": parameters }))
+    }
+
+    fn call(&mut self, command: Value) -> Result<Value, TestError> {
+        let (method, id) = (command["method"].clone(), self.send(command)?);
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         loop {
             let message = self.messages.recv_timeout(deadline.saturating_duration_since(Instant::now()));

@@ -205,6 +205,12 @@ impl Log {
         self.queue.busy_for()
     }
 
+    /// The durations of the synced commits.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn commits(&self) -> &crate::timing::Histogram {
+        self.queue.commits()
+    }
+
     /// The reason why the writer stopped or is paused; `None` if it works.
     pub(crate) fn failure(&self) -> Option<Arc<Error>> {
         self.queue.failure()

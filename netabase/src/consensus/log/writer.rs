@@ -27,6 +27,7 @@ use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
 use crate::schema::codec;
+use crate::timing::Histogram;
 
 /// Maximum number of waiting requests. A full queue refuses more: it is always safe not to vote.
 const QUEUE_RECORDS: usize = 16_384;
@@ -74,6 +75,7 @@ struct WriterStatus {
     failure: Mutex<Option<Failure>>,
     /// The number of pauses so far.
     pauses: AtomicU64,
+    commits: Histogram,
 }
 
 #[derive(Clone, Debug)]
@@ -144,6 +146,11 @@ impl Queue {
         self.watch.pauses.load(Ordering::Relaxed)
     }
 
+    #[cfg(feature = "metrics")]
+    pub(super) fn commits(&self) -> &Histogram {
+        &self.watch.commits
+    }
+
     /// Resolves when the writer has ended and closed the file.
     pub(super) fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut ended = self.ended.clone();
@@ -158,6 +165,7 @@ pub(super) fn spawn(file: LogFile, mirror: Arc<Mutex<Mirror>>, size: Arc<Mutex<L
         busy_since: AtomicU64::new(0),
         failure: Mutex::default(),
         pauses: AtomicU64::new(0),
+        commits: Histogram::default(),
     });
     let (alive, ended) = watch::channel(());
     let epoch = mirror.lock().unwrap_or_else(PoisonError::into_inner).epoch;
@@ -231,6 +239,10 @@ impl Writer {
 
     /// Writes the group in one transaction, with one sync.
     pub(super) fn commit(&self, group: &[Request]) -> Result<(), redb::Error> {
+        let rounds = || group.iter().filter_map(|request| request.op.accepted_round());
+        let _span =
+            tracing::debug_span!("sync_log", first_round = rounds().min(), last_round = rounds().max()).entered();
+        let _timer = self.watch.commits.start();
         let database = self.file.database().map_err(|error| redb::Error::Corrupted(error.to_string()))?;
         let mut transaction = database.begin_write()?;
         transaction.set_durability(Durability::Immediate)?;
@@ -454,6 +466,10 @@ impl Op {
             | Op::Enter { .. } => true,
             Op::Chosen { .. } | Op::UpdateLastSeen { .. } | Op::Prune { .. } => false,
         }
+    }
+
+    fn accepted_round(&self) -> Option<Round> {
+        if let Op::Accept { round, .. } = self { Some(*round) } else { None }
     }
 
     fn bytes(&self) -> usize {

@@ -333,6 +333,7 @@ impl ConsensusTask {
         let reports = self.reports.clone();
         self.flushing = Some(tasks::spawn_local(async move {
             let durable = logged(|| replica.log(), &leaving, Log::barrier).await;
+            let _timer = replica.flushes.start();
             let done = if durable { tasks::spawn_blocking(move || flush.run()).await.ok() } else { None };
             let _ = reports.send(Report::Flushed).await;
             done

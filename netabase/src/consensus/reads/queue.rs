@@ -12,6 +12,7 @@ use tokio::sync::{Notify, oneshot};
 use super::READERS_MAX;
 use crate::error::{Error, Result};
 use crate::network::Reply;
+use crate::timing::Histogram;
 
 /// A reader that waits for a read index.
 #[derive(Debug)]
@@ -48,6 +49,15 @@ struct Shared {
     /// `None` once the member has ended.
     readers: Mutex<Option<Vec<PendingRead>>>,
     joined: Notify,
+    timings: ReadTimings,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ReadTimings {
+    /// The time that linearizable reads spend in the queue.
+    pub(crate) confirmations: Histogram,
+    /// The time that all reads spend in the store.
+    pub(crate) reads: Histogram,
 }
 
 impl Shared {
@@ -59,13 +69,22 @@ impl Shared {
 impl ReadQueue {
     /// Creates a queue whose readers time out after `timeout`, and the member's end of it.
     pub(crate) fn new(timeout: Duration) -> (Self, ReadInbox) {
-        let shared = Arc::new(Shared { readers: Mutex::new(Some(Vec::new())), joined: Notify::new() });
+        let shared = Arc::new(Shared {
+            readers: Mutex::new(Some(Vec::new())),
+            joined: Notify::new(),
+            timings: ReadTimings::default(),
+        });
         (ReadQueue { shared: Arc::clone(&shared), timeout }, ReadInbox(shared))
+    }
+
+    pub(crate) fn timings(&self) -> &ReadTimings {
+        &self.shared.timings
     }
 
     /// Returns once a local read contains every write that was acknowledged on any node before this call. `None` if the
     /// member has ended.
     pub(crate) async fn wait(&self) -> Option<Result<()>> {
+        let _timer = self.timings().confirmations.start();
         let (answer, answered) = oneshot::channel();
         let reader = PendingRead::Local { answer, until: Instant::now() + self.timeout };
         let first = {

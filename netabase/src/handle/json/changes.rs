@@ -68,11 +68,29 @@ impl JsonRecords {
     /// # Errors
     /// The errors of [`Netabase::watch`](crate::Netabase::watch) and of [`query`](Self::query).
     pub async fn watch(&self, record_type: &str, query: &JsonQuery, after: Option<Cursor>) -> Result<JsonChanges> {
+        self.start_watch(record_type, query, after, Start::Current).await
+    }
+
+    /// Like [`watch`](Self::watch), but reports only the changes from now on.
+    ///
+    /// # Errors
+    /// Those of [`watch`](Self::watch).
+    pub async fn watch_from_now(&self, record_type: &str, query: &JsonQuery) -> Result<JsonChanges> {
+        self.start_watch(record_type, query, None, Start::Now).await
+    }
+
+    async fn start_watch(
+        &self,
+        record_type: &str,
+        query: &JsonQuery,
+        after: Option<Cursor>,
+        without_cursor: Start,
+    ) -> Result<JsonChanges> {
         let record_type = self.record_type(record_type)?;
         let version = self.written_version(record_type)?;
         let mut plan = query.plan(record_type, version)?;
         let start = match (after, plan.after.take()) {
-            (None, _) => Start::Current,
+            (None, _) => without_cursor,
             (Some(cursor), Some(last)) if cursor.position() == ChangePosition::of_current(cursor.round()) => {
                 let (index_key, key) = match last {
                     After::Key(key) => (Vec::new(), key),
@@ -82,7 +100,7 @@ impl JsonRecords {
             }
             (Some(cursor), _) => Start::At(cursor.position().next()),
         };
-        let origin = WatchOrigin::of(&self.origin, record_type.vtable);
+        let origin = WatchOrigin::of(self.origin()?, record_type.vtable);
         let source = origin.start(plan, *record_type.vtable, start, after).await?;
         Ok(JsonChanges { source, descriptor: record_type.descriptor.clone(), key: version.key.clone() })
     }

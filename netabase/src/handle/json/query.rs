@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{RecordType, invalid};
 use crate::error::Result;
-use crate::schema::{After, IndexId, KeyForm, Plan, VersionDescriptor, key_from_json, successor};
+use crate::schema::{After, IndexId, KeyForm, Plan, VersionDescriptor, key_from_json, successor, text_prefix};
 
 /// Which records to read, in which order, and how many. All fields are optional, also in JSON: `{"index": "city", "equals":
 /// "Paris", "limit": 10}`.
@@ -15,8 +15,9 @@ use crate::schema::{After, IndexId, KeyForm, Plan, VersionDescriptor, key_from_j
 #[serde(default, deny_unknown_fields)]
 #[must_use = "a query reads nothing until you pass it to `records.query(..)`"]
 pub struct JsonQuery {
-    index: Option<String>,
+    pub(super) index: Option<String>,
     equals: Option<Value>,
+    starts_with: Option<String>,
     from: Option<Value>,
     below: Option<Value>,
     reverse: bool,
@@ -38,6 +39,12 @@ impl JsonQuery {
     /// Selects the records with this value in the index, or this key. An array can have the first fields of several.
     pub fn equals(mut self, value: impl Into<Value>) -> Self {
         self.equals = Some(value.into());
+        self
+    }
+
+    /// Selects the records whose value in the index, or whose key, begins with this text.
+    pub fn starts_with(mut self, text: impl Into<String>) -> Self {
+        self.starts_with = Some(text.into());
         self
     }
 
@@ -72,27 +79,26 @@ impl JsonQuery {
     }
 
     pub(super) fn plan(&self, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Plan> {
-        let form = match &self.index {
-            None => &version.key,
-            Some(name) => {
-                let index = version.indexes.iter().find(|index| index.name == *name);
-                let index = index.ok_or_else(|| {
-                    let names: Vec<&str> = version.indexes.iter().map(|index| index.name.as_str()).collect();
-                    let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-                    invalid(format!("`{}` has no index `{name}`: it has {names}", record_type.vtable.name))
-                })?;
-                &index.form
+        let form = record_type.form(version, self.index.as_deref())?;
+        let prefix = match (&self.equals, &self.starts_with) {
+            (Some(_), Some(_)) => return Err(invalid("`equals` excludes `starts_with`: remove one".to_owned())),
+            (Some(value), None) => Some(("equals", bytes("equals", form, value)?)),
+            (None, Some(text)) => {
+                let prefix = text_prefix(form, text).map_err(|reason| invalid(format!("`starts_with`: {reason}")))?;
+                Some(("starts_with", prefix))
             }
+            (None, None) => None,
         };
-        let (lower, upper) = match &self.equals {
-            Some(value) if self.from.is_none() && self.below.is_none() => {
-                let prefix = bytes("equals", form, value)?;
+        let (lower, upper) = match prefix {
+            Some((_, prefix)) if self.from.is_none() && self.below.is_none() => {
                 (Bound::Included(prefix.clone()), successor(prefix))
             }
-            Some(_) => return Err(invalid("`equals` excludes `from` and `below`: remove it or them".to_owned())),
+            Some((name, _)) => return Err(invalid(format!("`{name}` excludes `from` and `below`: remove it or them"))),
             None => {
                 let from = self.from.as_ref().map(|value| bytes("from", form, value)).transpose()?;
                 let below = self.below.as_ref().map(|value| bytes("below", form, value)).transpose()?;
+                // An inverted range becomes an empty one.
+                let below = below.map(|below| below.max(from.clone().unwrap_or_default()));
                 (from.map_or(Bound::Unbounded, Bound::Included), below.map_or(Bound::Unbounded, Bound::Excluded))
             }
         };

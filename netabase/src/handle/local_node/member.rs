@@ -18,6 +18,7 @@ use crate::network::{ClusterId, Network};
 use crate::node::Node;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::{RowsExt, View};
+use crate::timing::Timer;
 
 impl LocalRecords for Node {
     fn view_of(&self, vtable: &RecordVtable) -> Result<View> {
@@ -26,6 +27,10 @@ impl LocalRecords for Node {
 
     fn changes_of(&self, vtable: &RecordVtable) -> (Arc<Hub>, ClusterId) {
         self.changes_of(vtable)
+    }
+
+    fn time_read(&self) -> Option<Timer<'_>> {
+        self.reads.timings().reads.start()
     }
 
     fn exchanged(&self) -> Result<ExchangedRecords> {

@@ -39,7 +39,7 @@ impl Origin {
 
     /// Returns the node if it is a member of a cluster, which `call` needs.
     #[cfg(feature = "paxos")]
-    pub(in crate::handle) fn node(&self, call: &str) -> Result<Arc<Node>> {
+    pub(crate) fn node(&self, call: &str) -> Result<Arc<Node>> {
         match self {
             Origin::Node(node) => cluster_node(node, call),
             Origin::Client { .. } => Err(refused_on_client(call)),
@@ -47,7 +47,7 @@ impl Origin {
     }
 
     /// Resolves when later reads include every write that any node had acknowledged before the call.
-    pub(in crate::handle) async fn confirm_reads(&self) -> Result<()> {
+    pub(crate) async fn confirm_reads(&self) -> Result<()> {
         match self {
             Origin::Node(node) => member(node, "linearizable")?.confirm_reads().await,
             Origin::Client { client, .. } => client.shared.confirm_reads().await,

@@ -20,6 +20,7 @@ pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
         cluster: client.target.cluster.to_string(),
         role: match welcome.permission {
             Permission::Write => Role::Client,
+            Permission::Admin => Role::Admin,
             Permission::Read => Role::Reader,
         },
         failure: None,

@@ -33,9 +33,14 @@ pub(crate) struct BackupParts<T> {
 pub(crate) type BackupSource = (ClusterId, DurableState);
 
 impl BackupParts<BackupSource> {
+    /// Returns the round of the replicated records, or 0 if there are none.
+    pub(crate) fn round(&self) -> u64 {
+        self.replicated.as_ref().map_or(0, |(_, state)| state.round())
+    }
+
     /// Writes the backup to an empty file, and returns its length. Calls `should_continue` from time to time, and stops
     /// if it returns `false`.
-    pub(super) fn write(
+    pub(in crate::node) fn write(
         &self,
         file: &RandomAccessFile,
         should_continue: &dyn Fn() -> bool,

@@ -2,26 +2,30 @@
 //! readers of the old store can still write files under its name.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 #[cfg(any(feature = "fjall", feature = "sled"))]
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use super::Directory;
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::storage::{Engine, StoreError};
 
+/// Returns the stores with this name, or with this name and a round; the one in use is last.
+pub(in crate::node) fn stores_in(directory: &Path, name: &str) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
+    let is_store = |entry: &str| {
+        let rest = entry.strip_prefix(name);
+        rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix('.').is_some_and(|n| n.parse::<u64>().is_ok()))
+    };
+    let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    let mut names: Vec<String> = names.filter(|name| is_store(name)).collect();
+    names.sort_unstable();
+    names.iter().map(|name| directory.join(name)).collect()
+}
+
 impl Directory {
-    /// Returns the stores with this name, or with this name and a round; the one in use is last.
     pub(super) fn stores(&self, name: &str) -> Vec<PathBuf> {
-        let Ok(entries) = fs::read_dir(&self.path) else { return Vec::new() };
-        let is_store = |entry: &str| {
-            let rest = entry.strip_prefix(name);
-            rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix('.').is_some_and(|n| n.parse::<u64>().is_ok()))
-        };
-        let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-        let mut names: Vec<String> = names.filter(|name| is_store(name)).collect();
-        names.sort_unstable();
-        names.iter().map(|name| self.file(name)).collect()
+        stores_in(&self.path, name)
     }
 
     #[cfg(any(feature = "fjall", feature = "sled"))]

@@ -15,6 +15,22 @@ pub(crate) fn key_from_json(form: &KeyForm, json: &Value) -> Result<Vec<u8>, Str
     Ok(out)
 }
 
+/// Returns the JSON of a key that a person has typed: a string needs no quotes.
+pub(crate) fn key_from_text(form: &KeyForm, text: &str) -> Value {
+    // A wrong element of an array must cause an error about that element.
+    let is_several = matches!(form, KeyForm::Tuple(_) | KeyForm::Fields(_));
+    let fits = |json: &Value| (is_several && json.is_array()) || key_from_json(form, json).is_ok();
+    serde_json::from_str(text).ok().filter(fits).unwrap_or_else(|| text.into())
+}
+
+/// Returns the bytes with which all keys begin whose first field begins with this text.
+pub(crate) fn text_prefix(form: &KeyForm, text: &str) -> Result<Vec<u8>, String> {
+    // Only text accepts both. Their encodings differ where the shorter one ends.
+    let both = key_from_json(form, &text.into()).ok().zip(key_from_json(form, &format!("{text}?").into()).ok());
+    let (whole, longer) = both.ok_or("this field is not text: use `equals`, `from` or `below`")?;
+    Ok(whole.into_iter().zip(longer).take_while(|(one, other)| one == other).map(|(byte, _)| byte).collect())
+}
+
 fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongValue> {
     match form {
         KeyForm::Unsigned(1) => integer::<u8>(json).map(|key| key.encode(out)),

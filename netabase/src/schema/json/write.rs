@@ -228,6 +228,10 @@ impl<'w> Writer<'w> {
                 let list = |json: &Value| match json {
                     Value::Null => Ok(Vec::new()),
                     Value::Array(elements) => Ok(elements.clone()),
+                    // A `Set<u8>` is shown like all bytes.
+                    Value::String(_) if elements.form == Form::Seq(Form::Leaf("u8".into()).into()) => {
+                        Ok(from_hex(json)?.into_iter().map(Value::from).collect())
+                    }
                     _ => Err(expected("an array", json)),
                 };
                 let (before, after) = (list(before)?, list(json)?);

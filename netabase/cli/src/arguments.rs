@@ -1,0 +1,226 @@
+//! The arguments. The comments in this file are the text of `--help`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand};
+use netabase::{Cursor, Role};
+
+const AFTER_HELP: &str = "\
+Examples:
+  netabase --dir netabase-data query account
+  export NETABASE_INVITE=…        from db.shared_invite(Role::Admin, duration)
+  netabase query account --index city --equals Paris
+  netabase serve
+
+Exit codes:
+  0  success                  3  no such record
+  1  another error            4  the cluster is unavailable
+  2  wrong arguments or data  5  a write may have happened
+                              6  doctor or verify found a fault";
+
+/// Look at the records of a Netabase cluster, manage it, and find its faults
+#[derive(Parser)]
+#[command(name = "netabase", version, after_help = AFTER_HELP)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+    #[command(flatten)]
+    pub(crate) options: Options,
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Options of all commands")]
+pub(crate) struct Options {
+    /// A shared invite of the cluster, or a file that contains one
+    #[arg(long, global = true, env = "NETABASE_INVITE", hide_env_values = true)]
+    pub(crate) invite: Option<String>,
+    /// Read the directory of a stopped node instead of a cluster
+    #[arg(long, global = true)]
+    pub(crate) dir: Option<PathBuf>,
+    /// Print JSON, one value per line
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+    /// Read even if the latest writes may be missing: without a quorum, or after a crash
+    #[arg(long, global = true)]
+    pub(crate) stale: bool,
+    /// How long to wait for the cluster
+    #[arg(long, global = true, default_value = "10s", value_parser = timeout)]
+    pub(crate) timeout: Duration,
+}
+
+fn timeout(text: &str) -> Result<Duration, humantime::DurationError> {
+    // A much longer one could overflow a deadline.
+    humantime::parse_duration(text).map(|timeout| timeout.min(Duration::from_secs(365 * 86_400)))
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    #[command(flatten)]
+    Inspect(Inspect),
+    /// Say what is wrong with a cluster, a directory or both, and what to do
+    Doctor,
+    /// Create a new data directory from a backup
+    Restore {
+        /// The file that `backup` wrote
+        backup: PathBuf,
+        /// A directory that is empty or does not exist
+        new_dir: PathBuf,
+    },
+    /// Print the completion script for a shell
+    Completions { shell: clap_complete::Shell },
+}
+
+// The commands that open a cluster or a directory.
+#[derive(Subcommand)]
+pub(crate) enum Inspect {
+    /// Show the state of the cluster, and its record types
+    Status,
+    /// List the nodes with their roles, lag and disks
+    Members,
+    /// Print one record
+    Get(RecordName),
+    /// List records by key or by index
+    Query {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        order: Order,
+    },
+    /// Count records
+    Count(Selection),
+    /// Show which rows a query reads
+    Explain {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        order: Order,
+    },
+    /// Print changes as they happen
+    Watch {
+        #[command(flatten)]
+        selection: Selection,
+        /// Begin with the current records
+        #[arg(long, conflicts_with = "after")]
+        current: bool,
+        /// Continue after the change with this cursor, which --json prints
+        #[arg(long, value_name = "CURSOR")]
+        after: Option<Cursor>,
+    },
+    /// Show the last writes to a record or to a record type, the newest first
+    History {
+        #[arg(value_name = "TYPE")]
+        record_type: String,
+        key: Option<String>,
+        /// The maximum number of writes
+        #[arg(long, default_value_t = 20)]
+        limit: usize,
+    },
+    /// Store a record
+    Put {
+        #[arg(value_name = "TYPE")]
+        record_type: String,
+        /// The record as JSON [default: standard input]
+        record: Option<String>,
+    },
+    /// Remove a record
+    Rm(RecordName),
+    /// Print all records, one line of JSON each
+    Export {
+        /// Only these record types
+        types: Vec<String>,
+    },
+    /// Store the records that `export` printed
+    Import {
+        /// The file with the records [default: standard input]
+        file: Option<PathBuf>,
+        /// Each line is a plain record of this type
+        #[arg(long = "type", value_name = "TYPE")]
+        record_type: Option<String>,
+    },
+    /// Check the store of every node, and print a hash of all records
+    Verify,
+    /// Write a backup to a new file on this machine
+    Backup { file: PathBuf },
+    /// Create an invite for one new node or client, valid for an hour
+    Invite {
+        /// voter, learner, client, reader or admin
+        role: Role,
+        /// Let any number of clients or tools use it for this time, such as 30days
+        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        shared: Option<Duration>,
+    },
+    /// Revoke an invite
+    Revoke {
+        /// The invite, or a file that contains it
+        #[arg(value_name = "INVITE")]
+        revoked: String,
+    },
+    /// Remove a node or a client from the cluster
+    Remove {
+        /// Its id. For a node, the last six characters are enough
+        member: String,
+    },
+    /// Serve the console for a browser
+    Serve(Serve),
+}
+
+#[derive(Args)]
+pub(crate) struct RecordName {
+    /// The record type, as `status` prints it
+    #[arg(value_name = "TYPE")]
+    pub(crate) record_type: String,
+    /// The key: 7, Paris, or a JSON array if it has several fields
+    #[arg(allow_negative_numbers = true)]
+    pub(crate) key: String,
+}
+
+#[derive(Args)]
+#[command(allow_negative_numbers = true)]
+pub(crate) struct Selection {
+    /// The record type, as `status` prints it
+    #[arg(value_name = "TYPE")]
+    pub(crate) record_type: String,
+    /// Select and sort by this index instead of the key
+    #[arg(long)]
+    pub(crate) index: Option<String>,
+    /// Only this value, or these first fields of several
+    #[arg(long, value_name = "VALUE", conflicts_with_all = ["starts_with", "from", "below"])]
+    pub(crate) equals: Option<String>,
+    /// Only values that begin with this text
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "below"])]
+    pub(crate) starts_with: Option<String>,
+    /// Only this value and greater ones
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) from: Option<String>,
+    /// Only smaller values
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) below: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct Order {
+    /// Begin with the greatest value
+    #[arg(long)]
+    pub(crate) reverse: bool,
+    /// The maximum number of records [default: 100 in a table, otherwise all]
+    #[arg(long)]
+    pub(crate) limit: Option<usize>,
+}
+
+#[derive(Args)]
+pub(crate) struct Serve {
+    /// The address of the console
+    #[arg(long, default_value = "127.0.0.1:7400")]
+    pub(crate) listen: SocketAddr,
+    /// Let users create, change and remove records
+    #[arg(long, conflicts_with = "dir")]
+    pub(crate) edit: bool,
+    /// Also answer under this host name, for example behind a proxy
+    #[arg(long, value_name = "HOST")]
+    pub(crate) allow_host: Vec<String>,
+    /// The token that users need [default: a random one]
+    #[arg(long, env = "NETABASE_CONSOLE_TOKEN", hide_env_values = true)]
+    pub(crate) token: Option<String>,
+}

@@ -1,0 +1,160 @@
+//! The commands about the cluster as a whole.
+
+use std::path::Path;
+
+use indicatif::{HumanBytes, HumanCount};
+use netabase::JsonIndex;
+use netabase::console::Console;
+use netabase::tools::{self, Finding};
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use crate::arguments::{Options, Serve};
+use crate::failure::{Failure, Result};
+use crate::output::{print_json, print_text, progress, table};
+use crate::{Session, read_invite};
+
+/// The doctor and the console show this many characters of an id.
+const SHORT_ID_CHARS: usize = 6;
+
+impl Session<'_> {
+    pub(crate) async fn status(&self) -> Result {
+        let (overview, types) = (self.inspector.overview().await?, self.inspector.records().types()?);
+        let mut status = json!(overview);
+        status["types"] = json!(types);
+        self.options.print(&status, || {
+            let mut facts = vec![vec!["round".into(), overview.round.to_string()]];
+            if self.options.dir.is_none() {
+                let answering = overview.members.iter().filter(|member| member.state.is_some()).count();
+                facts.push(vec!["leader".into(), overview.leader.map_or("none".into(), |leader| leader.to_string())]);
+                facts.push(vec!["nodes".into(), format!("{answering} of {} answer", overview.members.len())]);
+            }
+            let types = types.iter().map(|known| {
+                let consistency = if known.eventual { "eventual" } else { "linearizable" };
+                let indexes: Vec<_> = known.indexes.iter().map(index_text).collect();
+                vec![
+                    known.name.clone(),
+                    known.version.to_string(),
+                    consistency.into(),
+                    known.key.join(", "),
+                    indexes.join(", "),
+                ]
+            });
+            let cluster = table(&["cluster", overview.cluster.as_deref().unwrap_or("none")], facts);
+            let types = table(&["TYPE", "VERSION", "CONSISTENCY", "KEY", "INDEXES"], types);
+            paragraphs([cluster, types], &overview.findings)
+        })
+    }
+
+    pub(crate) async fn members(&self) -> Result {
+        let overview = self.inspector.overview().await?;
+        if self.options.json {
+            return print_json(&overview.members);
+        }
+        let rows = overview.members.iter().map(|member| {
+            let role = if overview.leader == Some(member.peer_id) { "leader".into() } else { member.role.to_string() };
+            let addresses: Vec<_> = member.addresses.iter().map(ToString::to_string).collect();
+            let mut row = vec![member.peer_id.to_string(), role, addresses.join("\n")];
+            match &member.state {
+                Some(state) => {
+                    let sizes = [state.store_bytes, state.log_bytes].into_iter().chain(state.free_bytes);
+                    row.push(state.lag.to_string());
+                    row.extend(sizes.map(|bytes| HumanBytes(bytes).to_string()));
+                }
+                None if self.options.dir.is_none() => row.push("no answer".into()),
+                None => {}
+            }
+            row
+        });
+        print_text(&table(&["ID", "ROLE", "ADDRESSES", "LAG", "STORE", "LOG", "FREE"], rows))
+    }
+
+    pub(crate) async fn remove_member(&self, id: &str) -> Result {
+        let nodes = self.inspector.overview().await?.members.into_iter().map(|member| member.peer_id);
+        let found: Vec<_> = nodes.filter(|node| id.len() >= SHORT_ID_CHARS && node.to_string().ends_with(id)).collect();
+        let member = match found[..] {
+            [node] => node,
+            _ => id.parse().map_err(|_| {
+                Failure::Usage(format!("`{id}` does not identify a member: `netabase members` lists the nodes"))
+            })?,
+        };
+        self.inspector.remove_member(member).await?;
+        self.options.print(&json!({"removed": member}), || format!("Removed {member}. You can switch it off."))
+    }
+
+    pub(crate) async fn verify(&self) -> Result {
+        self.catch_up().await?;
+        let progress = progress("verifying: {human_pos} records");
+        let result = self.inspector.verify(|records| progress.set_position(records)).await?;
+        drop(progress);
+        self.options.print(&result, || {
+            let summary = result.content_hash.as_ref().map(|hash| {
+                format!(
+                    "intact stores  {}\nrecords        {}\ncontent hash   {hash}",
+                    result.nodes,
+                    HumanCount(result.records)
+                )
+            });
+            paragraphs(summary, &result.findings)
+        })?;
+        fail_if_any(&result.findings)
+    }
+
+    pub(crate) async fn backup(&self, file: &Path) -> Result {
+        self.catch_up().await?;
+        let progress =
+            progress(if self.options.dir.is_some() { "backing up" } else { "backing up: {bytes}, {bytes_per_sec}" });
+        let backup = self.inspector.backup(file, |bytes| progress.set_position(bytes)).await?;
+        drop(progress);
+        self.options.print(&backup, || {
+            format!("Wrote round {} to {}: {}.", backup.round, file.display(), HumanBytes(backup.bytes))
+        })
+    }
+
+    pub(crate) async fn serve(&self, Serve { listen, edit, allow_host, token }: Serve) -> Result {
+        if !listen.ip().is_loopback() && allow_host.is_empty() {
+            return Err(Failure::Usage(format!(
+                "other machines can reach {listen}, and the console has no TLS: use an SSH tunnel, or a proxy and `--allow-host` with its name"
+            )));
+        }
+        let console = allow_host.iter().fold(Console::new(self.inspector.clone())?.editing(edit), Console::allow_host);
+        // A token that the user has chosen stays out of logs.
+        let (query, console) = match token {
+            Some(token) => (String::new(), console.with_token(token)?),
+            None => (format!("?token={}", console.token()), console),
+        };
+        let failed =
+            || Failure::io(format!("the console cannot use {listen} (choose another address with `--listen`)"));
+        let listener = TcpListener::bind(listen).await.map_err(failed())?;
+        let address = listener.local_addr().map_err(failed())?;
+        let host = allow_host.first().map_or(address.to_string(), |host| format!("{host}:{}", address.port()));
+        let url = format!("http://{host}/{query}");
+        self.options.print(&json!({"url": url}), || format!("Open {url}"))?;
+        console.serve(listener).await.map_err(failed())
+    }
+}
+
+pub(crate) async fn doctor(options: &Options) -> Result {
+    let invite = options.invite.as_deref().map(read_invite).transpose()?;
+    let progress = progress("examining");
+    let findings = tools::diagnose(invite.as_ref(), options.dir.as_deref(), options.timeout).await?;
+    drop(progress);
+    let summary = findings.is_empty().then(|| "No fault found.".to_owned());
+    options.print(&json!({"findings": findings}), || paragraphs(summary, &findings))?;
+    fail_if_any(&findings)
+}
+
+fn fail_if_any(findings: &[Finding]) -> Result {
+    if findings.is_empty() { Ok(()) } else { Err(Failure::Faults(findings.len())) }
+}
+
+fn paragraphs(first: impl IntoIterator<Item = String>, findings: &[Finding]) -> String {
+    let findings =
+        findings.iter().map(|finding| format!("{}\n  {}\n  {}", finding.fault, finding.problem, finding.advice));
+    first.into_iter().chain(findings).collect::<Vec<_>>().join("\n\n")
+}
+
+fn index_text(index: &JsonIndex) -> String {
+    let (unique, fields) = (if index.unique { "unique " } else { "" }, index.fields.join(", "));
+    if fields == index.name { format!("{unique}{fields}") } else { format!("{unique}{} ({fields})", index.name) }
+}

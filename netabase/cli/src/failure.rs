@@ -1,0 +1,66 @@
+//! Why a command fails, and its exit code.
+
+use std::io;
+
+use netabase::Error;
+
+pub(crate) type Result<T = (), E = Failure> = std::result::Result<T, E>;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("{}", message(.0))]
+    Database(#[from] Error),
+    #[error("{0}\nAdd --stale to read the records as they are.")]
+    Stale(Error),
+    #[error("{0}")]
+    Usage(String),
+    #[error("{what}: {source}")]
+    Io { what: String, source: io::Error },
+    #[error("the output cannot be written: {0}")]
+    Output(io::Error),
+    #[error("there is no `{record_type}` with the key {key}")]
+    NotFound { record_type: String, key: serde_json::Value },
+    #[error(
+        "line {line}: {source}\nAll earlier lines are stored, and some later ones may be. You can import the same lines again."
+    )]
+    Import { line: u64, source: Box<Failure> },
+    #[error("the export ends early. Its {0} records so far are stored: run the export and the import again")]
+    IncompleteExport(u64),
+    #[error("faults found: {0}")]
+    Faults(usize),
+    #[error("interrupted")]
+    Interrupted,
+}
+
+impl Failure {
+    pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Failure {
+        |source| Failure::Io { what: what.into(), source }
+    }
+
+    /// `--help` lists the codes.
+    pub(crate) fn exit_code(&self) -> u8 {
+        match self {
+            Failure::Database(error) | Failure::Stale(error) => match error {
+                _ if error.may_have_happened() => 5,
+                Error::NoQuorum | Error::Network { .. } | Error::Overloaded { .. } => 4,
+                Error::InvalidCall { .. }
+                | Error::Codec { .. }
+                | Error::Configuration { .. }
+                | Error::UniqueViolation { .. }
+                | Error::RecordTooLarge { .. } => 2,
+                _ => 1,
+            },
+            Failure::Io { .. } | Failure::Output(_) => 1,
+            Failure::Usage(_) | Failure::IncompleteExport(_) => 2,
+            Failure::NotFound { .. } => 3,
+            Failure::Import { source, .. } => source.exit_code(),
+            Failure::Faults(_) => 6,
+            Failure::Interrupted => 130,
+        }
+    }
+}
+
+/// Leaves out the name of the library's method, which the user has not called.
+fn message(error: &Error) -> String {
+    if let Error::InvalidCall { reason, .. } = error { reason.clone() } else { error.to_string() }
+}

@@ -1,0 +1,133 @@
+//! The command line `netabase`. It parses arguments and prints results; `netabase::tools` does the work.
+
+mod arguments;
+mod cluster;
+mod failure;
+mod output;
+mod records;
+mod transfer;
+
+use std::io::ErrorKind;
+use std::process::ExitCode;
+
+use clap::{CommandFactory, Parser};
+use netabase::Invite;
+use netabase::tools::{self, Inspector};
+use serde_json::json;
+
+use crate::arguments::{Arguments, Command, Inspect, Options};
+use crate::failure::{Failure, Result};
+
+/// The open cluster or directory, and the options of all commands.
+struct Session<'s> {
+    inspector: &'s Inspector,
+    options: &'s Options,
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let Arguments { command, options } = Arguments::parse();
+    match run(command, &options).await {
+        Ok(()) => ExitCode::SUCCESS,
+        // The reader has all that it needs, as in `netabase export | head`.
+        Err(Failure::Output(error)) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(failure) => {
+            match failure {
+                // The command has printed them.
+                Failure::Faults(_) => {}
+                _ if options.json => {
+                    eprintln!("{}", json!({"error": failure.to_string(), "code": failure.exit_code()}))
+                }
+                _ => eprintln!("error: {}", output::printable(&failure.to_string())),
+            }
+            failure.exit_code().into()
+        }
+    }
+}
+
+async fn run(command: Command, options: &Options) -> Result {
+    match command {
+        Command::Inspect(command) => {
+            let inspector = match (&options.dir, &options.invite) {
+                (Some(dir), _) => Inspector::open(dir).await?,
+                (None, Some(invite)) => Inspector::connect(&read_invite(invite)?, options.timeout).await?,
+                (None, None) => return Err(no_source()),
+            };
+            // An interrupt must not leave a partial backup or the copy of a store behind. Both are removed when they are dropped.
+            let has_temporary_files = options.dir.is_some() || matches!(command, Inspect::Backup { .. });
+            let session = Session { inspector: &inspector, options };
+            let result = tokio::select! {
+                result = session.run(command) => result,
+                Ok(()) = tokio::signal::ctrl_c(), if has_temporary_files => Err(Failure::Interrupted),
+            };
+            inspector.disconnect().await;
+            result
+        }
+        Command::Doctor if options.invite.is_none() && options.dir.is_none() => Err(no_source()),
+        Command::Doctor => cluster::doctor(options).await,
+        Command::Restore { backup, new_dir } => {
+            let progress = output::progress("restoring");
+            tools::restore(backup, &new_dir).await?;
+            drop(progress);
+            let dir = new_dir.display().to_string();
+            options.print(&json!({"dir": dir}), || format!("Restored. Start your program with `data_dir({dir:?})`."))
+        }
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Arguments::command(), "netabase", &mut script);
+            output::write(&script)
+        }
+    }
+}
+
+impl Session<'_> {
+    async fn run(&self, command: Inspect) -> Result {
+        match command {
+            Inspect::Status => self.status().await,
+            Inspect::Members => self.members().await,
+            Inspect::Get(name) => self.get(name).await,
+            Inspect::Query { selection, order } => self.query(&selection, &order).await,
+            Inspect::Count(selection) => self.count(&selection).await,
+            Inspect::Explain { selection, order } => self.explain(&selection, &order).await,
+            Inspect::Watch { selection, current, after } => self.watch(&selection, current, after).await,
+            Inspect::History { record_type, key, limit } => self.history(&record_type, key, limit).await,
+            Inspect::Put { record_type, record } => self.put(&record_type, record).await,
+            Inspect::Rm(name) => self.remove_record(name).await,
+            Inspect::Export { types } => self.export(types).await,
+            Inspect::Import { file, record_type } => self.import(file, record_type).await,
+            Inspect::Verify => self.verify().await,
+            Inspect::Backup { file } => self.backup(&file).await,
+            Inspect::Invite { role, shared } => {
+                let invite = self.inspector.invite(role, shared).await?;
+                let expires = humantime::format_rfc3339_seconds(invite.expires_at()).to_string();
+                self.options.print(&json!({"invite": invite, "role": role, "expires": expires}), || invite.to_string())
+            }
+            Inspect::Revoke { revoked } => {
+                self.inspector.revoke(&read_invite(&revoked)?).await?;
+                self.options.print(&json!({"revoked": true}), || "Revoked.".into())
+            }
+            Inspect::Remove { member } => self.remove_member(&member).await,
+            Inspect::Serve(serve) => self.serve(serve).await,
+        }
+    }
+
+    /// Makes later reads include all acknowledged writes, unless the user accepts older records.
+    async fn catch_up(&self) -> Result {
+        if self.options.stale { Ok(()) } else { self.inspector.catch_up().await.map_err(Failure::Stale) }
+    }
+}
+
+/// Errors do not repeat the argument, which may be a secret.
+fn read_invite(argument: &str) -> Result<Invite> {
+    if argument.trim_start().starts_with("netabase-invite-") {
+        return Ok(argument.parse()?);
+    }
+    let text = std::fs::read_to_string(argument);
+    Ok(text
+        .map_err(Failure::io("the invite does not begin with `netabase-invite-`, and is no readable file"))?
+        .parse()?)
+}
+
+fn no_source() -> Failure {
+    Failure::Usage("name a stopped node with `--dir DIRECTORY`, or a cluster with `--invite` or NETABASE_INVITE; your program creates the invite with `db.shared_invite(Role::Admin, duration)`".into())
+}

@@ -1,0 +1,173 @@
+//! The commands that read and write records of one type.
+
+use netabase::{Cursor, JsonEntry, JsonQuery, JsonRecords};
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::arguments::{Order, RecordName, Selection};
+use crate::failure::{Failure, Result};
+use crate::output::{cell, print_json, print_text, table};
+
+/// The default number of records in a table.
+const TABLE_RECORDS: usize = 100;
+
+impl Selection {
+    fn query(&self, records: &JsonRecords, reverse: bool) -> Result<JsonQuery> {
+        let value = |text| records.parse_key(&self.record_type, self.index.as_deref(), text);
+        let mut query = self.index.as_ref().map_or_else(JsonQuery::all, JsonQuery::index);
+        if let Some(text) = &self.equals {
+            query = query.equals(value(text)?);
+        }
+        if let Some(text) = &self.starts_with {
+            query = query.starts_with(text);
+        }
+        if let Some(text) = &self.from {
+            query = query.from(value(text)?);
+        }
+        if let Some(text) = &self.below {
+            query = query.below(value(text)?);
+        }
+        Ok(if reverse { query.reverse() } else { query })
+    }
+}
+
+impl Session<'_> {
+    /// Returns the records, with the latest writes to this type if the nodes agree on them.
+    pub(crate) async fn latest(&self, record_type: &str) -> Result<&JsonRecords> {
+        let records = self.inspector.records();
+        if !records.describe(record_type)?.eventual {
+            self.catch_up().await?;
+        }
+        Ok(records)
+    }
+
+    pub(crate) async fn get(&self, RecordName { record_type, key }: RecordName) -> Result {
+        let records = self.latest(&record_type).await?;
+        let key = records.parse_key(&record_type, None, &key)?;
+        let record = records.get_record(&record_type, &key).await?.ok_or(Failure::NotFound { record_type, key })?;
+        self.options.print(&record, || format!("{record:#}"))
+    }
+
+    pub(crate) async fn query(&self, selection: &Selection, order: &Order) -> Result {
+        let name = &selection.record_type;
+        let records = self.latest(name).await?;
+        let query = selection.query(records, order.reverse)?;
+        if self.options.json {
+            let print = |page: Vec<JsonEntry>| print_json(page.iter().map(|entry| &entry.record));
+            return read_pages(records, name, &query, order.limit, print).await.map(drop);
+        }
+        let (fields, mut rows) = (records.describe(name)?.fields, Vec::new());
+        let row = |JsonEntry { record, .. }| match fields.iter().any(|field| record.get(field).is_some()) {
+            true => fields.iter().map(|field| cell(&record[field])).collect(),
+            false => vec![cell(&record)],
+        };
+        let collect = |page: Vec<JsonEntry>| {
+            rows.extend(page.into_iter().map(row));
+            Ok(())
+        };
+        let has_more = read_pages(records, name, &query, order.limit.or(Some(TABLE_RECORDS)), collect).await?;
+        print_text(&table(&fields, rows))?;
+        if has_more && order.limit.is_none() {
+            eprintln!("These are the first {TABLE_RECORDS} records. For more, add --limit or --json.");
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn count(&self, selection: &Selection) -> Result {
+        let records = self.latest(&selection.record_type).await?;
+        print_json([records.count(&selection.record_type, &selection.query(records, false)?).await?])
+    }
+
+    pub(crate) async fn explain(&self, selection: &Selection, order: &Order) -> Result {
+        let records = self.latest(&selection.record_type).await?;
+        let query = order.limit.into_iter().fold(selection.query(records, order.reverse)?, JsonQuery::limit);
+        let plan = records.explain(&selection.record_type, &query).await?;
+        self.options.print(&plan, || plan.to_string())
+    }
+
+    pub(crate) async fn watch(&self, selection: &Selection, current: bool, after: Option<Cursor>) -> Result {
+        let name = &selection.record_type;
+        let records = self.latest(name).await?;
+        let query = selection.query(records, false)?;
+        if self.options.dir.is_some() && after.is_none() {
+            if current {
+                let print = |entry: &JsonEntry| {
+                    self.options.print(entry, || change_text(&entry.key, None, Some(&entry.record)))
+                };
+                read_pages(records, name, &query, None, |page| page.iter().try_for_each(print)).await?;
+            }
+            eprintln!("The node is stopped, so no changes follow. `netabase history` shows the last ones.");
+            return Ok(());
+        }
+        let mut changes = match current || after.is_some() {
+            true => records.watch(name, &query, after).await?,
+            false => records.watch_from_now(name, &query).await?,
+        };
+        while let Some(change) = changes.next().await.transpose()? {
+            self.options
+                .print(&change, || change_text(&change.key, change.previous.as_ref(), change.record.as_ref()))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn history(&self, record_type: &str, key: Option<String>, limit: usize) -> Result {
+        let records = self.latest(record_type).await?;
+        let key = key.map(|key| records.parse_key(record_type, None, &key)).transpose()?;
+        for write in records.history(record_type, key.as_ref(), limit).await? {
+            let change = || change_text(&write.key, write.previous.as_ref(), write.record.as_ref());
+            self.options.print(&write, || format!("round {}  {}", write.round, change()))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn put(&self, record_type: &str, record: Option<String>) -> Result {
+        let record =
+            record.map_or_else(|| serde_json::from_reader(std::io::stdin().lock()), |text| serde_json::from_str(&text));
+        let record = record.map_err(|error| Failure::Usage(format!("the record is not valid JSON: {error}")))?;
+        let receipt = self.inspector.records().put_record(record_type, &record).await?;
+        let text = if receipt.existed() { "Replaced." } else { "Created." };
+        self.options.print(&json!({"round": receipt.round(), "existed": receipt.existed()}), || text.into())
+    }
+
+    pub(crate) async fn remove_record(&self, RecordName { record_type, key }: RecordName) -> Result {
+        let records = self.inspector.records();
+        let key = records.parse_key(&record_type, None, &key)?;
+        let receipt = records.remove_record(&record_type, &key).await?;
+        if !receipt.existed() {
+            return Err(Failure::NotFound { record_type, key });
+        }
+        self.options.print(&json!({"round": receipt.round()}), || "Removed.".into())
+    }
+}
+
+/// Passes the result of a query to `each`, page by page. Returns whether the limit has ended it.
+pub(crate) async fn read_pages(
+    records: &JsonRecords,
+    record_type: &str,
+    query: &JsonQuery,
+    limit: Option<usize>,
+    mut each: impl FnMut(Vec<JsonEntry>) -> Result,
+) -> Result<bool> {
+    let (mut left, mut token) = (limit.unwrap_or(usize::MAX), None);
+    while left > 0 {
+        let page = records.page(record_type, &query.clone().limit(left), token.as_ref()).await?;
+        left -= page.records.len();
+        each(page.records)?;
+        let Some(next) = page.next else { return Ok(false) };
+        token = Some(next);
+    }
+    Ok(true)
+}
+
+fn change_text(key: &Value, before: Option<&Value>, after: Option<&Value>) -> String {
+    let change = match (before, after) {
+        (_, None) => "removed".to_owned(),
+        (Some(before), Some(after)) if before == after => "stored unchanged".to_owned(),
+        (Some(before), Some(Value::Object(after))) => {
+            let changed = after.iter().filter(|(name, new)| before[name] != **new);
+            changed.map(|(name, new)| format!("{name}: {} → {new}", before[name])).collect::<Vec<_>>().join(", ")
+        }
+        (_, Some(after)) => after.to_string(),
+    };
+    format!("{}  {change}", cell(key))
+}

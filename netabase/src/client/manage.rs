@@ -1,0 +1,48 @@
+//! The requests with which a tool examines and manages a cluster.
+
+use std::time::Duration;
+
+use libp2p::PeerId;
+use serde::de::DeserializeOwned;
+
+use super::ask::{RETRY_DELAY, RequestFailure, ask_node, into_error};
+use super::shared::Shared;
+use crate::client_server::message::Request;
+use crate::client_server::tool_message::{AdminRequest, Description, Health, ToolRequest};
+use crate::error::{Error, Result};
+use crate::network::Network;
+use crate::tasks::time::{self, Instant};
+
+/// How long a node may take to report its health.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member may have to read all its rows. If it dies meanwhile, the connection ends long before this.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+impl Shared {
+    pub(crate) async fn describe(&self) -> Result<Description> {
+        self.read(|| Request::Tool(ToolRequest::Describe)).await
+    }
+
+    /// Sends a request to this member, once.
+    pub(crate) async fn ask_as_admin<T: DeserializeOwned>(&self, member: PeerId, request: AdminRequest) -> Result<T> {
+        let answer = self.ask_peer(member, &Request::Tool(ToolRequest::Admin(request)), ADMIN_TIMEOUT).await;
+        answer.map_err(|failure| match failure {
+            RequestFailure::Lost => Error::ConnectionLost,
+            RequestFailure::NotSent => {
+                Error::Network { reason: format!("the member {member} is not connected: retry") }
+            }
+            failure => into_error(failure),
+        })
+    }
+}
+
+/// Returns the report of a node, and how long its answer took. Waits for a connection until `connect_by`. `None` if the node does
+/// not answer.
+pub(crate) async fn ask_health(network: &Network, node: PeerId, connect_by: Instant) -> Option<(Health, Duration)> {
+    while !network.is_connected(node) && Instant::now() < connect_by {
+        time::sleep(RETRY_DELAY).await;
+    }
+    let asked = Instant::now();
+    let health = ask_node(network, node, &Request::Tool(ToolRequest::Health), HEALTH_TIMEOUT).await.ok()?;
+    Some((health, asked.elapsed()))
+}

@@ -1,0 +1,115 @@
+//! Sends a backup to an admin while it is being written, so that this node needs no disk space for it.
+//!
+//! Invariant: at most one backup runs, and it ends if its client stops reading. Meanwhile, the store cannot reuse any space.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use libp2p::PeerId;
+use redb::StorageBackend;
+use tokio::sync::{Mutex, mpsc};
+
+use super::message::ServerError;
+use super::tools::WriteBackup;
+use crate::tasks;
+
+/// How many chunks of 1 MiB wait for the client.
+const CHUNKS_MAX: usize = 2;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A write to the file with its offset, `None` at the end, or why the backup has failed.
+type Chunk = Result<Option<(u64, Bytes)>, String>;
+
+#[derive(Default)]
+pub(super) struct BackupSender(Mutex<Option<RunningBackup>>);
+
+struct RunningBackup {
+    client: PeerId,
+    chunks: mpsc::Receiver<Chunk>,
+    last_read: Instant,
+}
+
+impl BackupSender {
+    pub(super) fn begin(&self, client: PeerId, write: WriteBackup) -> Result<(), ServerError> {
+        let free = self.0.try_lock().ok().filter(|running| running.is_none());
+        let mut running =
+            free.ok_or_else(|| failed("the member is sending another backup: retry when that has ended"))?;
+        let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
+        drop(tasks::spawn_blocking(move || {
+            let written = write(Arc::new(SentFile(sender.clone())));
+            let _ = sender.blocking_send(written.map(|()| None));
+        }));
+        *running = Some(RunningBackup { client, chunks, last_read: Instant::now() });
+        Ok(())
+    }
+
+    pub(super) async fn next_chunk(&self, client: PeerId) -> Result<Option<(u64, Bytes)>, ServerError> {
+        let interrupted = || failed("the backup was interrupted: start it again");
+        let mut slot = self.0.lock().await;
+        let mut running = slot.take_if(|running| running.client == client).ok_or_else(interrupted)?;
+        let chunk = running.chunks.recv().await.ok_or_else(interrupted)?.map_err(failed)?;
+        if chunk.is_some() {
+            *slot = Some(RunningBackup { last_read: Instant::now(), ..running });
+        }
+        Ok(chunk)
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        if let Ok(mut slot) = self.0.try_lock() {
+            slot.take_if(|running| now >= running.last_read + IDLE_TIMEOUT);
+        }
+    }
+}
+
+fn failed(reason: impl Into<String>) -> ServerError {
+    ServerError::Failed { reason: reason.into() }
+}
+
+/// A file whose writes go to the client, which makes and syncs them.
+#[derive(Debug)]
+struct SentFile(mpsc::Sender<Chunk>);
+
+impl StorageBackend for SentFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
+    fn read(&self, _: u64, _: &mut [u8]) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.blocking_send(Ok(Some((at, Bytes::copy_from_slice(bytes))))).map_err(|_| ErrorKind::BrokenPipe.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn endless() -> WriteBackup {
+        Box::new(|file| (0..).try_for_each(|at| file.write(at, b"x")).map_err(|error| error.to_string()))
+    }
+
+    #[tokio::test]
+    async fn a_backup_belongs_to_one_client_and_ends_when_that_stops_reading() {
+        let (sender, one, other) = (BackupSender::default(), PeerId::random(), PeerId::random());
+        sender.begin(one, endless()).unwrap();
+        assert!(sender.begin(other, endless()).is_err() && sender.next_chunk(other).await.is_err());
+        sender.expire(Instant::now());
+        assert_eq!(sender.next_chunk(one).await, Ok(Some((0, Bytes::from_static(b"x")))));
+        sender.expire(Instant::now() + IDLE_TIMEOUT);
+        assert!(sender.next_chunk(one).await.is_err());
+        sender.begin(other, endless()).unwrap();
+    }
+}

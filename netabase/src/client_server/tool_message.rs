@@ -1,0 +1,86 @@
+//! The requests of tools, which have no record types, and their answers. The rules of `message.rs` apply.
+
+use bytes::Bytes;
+use libp2p::PeerId;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{Role, Round};
+use crate::command::InviteHash;
+use crate::schema::{After, Descriptor, Plan, RecordId, Summary};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ToolRequest {
+    /// The first page of the records that a plan selects, with their keys: [`Entries`].
+    Entries { seen: Round, plan: Plan },
+    /// The newest changes of a record type or of one record, the newest first: `Vec<WatchedChange>`.
+    History { seen: Round, record: RecordId, key: Option<Bytes>, limit: u32 },
+    /// The schema of the member's program: [`Description`].
+    Describe,
+    /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
+    Keys { record: RecordId, values: Vec<Bytes> },
+    /// [`Health`]. This is the only request that other nodes may send, too.
+    Health,
+    /// A request that only an admin may send.
+    Admin(AdminRequest),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum AdminRequest {
+    /// Creates an invite, which is shared if it has a duration: `String`.
+    Invite { role: Role, shared_for_s: Option<u64> },
+    /// `()`
+    Revoke { invite: InviteHash },
+    /// `()`
+    Remove { member: PeerId },
+    /// Checks all records and indexes of this member: `Option<String>`, the first damage.
+    Verify,
+    /// Starts a backup: its `Round`.
+    BeginBackup,
+    /// The next write to the file of this client's backup: `Option<(u64, Bytes)>`, with its offset. `None` after the last one.
+    BackupChunk,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entries {
+    pub(crate) applied: Round,
+    /// The position of each record, which contains its key, and its value.
+    pub(crate) rows: Vec<(After, Bytes)>,
+    pub(crate) has_more: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) descriptor: Descriptor,
+    /// The record types with `consistency = "eventual"`.
+    pub(crate) eventual: Vec<RecordId>,
+}
+
+/// The report of a node about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Health {
+    pub(crate) clock_ms: u64,
+    /// Whether it is the leader, and a majority answers it.
+    pub(crate) leads: bool,
+    /// Whether it leads in that way, or follows a leader.
+    pub(crate) has_leader: bool,
+    pub(crate) votes: bool,
+    pub(crate) applied: Round,
+    /// The round at which the voters' records differed without a majority.
+    pub(crate) differs: Option<Round>,
+    /// Whether it refuses writes for lack of space.
+    pub(crate) is_disk_full: bool,
+    pub(crate) free_bytes: Option<u64>,
+    pub(crate) store_bytes: u64,
+    pub(crate) log_bytes: u64,
+    pub(crate) schema: Summary,
+    /// The other nodes.
+    pub(crate) peers: Vec<PeerHealth>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PeerHealth {
+    pub(crate) peer: PeerId,
+    pub(crate) is_connected: bool,
+    /// The last start and the last synced round of the peer that this node has recorded.
+    pub(crate) seen: Option<(u64, Round)>,
+}

@@ -1,0 +1,166 @@
+//! Serves the requests of tools.
+//!
+//! Invariants:
+//! - A client that the rules limit gets only records that it may read, and nothing about the schema or the nodes.
+//! - Only an admin changes the members, takes a backup, or makes this node check its store.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
+use libp2p::PeerId;
+
+use super::PAGE_BYTES;
+use super::access::Client;
+use super::message::{ServerError, WatchedChange};
+use super::read::{applied, readable_rows, record_vtable, stopping_error, vtable};
+use super::serve::{ClientRequestHandler, send};
+use super::tool_message::{AdminRequest, Description, Entries, Health, ToolRequest};
+use crate::cluster::{Invite, Role, Round};
+use crate::command::InviteHash;
+use crate::error::{Error, Result};
+use crate::machine::verify;
+use crate::network::Reply;
+use crate::schema::{Plan, RecordId};
+use crate::storage::archive::RandomAccessFile;
+use crate::tasks;
+
+/// The calls that need the whole node.
+pub(crate) trait ManagedNode: Send + Sync {
+    fn health(&self) -> Result<Health>;
+    fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>>;
+    fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>>;
+    fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>>;
+    /// Returns the round of a new backup, and the function that writes it.
+    fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>>;
+}
+
+pub(crate) type WriteBackup = Box<dyn FnOnce(RandomAccessFile) -> Result<(), String> + Send>;
+
+/// Empty until the node has started, which is after its client server. Does not keep the node running.
+pub(crate) type NodeSlot = Arc<OnceLock<Weak<dyn ManagedNode>>>;
+
+impl ClientRequestHandler {
+    pub(super) async fn answer_tool(&self, client: &Client, request: ToolRequest, reply: Reply) {
+        match request {
+            ToolRequest::Entries { seen, plan } => send(reply, self.entries(client, seen, plan).await),
+            _ if !client.access.is_unlimited() => {
+                let reason = "the rules of the cluster limit this client: connect with an invite for an admin".into();
+                send::<()>(reply, Err(ServerError::NotAuthorized { reason }));
+            }
+            ToolRequest::History { seen, record, key, limit } => {
+                send(reply, self.history(seen, record, key, limit).await)
+            }
+            ToolRequest::Describe => send(reply, Ok(self.describe())),
+            ToolRequest::Keys { record, values } => send(reply, self.keys(client, record, &values)),
+            ToolRequest::Health => send(reply, self.health()),
+            ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
+                Ok(node) => self.answer_admin(client.peer, &*node, request, reply).await,
+                Err(error) => send::<()>(reply, Err(error)),
+            },
+        }
+    }
+
+    async fn answer_admin(&self, admin: PeerId, node: &dyn ManagedNode, request: AdminRequest, reply: Reply) {
+        match request {
+            AdminRequest::Invite { role, shared_for_s } => {
+                tracing::info!(%admin, %role, "an admin creates an invite");
+                let invite = node.invite(role, shared_for_s.map(Duration::from_secs)).await;
+                send(reply, invite.map(|invite| invite.to_string()).map_err(admin_error));
+            }
+            AdminRequest::Revoke { invite } => send(reply, node.revoke(invite).await.map_err(admin_error)),
+            AdminRequest::Remove { member } => {
+                tracing::info!(%admin, %member, "an admin removes a member");
+                send(reply, node.remove_member(member).await.map_err(admin_error));
+            }
+            AdminRequest::Verify => send(reply, self.verify().await),
+            AdminRequest::BeginBackup => {
+                let begun = node.begin_backup().await.map_err(admin_error);
+                send(reply, begun.and_then(|(round, write)| self.backup.begin(admin, write).map(|()| round)));
+            }
+            AdminRequest::BackupChunk => send(reply, self.backup.next_chunk(admin).await),
+        }
+    }
+
+    fn node(&self) -> Result<Arc<dyn ManagedNode>, ServerError> {
+        self.node.get().and_then(Weak::upgrade).ok_or_else(stopping_error)
+    }
+
+    pub(super) fn health(&self) -> Result<Health, ServerError> {
+        Ok(self.node()?.health()?)
+    }
+
+    fn describe(&self) -> Description {
+        let is_in_use = |name: &str| self.catalog.record(RecordId::named(name)).is_some_and(|known| !known.retired);
+        Description {
+            descriptor: self.catalog.descriptor().only_active(|name| is_in_use(name).then_some(u8::MAX)),
+            eventual: self.catalog.records().filter(|(_, known)| known.eventual).map(|(id, _)| id).collect(),
+        }
+    }
+
+    fn keys(
+        &self,
+        client: &Client,
+        record: RecordId,
+        values: &[Bytes],
+    ) -> Result<Vec<Result<Bytes, String>>, ServerError> {
+        client.permission.check_write()?;
+        let vtable = record_vtable(&self.catalog, record)?;
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        for value in values {
+            let key = (vtable.rows)(value).map(|rows| Bytes::from(rows.key));
+            bytes += size_of_val(&key) + key.as_ref().map_or_else(String::len, Bytes::len);
+            keys.push(key);
+            if bytes >= PAGE_BYTES {
+                break;
+            }
+        }
+        Ok(keys)
+    }
+
+    async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
+        let _permit = self.long_reads.acquire().await;
+        let view = self.view_of(record_vtable(&self.catalog, plan.record)?, seen).await?;
+        let vtable = vtable(&self.catalog, &view, &plan)?;
+        let (applied, access) = (applied(&view, vtable), client.access.clone());
+        let (rows, has_more) = tasks::spawn_blocking(move || readable_rows(&view, &plan, vtable, &access)).await??;
+        Ok(Entries { applied, rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(), has_more })
+    }
+
+    async fn history(
+        &self,
+        seen: Round,
+        record: RecordId,
+        key: Option<Bytes>,
+        limit: u32,
+    ) -> Result<Vec<WatchedChange>, ServerError> {
+        let _permit = self.long_reads.acquire().await;
+        let view = self.view_of(record_vtable(&self.catalog, record)?, seen).await?;
+        let changes = tasks::spawn_blocking(move || view.history(record, key.as_deref(), limit as usize)).await??;
+        let changes = changes.into_iter().map(|(place, change)| WatchedChange {
+            place,
+            round: place.round,
+            key: change.key,
+            before: change.before,
+            after: change.after,
+        });
+        Ok(changes.collect())
+    }
+
+    async fn verify(&self) -> Result<Option<String>, ServerError> {
+        let _permit = self.long_reads.acquire().await;
+        let mut stores = vec![(self.views.view(), self.catalog.clone())];
+        stores.extend(self.eventual.as_ref().map(|records| (records.view(), records.catalog().clone())));
+        let damage = move || stores.iter().find_map(|(view, catalog)| verify(view, catalog).err());
+        Ok(tasks::spawn_blocking(damage).await?.map(|damage| damage.to_string()))
+    }
+}
+
+fn admin_error(error: Error) -> ServerError {
+    match error {
+        Error::InvalidCall { reason, .. } => ServerError::Failed { reason },
+        error if error.may_have_happened() => ServerError::OutcomeUnknown,
+        error => error.into(),
+    }
+}

@@ -1,0 +1,145 @@
+//! Web pages that show a cluster and its records. Needs the cargo feature `console`. The [guide](crate::docs::tools) has pictures.
+//!
+//! ```no_run
+//! # use netabase::prelude::*;
+//! # #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+//! # struct Account { #[netabase(key)] id: u64 }
+//! # async fn run(db: Netabase<Account>) -> Result<(), Box<dyn std::error::Error>> {
+//! let console = netabase::console::Console::new(db.inspector()?)?;
+//! println!("http://127.0.0.1:3000/console?token={}", console.token());
+//! let app = axum::Router::new().nest("/console", console.router());
+//! axum::serve(tokio::net::TcpListener::bind("127.0.0.1:3000").await?, app).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The server renders all HTML. One script fetches the open page again every second, and replaces the parts that have changed.
+
+mod edit;
+mod guard;
+mod layout;
+mod monitor;
+mod overview;
+mod probes;
+mod record;
+mod records;
+mod values;
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::{get, post};
+use axum::{Router, middleware};
+use data_encoding::HEXLOWER;
+use tokio::net::TcpListener;
+
+use self::monitor::Monitor;
+pub use self::probes::probes;
+use crate::entropy;
+use crate::error::{Error, Result};
+use crate::tools::Inspector;
+
+const TOKEN_CHARS_MIN: usize = 16;
+
+/// The options of a console. By default it only reads, needs a random token, and answers only under the names of the loopback
+/// interface.
+pub struct Console {
+    inspector: Inspector,
+    token: String,
+    editing: bool,
+    hosts: Vec<String>,
+}
+
+/// The state of all requests.
+struct Shared {
+    console: Console,
+    monitor: Monitor,
+}
+
+impl Console {
+    /// Creates a console with a random token.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] if the system provides no randomness.
+    pub fn new(inspector: Inspector) -> Result<Self> {
+        let secret: [u8; 32] =
+            entropy::secret().ok_or_else(|| invalid_token("the system provides no randomness".into()))?;
+        let hosts = ["localhost", "127.0.0.1", "[::1]"].map(str::to_owned).into();
+        Ok(Console { inspector, token: HEXLOWER.encode(&secret[..16]), editing: false, hosts })
+    }
+
+    /// Returns the token. Open the console with `?token=…`, or enter it on its first page. Treat it like a password.
+    #[must_use]
+    pub fn token(&self) -> &str {
+        &self.token
+    }
+
+    /// Replaces the random token, so that it stays the same after a restart.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] unless it has at least 16 characters, which are letters, digits, `-` or `_`.
+    pub fn with_token(self, token: impl Into<String>) -> Result<Self> {
+        let token = token.into();
+        if token.len() < TOKEN_CHARS_MIN
+            || !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+        {
+            return Err(invalid_token(format!("use at least {TOKEN_CHARS_MIN} random letters, digits, `-` or `_`")));
+        }
+        Ok(Console { token, ..self })
+    }
+
+    /// Sets whether users can create, change and remove records.
+    #[must_use]
+    pub fn editing(self, editing: bool) -> Self {
+        Console { editing, ..self }
+    }
+
+    /// Also answers under this host name or IP address, with any port. Put a proxy with TLS in front of such a console.
+    #[must_use]
+    pub fn allow_host(mut self, host: impl Into<String>) -> Self {
+        self.hosts.push(host.into());
+        self
+    }
+
+    /// Returns the routes, for `Router::nest` or as a whole site. Starts a task that follows the cluster until they are dropped.
+    ///
+    /// # Panics
+    /// Outside of a tokio runtime.
+    pub fn router<T>(self) -> Router<T> {
+        let shared = Arc::new(Shared { monitor: Monitor::start(self.inspector.clone()), console: self });
+        let file = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+        Router::new()
+            .route("/", get(overview::show))
+            .route("/records", get(records::show))
+            .route("/record", get(record::show))
+            .route("/edit", get(edit::show).post(edit::save))
+            .route("/remove", post(edit::remove))
+            .route_layer(middleware::from_fn_with_state(Arc::clone(&shared), guard::require_token))
+            .route("/console.css", file("text/css; charset=utf-8", include_str!("console.css")))
+            .route("/console.js", file("text/javascript; charset=utf-8", include_str!("console.js")))
+            .route("/logo.svg", file("image/svg+xml", include_str!("logo.svg")))
+            .route_layer(middleware::from_fn_with_state(Arc::clone(&shared), guard::require_own_site))
+            .with_state(shared)
+    }
+
+    /// Serves the console and the [`probes`] until the future is dropped.
+    ///
+    /// # Errors
+    /// Those of the listener.
+    pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
+        let probes = probes(self.inspector.clone());
+        axum::serve(listener, self.router().merge(probes)).await
+    }
+}
+
+fn invalid_token(reason: String) -> Error {
+    Error::Configuration { option: "token", reason }
+}
+
+/// Omits the token.
+impl fmt::Debug for Console {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Console").field("editing", &self.editing).field("hosts", &self.hosts).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,111 @@
+//! The first page: the members, the record types and the events.
+
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::layout::Site;
+use super::monitor::Tone;
+use super::values::{ago, bytes, number, prose};
+use crate::cluster::Role;
+use crate::handle::JsonType;
+use crate::tools::{MemberOverview, Overview, short_id};
+
+pub(super) async fn show(site: Site) -> Response {
+    let mut types = Vec::new();
+    for record_type in site.records().types().unwrap_or_default() {
+        types.push((site.monitor().count(site.records(), &record_type.name).await, record_type));
+    }
+    let state = site.monitor().state();
+    let overview = state.overview.filter(|_| state.error.is_none()).unwrap_or_default();
+    let answering = overview.members.iter().filter(|member| member.state.is_some()).count();
+    let content = html! {
+        header #title data-live { div { h1 { "Cluster" } p.muted.value { (overview.cluster.as_deref().unwrap_or_default()) } } }
+        div #findings .stack data-live {
+            @if let Some(error) = &state.error { p.notice.bad { strong { "The cluster is unavailable" } (prose(error)) } }
+            @for finding in &overview.findings {
+                p.notice.(Tone::of(finding.fault).class()) { strong { (prose(&finding.problem)) } (prose(&finding.advice)) }
+            }
+        }
+        dl #figures .figures.card data-live {
+            div { dt { "Records" } dd { (count(types.iter().map(|(count, _)| *count).sum())) } }
+            @if overview.cluster.is_some() {
+                div { dt { "Round" } dd { (number(overview.round)) } }
+                @if !site.is_directory() {
+                    div { dt { "Nodes up" } dd { (answering) small { " of " (overview.members.len()) } } }
+                    div { dt { "Leader" } dd #leader { (overview.leader.map_or("none".to_owned(), short_id)) } }
+                }
+            }
+        }
+        section #members .members data-live aria-label="Members" {
+            @for member in &overview.members { (member_card(&site, &overview, member)) }
+        }
+        div.columns {
+            section.card {
+                h2 { "Record types" }
+                ul #types .rows data-live { @for (records, record_type) in &types { (type_row(&site, record_type, *records)) } }
+            }
+            section.card {
+                h2 { "Events" }
+                ol #events .rows.events data-live {
+                    @for (at, tone, text) in &state.events {
+                        li.dot.(tone.class()) { span { (prose(text)) } time { (ago(at.elapsed())) } }
+                    }
+                }
+            }
+        }
+    };
+    site.page(None, Ok(content))
+}
+
+fn count(count: Option<u64>) -> String {
+    count.map_or("–".to_owned(), number)
+}
+
+fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Markup {
+    let leads = overview.leader == Some(member.peer_id);
+    let (class, label) = match &member.state {
+        Some(_) if site.is_directory() => ("accent", "This directory"),
+        None if !site.is_directory() => ("bad", "No answer"),
+        _ if leads => ("accent", "Leader"),
+        _ if member.role == Role::Voter => ("neutral", "Voter"),
+        _ => ("neutral", "Learner"),
+    };
+    let state = member.state.as_ref();
+    let figures = [
+        (
+            "Lag",
+            state.map(
+                |state| if state.lag == 1 { "1 round".to_owned() } else { format!("{} rounds", number(state.lag)) },
+            ),
+        ),
+        ("Free disk", state.and_then(|state| state.free_bytes).map(bytes)),
+        ("Store", state.map(|state| bytes(state.store_bytes))),
+        ("Log", state.map(|state| bytes(state.log_bytes))),
+    ];
+    html! {
+        article.card.member.leads[leads].down[state.is_none()] {
+            header { h3 title=(member.peer_id) { (short_id(member.peer_id)) } span.badge.(class) { (label) } }
+            @for address in &member.addresses { p.muted.value { (address) } }
+            dl { @for (name, figure) in figures { div { dt { (name) } dd { (figure.as_deref().unwrap_or("–")) } } } }
+        }
+    }
+}
+
+fn type_row(site: &Site, record_type: &JsonType, records: Option<u64>) -> Markup {
+    html! {
+        li {
+            div {
+                a.name href=(site.type_link("records", &record_type.name)) { (record_type.name) }
+                div.tags {
+                    span.tag { small { "key" } (record_type.key.join(", ")) }
+                    @for index in &record_type.indexes {
+                        a.tag href=(site.link("records", [("type", &record_type.name), ("index", &index.name)])) {
+                            small { @if index.unique { "unique" } @else { "index" } } (index.fields.join(", "))
+                        }
+                    }
+                }
+            }
+            span.count { (count(records)) }
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! The reads with which a person explores the records: their types, pages, counts, query plans and histories.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{JsonQuery, JsonRecords, Reader, RecordType};
+#[cfg(doc)]
+use crate::Netabase;
+use crate::error::Result;
+use crate::handle::page::PAGE_RECORDS;
+use crate::handle::{Page, PageToken, QueryPlan};
+use crate::schema::{After, EXPIRY, Plan, key_from_text};
+use crate::storage::{Pages, RowsExt};
+use crate::tasks;
+
+/// A record type. Returned by [`JsonRecords::types`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct JsonType {
+    /// The stored name.
+    pub name: String,
+    /// The version in which the records are written.
+    pub version: u8,
+    /// Whether it has `consistency = "eventual"`.
+    pub eventual: bool,
+    /// The names of all fields in JSON, in their order. Empty if the record is no object.
+    pub fields: Vec<String>,
+    /// The fields of the key, by their names in Rust.
+    pub key: Vec<String>,
+    /// The indexes.
+    pub indexes: Vec<JsonIndex>,
+}
+
+/// An index of a [`JsonType`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct JsonIndex {
+    /// The name for [`JsonQuery::index`].
+    pub name: String,
+    /// The fields that it covers, by their names in Rust.
+    pub fields: Vec<String>,
+    /// Whether each value occurs only once.
+    pub unique: bool,
+}
+
+/// A record with its key. Returned by [`JsonRecords::page`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct JsonEntry {
+    /// The key.
+    pub key: Value,
+    /// The record.
+    pub record: Value,
+}
+
+/// An earlier write. Returned by [`JsonRecords::history`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct JsonWrite {
+    /// The round of the write. With `consistency = "eventual"`, each node has its own numbers.
+    pub round: u64,
+    /// The key of the record.
+    pub key: Value,
+    /// The stored record. `None` if it was removed.
+    pub record: Option<Value>,
+    /// The record before the write.
+    pub previous: Option<Value>,
+}
+
+impl JsonRecords {
+    /// Returns the record types, sorted by name.
+    ///
+    /// # Errors
+    /// The reason why the node has stopped.
+    pub fn types(&self) -> Result<Vec<JsonType>> {
+        let mut names: Vec<_> =
+            self.catalog.records().filter(|(_, known)| !known.retired).map(|(_, known)| known.name).collect();
+        names.sort_unstable();
+        names.into_iter().map(|name| self.describe(name)).collect()
+    }
+
+    /// Returns one record type.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`](crate::Error::InvalidCall) if the schema has no such record type.
+    pub fn describe(&self, record_type: &str) -> Result<JsonType> {
+        let record_type = self.record_type(record_type)?;
+        let version = self.read_version(record_type)?;
+        let indexes = version.indexes.iter().filter(|index| index.name != EXPIRY);
+        let indexes =
+            indexes.map(|index| JsonIndex { name: index.name.clone(), fields: index.fields(), unique: index.unique });
+        Ok(JsonType {
+            name: record_type.descriptor.name.clone(),
+            version: version.version,
+            eventual: record_type.vtable.eventual,
+            fields: version.field_names(),
+            key: version.key_fields.clone(),
+            indexes: indexes.collect(),
+        })
+    }
+
+    /// Parses a key, or a value of an index, that a person has typed: as JSON if that fits its type, and otherwise as a string.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`](crate::Error::InvalidCall) if there is no such record type or index.
+    pub fn parse_key(&self, record_type: &str, index: Option<&str>, text: &str) -> Result<Value> {
+        let record_type = self.record_type(record_type)?;
+        Ok(key_from_text(record_type.form(self.read_version(record_type)?, index)?, text))
+    }
+
+    /// Returns a page of a query, as [`Netabase::page`] does. A page ends early after 256 records or 1 MiB.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::page`] and of [`query`](Self::query).
+    pub async fn page(
+        &self,
+        record_type: &str,
+        query: &JsonQuery,
+        token: Option<&PageToken>,
+    ) -> Result<Page<JsonEntry>> {
+        let record_type = self.record_type(record_type)?;
+        let mut plan = query.plan(record_type, self.read_version(record_type)?)?;
+        if let Some(token) = token {
+            plan.after = Some(token.position_in(&plan)?);
+        }
+        let size = plan.limit.unwrap_or(PAGE_RECORDS).max(1);
+        // One more record shows whether there is another page.
+        plan.limit = Some(size.saturating_add(1));
+        let (mut rows, mut after) = self.first_rows(record_type, &plan).await?;
+        if rows.len() > size {
+            rows.truncate(size);
+            after = rows.last().map(|(position, _)| position.clone());
+        }
+        let records = rows.iter().map(|(After::Key(key) | After::Row { key, .. }, value)| {
+            Ok(JsonEntry { key: record_type.key_to_json(key)?, record: record_type.descriptor.to_json(value) })
+        });
+        Ok(Page { records: records.collect::<Result<_>>()?, next: PageToken::of(&Plan { after, ..plan }) })
+    }
+
+    /// Returns the first records of a plan with their positions, and the position after which more may follow.
+    async fn first_rows(
+        &self,
+        record_type: RecordType<'_>,
+        plan: &Plan,
+    ) -> Result<(Vec<(After, Bytes)>, Option<After>)> {
+        // A local read never waits, so a loop over all pages would block its thread.
+        tokio::task::coop::consume_budget().await;
+        match self.reader(record_type)? {
+            Reader::View(view) => {
+                let mut pages = Pages::of(plan.clone());
+                let rows = pages.read(&view, record_type.vtable).into_iter();
+                let rows = rows.map(|row| row.map(|row| (row.place(), row.value))).collect::<Result<_>>()?;
+                Ok((rows, pages.next().cloned()))
+            }
+            #[cfg(feature = "client")]
+            Reader::Member(client) => {
+                let entries = client.shared.entries(plan).await?;
+                let after = entries.rows.last().filter(|_| entries.has_more).map(|(position, _)| position.clone());
+                Ok((entries.rows, after))
+            }
+        }
+    }
+
+    /// Returns the number of records that a query selects, as [`Netabase::count`] does.
+    ///
+    /// # Errors
+    /// Those of [`query`](Self::query).
+    pub async fn count(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
+        Ok(self.explain(record_type, query).await?.rows)
+    }
+
+    /// Returns which rows a query reads, as [`Netabase::explain`] does.
+    ///
+    /// # Errors
+    /// Those of [`query`](Self::query).
+    pub async fn explain(&self, record_type: &str, query: &JsonQuery) -> Result<QueryPlan> {
+        let record_type = self.record_type(record_type)?;
+        let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
+        let plan = query.plan(record_type, version)?;
+        let counted = plan.clone();
+        let rows = match self.reader(record_type)? {
+            Reader::View(view) => tasks::spawn_blocking(move || view.count(&counted, vtable)).await??,
+            #[cfg(feature = "client")]
+            Reader::Member(client) => client.count(counted).await?,
+        };
+        let index = plan.index.and_then(|id| vtable.newest_with_index(id)?.index(id)).map(|index| index.name);
+        Ok(QueryPlan::new(vtable.name, index, record_type.form(version, query.index.as_deref())?, &plan, rows))
+    }
+
+    /// Returns the last writes to a record, or without a key to all records of a type, the newest first. The list ends after `limit`
+    /// writes or 512 KiB. The call searches the last 64 MiB of changes, which the nodes keep for watches.
+    ///
+    /// # Errors
+    /// Those of [`get_record`](Self::get_record), and [`Error::NotAuthorized`](crate::Error::NotAuthorized) if rules limit this client.
+    pub async fn history(&self, record_type: &str, key: Option<&Value>, limit: usize) -> Result<Vec<JsonWrite>> {
+        let record_type = self.record_type(record_type)?;
+        let (id, key) = (record_type.id, key.map(|key| record_type.key(key)).transpose()?.map(Bytes::from));
+        let write = |round, key: Bytes, before: Option<(u64, Bytes)>, after: Option<Bytes>| {
+            Ok(JsonWrite {
+                round,
+                key: record_type.key_to_json(&key)?,
+                record: after.map(|value| record_type.descriptor.to_json(&value)),
+                previous: before.map(|(_, value)| record_type.descriptor.to_json(&value)),
+            })
+        };
+        match self.reader(record_type)? {
+            Reader::View(view) => {
+                let changes = tasks::spawn_blocking(move || view.history(id, key.as_deref(), limit)).await??;
+                changes
+                    .into_iter()
+                    .map(|(at, change)| write(at.round, change.key, change.before, change.after))
+                    .collect()
+            }
+            #[cfg(feature = "client")]
+            Reader::Member(client) => {
+                let changes = client.shared.history(id, key, limit).await?;
+                changes.into_iter().map(|change| write(change.round, change.key, change.before, change.after)).collect()
+            }
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The metrics of a node, for prometheus-client.
+//!
+//! Invariant: a scrape reads counters and the sizes of files, but no record. So its cost does not grow with the data.
+
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::registry::Registry;
+
+use super::Netabase;
+use crate::error::Result;
+use crate::eventual::ClusterNodes as _;
+use crate::network::Refused;
+use crate::node::Node;
+use crate::schema::Schema;
+use crate::timing::Histogram;
+
+impl<S: Schema> Netabase<S> {
+    /// Adds the metrics of this node to a registry. Needs the cargo feature `metrics`. The [guide](crate::docs::tools) lists them.
+    ///
+    /// The registry does not keep the node running.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+    /// let mut registry = prometheus_client::registry::Registry::default();
+    /// db.metrics(&mut registry)?;
+    ///
+    /// // In the handler of `/metrics`:
+    /// let mut text = String::new();
+    /// prometheus_client::encoding::text::encode(&mut text, &registry)?;
+    /// assert!(text.contains("netabase_is_leader 1"));
+    /// # Ok(db.shutdown().await?)
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::NotAuthorized`](crate::Error::NotAuthorized) on a client, and in a private network.
+    pub fn metrics(&self, registry: &mut Registry) -> Result<()> {
+        let node = Arc::downgrade(&self.origin.node("metrics")?);
+        registry.sub_registry_with_prefix("netabase").register_collector(Box::new(NodeMetrics(node)));
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct NodeMetrics(Weak<Node>);
+
+impl Collector for NodeMetrics {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut out = Scrape(encoder);
+        let node = self.0.upgrade().filter(|node| node.is_open());
+        out.gauge("up", "Whether the node runs.", node.is_some())?;
+        let Some(node) = node else { return Ok(()) };
+        let (Ok((replica, eventual)), Ok(volume)) = (node.status_sources(), node.volume()) else { return Ok(()) };
+        let (status, reads) = (node.local_status(), node.reads.timings());
+
+        out.histogram("write_seconds", "Writes and transactions through this node.", &node.submitter.writes)?;
+        let failed_writes = node.submitter.failed_writes.load(Ordering::Relaxed);
+        out.counter("failed_writes", "Writes that were refused or got no outcome.", failed_writes)?;
+        if let Some(eventual) = eventual {
+            out.histogram("eventual_write_seconds", "Writes that need no agreement.", &eventual.records.writes)?;
+        }
+        out.histogram("read_seconds", "Reads from the store.", &reads.reads)?;
+        out.histogram("read_confirmation_seconds", "Waits of linearizable reads.", &reads.confirmations)?;
+        out.histogram("log_sync_seconds", "Synced commits of the consensus log.", replica.log().commits())?;
+        out.histogram("flush_seconds", "Flushes of the store.", &replica.flushes)?;
+
+        out.gauge("is_leader", "Whether this node leads.", status.leads)?;
+        out.gauge("has_leader", "Whether this node leads or follows a leader.", status.leader.is_some())?;
+        out.gauge("has_vote", "Whether this node votes.", status.votes)?;
+        out.gauge("applied_round", "The last applied round.", status.applied)?;
+        out.gauge("durable_round", "The last round in the synced store.", status.durable)?;
+        out.gauge(
+            "lag_rounds",
+            "Decided rounds that are not applied yet.",
+            status.known.saturating_sub(status.applied),
+        )?;
+        out.counter("paxos_restarts", "Restarts of the consensus engine.", status.instance_restarts)?;
+        out.gauge("peers", "The other nodes.", replica.list().len().saturating_sub(1) as u64)?;
+        out.gauge("connected_peers", "The other nodes that are connected.", status.peers.len() as u64)?;
+
+        let (store_bytes, log_bytes) = volume.file_bytes();
+        out.gauge("store_bytes", "The size of the files of the records.", store_bytes)?;
+        out.gauge("log_bytes", "The size of the file of the consensus log.", log_bytes)?;
+        if let Some(bytes) = volume.free_bytes() {
+            out.gauge("disk_free_bytes", "The free space on the disk.", bytes)?;
+        }
+        out.refusals(node.network.refusals().all())
+    }
+}
+
+struct Scrape<'e>(DescriptorEncoder<'e>);
+
+impl Scrape<'_> {
+    fn gauge(&mut self, name: &str, help: &str, value: impl Into<u64>) -> fmt::Result {
+        let value = i64::try_from(value.into()).unwrap_or(i64::MAX);
+        self.0.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
+    }
+
+    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+        self.0
+            .encode_descriptor(name, help, None, MetricType::Counter)?
+            .encode_counter::<NoLabelSet, _, u64>(&value, None)
+    }
+
+    fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) -> fmt::Result {
+        let (sum, buckets) = histogram.read();
+        let count = buckets.iter().map(|(_, count)| count).sum();
+        let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        metric.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
+    }
+
+    fn refusals(&mut self, refused: Refused) -> fmt::Result {
+        let mut metric =
+            self.0.encode_descriptor("refusals", "Refused connections and messages.", None, MetricType::Counter)?;
+        for (reason, count) in [
+            ("strangers", refused.strangers),
+            ("barred", refused.barred),
+            ("connections", refused.connections),
+            ("streams", refused.streams),
+            ("too_large", refused.too_large),
+            ("too_fast", refused.too_fast),
+            ("malformed", refused.malformed),
+            ("foreign", refused.foreign),
+            ("not_allowed", refused.not_allowed),
+            ("slow_readers", refused.slow_readers),
+        ] {
+            metric.encode_family(&[("reason", reason)])?.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
+        }
+        Ok(())
+    }
+}

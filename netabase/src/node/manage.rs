@@ -1,0 +1,87 @@
+//! The calls that tools make on a running node.
+
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use libp2p::PeerId;
+
+use super::backup::{BackupParts, BackupSource};
+use super::space::LOW_WATER_BYTES;
+use super::thread::Node;
+use crate::client_server::tool_message::{Health, PeerHealth};
+use crate::client_server::{ManagedNode, WriteBackup};
+use crate::clock;
+use crate::cluster::{Invite, Role, Round};
+use crate::command::InviteHash;
+use crate::error::{Error, Result};
+use crate::eventual::ClusterNodes as _;
+
+impl Node {
+    /// Returns all records for a backup, with every write that this node has applied.
+    pub(crate) async fn backup_parts(&self) -> Result<BackupParts<BackupSource>> {
+        let (round, mut durable) = {
+            let replica = self.replica()?;
+            (replica.applied(), replica.follow_durable())
+        };
+        // Acknowledged writes are in the log. The store syncs them within about a second.
+        tokio::select! {
+            _ = durable.wait_for(|durable| *durable >= round) => {}
+            () = self.ended() => return Err(self.failure().unwrap_or(Error::ShutDown)),
+        }
+        let replicated = Some((self.cluster, self.replica()?.machine().durable_state()));
+        let eventual = self.eventual()?.map(|exchanged| (exchanged.records.copy(), exchanged.records.durable_state()));
+        Ok(BackupParts { replicated, eventual })
+    }
+}
+
+impl ManagedNode for Node {
+    fn health(&self) -> Result<Health> {
+        let (replica, volume, status) = (self.replica()?, self.volume()?, self.local_status());
+        let (log, free_bytes) = (replica.log(), volume.free_bytes());
+        let peer = |peer| PeerHealth {
+            peer,
+            is_connected: self.network.is_connected(peer),
+            // Without the incarnation, which is a secret of the nodes.
+            seen: log.durable(|log| log.seen(&peer)).map(|seen| (seen.start, seen.durable)),
+        };
+        let (store_bytes, log_bytes) = volume.file_bytes();
+        Ok(Health {
+            clock_ms: clock::now_ms(),
+            leads: status.leads && status.has_quorum,
+            has_leader: if status.leads { status.has_quorum } else { status.leader.is_some() },
+            votes: status.votes,
+            applied: replica.applied(),
+            differs: status.differs,
+            is_disk_full: status.full || free_bytes.is_some_and(|free| free < LOW_WATER_BYTES),
+            free_bytes,
+            store_bytes,
+            log_bytes,
+            schema: self.catalog.summary(),
+            peers: replica.list().into_iter().filter(|peer| *peer != self.peer_id).map(peer).collect(),
+        })
+    }
+
+    fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>> {
+        match shared_for {
+            None => Box::pin(self.invite(role)),
+            Some(lasts) => Box::pin(self.shared_invite(role, lasts)),
+        }
+    }
+
+    fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>> {
+        Box::pin(self.revoke(invite))
+    }
+
+    fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>> {
+        Box::pin(self.remove_member(member))
+    }
+
+    fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>> {
+        Box::pin(async {
+            let parts = self.backup_parts().await?;
+            let round = parts.round();
+            let write = move |file| parts.write(&file, &|| true).map(drop).map_err(|error| error.to_string());
+            Ok((round, Box::new(write) as WriteBackup))
+        })
+    }
+}

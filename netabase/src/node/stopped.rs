@@ -1,0 +1,229 @@
+//! Reads the directory of a stopped node, without its record types.
+//!
+//! Invariants:
+//! - No file in the directory is created or changed.
+//! - No node starts in the directory while it is being read.
+//! - The rounds that only the log has are not applied: that needs the record types.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tempfile::TempDir;
+
+use super::assemble::founding_roster;
+use super::backup::{BackupParts, BackupSource};
+use super::directory::{EVENTUAL, LOCK, LOG, REDB, free_bytes};
+use super::metadata::{NodeMetadata, StoredMetadata};
+use super::restore::partly_restored;
+use super::volume::{FJALL, METADATA_FILE, SLED, file_bytes, stores_in};
+use crate::cluster::Round;
+use crate::consensus::{Log, LogOwner};
+use crate::error::{Error, Result};
+use crate::machine::{Roster, Versions};
+use crate::network::ClusterId;
+use crate::schema::{Catalog, Descriptor, RecordId, codec};
+use crate::storage::{Engine, ReadOnlyFile, RedbEngine, Store, StoreError, Sum, View, layout, open_database};
+
+/// A data directory in which no node runs.
+#[derive(Debug)]
+pub(crate) struct LockedDirectory {
+    path: PathBuf,
+    /// A copy of a directory may lack this file.
+    _lock: Option<File>,
+}
+
+impl LockedDirectory {
+    pub(crate) fn open(path: &Path) -> Result<Self> {
+        let refused = |reason: &str| Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()) };
+        fs::read_dir(path).map_err(|error| refused(&error.to_string()))?;
+        if ![METADATA_FILE, REDB, EVENTUAL].iter().any(|name| path.join(name).exists()) {
+            return Err(refused("no node has used it: name the `data_dir` of a node, by default `netabase-data`"));
+        }
+        let lock = match File::open(path.join(LOCK)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            lock => Some(lock.map_err(|error| refused(&error.to_string()))?),
+        };
+        match lock.as_ref().map_or(Ok(()), File::try_lock_shared) {
+            Ok(()) => Ok(LockedDirectory { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(refused("its node is running: stop it, or connect with an invite")),
+            Err(TryLockError::Error(error)) => Err(refused(&error.to_string())),
+        }
+    }
+
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        free_bytes(&self.path)
+    }
+
+    /// Returns the size of the files of the records, and that of the log.
+    pub(crate) fn file_bytes(&self) -> (u64, u64) {
+        file_bytes(&self.path)
+    }
+
+    /// Returns each file that is damaged, with the reason. Reads all of them.
+    pub(crate) fn damaged_files(&self) -> Result<Vec<(&'static str, String)>> {
+        let mut damaged = Vec::new();
+        for name in [REDB, EVENTUAL, LOG].into_iter().filter(|name| self.path.join(name).exists()) {
+            match ReadOnlyFile::open(&self.path.join(name)).and_then(ReadOnlyFile::check_pages) {
+                Ok(()) => {}
+                Err(StoreError::Io(error)) if error.kind() == ErrorKind::PermissionDenied => {
+                    return Err(self.unreadable(name, error));
+                }
+                Err(StoreError::Damaged(reason) | StoreError::Foreign(reason)) => damaged.push((name, reason)),
+                Err(error) => damaged.push((name, error.to_string())),
+            }
+        }
+        Ok(damaged)
+    }
+
+    /// Returns `None` if the directory belongs to no cluster.
+    pub(crate) fn metadata(&self) -> Result<Option<NodeMetadata>> {
+        let bytes = match fs::read(self.path.join(METADATA_FILE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound && !self.path.join(LOG).exists() => return Ok(None),
+            bytes => bytes.map_err(|error| self.unreadable(METADATA_FILE, error))?,
+        };
+        match StoredMetadata::decode(&bytes)? {
+            StoredMetadata::New { .. } => Ok(None),
+            StoredMetadata::Restoring => Err(partly_restored()),
+            StoredMetadata::Used(metadata) => Ok(Some(*metadata)),
+        }
+    }
+
+    /// Returns the last round in the log. `None` if the log cannot be read.
+    fn log_end(&self, metadata: &NodeMetadata) -> Option<Round> {
+        let database = ReadOnlyFile::open(&self.path.join(LOG)).and_then(open_database).ok()?;
+        let log =
+            Log::open(database, LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation }).ok()?;
+        Some(log.durable(|log| log.end()))
+    }
+
+    fn open_redb(&self, name: &str) -> Result<Option<Store>> {
+        let path = self.path.join(name);
+        let open = || ReadOnlyFile::open(&path).and_then(RedbEngine::open_backend).map_err(StoreError::into_error);
+        path.exists().then(|| Store::open(Arc::new(open()?))).transpose()
+    }
+
+    /// sled and fjall change their files when they open them, so they get a copy.
+    fn open_copy(&self) -> Result<Option<(Store, TempDir)>> {
+        let found = [SLED, FJALL].into_iter().find_map(|name| Some((name, stores_in(&self.path, name).pop()?)));
+        let Some((name, store)) = found else { return Ok(None) };
+        let failed = |error| {
+            Error::storage(
+                format!("`{name}` cannot be copied ({error}): set `TMPDIR` to a directory with enough space"),
+                error,
+            )
+        };
+        let copy = TempDir::new().map_err(failed)?;
+        let path = copy.path().join(name);
+        copy_directory(&store, &path).map_err(failed)?;
+        let engine: Result<Arc<dyn Engine>, StoreError> = match name {
+            #[cfg(feature = "sled")]
+            SLED => crate::storage::SledEngine::open_directory(&path, crate::storage::CACHE_BYTES)
+                .map(|engine| Arc::new(engine) as _),
+            #[cfg(feature = "fjall")]
+            FJALL => crate::storage::FjallEngine::open_directory(&path, crate::storage::CACHE_BYTES)
+                .map(|engine| Arc::new(engine) as _),
+            _ => Err(StoreError::Foreign(format!("`{name}` needs the cargo feature of its engine"))),
+        };
+        Ok(Some((Store::open(engine.map_err(StoreError::into_error)?)?, copy)))
+    }
+
+    fn unreadable(&self, name: &str, error: io::Error) -> Error {
+        Error::DataDirectory { reason: format!("`{}` cannot be read: {error}", self.path.join(name).display()) }
+    }
+}
+
+/// Only the owner can read the copy.
+fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
+    let mut directory = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut directory, 0o700);
+    directory.create(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if entry.file_type()?.is_dir() { copy_directory(&from, &to)? } else { fs::copy(from, to).map(drop)? }
+    }
+    Ok(())
+}
+
+/// The contents of the directory.
+#[derive(Debug)]
+pub(crate) struct StoppedNode {
+    /// `None` in a private network.
+    pub(crate) metadata: Option<NodeMetadata>,
+    /// The last round in the log. `None` if there is no readable log.
+    pub(crate) log_end: Option<Round>,
+    pub(crate) catalog: Catalog,
+    replicated: Option<Store>,
+    eventual: Option<Store>,
+    /// Must be dropped after the stores.
+    _copy: Option<TempDir>,
+    pub(crate) directory: LockedDirectory,
+}
+
+impl StoppedNode {
+    pub(crate) fn open(directory: LockedDirectory) -> Result<Self> {
+        let metadata = directory.metadata()?;
+        let (replicated, copy) = match directory.open_redb(REDB)? {
+            Some(store) => (Some(store), None),
+            None => directory.open_copy()?.unzip(),
+        };
+        if metadata.is_some() && replicated.is_none() {
+            return Err(no_store());
+        }
+        let eventual = directory.open_redb(EVENTUAL)?;
+        let catalog = Catalog::of_stores(
+            replicated.as_ref().map(schema_of).transpose()?,
+            eventual.as_ref().map(schema_of).transpose()?,
+        );
+        let log_end = metadata.as_ref().and_then(|metadata| directory.log_end(metadata));
+        Ok(StoppedNode { metadata, log_end, catalog, replicated, eventual, _copy: copy, directory })
+    }
+
+    pub(crate) fn view(&self, is_eventual: bool) -> Result<View> {
+        if is_eventual { &self.eventual } else { &self.replicated }.as_ref().map(Store::view).ok_or_else(no_store)
+    }
+
+    /// Returns the last round in the store.
+    pub(crate) fn applied(&self) -> Round {
+        self.replicated.as_ref().map_or(0, Store::applied)
+    }
+
+    pub(crate) fn roster(&self) -> Result<Roster> {
+        let Some(metadata) = &self.metadata else { return Ok(Roster::default()) };
+        Ok(Roster::load(&self.view(false)?)?.unwrap_or_else(|| founding_roster(metadata)))
+    }
+
+    /// Returns whether the rows match the checksum that every write has updated. Reads all of them.
+    pub(crate) fn has_valid_checksum(&self) -> Result<bool> {
+        for store in self.replicated.iter().chain(&self.eventual) {
+            if Sum::of_view(&store.view())? != store.sum() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn backup_parts(&self) -> BackupParts<BackupSource> {
+        // A restore draws new ids.
+        let id = self.metadata.as_ref().map_or(ClusterId([0; 16]), NodeMetadata::cluster);
+        let part = |store: &Store| (id, store.durable_state());
+        BackupParts { replicated: self.replicated.as_ref().map(part), eventual: self.eventual.as_ref().map(part) }
+    }
+}
+
+/// Returns the record types that are in use.
+fn schema_of(store: &Store) -> Result<Descriptor> {
+    let Some(stored) = store.meta(layout::META_DESCRIPTOR)? else { return Ok(Descriptor::new(Vec::new())) };
+    let damaged = |error| StoreError::Damaged(format!("the stored schema cannot be decoded: {error}")).into_error();
+    let versions = Versions::load(&store.view())?;
+    Ok(codec::decode::<Descriptor>(&stored)
+        .map_err(damaged)?
+        .only_active(|name| versions.active(RecordId::named(name))))
+}
+
+fn no_store() -> Error {
+    Error::DataDirectory { reason: "it has no store, because that was removed or the node uses `StoreKind::Memory`: start the node, and connect with an invite".into() }
+}

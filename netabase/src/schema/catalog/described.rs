@@ -1,0 +1,65 @@
+//! The catalog of a tool, which has only the descriptor of a schema.
+//!
+//! Its vtables have the names, versions and indexes, which is enough to read records and to send writes. They cannot decode a value,
+//! so no node may run with them.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::{Catalog, Inner, RecordId};
+use crate::schema::{Descriptor, IndexVtable, KeyForm, RecordDescriptor, RecordVtable};
+
+const NO_TYPES: &str = "this needs the Rust type of the record, which only the program itself has";
+
+/// Vtables are never freed. With this list, a tool that connects again and again creates each one once.
+static CREATED: Mutex<Vec<(RecordDescriptor, &RecordVtable)>> = Mutex::new(Vec::new());
+
+impl Catalog {
+    pub(crate) fn described(descriptor: Descriptor, eventual: &[RecordId]) -> Catalog {
+        let records = descriptor.records().iter().filter_map(|record| {
+            let id = RecordId::named(&record.name);
+            Some((id, vtable(record, eventual.contains(&id))?))
+        });
+        let (records, fingerprint) = (records.collect(), descriptor.fingerprint());
+        Catalog { inner: Arc::new(Inner { records, descriptor, fingerprint, has_types: false }) }
+    }
+
+    /// Combines the descriptors in the two stores of a node or of a backup.
+    pub(crate) fn of_stores(replicated: Option<Descriptor>, eventual: Option<Descriptor>) -> Catalog {
+        let eventual = eventual.unwrap_or_else(|| Descriptor::new(Vec::new()));
+        let ids: Vec<_> = eventual.records().iter().map(|record| RecordId::named(&record.name)).collect();
+        Catalog::described(eventual.merged(replicated.as_ref()), &ids)
+    }
+}
+
+/// Returns the vtable of the newest version. `None` if there is no version.
+fn vtable(record: &RecordDescriptor, eventual: bool) -> Option<&'static RecordVtable> {
+    let mut created = CREATED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, vtable)) = created.iter().find(|(known, vtable)| known == record && vtable.eventual == eventual) {
+        return Some(vtable);
+    }
+    let (newest, name): (_, &str) = (record.versions.last()?, record.name.clone().leak());
+    let vtable = record.versions.iter().fold(None, |before, version| {
+        // The forms below are all equal. So an index that has changed is left out, and counts as incomplete.
+        let unchanged = version.indexes.iter().filter(|index| newest.indexes.contains(index));
+        let indexes = unchanged.map(|index| IndexVtable {
+            name: index.name.clone().leak(),
+            unique: index.unique,
+            form: || KeyForm::Bytes,
+        });
+        Some(&*Box::leak(Box::new(RecordVtable {
+            name,
+            version: version.version,
+            indexes: indexes.collect::<Vec<_>>().leak(),
+            rows: |_| Err(NO_TYPES.into()),
+            convert: |_| Err(NO_TYPES.into()),
+            describe: || Err(NO_TYPES.into()),
+            before,
+            eventual,
+            published: false,
+            retired: false,
+            merged: None,
+        })))
+    })?;
+    created.push((record.clone(), vtable));
+    Some(vtable)
+}

@@ -1,0 +1,76 @@
+//! Backups and restores without the record types. The files are those of `Netabase::backup`.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Inspector;
+use super::survey::Survey;
+use crate::client_server::tool_message::AdminRequest;
+use crate::error::{Error, Result};
+use crate::handle::{Backup, JsonSource};
+use crate::node::backup::{self, BackupParts, PartialBackup};
+use crate::node::{self, unusable_backup};
+use crate::schema::{Catalog, codec};
+use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
+use crate::storage::{StoreError, file_backend};
+use crate::tasks;
+
+impl Inspector {
+    /// Writes a backup to a new file on this machine, as [`Netabase::backup`](crate::Netabase::backup) does. The node with the newest
+    /// records sends it. Calls `progress` with the number of bytes that have arrived.
+    ///
+    /// # Errors
+    /// Those of that call, and [`Error::NotAuthorized`] unless this is an admin or a directory.
+    pub async fn backup(&self, path: impl AsRef<Path>, progress: impl Fn(u64)) -> Result<Backup> {
+        let path = path.as_ref().to_owned();
+        if let JsonSource::Stopped(node) = &self.source {
+            let (round, node) = (node.applied(), Arc::clone(node));
+            let bytes = tasks::spawn_blocking(move || backup::write(&node.backup_parts(), &path, &|| true)).await??;
+            return Ok(Backup { round, bytes });
+        }
+        let client = self.client()?;
+        let unfinished = PartialBackup::create(&path)?;
+        let file = unfinished.open(&path)?;
+        let member = Survey::of_client(client, self.connect_by).await?.best_member(None)?;
+        let round = client.ask_as_admin(member, AdminRequest::BeginBackup).await?;
+        let mut bytes = 0;
+        while let Some::<(u64, Bytes)>((at, chunk)) = client.ask_as_admin(member, AdminRequest::BackupChunk).await? {
+            bytes += chunk.len() as u64;
+            let file = Arc::clone(&file);
+            tasks::spawn_blocking(move || file.write(at, &chunk))
+                .await?
+                .map_err(|error| backup::failed(&path, error))?;
+            progress(bytes);
+        }
+        tasks::spawn_blocking(move || check(file, &path).and_then(|_| unfinished.finish(&path))).await??;
+        Ok(Backup { round, bytes })
+    }
+}
+
+/// Creates a new data directory from a backup, as [`Netabase::restore`](crate::Netabase::restore) does. The program compares its schema
+/// with the stored one when it starts.
+///
+/// # Errors
+/// Those of that call.
+pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
+    let path = backup.as_ref().to_owned();
+    let failed = |error| Error::storage(format!("the backup `{}` cannot be opened ({error})", path.display()), error);
+    let file = file_backend(File::open(&path).map_err(failed)?).map_err(StoreError::into_error)?;
+    let catalog = tasks::spawn_blocking(move || check(Arc::new(file), &path)).await??;
+    node::restore(backup.as_ref(), data_dir.as_ref(), catalog).await
+}
+
+/// Reads the whole backup, and returns its schema if it is valid.
+fn check(file: RandomAccessFile, path: &Path) -> Result<Catalog> {
+    let descriptor = |part: FilePart| {
+        let header = archive::check(&part, &|| true)?;
+        codec::decode(&header.descriptor).map_err(|_| ArchiveError::Damaged("its schema cannot be decoded"))
+    };
+    let catalog = BackupParts::open(file).and_then(|BackupParts { replicated, eventual }| {
+        Ok(Catalog::of_stores(replicated.map(descriptor).transpose()?, eventual.map(descriptor).transpose()?))
+    });
+    catalog.map_err(|error| unusable_backup(path, error))
+}

@@ -1,0 +1,66 @@
+//! Finds the faults of a cluster, of a directory, and of a directory in its cluster. It changes nothing.
+
+mod cluster;
+mod directory;
+
+use std::path::Path;
+use std::time::Duration;
+
+pub(super) use self::cluster::of_cluster;
+pub(super) use self::directory::{damage, of_stopped};
+use super::survey::{CONNECT_WAIT, Survey};
+use super::{Fault, Finding, connect};
+use crate::cluster::Invite;
+use crate::error::{Error, Result};
+use crate::node::LockedDirectory;
+use crate::schema::Catalog;
+use crate::tasks::{self, time::Instant};
+
+/// Examines the cluster of an invite, the directory of a stopped node, or both, which also shows whether they belong together.
+/// Returns the faults, the most urgent one first. Reads all files of the directory.
+///
+/// # Errors
+/// [`Error::DataDirectory`] if the directory does not exist or its node is running, and [`Error::InvalidInvite`] or
+/// [`Error::NotAuthorized`] if the invite does not allow this.
+pub async fn diagnose(invite: Option<&Invite>, data_dir: Option<&Path>, timeout: Duration) -> Result<Vec<Finding>> {
+    let (mut findings, node) = match data_dir.map(LockedDirectory::open).transpose()? {
+        Some(directory) => tasks::spawn_blocking(move || directory::examine(directory)).await??,
+        None => (Vec::new(), None),
+    };
+    if let Some(invite) = invite {
+        match survey(invite, timeout).await? {
+            Ok(survey) => {
+                findings.extend(of_cluster(&survey));
+                findings.extend(node.iter().flat_map(|node| directory::in_cluster(node, &survey)));
+            }
+            Err(finding) => findings.push(finding),
+        }
+    }
+    findings.sort_by_key(|finding| finding.fault);
+    Ok(findings)
+}
+
+/// Asks the nodes, or returns the fault that prevents it.
+async fn survey(invite: &Invite, timeout: Duration) -> Result<Result<Survey, Finding>> {
+    if invite.check_now().is_err() {
+        let advice = "Create a new one with `netabase invite` or `db.shared_invite(..)`. If it should still be valid, correct this clock.";
+        return Ok(Err(Finding::new(
+            Fault::ExpiredInvite,
+            None,
+            "The invite has expired by the clock of this machine.",
+            advice,
+        )));
+    }
+    let client = match connect(invite, Catalog::new(&[])?, timeout).await {
+        Err(Error::Network { .. }) => {
+            let addresses = cluster::listed(invite.members().iter().flat_map(|(_, addresses)| addresses));
+            let problem = format!("No node accepts a connection at the addresses in the invite: {addresses}.");
+            let advice = "Check that a node runs there, and that no firewall blocks its port. If the nodes have moved or the invite was revoked, create a new invite.";
+            return Ok(Err(Finding::new(Fault::UnreachableAddress, None, problem, advice)));
+        }
+        client => client?,
+    };
+    // Fails if rules limit this client. No node would report its health then.
+    client.shared.describe().await?;
+    Survey::of_client(&client.shared, Instant::now() + CONNECT_WAIT).await.map(Ok)
+}

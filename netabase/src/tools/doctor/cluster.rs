@@ -1,0 +1,142 @@
+//! Finds faults in the reports of the nodes. It is pure.
+
+use libp2p::{Multiaddr, PeerId};
+
+use crate::client_server::tool_message::Health;
+use crate::node::LOW_WATER_BYTES;
+use crate::tools::finding::{Fault, Finding, short_id};
+use crate::tools::survey::{Survey, SurveyedNode};
+
+/// Much more than the time that an answer may take.
+const CLOCK_OFFSET_MS_MAX: i128 = 10_000;
+
+pub(in crate::tools) fn of_cluster(survey: &Survey) -> Vec<Finding> {
+    let mut findings: Vec<_> = quorum(survey).into_iter().chain(clocks(survey)).chain(schemas(survey)).collect();
+    for node in &survey.nodes {
+        findings.extend(connections(survey, node));
+        findings.extend(node.health.iter().flat_map(|health| of_node(node, health)));
+    }
+    findings.sort_by_key(|finding| finding.fault);
+    findings
+}
+
+fn quorum(survey: &Survey) -> Option<Finding> {
+    // This machine may be the only one that cannot reach the leader.
+    if survey.answers().any(|(_, health)| health.has_leader) {
+        return None;
+    }
+    let voters = survey.nodes.iter().filter(|node| node.is_voter).count();
+    let (running, needed) = (survey.answers().filter(|(_, health)| health.votes).count(), voters / 2 + 1);
+    let (problem, advice) = if running < needed {
+        (
+            format!("Only {running} of {voters} voters can vote, and writes need {needed}."),
+            "Start the missing nodes. If they are lost for good, start one remaining node with `recover_alone`, and invite new ones.",
+        )
+    } else {
+        (
+            format!("{running} of {voters} voters answer, but they have no leader, so writes wait."),
+            "An election takes about a second. If this lasts longer, check the network between the nodes, and their disks.",
+        )
+    };
+    Some(Finding::new(Fault::NoQuorum, None, problem, advice))
+}
+
+fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
+    let others = |is_connected| {
+        let reports = move |health: &Health| {
+            health.peers.iter().any(|peer| peer.peer == node.peer && peer.is_connected == is_connected)
+        };
+        survey.answers().filter(move |(_, health)| reports(health)).map(|(other, _)| other.peer)
+    };
+    let (id, addresses) = (short_id(node.peer), listed(&node.addresses));
+    let problem = match (&node.health, others(true).next()) {
+        (None, None) => {
+            let problem = format!("Node {id} does not answer at {addresses}, and no other node is connected to it.");
+            let advice = format!(
+                "Start it again, or run `netabase doctor --dir` on its directory. If it is gone for good, run `netabase remove {}`.",
+                id.trim_start_matches('…')
+            );
+            return Some(Finding::new(Fault::MissingMember, Some(node.peer), problem, advice));
+        }
+        (None, Some(_)) => {
+            format!("Node {id} is connected to other nodes, but does not answer this machine at {addresses}.")
+        }
+        // One finding for each pair.
+        (Some(_), _) => format!(
+            "Node {} cannot reach node {id} at {addresses}.",
+            short_id(others(false).find(|other| *other < node.peer)?)
+        ),
+    };
+    let advice = "Check the firewall. If that is the wrong address, start the node with the right one in `announce`.";
+    Some(Finding::new(Fault::UnreachableAddress, Some(node.peer), problem, advice))
+}
+
+fn of_node(node: &SurveyedNode, health: &Health) -> Vec<Finding> {
+    let (id, member, mut findings) = (short_id(node.peer), Some(node.peer), Vec::new());
+    if health.is_disk_full {
+        findings.push(full_disk(member, &format!("node {id}"), health.free_bytes));
+    }
+    if node.is_voter && !health.votes {
+        let problem =
+            format!("Node {id} does not vote, because its log was lost, damaged, or replaced by an old copy.");
+        findings.push(Finding::new(
+            Fault::LostVote,
+            member,
+            problem,
+            "Keep the other voters running. It votes again after it has caught up with them.",
+        ));
+    }
+    if let Some(round) = health.differs {
+        let problem =
+            format!("Node {id} found different records on the voters at round {round}, and no majority agrees.");
+        let advice = format!("Run `netabase verify`, and start the damaged nodes with `rebuild({round})`.");
+        findings.push(Finding::new(Fault::RecordsDiffer, member, problem, advice));
+    }
+    findings
+}
+
+pub(super) fn full_disk(member: Option<PeerId>, owner: &str, free_bytes: Option<u64>) -> Finding {
+    let free = free_bytes.map(|bytes| format!(" ({} MiB free)", bytes >> 20)).unwrap_or_default();
+    let problem = format!("The disk of {owner} is full{free}, so the node refuses writes.");
+    let advice = format!(
+        "Free at least {} MiB, and do not delete the node's own files. It then continues by itself.",
+        LOW_WATER_BYTES >> 20
+    );
+    Finding::new(Fault::FullDisk, member, problem, advice)
+}
+
+/// The right time is that of most machines, including this one. In a tie, it is that of this machine.
+fn clocks(survey: &Survey) -> Vec<Finding> {
+    let offsets: Vec<_> =
+        survey.answers().map(|(node, _)| (Some(node.peer), node.clock_offset_ms)).chain([(None, 0)]).collect();
+    let is_near = |one: i128, other: i128| (one - other).abs() <= CLOCK_OFFSET_MS_MAX;
+    let agreeing = |offset: &i128| offsets.iter().filter(|(_, other)| is_near(*offset, *other)).count();
+    let right = offsets.iter().map(|(_, offset)| *offset).max_by_key(agreeing).unwrap_or(0);
+    let wrong = offsets.iter().filter(|(_, offset)| !is_near(*offset, right)).map(|&(member, offset)| {
+        let owner = member.map_or("this machine".to_owned(), |peer| format!("node {}", short_id(peer)));
+        let (seconds, direction) = (((offset - right).abs() + 500) / 1_000, if offset > right { "fast" } else { "slow" });
+        let problem = format!("The clock of {owner} is {seconds} s {direction}, compared with the other machines.");
+        let advice = "Set the clocks with NTP. They decide when invites and records expire, and which eventually consistent write wins.";
+        Finding::new(Fault::WrongClock, member, problem, advice)
+    });
+    wrong.collect()
+}
+
+/// Compares each node with the schema that most nodes have.
+fn schemas(survey: &Survey) -> Vec<Finding> {
+    let schemas = || survey.answers().map(|(_, health)| &health.schema);
+    let usual = schemas().max_by_key(|schema| schemas().filter(|other| other == schema).count());
+    let other = survey.answers().filter_map(|(node, health)| {
+        let (own, usual) = health.schema.first_difference(usual?)?;
+        let problem = format!("The program of node {} has {own}, but other nodes have {usual}.", short_id(node.peer));
+        let advice =
+            "Run the same program on all nodes. During an upgrade, new record types and versions wait until then.";
+        Some(Finding::new(Fault::OtherSchema, Some(node.peer), problem, advice))
+    });
+    other.collect()
+}
+
+pub(super) fn listed<'a>(addresses: impl IntoIterator<Item = &'a Multiaddr>) -> String {
+    let addresses: Vec<String> = addresses.into_iter().map(ToString::to_string).collect();
+    if addresses.is_empty() { "any address".to_owned() } else { addresses.join(", ") }
+}

@@ -1,0 +1,132 @@
+//! Finds faults in the directory of a stopped node.
+
+use super::cluster::full_disk;
+use crate::error::{Error, Result};
+use crate::node::{LOW_WATER_BYTES, LockedDirectory, StoppedNode};
+use crate::tools::finding::{Fault, Finding, short_id};
+use crate::tools::survey::Survey;
+
+const REPAIR_STORE: &str = "Keep a copy of the directory, and check the disk. If other nodes run, start this one in a directory that has only its `identity.key`: it fetches all records from them. Otherwise run `netabase restore`.";
+const REPAIR_LOG: &str = "Check the disk. If other voters run, move `log.redb` away and start the node: it votes again after it has caught up. A sole voter needs `recover_alone`.";
+const REPAIR_OLD_COPY: &str = "Use the newest directory of this node, and never run two copies. With this one, the node votes only after it has caught up with a majority.";
+
+/// Checks all files. Also returns the node, unless a file is damaged.
+pub(super) fn examine(directory: LockedDirectory) -> Result<(Vec<Finding>, Option<StoppedNode>)> {
+    let findings = damaged_pages(&directory)?;
+    if !findings.is_empty() {
+        return Ok((findings, None));
+    }
+    match StoppedNode::open(directory) {
+        Ok(node) => Ok((damaged_rows(&node).into_iter().chain(of_stopped(&node)).collect(), Some(node))),
+        Err(Error::DataDirectory { reason }) => {
+            let problem = format!("The directory cannot be opened: {reason}.");
+            Ok((
+                vec![Finding::new(Fault::DamagedFile, None, problem, "Keep a copy of it before you change anything.")],
+                None,
+            ))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Checks all files of an open node.
+pub(in crate::tools) fn damage(node: &StoppedNode) -> Result<Vec<Finding>> {
+    let findings = damaged_pages(&node.directory)?;
+    Ok(if findings.is_empty() { damaged_rows(node).into_iter().collect() } else { findings })
+}
+
+fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
+    let findings = directory.damaged_files()?.into_iter().map(|(name, reason)| {
+        let advice = if name.starts_with("log") { REPAIR_LOG } else { REPAIR_STORE };
+        Finding::new(Fault::DamagedFile, None, format!("The file `{name}` is damaged ({reason})."), advice)
+    });
+    Ok(findings.collect())
+}
+
+fn damaged_rows(node: &StoppedNode) -> Option<Finding> {
+    let problem = match node.has_valid_checksum() {
+        Ok(true) => return None,
+        Ok(false) => "The stored records do not match their checksum.".to_owned(),
+        Err(error) => format!("The stored records cannot be read ({error})."),
+    };
+    Some(Finding::new(Fault::DamagedFile, None, problem, REPAIR_STORE))
+}
+
+/// Returns the faults that show without a check of the files.
+pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
+    let member = node.metadata.as_ref().map(|metadata| metadata.peer);
+    let low = node.directory.free_bytes().filter(|free| *free < LOW_WATER_BYTES);
+    let mut findings = Vec::from_iter(low.map(|_| full_disk(member, "this directory", low)));
+    let Some(metadata) = &node.metadata else { return findings };
+    let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));
+    let applied = node.applied();
+    match (metadata.quarantine, node.log_end) {
+        (Some(round), _) => report(
+            Fault::QuarantinedNode,
+            &format!(
+                "A majority of the voters held other records than this node at round {round}, so it does not start."
+            ),
+            &format!(
+                "Check its disk and memory. Then start it with `rebuild({round})`, which fetches all records again."
+            ),
+        ),
+        _ if metadata.departed => report(
+            Fault::RemovedNode,
+            "This node was removed from its cluster.",
+            "Delete the directory, or start the node with a new invite.",
+        ),
+        (_, None) => report(
+            Fault::DamagedFile,
+            "The file `log.redb` is missing, damaged, or belongs to another directory.",
+            REPAIR_LOG,
+        ),
+        (_, Some(end)) if end < applied => report(
+            Fault::OldCopy,
+            &format!("The file `log.redb` ends at round {end}, but the records are at round {applied}."),
+            REPAIR_OLD_COPY,
+        ),
+        (_, Some(end)) if end > applied => report(
+            Fault::UnappliedLog,
+            &format!("The node stopped during writes: its records are at round {applied}, and its log at round {end}."),
+            "Nothing is lost. Start the node, and it applies the rest.",
+        ),
+        _ => {}
+    }
+    findings
+}
+
+/// Compares a directory with the running nodes.
+pub(super) fn in_cluster(node: &StoppedNode, survey: &Survey) -> Vec<Finding> {
+    let (member, schema) = (node.metadata.as_ref().map(|metadata| metadata.peer), node.catalog.summary());
+    let mut findings = Vec::new();
+    let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));
+    if let Some((own, theirs)) = survey.answers().find_map(|(_, health)| schema.difference(&health.schema)) {
+        report(
+            Fault::OtherSchema,
+            &format!("The directory has {own}, but the cluster has {theirs}."),
+            "Open the directory only with the program that wrote it.",
+        );
+    }
+    match node.metadata.as_ref().filter(|metadata| metadata.cluster() == survey.cluster) {
+        None => report(
+            Fault::OtherCluster,
+            &format!("The directory does not belong to cluster {}, for which the invite is.", survey.cluster),
+            "To join this cluster, start the node with an empty directory and an invite.",
+        ),
+        Some(metadata) => {
+            let is_later =
+                |(start, durable)| !metadata.starts.contains(&start) || node.log_end.is_some_and(|end| end < durable);
+            let witness = survey.answers().find(|(_, health)| {
+                health.peers.iter().any(|peer| peer.peer == metadata.peer && peer.seen.is_some_and(is_later))
+            });
+            if let Some((witness, _)) = witness {
+                let problem = format!(
+                    "The directory is an old copy: node {} has recorded later progress of its node.",
+                    short_id(witness.peer)
+                );
+                report(Fault::OldCopy, &problem, REPAIR_OLD_COPY);
+            }
+        }
+    }
+    findings
+}

@@ -1,0 +1,210 @@
+//! Reads and manages a cluster without its Rust types. Needs the cargo feature `tools`. The [command line](crate::docs::tools) and the
+//! console are built on this module.
+//!
+//! ```text
+//! an invite ────────────────┐             ┌─▶ records as JSON
+//! a stopped node's files ───┼─▶ Inspector ┼─▶ overview of the members, and their faults
+//! a handle in this program ─┘             └─▶ verify, backup, invite, remove
+//! ```
+//!
+//! ```
+//! # use netabase::prelude::*;
+//! # #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+//! # struct Account { #[netabase(key)] id: u64 }
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> netabase::Result<()> {
+//! # let directory = tempfile::tempdir().expect("a temporary directory");
+//! # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+//! db.put_record(Account { id: 7 }).await?;
+//! db.shutdown().await?;
+//!
+//! let inspector = netabase::tools::Inspector::open(directory.path()).await?;
+//! let account = inspector.records().get_record("account", &7.into()).await?;
+//! assert_eq!(account, Some(serde_json::json!({"id": 7})));
+//! # Ok(())
+//! # }
+//! ```
+
+mod backup;
+mod doctor;
+mod finding;
+mod overview;
+mod survey;
+mod verify;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use libp2p::PeerId;
+use serde::de::DeserializeOwned;
+
+pub use self::backup::restore;
+pub use self::doctor::diagnose;
+#[cfg(feature = "console")]
+pub(crate) use self::finding::short_id;
+pub use self::finding::{Fault, Finding};
+pub use self::overview::{MemberOverview, NodeState, Overview};
+use self::survey::{CONNECT_WAIT, Survey};
+pub use self::verify::Verification;
+use crate::client::{Client, ClientParts, ClientTarget, Shared};
+use crate::client_server::tool_message::AdminRequest;
+use crate::cluster::{Invite, NetworkSource, Role};
+use crate::error::{Error, Result};
+use crate::handle::{JsonRecords, JsonSource, Netabase, Origin};
+use crate::network::Sockets;
+use crate::node::{LockedDirectory, StoppedNode};
+use crate::schema::{Catalog, Schema};
+use crate::tasks::{self, time::Instant};
+
+/// A cluster or a stopped node, as a tool uses it. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Inspector {
+    pub(crate) source: JsonSource,
+    records: JsonRecords,
+    /// Until then, a node without a connection may only be slow to connect.
+    connect_by: Instant,
+}
+
+impl<S: Schema> Netabase<S> {
+    /// Returns an [`Inspector`] that works through this handle, and keeps it running like a clone. Needs the cargo feature `tools`.
+    ///
+    /// # Errors
+    /// [`Error::Codec`] if the schema cannot be used.
+    pub fn inspector(&self) -> Result<Inspector> {
+        Ok(Inspector::new(JsonSource::Running(self.origin.clone()), Catalog::of::<S>()?))
+    }
+}
+
+impl Inspector {
+    fn new(source: JsonSource, catalog: Catalog) -> Self {
+        Inspector {
+            records: JsonRecords::new(source.clone(), catalog),
+            source,
+            connect_by: Instant::now() + CONNECT_WAIT,
+        }
+    }
+
+    /// Connects with a [shared invite](Netabase::shared_invite), and fetches the schema. Each call waits for `timeout` at most until
+    /// a member answers.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::connect`].
+    pub async fn connect(invite: &Invite, timeout: Duration) -> Result<Self> {
+        let client = connect(invite, Catalog::new(&[])?, timeout).await?;
+        let description = client.shared.describe().await?;
+        client.shut_down().await;
+        let catalog = Catalog::described(description.descriptor, &description.eventual);
+        let client = connect(invite, catalog.clone(), timeout).await?;
+        Ok(Inspector::new(JsonSource::Running(Origin::Client { client, linearizable: false }), catalog))
+    }
+
+    /// Opens the directory of a stopped node. Changes no file in it. The node cannot start until the inspector is dropped.
+    ///
+    /// # Errors
+    /// [`Error::DataDirectory`] if its node is running, or if a file is damaged.
+    pub async fn open(data_dir: impl AsRef<Path>) -> Result<Self> {
+        let directory = LockedDirectory::open(data_dir.as_ref())?;
+        let node = tasks::spawn_blocking(move || StoppedNode::open(directory)).await??;
+        let catalog = node.catalog.clone();
+        Ok(Inspector::new(JsonSource::Stopped(Arc::new(node)), catalog))
+    }
+
+    /// Returns the records. In a directory, they cannot be written or watched.
+    #[must_use]
+    pub fn records(&self) -> &JsonRecords {
+        &self.records
+    }
+
+    /// Waits until reads include every write that was acknowledged before the call. In a directory, checks that they include every
+    /// write that this node has stored.
+    ///
+    /// # Errors
+    /// [`Error::NoQuorum`], or [`Error::DataDirectory`] if the node was killed or its records are wrong.
+    pub async fn catch_up(&self) -> Result<()> {
+        match &self.source {
+            JsonSource::Running(origin) => origin.confirm_reads().await,
+            JsonSource::Stopped(node) => {
+                let is_stale = |finding: &Finding| {
+                    matches!(finding.fault, Fault::UnappliedLog | Fault::QuarantinedNode | Fault::DamagedFile)
+                };
+                let finding = doctor::of_stopped(node).into_iter().find(is_stale);
+                finding.map_or(Ok(()), |finding| Err(Error::DataDirectory { reason: finding.to_string() }))
+            }
+        }
+    }
+
+    /// Creates an invite as [`Netabase::invite`] does, or with a duration as [`Netabase::shared_invite`] does.
+    ///
+    /// # Errors
+    /// [`Error::NotAuthorized`] unless this is a client with [`Role::Admin`]. Otherwise those of these calls.
+    pub async fn invite(&self, role: Role, shared_for: Option<Duration>) -> Result<Invite> {
+        let request = AdminRequest::Invite { role, shared_for_s: shared_for.map(|duration| duration.as_secs()) };
+        self.manage::<String>(request, None).await?.parse()
+    }
+
+    /// Revokes an invite, as [`Netabase::revoke`] does.
+    ///
+    /// # Errors
+    /// As for [`invite`](Self::invite).
+    pub async fn revoke(&self, invite: &Invite) -> Result<()> {
+        invite.check_cluster(self.client()?.target.cluster)?;
+        self.manage(AdminRequest::Revoke { invite: invite.hash()? }, None).await
+    }
+
+    /// Removes a member, as [`Netabase::remove_member`] does.
+    ///
+    /// # Errors
+    /// As for [`invite`](Self::invite).
+    pub async fn remove_member(&self, member: PeerId) -> Result<()> {
+        // The member itself would stop before it can answer.
+        self.manage(AdminRequest::Remove { member }, Some(member)).await
+    }
+
+    /// Disconnects a client, so that its session ends at once. A node keeps running.
+    pub async fn disconnect(self) {
+        if let JsonSource::Running(Origin::Client { client, .. }) = &self.source {
+            client.shut_down().await;
+        }
+    }
+
+    async fn manage<T: DeserializeOwned>(&self, request: AdminRequest, avoid: Option<PeerId>) -> Result<T> {
+        let client = self.client()?;
+        let member = Survey::of_client(client, self.connect_by).await?.best_member(avoid)?;
+        client.ask_as_admin(member, request).await
+    }
+
+    fn client(&self) -> Result<&Shared> {
+        match &self.source {
+            JsonSource::Running(Origin::Client { client, .. }) => Ok(&client.shared),
+            JsonSource::Running(Origin::Node(_)) => Err(Error::NotAuthorized {
+                reason: "this call is for clients: on a node, use the methods of its handle".into(),
+            }),
+            JsonSource::Stopped(_) => Err(needs_running_cluster()),
+        }
+    }
+}
+
+async fn connect(invite: &Invite, catalog: Catalog, request_timeout: Duration) -> Result<Arc<Client>> {
+    if !invite.is_shared() {
+        let reason = "it admits only one program, and a tool needs a shared one: create that with `db.shared_invite(Role::Admin, duration)`";
+        return Err(Error::InvalidInvite { reason: reason.into() });
+    }
+    invite.check_now()?;
+    Client::connect(ClientParts {
+        catalog,
+        identity: invite.invite_holder()?,
+        target: ClientTarget::of(invite.cluster(), &[], invite),
+        network_source: NetworkSource::Sockets { listen: Vec::new(), sockets: Sockets::System },
+        request_timeout,
+        token: String::new(),
+        files: None,
+    })
+    .await
+}
+
+pub(crate) fn needs_running_cluster() -> Error {
+    Error::NotAuthorized {
+        reason: "the directory of a stopped node is read-only: start the node, and connect with an invite".into(),
+    }
+}

@@ -1,0 +1,114 @@
+//! The members of a cluster, as they report themselves.
+
+use libp2p::{Multiaddr, PeerId};
+use serde::Serialize;
+
+use super::survey::Survey;
+use super::{Finding, Inspector, doctor};
+use crate::cluster::Role;
+use crate::consensus::{Addresses, member_id};
+use crate::error::Result;
+use crate::handle::{JsonSource, Origin};
+use crate::node::StoppedNode;
+
+/// The state of a cluster. Returned by [`Inspector::overview`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Overview {
+    /// The id of the cluster. `None` in a private network, which has no members either.
+    pub cluster: Option<String>,
+    /// The node that leads with a majority.
+    pub leader: Option<PeerId>,
+    /// The last round that any of the nodes has applied.
+    pub round: u64,
+    /// The voters and the learners.
+    pub members: Vec<MemberOverview>,
+    /// The faults that show without a check of the files. [`diagnose`](super::diagnose) finds all.
+    pub findings: Vec<Finding>,
+}
+
+/// A node in an [`Overview`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct MemberOverview {
+    /// The id of the node.
+    pub peer_id: PeerId,
+    /// Voter or learner.
+    pub role: Role,
+    /// The addresses that it has announced.
+    pub addresses: Vec<Multiaddr>,
+    /// `None` if it does not answer. A directory has only the state of its own node.
+    pub state: Option<NodeState>,
+}
+
+/// The progress and the disk of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct NodeState {
+    /// The last round that it has applied.
+    pub applied_round: u64,
+    /// The number of rounds that it lacks of [`Overview::round`].
+    pub lag: u64,
+    /// The size of the files of its records.
+    pub store_bytes: u64,
+    /// The size of the file of its consensus log.
+    pub log_bytes: u64,
+    /// The free space on its disk, if that is known.
+    pub free_bytes: Option<u64>,
+}
+
+impl Inspector {
+    /// Asks every node for its state. Needs no quorum.
+    ///
+    /// # Errors
+    /// [`Error::NoQuorum`](crate::Error::NoQuorum) if a client reaches no member, or the reason why this node has stopped.
+    pub async fn overview(&self) -> Result<Overview> {
+        match &self.source {
+            JsonSource::Stopped(node) => of_stopped(node),
+            JsonSource::Running(Origin::Client { client, .. }) => {
+                Survey::of_client(&client.shared, self.connect_by).await.map(of_survey)
+            }
+            JsonSource::Running(origin) => match origin.node("overview") {
+                Ok(node) => Survey::of_node(&node).await.map(of_survey),
+                Err(_) => Ok(Overview::default()),
+            },
+        }
+    }
+}
+
+fn role(is_voter: bool) -> Role {
+    if is_voter { Role::Voter } else { Role::Learner }
+}
+
+fn of_survey(survey: Survey) -> Overview {
+    let round = survey.answers().map(|(_, health)| health.applied).max().unwrap_or(0);
+    let (leader, findings) = (survey.leader(), doctor::of_cluster(&survey));
+    let members = survey.nodes.into_iter().map(|node| MemberOverview {
+        peer_id: node.peer,
+        role: role(node.is_voter),
+        addresses: node.addresses,
+        state: node.health.map(|health| NodeState {
+            applied_round: health.applied,
+            lag: round - health.applied,
+            store_bytes: health.store_bytes,
+            log_bytes: health.log_bytes,
+            free_bytes: health.free_bytes,
+        }),
+    });
+    Overview { cluster: Some(survey.cluster.to_string()), leader, round, members: members.collect(), findings }
+}
+
+fn of_stopped(node: &StoppedNode) -> Result<Overview> {
+    let (roster, round, metadata) = (node.roster()?, node.applied(), node.metadata.as_ref());
+    let (store_bytes, log_bytes) = node.directory.file_bytes();
+    let state =
+        NodeState { applied_round: round, lag: 0, store_bytes, log_bytes, free_bytes: node.directory.free_bytes() };
+    let members = Addresses::default().nodes(&roster).into_iter().map(|(peer_id, addresses)| MemberOverview {
+        peer_id,
+        role: role(roster.is_voter(&member_id(&peer_id))),
+        addresses,
+        state: metadata.is_some_and(|own| own.peer == peer_id).then(|| state.clone()),
+    });
+    let cluster = metadata.map(|metadata| metadata.cluster().to_string());
+    Ok(Overview { cluster, leader: None, round, members: members.collect(), findings: doctor::of_stopped(node) })
+}

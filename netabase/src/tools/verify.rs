@@ -1,0 +1,83 @@
+//! Checks the stores, and hashes the records.
+
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use serde::Serialize;
+
+use super::finding::short_id;
+use super::survey::Survey;
+use super::{Fault, Finding, Inspector, doctor};
+use crate::client_server::tool_message::AdminRequest;
+use crate::error::Result;
+use crate::handle::{JsonQuery, JsonSource};
+use crate::tasks;
+
+/// The result of [`Inspector::verify`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Verification {
+    /// The number of nodes whose stores were checked.
+    pub nodes: usize,
+    /// The damaged stores, and the nodes that could not be checked.
+    pub findings: Vec<Finding>,
+    /// The number of records in the hash.
+    pub records: u64,
+    /// A hash of all records as JSON. It is the same in each cluster with these records, whatever writes led to them. `None` if a
+    /// store is damaged.
+    pub content_hash: Option<String>,
+}
+
+impl Inspector {
+    /// Lets every node check its records, indexes and checksums; in a directory, checks the checksums. Then hashes all records, page
+    /// by page, and calls `progress` with their number so far.
+    ///
+    /// # Errors
+    /// As for [`invite`](Self::invite), except that this works in a directory.
+    pub async fn verify(&self, progress: impl Fn(u64)) -> Result<Verification> {
+        let (nodes, findings) = self.check_stores().await?;
+        if findings.iter().any(|finding| finding.fault == Fault::DamagedFile) {
+            return Ok(Verification { nodes, findings, records: 0, content_hash: None });
+        }
+        let (mut hasher, mut records) = (blake3::Hasher::new_derive_key("netabase JSON content hash v1"), 0);
+        let all = JsonQuery::all().limit(usize::MAX);
+        for record_type in self.records.types()? {
+            let mut token = None;
+            loop {
+                let page = self.records.page(&record_type.name, &all, token.as_ref()).await?;
+                records += page.records.len() as u64;
+                for mut entry in page.records {
+                    entry.record.sort_all_objects();
+                    hasher.update(format!("{}\n{}\n", record_type.name, entry.record).as_bytes());
+                }
+                progress(records);
+                let Some(next) = page.next else { break };
+                token = Some(next);
+            }
+        }
+        Ok(Verification { nodes, findings, records, content_hash: Some(hasher.finalize().to_string()) })
+    }
+
+    async fn check_stores(&self) -> Result<(usize, Vec<Finding>)> {
+        if let JsonSource::Stopped(node) = &self.source {
+            let node = Arc::clone(node);
+            return Ok((1, tasks::spawn_blocking(move || doctor::damage(&node)).await??));
+        }
+        let client = self.client()?;
+        let survey = Survey::of_client(client, self.connect_by).await?;
+        let checks = survey.nodes.iter().map(|node| async move {
+            let (id, member) = (short_id(node.peer), Some(node.peer));
+            if node.health.is_none() {
+                let problem = format!("Node {id} does not answer, so its store was not checked.");
+                return Ok(Some(Finding::new(Fault::MissingMember, member, problem, "Run `netabase doctor`.")));
+            }
+            let damage: Option<String> = client.ask_as_admin(node.peer, AdminRequest::Verify).await?;
+            let advice = "Stop that node, so that no program reads wrong records from it.";
+            Result::<_>::Ok(
+                damage
+                    .map(|damage| Finding::new(Fault::DamagedFile, member, format!("On node {id}, {damage}."), advice)),
+            )
+        });
+        Ok((survey.answers().count(), try_join_all(checks).await?.into_iter().flatten().collect()))
+    }
+}

@@ -1,0 +1,221 @@
+//! The console in Chromium, mounted under `/console` on a follower of three nodes.
+
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::response::Html;
+use axum::routing::get;
+use netabase::console::Console;
+use netabase::prelude::*;
+use netabase::testing::Cluster;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+
+use crate::chromium::{Chromium, Tab};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const DEADLINE: Duration = Duration::from_secs(60);
+const TOKEN: &str = "the-token-of-this-test";
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+struct Account {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index)]
+    city: String,
+}
+
+fn account(id: u64, city: &str) -> Account {
+    Account { id, city: city.into() }
+}
+
+struct Browser {
+    chromium: Chromium,
+    tab: Tab,
+    cluster: Cluster<Account>,
+    db: Netabase<Account>,
+    url: String,
+    _dir: TempDir,
+}
+
+async fn serve(router: Router) -> Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let url = format!("http://{}", listener.local_addr()?);
+    tokio::spawn(axum::serve(listener, router).into_future());
+    Ok(url)
+}
+
+impl Browser {
+    /// Opens the console with this token. `None` if the tests run without a browser.
+    async fn open(token: &str) -> Result<Option<Self>> {
+        if crate::page().is_none() {
+            return Ok(None);
+        }
+        // The start of Chromium must not cause an election.
+        let tuning = netabase::Tuning::default().heartbeat(Duration::from_millis(100), Duration::from_secs(3));
+        let cluster = Cluster::<Account>::start(3).over_sockets().tuning(tuning).await?;
+        let db = cluster.node((cluster.leader().await? + 1) % 3);
+        db.put_records((0..60).map(|id| account(id, if id % 2 == 0 { "Paris" } else { "Rome" }))).await?;
+        let console = Console::new(db.inspector()?)?.with_token(TOKEN)?.editing(true);
+        let url = serve(Router::new().nest("/console", console.router())).await? + "/console";
+        let dir = tempfile::tempdir()?;
+        let mut chromium = Chromium::start(dir.path())?;
+        let tab = chromium.open_tab(&format!("{url}?token={token}"))?;
+        let mut browser = Browser { chromium, tab, cluster, db, url, _dir: dir };
+        browser.sees(".brand", "Netabase").await?;
+        Ok(Some(browser))
+    }
+
+    fn run(&mut self, script: &str) -> Result<Value> {
+        Ok(self.chromium.evaluate(
+            &self.tab,
+            &format!("{{ const $ = (selector) => document.querySelector(selector); {script} }}"),
+        )?)
+    }
+
+    /// Waits until an element contains this text.
+    async fn sees(&mut self, selector: &str, text: &str) -> Result {
+        self.wait_until(&format!("$({selector:?}).textContent.includes({text:?})")).await
+    }
+
+    async fn wait_until(&mut self, condition: &str) -> Result {
+        let began = Instant::now();
+        // The script fails while a page loads.
+        while !self.run(&format!("document.readyState == 'complete' && {condition}")).is_ok_and(|holds| holds == true) {
+            assert!(began.elapsed() < DEADLINE, "not {condition}: {}", self.run("document.body.innerText")?);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    }
+
+    /// Runs a script that leads to another page, and waits for that page.
+    async fn navigate(&mut self, script: &str) -> Result {
+        self.run(&format!("window.isOld = true; {script}"))?;
+        self.wait_until("!window.isOld").await
+    }
+
+    async fn click(&mut self, selector: &str) -> Result {
+        self.navigate(&format!("$({selector:?}).click()")).await
+    }
+
+    async fn visit(&mut self, path: &str) -> Result {
+        self.navigate(&format!("location = '{}{path}'", self.url)).await
+    }
+
+    fn enter(&mut self, name: &str, value: &str) -> Result {
+        self.run(&format!("$('[name={name}]').value = {value:?}")).map(drop)
+    }
+
+    async fn save(&mut self, record: Value) -> Result {
+        self.enter("json", &record.to_string())?;
+        self.click("#save").await
+    }
+
+    fn listed_ids(&mut self) -> Result<Vec<u64>> {
+        Ok(serde_json::from_value(
+            self.run("[...document.querySelectorAll('td a')].map((link) => +link.textContent)")?,
+        )?)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn list_filter_and_page() -> Result {
+    let Some(mut browser) = Browser::open(TOKEN).await? else { return Ok(()) };
+    browser.sees("#types .count", "60").await?;
+    browser.click("#types a").await?;
+    assert_eq!(browser.listed_ids()?, Vec::from_iter(0..25));
+    browser.enter("index", "city")?;
+    browser.enter("value", "Rome")?;
+    browser.click(".filter button").await?;
+    assert_eq!(browser.listed_ids()?, Vec::from_iter((1..50).step_by(2)));
+    browser.sees("#plan", "30 recordsPlan: scan the index city").await?;
+    browser.click("[rel=next]").await?;
+    assert_eq!(browser.listed_ids()?, [51, 53, 55, 57, 59]);
+    assert_eq!(browser.run("!$('[rel=next]')")?, true);
+    browser.enter("index", "")?;
+    browser.click(".filter button").await?;
+    browser.sees("#plan", "expected an integer").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edit() -> Result {
+    let Some(mut browser) = Browser::open(TOKEN).await? else { return Ok(()) };
+    browser.visit("/record?type=account&key=0").await?;
+    browser.click("#edit").await?;
+    browser.save(json!({"id": 0, "city": 5})).await?;
+    browser.sees("main", "city: expected a string").await?;
+    browser.save(json!(account(1, "Oslo"))).await?;
+    browser.sees("main", "The key cannot change").await?;
+    browser.save(json!(account(0, "Oslo"))).await?;
+    browser.sees("#history", "cityParisOslo").await?;
+    assert_eq!(browser.db.get_record::<Account>(0).await?, Some(account(0, "Oslo")));
+
+    browser.click("#edit").await?;
+    browser.db.put_record(account(0, "Bern")).await?;
+    browser.click("#save").await?;
+    browser.sees("main", "has changed since you opened it").await?;
+
+    browser.visit("/edit?type=account").await?;
+    browser.save(json!(account(1, "Oslo"))).await?;
+    browser.sees("main", "A record with this key exists").await?;
+    browser.save(json!(account(u64::MAX, "Oslo"))).await?;
+    assert_eq!(browser.db.count(Account::all()).await?, 61);
+    browser.run("window.confirm = () => true; 0")?;
+    browser.click("#remove").await?;
+    browser.sees("#history", "Removed").await?;
+    assert_eq!(browser.db.count(Account::all()).await?, 60);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn live_update_and_failover() -> Result {
+    let Some(mut browser) = Browser::open(TOKEN).await? else { return Ok(()) };
+    browser.visit("/records?type=account").await?;
+    browser.enter("value", "half typed")?;
+    browser.db.put_record(account(3, "<img src=x onerror=alert(1)>")).await?;
+    browser.sees("#records", "<img src=x").await?;
+    assert_eq!(browser.run("$('[name=value]').value")?, "half typed");
+
+    browser.visit("").await?;
+    let ids: Vec<String> = (0..3).map(|node| browser.cluster.peer_id(node).to_string().split_off(46)).collect();
+    let old = browser.cluster.leader().await?;
+    browser.sees("#leader", &ids[old]).await?;
+    browser.cluster.crash(old).await;
+    browser.sees("#events", &format!("{} stopped answering", ids[old])).await?;
+    let new = browser.cluster.leader().await?;
+    browser.sees(".member.leads", &ids[new]).await?;
+    browser.sees("#health", "Missing member").await?;
+    browser.cluster.restart(old).await?;
+    browser.sees("#health", "Healthy").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_without_a_token_and_across_origins() -> Result {
+    let Some(mut browser) = Browser::open("wrong").await? else { return Ok(()) };
+    browser.sees("form", "This token is wrong").await?;
+    browser.visit("/records?type=account").await?;
+    assert_eq!(browser.run("/account|Paris/.test(document.documentElement.outerHTML)")?, false);
+    browser.enter("token", TOKEN)?;
+    browser.click("button").await?;
+    browser.sees("#types", "account").await?;
+    assert_eq!(browser.run("location.search + document.cookie")?, "");
+    let inline = "document.body.append(Object.assign(document.createElement('script'), { text: 'window.hasRun = 1' })); !window.hasRun";
+    assert_eq!(browser.run(inline)?, true);
+
+    // Another port of the same host: the browser sends the cookie with these requests.
+    let (url, form) =
+        (browser.url.clone(), format!("<form method=post action='{}/remove?type=account&key=1'><button>", browser.url));
+    let attacker = serve(Router::new().route("/", get(Html(form)))).await?;
+    browser.navigate(&format!("location = '{attacker}'")).await?;
+    assert_eq!(
+        browser.run(&format!("fetch('{url}', {{ credentials: 'include' }}).then(() => 'read', () => 'refused')"))?,
+        "refused"
+    );
+    browser.click("button").await?;
+    browser.sees("body", "refuses requests from other sites").await?;
+    assert_eq!(browser.db.count(Account::all()).await?, 60);
+    Ok(())
+}
