@@ -34,7 +34,7 @@ impl Histogram {
     /// Returns the sum in seconds, and the end of each bucket with its count.
     #[cfg(feature = "metrics")]
     pub(crate) fn read(&self) -> (f64, [(f64, u64); BUCKETS]) {
-        let end = |bucket| if bucket == BUCKETS - 1 { f64::MAX } else { f64::from(1_u32 << bucket) / 1e6 };
+        let end = |bucket| if bucket == BUCKETS - 1 { f64::INFINITY } else { f64::from(1_u32 << bucket) / 1e6 };
         let buckets = std::array::from_fn(|bucket| (end(bucket), self.buckets[bucket].load(Ordering::Relaxed)));
         (self.sum_ns.load(Ordering::Relaxed) as f64 / 1e9, buckets)
     }
@@ -57,6 +57,6 @@ mod tests {
             histogram.record(Duration::from_nanos(ns));
         }
         let used: Vec<_> = histogram.read().1.into_iter().filter(|(_, count)| *count > 0).collect();
-        assert_eq!(used, [(1e-6, 2), (2e-6, 1), (4e-6, 1), (f64::MAX, 1)]);
+        assert_eq!(used, [(1e-6, 2), (2e-6, 1), (4e-6, 1), (f64::INFINITY, 1)]);
     }
 }

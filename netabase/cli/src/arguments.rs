@@ -46,13 +46,13 @@ pub(crate) struct Options {
     #[arg(long, global = true)]
     pub(crate) stale: bool,
     /// How long to wait for the cluster
-    #[arg(long, global = true, default_value = "10s", value_parser = timeout)]
+    #[arg(long, global = true, default_value = "10s", value_parser = duration)]
     pub(crate) timeout: Duration,
 }
 
-fn timeout(text: &str) -> Result<Duration, humantime::DurationError> {
-    // A much longer one could overflow a deadline.
-    humantime::parse_duration(text).map(|timeout| timeout.min(Duration::from_secs(365 * 86_400)))
+fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
+    // A much longer one could overflow a deadline or a date.
+    humantime::parse_duration(text).map(|duration| duration.min(Duration::from_secs(100 * 365 * 86_400)))
 }
 
 #[derive(Subcommand)]
@@ -148,7 +148,7 @@ pub(crate) enum Inspect {
         /// voter, learner, client, reader or admin
         role: Role,
         /// Let any number of clients or tools use it for this time, such as 30days
-        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
         shared: Option<Duration>,
     },
     /// Revoke an invite

@@ -1,7 +1,7 @@
 //! Export and import. Both need the same memory for any number of records.
 //!
 //! ```text
-//! {"type":"account","record":{"id":7}}
+//! {"type":"account","version":1,"record":{"id":7}}
 //! {"end":true}
 //! ```
 //!
@@ -12,7 +12,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::PathBuf;
 
 use indicatif::{HumanCount, ProgressBar};
-use netabase::{Error, JsonEntry, JsonQuery, JsonRecords};
+use netabase::{Error, JsonEntry, JsonQuery, JsonRecords, JsonType};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -30,7 +30,22 @@ const LINE_BYTES_MAX: u64 = 128 << 20;
 struct Line {
     #[serde(rename = "type")]
     record_type: String,
+    /// `None` stands for the version that the cluster writes.
+    version: Option<u8>,
     record: Value,
+}
+
+impl Line {
+    /// Refuses a record in another version: only the program can convert it, and equal fields may have another meaning there.
+    fn checked(self, types: &[JsonType]) -> Result<Self> {
+        let written = types.iter().find(|known| known.name == self.record_type).map(|known| known.version);
+        match self.version.zip(written) {
+            Some((own, written)) if own != written => Err(Failure::Usage(format!(
+                "the record has version {own}, but this cluster writes version {written}: upgrade the older cluster first, or convert the record and change its `version`"
+            ))),
+            _ => Ok(self),
+        }
+    }
 }
 
 impl Session<'_> {
@@ -54,7 +69,11 @@ impl Session<'_> {
         for name in &types {
             let print = |page: Vec<JsonEntry>| {
                 progress.inc(page.len() as u64);
-                print_json(page.into_iter().map(|entry| Line { record_type: name.clone(), record: entry.record }))
+                print_json(page.into_iter().map(|entry| Line {
+                    record_type: name.clone(),
+                    version: Some(entry.version),
+                    record: entry.record,
+                }))
             };
             read_pages(records, name, &all, None, print).await?;
         }
@@ -67,13 +86,15 @@ impl Session<'_> {
             None => Box::new(io::stdin().lock()),
         };
         let (records, progress) = (self.inspector.records(), progress("importing: {human_pos} records"));
+        let types = records.types()?;
         let (mut batch, mut text, mut has_end) = (Batch::default(), String::new(), false);
         for number in 1.. {
             text.clear();
             let line = match input.by_ref().take(LINE_BYTES_MAX).read_line(&mut text) {
                 Ok(0) => break,
                 Ok(_) if text.trim().is_empty() => continue,
-                Ok(_) => parse(&text, record_type.as_deref()),
+                Ok(_) => parse(&text, record_type.as_deref())
+                    .and_then(|line| line.map(|line| line.checked(&types)).transpose()),
                 Err(error) => Err(Failure::io("it cannot be read")(error)),
             };
             if batch.bytes >= BATCH_BYTES || !matches!(&line, Ok(Some(line)) if line.record_type == batch.record_type) {
@@ -81,7 +102,7 @@ impl Session<'_> {
             }
             let line = line.map_err(|source| Failure::Import { line: number, source: source.into() })?;
             has_end = line.is_none();
-            if let Some(Line { record_type, record }) = line {
+            if let Some(Line { record_type, record, .. }) = line {
                 (batch.record_type, batch.bytes) = (record_type, batch.bytes + text.len());
                 batch.records.push(record);
                 batch.numbers.push(number);
@@ -102,7 +123,7 @@ fn parse(text: &str, record_type: Option<&str>) -> Result<Option<Line>> {
         |error: serde_json::Error| Failure::Usage(format!("this is not valid JSON, at column {}", error.column()));
     let json: Value = serde_json::from_str(text.trim_end()).map_err(invalid)?;
     match record_type {
-        Some(name) => Ok(Some(Line { record_type: name.to_owned(), record: json })),
+        Some(name) => Ok(Some(Line { record_type: name.to_owned(), version: None, record: json })),
         None if json["end"] == true => Ok(None),
         None => serde_json::from_value(json)
             .map(Some)

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::ask::{RETRY_DELAY, RequestFailure, ask_node, into_error};
 use super::shared::Shared;
-use crate::client_server::message::Request;
+use crate::client_server::message::{Request, ServerError};
 use crate::client_server::tool_message::{AdminRequest, Description, Health, ToolRequest};
 use crate::error::{Error, Result};
 use crate::network::Network;
@@ -37,12 +37,18 @@ impl Shared {
 }
 
 /// Returns the report of a node, and how long its answer took. Waits for a connection until `connect_by`. `None` if the node does
-/// not answer.
-pub(crate) async fn ask_health(network: &Network, node: PeerId, connect_by: Instant) -> Option<(Health, Duration)> {
+/// not answer. Fails if rules limit this client.
+pub(crate) async fn ask_health(
+    network: &Network,
+    node: PeerId,
+    connect_by: Instant,
+) -> Result<Option<(Health, Duration)>> {
     while !network.is_connected(node) && Instant::now() < connect_by {
         time::sleep(RETRY_DELAY).await;
     }
     let asked = Instant::now();
-    let health = ask_node(network, node, &Request::Tool(ToolRequest::Health), HEALTH_TIMEOUT).await.ok()?;
-    Some((health, asked.elapsed()))
+    match ask_node(network, node, &Request::Tool(ToolRequest::Health), HEALTH_TIMEOUT).await {
+        Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => Err(Error::NotAuthorized { reason }),
+        answer => Ok(answer.ok().map(|health| (health, asked.elapsed()))),
+    }
 }

@@ -323,7 +323,7 @@ impl ClientRequestHandler {
             members: self.addresses.nodes_from(&self.network, &self.replica.roster()),
             epoch: local_status.epoch.0,
             voters: local_status.voters.iter().copied().collect(),
-            leader: local_status.leader.filter(|_| !local_status.leads || local_status.has_quorum),
+            leader: local_status.working_leader(),
             applied: self.replica.applied(),
             durable: local_status.durable,
             active: versions.all_active(),

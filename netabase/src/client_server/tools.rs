@@ -20,7 +20,7 @@ use super::tool_message::{AdminRequest, Description, Entries, Health, ToolReques
 use crate::cluster::{Invite, Role, Round};
 use crate::command::InviteHash;
 use crate::error::{Error, Result};
-use crate::machine::verify;
+use crate::machine::verify_while;
 use crate::network::Reply;
 use crate::schema::{Plan, RecordId};
 use crate::storage::archive::RandomAccessFile;
@@ -92,9 +92,15 @@ impl ClientRequestHandler {
     }
 
     fn describe(&self) -> Description {
-        let is_in_use = |name: &str| self.catalog.record(RecordId::named(name)).is_some_and(|known| !known.retired);
+        // A retired type keeps its records until all members have retired it.
+        let is_in_use = |id| {
+            self.replica.versions().active(id).is_some() || self.catalog.record(id).is_some_and(|known| !known.retired)
+        };
         Description {
-            descriptor: self.catalog.descriptor().only_active(|name| is_in_use(name).then_some(u8::MAX)),
+            descriptor: self
+                .catalog
+                .descriptor()
+                .only_active(|name| is_in_use(RecordId::named(name)).then_some(u8::MAX)),
             eventual: self.catalog.records().filter(|(_, known)| known.eventual).map(|(id, _)| id).collect(),
         }
     }
@@ -152,7 +158,12 @@ impl ClientRequestHandler {
         let _permit = self.long_reads.acquire().await;
         let mut stores = vec![(self.views.view(), self.catalog.clone())];
         stores.extend(self.eventual.as_ref().map(|records| (records.view(), records.catalog().clone())));
-        let damage = move || stores.iter().find_map(|(view, catalog)| verify(view, catalog).err());
+        // A shutdown drops this task, and then waits for the stores.
+        let task = Arc::new(());
+        let waiting = Arc::downgrade(&task);
+        let damage = move || {
+            stores.iter().find_map(|(view, catalog)| verify_while(view, catalog, &|| waiting.strong_count() > 0).err())
+        };
         Ok(tasks::spawn_blocking(damage).await?.map(|damage| damage.to_string()))
     }
 }

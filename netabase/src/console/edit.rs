@@ -83,6 +83,9 @@ async fn store(site: &Site, draft: &Draft) -> Result<Value> {
     let record =
         serde_json::from_str(&draft.json).map_err(|error| refused(&format!("This is not valid JSON: {error}.")))?;
     let key = site.records().key_of(&draft.record_type, &record).await?;
+    if !site.records().describe(&draft.record_type)?.eventual {
+        site.console().inspector.catch_up().await?;
+    }
     let is_unchanged = hash(site.records().get_record(&draft.record_type, &key).await?.as_ref()) == draft.before;
     match draft.key(site)? {
         Some(own) if own != key => Err(refused("The key cannot change: create a new record, and remove this one.")),

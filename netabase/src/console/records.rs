@@ -138,7 +138,7 @@ fn table(site: &Site, record_type: &JsonType, entries: &[JsonEntry]) -> Markup {
         table {
             thead { tr { th { (record_type.key.join(" / ")) } @for field in &columns { th.number[is_number(field)] { (field) } } } }
             tbody {
-                @for JsonEntry { key, record } in entries {
+                @for JsonEntry { key, record, .. } in entries {
                     tr {
                         td { a href=(site.record_link("record", &record_type.name, key)) { (short(&key_text(key).into())) } }
                         @if record_type.fields.iter().any(|field| record.get(field).is_some()) {

@@ -75,8 +75,12 @@ impl Collector for NodeMetrics {
         out.histogram("log_sync_seconds", "Synced commits of the consensus log.", replica.log().commits())?;
         out.histogram("flush_seconds", "Flushes of the store.", &replica.flushes)?;
 
-        out.gauge("is_leader", "Whether this node leads.", status.leads)?;
-        out.gauge("has_leader", "Whether this node leads or follows a leader.", status.leader.is_some())?;
+        out.gauge("is_leader", "Whether this node leads a majority.", status.has_quorum)?;
+        out.gauge(
+            "has_leader",
+            "Whether this node leads a majority or follows a leader.",
+            status.working_leader().is_some(),
+        )?;
         out.gauge("has_vote", "Whether this node votes.", status.votes)?;
         out.gauge("applied_round", "The last applied round.", status.applied)?;
         out.gauge("durable_round", "The last round in the synced store.", status.durable)?;

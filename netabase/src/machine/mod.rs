@@ -42,6 +42,8 @@ pub(crate) use schema::{RoundSource, bind_schema};
 pub(crate) use upgrade::{next_standalone_upgrade, upgrade_standalone};
 pub use verify::Verified;
 pub(crate) use verify::verify;
+#[cfg(feature = "paxos")]
+pub(crate) use verify::verify_while;
 pub(crate) use versions::Versions;
 pub(crate) use write_rules::WriteRules;
 

@@ -19,27 +19,32 @@ pub struct Verified {
 /// Checks all records and index rows, and compares all rows with the checksum that every write updates. Returns the
 /// first inconsistency as an error.
 pub(crate) fn verify(view: &View, catalog: &Catalog) -> Result<Verified, Error> {
-    let verified = consistent(view, catalog)?;
-    if Sum::of_view(view)? != view.sum() {
+    verify_while(view, catalog, &|| true)
+}
+
+/// Like [`verify`], but stops reading when `is_wanted` returns false. The result then means nothing.
+pub(crate) fn verify_while(view: &View, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) -> Result<Verified, Error> {
+    let verified = consistent(view, catalog, is_wanted)?;
+    if Sum::of_view_while(view, is_wanted)? != view.sum() {
         return Err(damaged("the checksum of its rows is wrong: rows were changed or lost".to_owned()));
     }
     Ok(verified)
 }
 
 /// Checks that records and indexes agree.
-fn consistent(rows: &dyn Rows, catalog: &Catalog) -> Result<Verified, Error> {
+fn consistent(rows: &dyn Rows, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) -> Result<Verified, Error> {
     let mut verified = Verified { records: 0, index_rows: 0 };
     let versions = Versions::load(rows)?;
     for (record, vtable) in catalog.records() {
         let Some(stored) = versions.get(record) else { continue };
-        let expected = records(rows, record, vtable, &mut verified)?;
+        let expected = records(rows, record, vtable, &mut verified, is_wanted)?;
         // A row has the indexes of its own version, so check those of all versions in use.
         let in_use = || vtable.versions().filter(|vtable| (stored.floor..=stored.active).contains(&vtable.version));
         let indexes: SortedMap<IndexId, &IndexVtable> =
             in_use().flat_map(|vtable| vtable.indexes).map(|index| (IndexId::named(index.name), index)).collect();
         for (&id, index) in &indexes {
             let unique = in_use().all(|vtable| vtable.index(id).is_some_and(|index| index.unique));
-            let found = index_rows(rows, record, id, unique)
+            let found = index_rows(rows, record, id, unique, is_wanted)
                 .map_err(|what| damaged(format!("the index `{}` of `{}` {what}", index.name, vtable.name)))?;
             // Every record is in its indexes, so a different number means surplus index rows.
             let expected = expected.get(&id).copied().unwrap_or(0);
@@ -61,11 +66,12 @@ fn records(
     record: RecordId,
     vtable: &RecordVtable,
     verified: &mut Verified,
+    is_wanted: &dyn Fn() -> bool,
 ) -> Result<SortedMap<IndexId, u64>, Error> {
     let mut expected = SortedMap::new();
     let clock_ms = rows.clock_ms()?;
     let wrong = |what: String| damaged(format!("a `{}` {what}", vtable.name));
-    for row in rows.scan_prefix(&layout::record_prefix(record))? {
+    for row in rows.scan_prefix(&layout::record_prefix(record))?.take_while(|_| is_wanted()) {
         let (row_key, row_value) = row?;
         let key = layout::split_record_key(&row_key).ok_or_else(|| wrong("has a truncated key".into()))?;
         let (_, value) = layout::split_record_value(&row_value).ok_or_else(|| wrong("has a truncated row".into()))?;
@@ -91,10 +97,17 @@ fn records(
 }
 
 /// Returns the number of rows of an index. In a unique index, no value may occur twice.
-fn index_rows(rows: &dyn Rows, record: RecordId, index: IndexId, unique: bool) -> Result<u64, String> {
+fn index_rows(
+    rows: &dyn Rows,
+    record: RecordId,
+    index: IndexId,
+    unique: bool,
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<u64, String> {
     let mut found = 0;
     let mut before = None;
-    for row in rows.scan_prefix(&layout::index_prefix(record, index)).map_err(|error| error.to_string())? {
+    let scan = rows.scan_prefix(&layout::index_prefix(record, index)).map_err(|error| error.to_string())?;
+    for row in scan.take_while(|_| is_wanted()) {
         let (row_key, row_value) = row.map_err(|error| error.to_string())?;
         let (index_key, _) = layout::split_index_row(&row_key, &row_value).ok_or("has a truncated row")?;
         if unique && before.as_ref() == Some(&index_key) {

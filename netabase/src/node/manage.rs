@@ -47,8 +47,8 @@ impl ManagedNode for Node {
         let (store_bytes, log_bytes) = volume.file_bytes();
         Ok(Health {
             clock_ms: clock::now_ms(),
-            leads: status.leads && status.has_quorum,
-            has_leader: if status.leads { status.has_quorum } else { status.leader.is_some() },
+            leads: status.has_quorum,
+            has_leader: status.working_leader().is_some(),
             votes: status.votes,
             applied: replica.applied(),
             differs: status.differs,

@@ -17,7 +17,7 @@ use super::backup::{BackupParts, BackupSource};
 use super::directory::{EVENTUAL, LOCK, LOG, REDB, free_bytes};
 use super::metadata::{NodeMetadata, StoredMetadata};
 use super::restore::partly_restored;
-use super::volume::{FJALL, METADATA_FILE, SLED, file_bytes, stores_in};
+use super::volume::{FJALL, MARKER, METADATA_FILE, SLED, file_bytes, stores_in};
 use crate::cluster::Round;
 use crate::consensus::{Log, LogOwner};
 use crate::error::{Error, Result};
@@ -46,6 +46,9 @@ impl LockedDirectory {
             lock => Some(lock.map_err(|error| refused(&error.to_string()))?),
         };
         match lock.as_ref().map_or(Ok(()), File::try_lock_shared) {
+            Ok(()) if path.join(MARKER).exists() => {
+                Err(refused("its node stopped while it replaced its store: start it once, and it finishes that"))
+            }
             Ok(()) => Ok(LockedDirectory { path: path.to_owned(), _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(refused("its node is running: stop it, or connect with an invite")),
             Err(TryLockError::Error(error)) => Err(refused(&error.to_string())),
@@ -67,7 +70,7 @@ impl LockedDirectory {
         for name in [REDB, EVENTUAL, LOG].into_iter().filter(|name| self.path.join(name).exists()) {
             match ReadOnlyFile::open(&self.path.join(name)).and_then(ReadOnlyFile::check_pages) {
                 Ok(()) => {}
-                Err(StoreError::Io(error)) if error.kind() == ErrorKind::PermissionDenied => {
+                Err(StoreError::Io(error)) if error.raw_os_error().is_some() => {
                     return Err(self.unreadable(name, error));
                 }
                 Err(StoreError::Damaged(reason) | StoreError::Foreign(reason)) => damaged.push((name, reason)),

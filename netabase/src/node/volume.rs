@@ -120,7 +120,7 @@ pub(super) const FJALL: &str = "store.fjall";
 const FJALL_NEW: &str = "store.fjall.new";
 /// The snapshot from which a store in memory is loaded.
 const MEMORY: &str = "store.snapshot";
-const MARKER: &str = "install";
+pub(super) const MARKER: &str = "install";
 
 /// The name of the records by the name of their [`StoreKind`], including kinds that this program was built without.
 const STORES: [(&str, &str); 3] = [("Redb", REDB), ("Sled", SLED), ("Fjall", FJALL)];

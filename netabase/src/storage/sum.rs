@@ -60,9 +60,14 @@ impl Sum {
 
     /// Computes the checksum of a view. Reads all rows.
     pub(crate) fn of_view(view: &View) -> Result<Sum, Error> {
+        Sum::of_view_while(view, &|| true)
+    }
+
+    /// Leaves out the remaining rows when `is_wanted` returns false.
+    pub(crate) fn of_view_while(view: &View, is_wanted: &dyn Fn() -> bool) -> Result<Sum, Error> {
         let mut sum = Sum::default();
         let upper = [layout::SPACE_SESSION];
-        for row in view.scan(Bound::Unbounded, Bound::Excluded(&upper), false)? {
+        for row in view.scan(Bound::Unbounded, Bound::Excluded(&upper), false)?.take_while(|_| is_wanted()) {
             let (key, value) = row?;
             sum.add(&key, &value);
         }

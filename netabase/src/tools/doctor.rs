@@ -60,7 +60,5 @@ async fn survey(invite: &Invite, timeout: Duration) -> Result<Result<Survey, Fin
         }
         client => client?,
     };
-    // Fails if rules limit this client. No node would report its health then.
-    client.shared.describe().await?;
     Survey::of_client(&client.shared, Instant::now() + CONNECT_WAIT).await.map(Ok)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::try_join_all;
 use libp2p::{Multiaddr, PeerId};
 
 use crate::client::{Shared, ask_health};
@@ -36,14 +36,14 @@ pub(super) struct SurveyedNode {
 impl Survey {
     pub(super) async fn of_client(client: &Shared, connect_by: Instant) -> Result<Self> {
         let welcome = client.greet().await?;
-        let nodes = ask_all(&client.network, welcome.members, &welcome.voters, connect_by).await;
+        let nodes = ask_all(&client.network, welcome.members, &welcome.voters, connect_by).await?;
         Ok(Survey { cluster: client.target.cluster, nodes })
     }
 
     pub(super) async fn of_node(node: &Node) -> Result<Self> {
         node.failure().map_or(Ok(()), Err)?;
         let voters: Vec<PeerId> = node.local_status().voters.iter().copied().collect();
-        let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, Instant::now()).await;
+        let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, Instant::now()).await?;
         if let Some(own) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
             own.health = Some(node.health()?);
         }
@@ -70,20 +70,20 @@ async fn ask_all(
     mut nodes: Vec<(PeerId, Vec<Multiaddr>)>,
     voters: &[PeerId],
     connect_by: Instant,
-) -> Vec<SurveyedNode> {
+) -> Result<Vec<SurveyedNode>> {
     nodes.sort_unstable_by_key(|(peer, _)| (!voters.contains(peer), *peer));
     let ask = |(peer, addresses)| async move {
-        let answer = ask_health(network, peer, connect_by).await;
+        let answer = ask_health(network, peer, connect_by).await?;
         let clock_offset_ms = answer.as_ref().map_or(0, |(health, round_trip)| {
             i128::from(health.clock_ms) + (round_trip.as_millis() / 2) as i128 - i128::from(clock::now_ms())
         });
-        SurveyedNode {
+        Ok(SurveyedNode {
             peer,
             is_voter: voters.contains(&peer),
             addresses,
             health: answer.map(|(health, _)| health),
             clock_offset_ms,
-        }
+        })
     };
-    join_all(nodes.into_iter().map(ask)).await
+    try_join_all(nodes.into_iter().map(ask)).await
 }

@@ -19,7 +19,7 @@ use crate::tasks;
 pub struct Verification {
     /// The number of nodes whose stores were checked.
     pub nodes: usize,
-    /// The damaged stores, and the nodes that could not be checked.
+    /// The damaged or differing stores, and the nodes that could not be checked.
     pub findings: Vec<Finding>,
     /// The number of records in the hash.
     pub records: u64,
@@ -78,6 +78,9 @@ impl Inspector {
                     .map(|damage| Finding::new(Fault::DamagedFile, member, format!("On node {id}, {damage}."), advice)),
             )
         });
-        Ok((survey.answers().count(), try_join_all(checks).await?.into_iter().flatten().collect()))
+        // Stores that are each intact can still differ.
+        let differences =
+            doctor::of_cluster(&survey).into_iter().filter(|finding| finding.fault == Fault::RecordsDiffer);
+        Ok((survey.answers().count(), try_join_all(checks).await?.into_iter().flatten().chain(differences).collect()))
     }
 }

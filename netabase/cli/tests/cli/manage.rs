@@ -19,7 +19,7 @@ async fn an_admin_adds_and_removes_members() -> Result {
     assert_eq!(cluster.nodes[0].status().await?.members.len(), 1);
 
     let file = cluster.path("invite").display().to_string();
-    std::fs::write(&file, cli.text("invite reader --shared 1h").await?)?;
+    std::fs::write(&file, cli.text("invite reader --shared 9999years").await?)?;
     let reader = Cli { invite: Some(file.clone()), dir: None };
     assert_eq!(reader.text("count account").await?, "1");
     reader.fails("rm account 0", 1, "is a reader").await?;
@@ -51,7 +51,9 @@ async fn the_rules_for_clients_limit_all_but_admins() -> Result {
     assert_eq!(Cli::of(&db, Role::Admin).await?.json("query account").await?.len(), 3);
     Cli::of(&db, Role::Client).await?.fails("status", 1, "the rules of the cluster limit").await?;
 
-    let records = Netabase::<Bank>::connect(db.invite(Role::Client).await?).await?.json()?;
+    let client = Netabase::<Bank>::connect(db.invite(Role::Client).await?).await?;
+    assert!(matches!(client.inspector()?.overview().await, Err(Error::NotAuthorized { .. })));
+    let records = client.json()?;
     assert_eq!(records.page("account", &netabase::JsonQuery::all(), None).await?.records.len(), 1);
     assert!(matches!(records.history("account", None, 10).await, Err(Error::NotAuthorized { .. })));
     Ok(())

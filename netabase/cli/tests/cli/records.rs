@@ -117,6 +117,7 @@ async fn an_import_can_be_repeated_and_names_a_wrong_line() -> Result {
         assert_eq!(cli.text("export").await?, export, "merged fields must not count twice");
     }
     cli.run("import", export.rsplit_once('\n').ok_or("one line")?.0).await?.assert_failure(2, "ends early");
+    cli.run("import", &export.replace(r#""version":1"#, r#""version":2"#)).await?.assert_failure(2, "has version 2");
     cli.run("import", "").await?.assert_failure(2, "ends early");
 
     let taken = json!(Account { id: 99, ..account(0) }).to_string();
@@ -134,7 +135,7 @@ async fn an_import_can_be_repeated_and_names_a_wrong_line() -> Result {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_a_private_network_can_be_read() -> Result {
     let dir = tempfile::tempdir()?;
-    let db = Netabase::<Post>::start().data_dir(dir.path()).private_network(netabase::NetworkKey::generate()).await?;
+    let db = Netabase::<Post>::start().data_dir(dir.path()).private_network(netabase::NetworkKey::generate()?).await?;
     db.json()?.put_record("post", &serde_json::from_str(POST)?).await?;
     db.shutdown().await?;
     assert_eq!(Cli::in_dir(dir.path()).text("query post --json").await?, POST);

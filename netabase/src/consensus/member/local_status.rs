@@ -50,3 +50,10 @@ pub(crate) struct LocalStatus {
     /// Whether a majority of the voters has entered this epoch. Only then may voters that the last seal removed stop.
     pub(crate) entered_by_majority: bool,
 }
+
+impl LocalStatus {
+    /// Returns the leader, unless that is this node and no majority answers it.
+    pub(crate) fn working_leader(&self) -> Option<PeerId> {
+        self.leader.filter(|_| !self.leads || self.has_quorum)
+    }
+}

@@ -67,7 +67,8 @@ impl ConsensusTask {
         let rest: Vec<MemberId> =
             roster.voters.iter().map(|voter| voter.id.clone()).filter(|voter| *voter != leaving).collect();
         let near = |member: &MemberId| peer_of(member).is_some_and(|peer| self.is_up_to_date(peer, now));
-        if is_majority(&rest, near) {
+        // The state machine refuses to remove the only voter.
+        if rest.is_empty() || is_majority(&rest, near) {
             return None;
         }
         let missing: Vec<String> =

@@ -50,6 +50,8 @@ pub struct JsonIndex {
 pub struct JsonEntry {
     /// The key.
     pub key: Value,
+    /// The version of the record type in which it is stored.
+    pub version: u8,
     /// The record.
     pub record: Value,
 }
@@ -133,7 +135,8 @@ impl JsonRecords {
             after = rows.last().map(|(position, _)| position.clone());
         }
         let records = rows.iter().map(|(After::Key(key) | After::Row { key, .. }, value)| {
-            Ok(JsonEntry { key: record_type.key_to_json(key)?, record: record_type.descriptor.to_json(value) })
+            let version = value.first().copied().unwrap_or(0);
+            Ok(JsonEntry { key: record_type.key_to_json(key)?, version, record: record_type.descriptor.to_json(value) })
         });
         Ok(Page { records: records.collect::<Result<_>>()?, next: PageToken::of(&Plan { after, ..plan }) })
     }

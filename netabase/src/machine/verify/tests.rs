@@ -35,12 +35,15 @@ fn complaint(change: impl FnOnce(&mut WriteSet)) -> String {
     let mut rows = WriteSet::default();
     change(&mut rows);
     branch.write(rows);
-    consistent(&branch, &catalog()).expect_err("it is damaged").to_string()
+    consistent(&branch, &catalog(), &|| true).expect_err("it is damaged").to_string()
 }
 
 #[test]
 fn a_consistent_store_is_counted() {
-    assert_eq!(consistent(&people(), &catalog()).expect("in order"), Verified { records: 18, index_rows: 9 + 4 });
+    assert_eq!(
+        consistent(&people(), &catalog(), &|| true).expect("in order"),
+        Verified { records: 18, index_rows: 9 + 4 }
+    );
 }
 
 /// Damage that no index reveals: a changed value, and a missing record.

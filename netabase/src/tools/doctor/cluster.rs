@@ -30,7 +30,7 @@ fn quorum(survey: &Survey) -> Option<Finding> {
     let (problem, advice) = if running < needed {
         (
             format!("Only {running} of {voters} voters can vote, and writes need {needed}."),
-            "Start the missing nodes. If they are lost for good, start one remaining node with `recover_alone`, and invite new ones.",
+            "Start the missing nodes. Only if they are lost for good, start the node with the greatest round with `recover_alone`. That loses the writes that only the lost nodes had.",
         )
     } else {
         (
@@ -67,7 +67,7 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
             short_id(others(false).find(|other| *other < node.peer)?)
         ),
     };
-    let advice = "Check the firewall. If that is the wrong address, start the node with the right one in `announce`.";
+    let advice = "Check the firewall. If that is the wrong address, start the node with the right one in `announce`. After a start with `rebuild`, wait until it has all records.";
     Some(Finding::new(Fault::UnreachableAddress, Some(node.peer), problem, advice))
 }
 
@@ -89,7 +89,9 @@ fn of_node(node: &SurveyedNode, health: &Health) -> Vec<Finding> {
     if let Some(round) = health.differs {
         let problem =
             format!("Node {id} found different records on the voters at round {round}, and no majority agrees.");
-        let advice = format!("Run `netabase verify`, and start the damaged nodes with `rebuild({round})`.");
+        let advice = format!(
+            "Find the nodes with wrong records by `netabase verify`, or else by their exports with `--dir`. Start them with `rebuild({round})`."
+        );
         findings.push(Finding::new(Fault::RecordsDiffer, member, problem, advice));
     }
     findings

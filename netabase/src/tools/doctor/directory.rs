@@ -6,8 +6,9 @@ use crate::node::{LOW_WATER_BYTES, LockedDirectory, StoppedNode};
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::Survey;
 
-const REPAIR_STORE: &str = "Keep a copy of the directory, and check the disk. If other nodes run, start this one in a directory that has only its `identity.key`: it fetches all records from them. Otherwise run `netabase restore`.";
-const REPAIR_LOG: &str = "Check the disk. If other voters run, move `log.redb` away and start the node: it votes again after it has caught up. A sole voter needs `recover_alone`.";
+const REPAIR_STORE: &str = "Keep a copy of the directory, and check the disk. If a majority of the voters runs without this node, start it in a directory that has only its `identity.key`: it fetches all records from them. Otherwise run `netabase restore`.";
+const REPAIR_LOG: &str = "Check the disk. If a majority of the voters runs without this node, move `log.redb` away and start it: it votes again after it has caught up. Otherwise, read about `recover_alone`.";
+const REPAIR_EVENTUAL: &str = "Check the disk. Move `eventual.redb` away and start the node: it fetches these records from the other nodes. Records that only this node had are lost, unless you restore a backup.";
 const REPAIR_OLD_COPY: &str = "Use the newest directory of this node, and never run two copies. With this one, the node votes only after it has caught up with a majority.";
 
 /// Checks all files. Also returns the node, unless a file is damaged.
@@ -37,7 +38,11 @@ pub(in crate::tools) fn damage(node: &StoppedNode) -> Result<Vec<Finding>> {
 
 fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
     let findings = directory.damaged_files()?.into_iter().map(|(name, reason)| {
-        let advice = if name.starts_with("log") { REPAIR_LOG } else { REPAIR_STORE };
+        let advice = match name {
+            "log.redb" => REPAIR_LOG,
+            "eventual.redb" => REPAIR_EVENTUAL,
+            _ => REPAIR_STORE,
+        };
         Finding::new(Fault::DamagedFile, None, format!("The file `{name}` is damaged ({reason})."), advice)
     });
     Ok(findings.collect())
