@@ -5,7 +5,7 @@
 //! - After a change of the member, every command without an outcome is sent again, under the same number.
 //! - The caller learns that there is no quorum only after the member selector has searched for a member with a leader.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::SUBMITS_MAX;
 use super::ask::{RequestFailure, repeated_error};
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::client_server::message::{CommandStatus, Request, ServerError, Submitted};
-use crate::cluster::{CommandKey, OutgoingCommand};
+use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX, Command};
 use crate::machine::{CommandAnswer, WriteReply};
 use crate::tasks::{self, time};
@@ -36,6 +36,7 @@ pub(super) struct CommandSender {
     shared: Arc<Shared>,
     in_progress: Cell<usize>,
     returned: Notify,
+    delay: RefCell<BatchDelay>,
     not_before: Cell<Option<Instant>>,
 }
 
@@ -45,6 +46,7 @@ impl CommandSender {
             shared,
             in_progress: Cell::new(0),
             returned: Notify::new(),
+            delay: RefCell::default(),
             not_before: Cell::new(None),
         })
     }
@@ -55,7 +57,10 @@ impl CommandSender {
         let mut before = None;
         loop {
             let now = *connection.borrow_and_update();
-            if let ConnectionState::At(member) = now {
+            let delay = self.delay();
+            if let ConnectionState::At(member) = now
+                && delay.is_none()
+            {
                 if before != Some(member) {
                     before = Some(member);
                     self.shared.submitter.resend_all();
@@ -66,9 +71,15 @@ impl CommandSender {
                 Ok(()) = connection.changed() => {}
                 () = self.shared.submitter.woken() => {}
                 () = self.returned.notified() => {}
-                () = time::sleep(CHECK_INTERVAL) => {}
+                () = time::sleep(delay.unwrap_or(CHECK_INTERVAL)) => {}
             }
         }
+    }
+
+    /// Returns how long the commands still wait for those of other callers.
+    fn delay(&self) -> Option<Duration> {
+        let (now, callers, mut delay) = (Instant::now(), self.shared.submitter.waiting(), self.delay.borrow_mut());
+        (callers > 0 && delay.delays(now, callers)).then(|| Some(delay.until()? - now))?
     }
 
     fn send(self: &Rc<Self>, member: CurrentMember) {
@@ -101,6 +112,8 @@ impl CommandSender {
                     None => answer.await,
                 };
                 command_sender.shared.leave_if_failed(member, &answer);
+                let callers = command_sender.shared.submitter.waiting();
+                command_sender.delay.borrow_mut().on_batch_done(Instant::now(), now.elapsed(), callers);
                 command_sender.on_answer(member, &outgoing, answer);
                 command_sender.returned.notify_one();
             });

@@ -12,6 +12,8 @@ mod event;
 mod role;
 
 #[cfg(feature = "client")]
+mod batch_delay;
+#[cfg(feature = "client")]
 pub(crate) mod genesis;
 #[cfg(feature = "client")]
 pub(crate) mod id;
@@ -34,6 +36,7 @@ pub use self::{event::Event, role::Role};
 pub use self::invite::Invite;
 #[cfg(feature = "client")]
 pub(crate) use self::{
+    batch_delay::BatchDelay,
     genesis::{Admission, Founder, Genesis},
     id::{Epoch, Incarnation, Round, Voters},
     join::{RETRY_DELAY, join_request, with_network},

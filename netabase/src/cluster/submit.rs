@@ -203,9 +203,9 @@ impl Submitter {
         self.wake.notified().await;
     }
 
-    /// Returns whether no command waits for its outcome.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.state().pending.is_empty()
+    /// Returns the number of commands that wait for their outcome.
+    pub(crate) fn waiting(&self) -> usize {
+        self.state().pending.len()
     }
 
     /// Returns the commands to send to the leader now: those of this node and of clients that were never sent, or not

@@ -154,6 +154,10 @@ impl Acceptor {
         self.check(from, round, ballot)?;
         self.context.note_decided(round);
         let Some(local) = self.unapplied(round) else { return Some(PaxosAnswer::Committed) };
+        // The store is slower than that of the leader. This node fetches the round after its flush, as if the commit were lost.
+        if self.context.replica.machine().overlay_bytes() >= 2 * self.context.config.write_buffer_bytes {
+            return Some(PaxosAnswer::Unknown);
+        }
         let committed = match entry_or_id {
             Ok(entry) => self.handler.handle_commit(local, ballot, Arc::new(entry)).await,
             Err(id) => self.handler.handle_commit_by_id(local, ballot, id).await,

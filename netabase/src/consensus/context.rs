@@ -45,6 +45,8 @@ pub(crate) struct EpochConfig {
     pub(crate) entry_bytes_max: usize,
     /// How long a voter may take to answer.
     pub(crate) vote_timeout: Duration,
+    /// The size of the applied rows at which the store is flushed.
+    pub(crate) write_buffer_bytes: usize,
 }
 
 /// The shared state of an epoch. It is only used on the node's own thread.

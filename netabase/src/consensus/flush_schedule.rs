@@ -5,8 +5,6 @@
 
 use std::time::{Duration, Instant};
 
-/// A flush begins when this many bytes wait for it.
-pub(super) const FLUSH_BYTES: usize = 32 << 20;
 /// At this interval, a node flushes unless it is busy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A node is busy if it has gathered this many bytes since the last check.
@@ -14,6 +12,8 @@ const BUSY_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct FlushSchedule {
+    /// A flush begins when this many bytes wait for it.
+    buffer_bytes: usize,
     next_check: Instant,
     /// The bytes that waited after the last check.
     checked_bytes: usize,
@@ -22,16 +22,16 @@ pub(super) struct FlushSchedule {
 }
 
 impl FlushSchedule {
-    pub(super) fn new(now: Instant, jitter: fn() -> f64) -> Self {
-        FlushSchedule { next_check: now, checked_bytes: 0, jitter }
+    pub(super) fn new(now: Instant, buffer_bytes: usize, jitter: fn() -> f64) -> Self {
+        FlushSchedule { buffer_bytes, next_check: now, checked_bytes: 0, jitter }
     }
 
     /// Returns whether to flush these bytes now. `is_log_full`: only a flush lets the log return below its limit.
     pub(super) fn take_due(&mut self, now: Instant, bytes: usize, is_log_full: bool) -> bool {
-        if bytes < FLUSH_BYTES && now < self.next_check {
+        if bytes < self.buffer_bytes && now < self.next_check {
             return false;
         }
-        let is_due = bytes >= FLUSH_BYTES || is_log_full || bytes < self.checked_bytes + BUSY_BYTES;
+        let is_due = bytes >= self.buffer_bytes || is_log_full || bytes < self.checked_bytes + BUSY_BYTES;
         self.next_check = now + CHECK_INTERVAL.mul_f64(0.8 + 0.4 * (self.jitter)());
         self.checked_bytes = if is_due { 0 } else { bytes };
         is_due
@@ -45,14 +45,14 @@ mod tests {
     #[test]
     fn a_busy_node_flushes_only_at_a_bound() {
         let start = Instant::now();
-        let mut schedule = FlushSchedule::new(start, || 0.5);
+        let mut schedule = FlushSchedule::new(start, 32 << 20, || 0.5);
         let mut is_due =
             |ms, bytes, is_log_full| schedule.take_due(start + Duration::from_millis(ms), bytes, is_log_full);
         assert!(is_due(0, 100, false));
         assert!(!is_due(500, 100, false), "too early");
         assert!(!is_due(1_000, BUSY_BYTES, false) && !is_due(2_000, 2 * BUSY_BYTES, false), "busy");
         assert!(is_due(3_000, 2 * BUSY_BYTES + 100, false), "no longer busy");
-        assert!(is_due(3_001, FLUSH_BYTES, false));
+        assert!(is_due(3_001, 32 << 20, false));
         assert!(is_due(5_000, BUSY_BYTES, true));
     }
 }

@@ -199,6 +199,8 @@ impl ConsensusTask {
             Instant::now(),
             crate::entropy::fraction,
         );
+        let flush_schedule =
+            FlushSchedule::new(Instant::now(), context.config.write_buffer_bytes, crate::entropy::fraction);
         let member = ConsensusTask {
             context,
             submitter,
@@ -245,7 +247,7 @@ impl ConsensusTask {
             pruned: 0,
             fetch: fetch::Fetch::default(),
             flushing: None,
-            flush_schedule: FlushSchedule::new(Instant::now(), crate::entropy::fraction),
+            flush_schedule,
             leaving: Arc::default(),
             progress: HashMap::new(),
             room: room::DiskSpace::default(),
@@ -423,6 +425,7 @@ impl ConsensusTask {
             handover,
             campaign,
             self.proposer.retry_at(),
+            self.proposer.delayed_until(),
             self.fetch.due(),
             self.forward_after,
             self.reads.due(),

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::entries::EntryFactory;
 use super::instance::AppendOutcome;
 use super::paxakos_types::WINDOW;
+use crate::cluster::BatchDelay;
 use crate::command::{BatchBuilder, EncodedCommand, Entry};
 
 /// The maximum size of all queued commands, in bytes.
@@ -46,6 +47,7 @@ pub(crate) struct Proposer {
     open: HashMap<u64, OpenProposal>,
     next: u64,
     leads: bool,
+    delay: BatchDelay,
     /// The maximum number of failed rounds that a no-op has to close, and when to try next. 0 and `None` while this
     /// node does not lead.
     failed_rounds: usize,
@@ -98,7 +100,7 @@ impl Proposer {
                 retry.at = now + retry.pause;
                 retry.pause = (retry.pause * 2).min(RETRY_MAX);
             }
-        } else if !self.is_round_due() {
+        } else if !self.is_round_due(now) {
             return None;
         }
         let mut batch = BatchBuilder::new();
@@ -140,10 +142,18 @@ impl Proposer {
     }
 
     /// Returns whether the queued commands should get a round now. Each round has a fixed cost on every node, so more
-    /// commands must be queued the more rounds are open. If no round is open, nothing waits.
-    fn is_round_due(&self) -> bool {
-        let gathered = self.queue.len() >= self.open.len() * BATCH_COMMANDS_MIN || self.queue_bytes >= BATCH_BYTES_MIN;
-        !self.queue.is_empty() && (self.open.is_empty() || gathered)
+    /// commands must be queued the more rounds are open.
+    fn is_round_due(&mut self, now: Instant) -> bool {
+        if self.queue.is_empty() {
+            return false;
+        }
+        let is_delayed = self.delay.delays(now, self.commands());
+        self.queue_bytes >= BATCH_BYTES_MIN || (!is_delayed && self.queue.len() >= self.open.len() * BATCH_COMMANDS_MIN)
+    }
+
+    /// Returns the number of commands in the queue and in open rounds.
+    fn commands(&self) -> usize {
+        self.queue.len() + self.open.values().map(|open| open.commands.len()).sum::<usize>()
     }
 
     /// Handles the result of an append. Returns `false` if this node must stop leading.
@@ -154,7 +164,10 @@ impl Proposer {
         match appended {
             // The no-op got a new round, so no failed round is left below it.
             AppendOutcome::Chosen(_) if open.closing => self.closed(now, self.failed_rounds),
-            AppendOutcome::Chosen(_) => {}
+            AppendOutcome::Chosen(_) => {
+                let took = now.saturating_duration_since(open.since);
+                self.delay.on_batch_done(now, took, self.commands() + open.commands.len());
+            }
             AppendOutcome::Railroaded | AppendOutcome::Converged => {
                 self.closed(now, 1);
                 for command in open.commands.into_iter().rev() {
@@ -185,6 +198,11 @@ impl Proposer {
         self.retry.filter(|_| self.open.len() < WINDOW).map(|retry| retry.at)
     }
 
+    /// Returns when the queued commands stop waiting for more, if they can get a round then.
+    pub(crate) fn delayed_until(&self) -> Option<Instant> {
+        self.delay.until().filter(|_| !self.queue.is_empty() && self.open.len() < WINDOW && self.seal.is_none())
+    }
+
     /// Returns the number of appends in flight.
     pub(crate) fn open(&self) -> usize {
         self.open.len()
@@ -203,6 +221,7 @@ impl Proposer {
     /// Records that this node no longer leads. Drops the queue, while open appends still return.
     pub(crate) fn step_down(&mut self) {
         self.leads = false;
+        self.delay = BatchDelay::default();
         self.queue.clear();
         self.queue_bytes = 0;
         self.failed_rounds = 0;

@@ -233,6 +233,7 @@ impl NodeParts {
             record_bytes_max,
             entry_bytes_max: entry_bytes_max(record_bytes_max),
             vote_timeout: self.tuning.cluster.vote_timeout,
+            write_buffer_bytes: self.tuning.cluster.write_buffer_bytes,
         };
         let context = Arc::new(EpochContext::new(config, network.clone(), log, Arc::clone(&replica)));
         let parts = ConsensusTaskParts {

@@ -43,6 +43,7 @@ pub(crate) struct ClusterTuning {
     pub(crate) request_timeout: Duration,
     pub(crate) vote_timeout: Duration,
     pub(crate) log_bytes_max: u64,
+    pub(crate) write_buffer_bytes: usize,
     /// Nodes compare checksums of their state every so many rounds; must be the same on all nodes.
     pub(crate) checkpoint_rounds: u64,
 }
@@ -54,6 +55,7 @@ impl Default for ClusterTuning {
             request_timeout: Duration::from_secs(10),
             vote_timeout: Duration::from_secs(1),
             log_bytes_max: 256 << 20,
+            write_buffer_bytes: super::memory::default_buffer_bytes(),
             checkpoint_rounds: CHECKPOINT_ROUNDS,
         }
     }
@@ -73,6 +75,16 @@ impl Tuning {
     #[must_use]
     pub fn log_bytes_max(mut self, bytes: u64) -> Self {
         self.cluster.log_bytes_max = bytes;
+        self
+    }
+
+    /// Sets how many bytes of writes a busy node gathers in memory before it moves them from its log to its store: from 1 MiB to
+    /// 1 GiB. The default is that of [`cache_bytes`](Self::cache_bytes). Writes are durable before that.
+    ///
+    /// A larger buffer makes writes with random keys faster, and a start after a crash slower. The node may need twice this memory.
+    #[must_use]
+    pub fn write_buffer_bytes(mut self, bytes: usize) -> Self {
+        self.cluster.write_buffer_bytes = bytes.clamp(1 << 20, 1 << 30);
         self
     }
 

@@ -11,6 +11,7 @@
 
 mod directory;
 mod eventual;
+mod memory;
 mod node_events;
 mod options;
 mod private_node;

@@ -11,7 +11,6 @@ use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
 use crate::network::{Identity, NetworkKey, NetworkLimits, Sockets};
-use crate::storage::CACHE_BYTES;
 
 /// Size limits. They must be the same on every node of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +71,7 @@ pub struct Tuning {
 impl Default for Tuning {
     fn default() -> Self {
         Tuning {
-            cache_bytes: CACHE_BYTES,
+            cache_bytes: super::memory::default_buffer_bytes(),
             #[cfg(feature = "paxos")]
             cluster: ClusterTuning::default(),
         }
@@ -80,8 +79,11 @@ impl Default for Tuning {
 }
 
 impl Tuning {
-    /// Sets the size of the cache for records on disk, in bytes. The default is 64 MiB. Reads and writes of random records
-    /// are fastest if the cache holds all of them.
+    /// Sets the size of the cache for records on disk, in bytes. Reads and writes of random records are fastest if the cache
+    /// holds all of them.
+    ///
+    /// The default is 64 MiB. On Linux with less than 1 GiB of memory, or with such a limit for the container or service, it is a
+    /// sixteenth of that, and at least 4 MiB.
     #[must_use]
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.cache_bytes = bytes;

@@ -121,19 +121,23 @@ impl ChangeTable {
 
     /// Writes the rows of a round. Each row holds whole changes and counts the bytes written up to its end.
     fn write(&mut self, round: u64, changes: &[Change], rows: &mut Pending) {
-        let mut changes = (0_u32..).zip(changes).peekable();
-        while let Some((first, change)) = changes.next() {
-            let mut row = BytesMut::with_capacity(8 + change.encoded_bytes());
-            row.put_u64(0);
-            change.encode_into(&mut row);
-            while let Some((_, change)) = changes.next_if(|(_, change)| row.len() + change.encoded_bytes() <= ROW_BYTES)
-            {
-                change.encode_into(&mut row);
+        let (mut rest, mut position) = (changes, 0_u32);
+        while let Some(first) = rest.first() {
+            // The row gets its exact size, since it stays in memory until the next flush.
+            let (mut count, mut bytes) = (1, 8 + first.encoded_bytes());
+            while let Some(next) = rest.get(count).filter(|next| bytes + next.encoded_bytes() <= ROW_BYTES) {
+                (count, bytes) = (count + 1, bytes + next.encoded_bytes());
             }
-            let key = layout::change_key(ChangePosition { round, position: first });
-            self.written += (key.len() + row.len()) as u64;
-            row[..8].copy_from_slice(&self.written.to_be_bytes());
+            let key = layout::change_key(ChangePosition { round, position });
+            self.written += (key.len() + bytes) as u64;
+            let mut row = BytesMut::with_capacity(bytes);
+            row.put_u64(self.written);
+            for change in &rest[..count] {
+                change.encode_into(&mut row);
+                position += 1;
+            }
             rows.insert(key, Some(row.freeze()));
+            rest = &rest[count..];
         }
     }
 

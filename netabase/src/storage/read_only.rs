@@ -54,6 +54,9 @@ impl ReadOnlyFile {
     }
 }
 
+/// The offset of a block, a range in it, and the same range in the caller's bytes.
+type Part = (u64, Range<usize>, Range<usize>);
+
 impl State {
     fn block(&mut self, at: u64) -> io::Result<Vec<u8>> {
         if let Some(block) = self.blocks.get(&at) {
@@ -66,8 +69,8 @@ impl State {
         Ok(block)
     }
 
-    /// Splits an access into blocks: the offset of each, the range in it, and the range in the caller's bytes.
-    fn split(&self, at: u64, bytes: usize) -> io::Result<Vec<(u64, Range<usize>, Range<usize>)>> {
+    /// Splits an access into blocks.
+    fn split(&self, at: u64, bytes: usize) -> io::Result<Vec<Part>> {
         if at.checked_add(bytes as u64).is_none_or(|end| end > self.bytes) {
             return Err(ErrorKind::UnexpectedEof.into());
         }

@@ -59,11 +59,12 @@ impl Sum {
     }
 
     /// Computes the checksum of a view. Reads all rows.
+    #[cfg(any(test, feature = "tools"))]
     pub(crate) fn of_view(view: &View) -> Result<Sum, Error> {
         Sum::of_view_while(view, &|| true)
     }
 
-    /// Leaves out the remaining rows when `is_wanted` returns false.
+    /// Computes the checksum of a view, but leaves out the remaining rows when `is_wanted` returns false.
     pub(crate) fn of_view_while(view: &View, is_wanted: &dyn Fn() -> bool) -> Result<Sum, Error> {
         let mut sum = Sum::default();
         let upper = [layout::SPACE_SESSION];

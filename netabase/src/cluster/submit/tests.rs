@@ -211,7 +211,7 @@ async fn a_timeout_tells_whether_a_command_may_have_happened() {
     assert!(matches!(error, Error::NoQuorum) && !error.may_have_happened());
     let error = taken.await.unwrap_err();
     assert!(matches!(error, Error::Timeout) && error.may_have_happened());
-    assert!(fixture.submitter.is_idle());
+    assert_eq!(fixture.submitter.waiting(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -23,7 +23,6 @@ use super::room::logged;
 use crate::command::Entry;
 use crate::consensus::acceptor::Acceptor;
 use crate::consensus::context::EpochContext;
-use crate::consensus::flush_schedule::FLUSH_BYTES;
 use crate::consensus::id::{Epoch, Round};
 use crate::consensus::leadership::LeadershipRole;
 use crate::consensus::log::Log;
@@ -37,9 +36,6 @@ use crate::tasks;
 const MISSING_ROUND_DELAY: Duration = Duration::from_millis(20);
 /// Pause after a peer had no new rows.
 const PAUSE: Duration = Duration::from_millis(100);
-/// When this many bytes wait for the store, no new commands are accepted and no rows are fetched. Rounds are applied
-/// faster than they can be written at random keys, so memory would grow without bound.
-const OVERLAY_BYTES_MAX: usize = 2 * FLUSH_BYTES;
 /// Maximum delay of a campaign that waits for missing rows.
 const CAMPAIGN_DELAY_MAX: Duration = Duration::from_millis(300);
 /// Minimum number of rounds to prune from the log at once.
@@ -313,9 +309,10 @@ impl ConsensusTask {
         Ok(())
     }
 
-    /// Whether so many applied rows wait for the store that this node must not accept more.
+    /// Whether so many applied rows wait for the store that this node takes no new commands and fetches no rows. Rounds are
+    /// applied faster than they can be written at random keys, so memory would grow without bound.
     pub(super) fn is_store_lagging(&self) -> bool {
-        self.context.replica.machine().overlay_bytes() >= OVERLAY_BYTES_MAX
+        self.context.replica.machine().overlay_bytes() >= self.context.config.write_buffer_bytes / 2 * 3
     }
 
     /// Flushes the store in the background. The log must sync the chosen rows first (D10).

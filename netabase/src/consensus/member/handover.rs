@@ -88,7 +88,7 @@ impl ConsensusTask {
         // If another node leads, commands that this node forwarded to it may still have an outcome to come.
         let other_leads = self.leadership.leader(now).is_some_and(|leader| leader != self.context.config.me);
         let nothing_comes =
-            if other_leads { self.submitter.is_idle() } else { handover.step == HandoverStep::NoSuccessor };
+            if other_leads { self.submitter.waiting() == 0 } else { handover.step == HandoverStep::NoSuccessor };
         nothing_comes || now >= handover.deadline
     }
 

@@ -217,3 +217,17 @@ fn the_queue_is_bounded_and_takes_all_commands_or_none() {
     proposer.step_down();
     assert_eq!(proposer.queue_bytes, 0);
 }
+
+#[test]
+fn the_callers_of_a_chosen_round_share_the_next_one() {
+    let (mut proposer, entries, start) = (leading(), entries(), Instant::now());
+    let first = open_round(&mut proposer, start, &entries);
+    push(&mut proposer, 1..3);
+    let now = start + Duration::from_millis(2);
+    proposer.on_appended(now, first.number, AppendOutcome::Chosen(1));
+    assert!(proposer.next(now, &entries).is_none());
+    assert_eq!(proposer.delayed_until(), Some(now + Duration::from_millis(1)));
+    push(&mut proposer, 3..4);
+    assert_eq!(numbers(&proposer.next(now, &entries).unwrap()), [1, 2, 3]);
+    assert_eq!(proposer.delayed_until(), None);
+}
