@@ -85,7 +85,7 @@ impl Replica {
             let view = machine.views().view();
             assert_eq!(
                 machine.sum(),
-                Sum::of_view(&view).expect("it reads"),
+                Sum::of_view(&view, &|| true).expect("it reads"),
                 "the incremental sum equals the sum over all rows"
             );
         }

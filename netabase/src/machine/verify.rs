@@ -25,7 +25,7 @@ pub(crate) fn verify(view: &View, catalog: &Catalog) -> Result<Verified, Error> 
 /// Like [`verify`], but stops reading when `is_wanted` returns false. The result then means nothing.
 pub(crate) fn verify_while(view: &View, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) -> Result<Verified, Error> {
     let verified = consistent(view, catalog, is_wanted)?;
-    if Sum::of_view_while(view, is_wanted)? != view.sum() {
+    if Sum::of_view(view, is_wanted)? != view.sum() {
         return Err(damaged("the checksum of its rows is wrong: rows were changed or lost".to_owned()));
     }
     Ok(verified)

@@ -202,7 +202,7 @@ impl StoppedNode {
     /// Returns whether the rows match the checksum that every write has updated. Reads all of them.
     pub(crate) fn has_valid_checksum(&self) -> Result<bool> {
         for store in self.replicated.iter().chain(&self.eventual) {
-            if Sum::of_view(&store.view())? != store.sum() {
+            if Sum::of_view(&store.view(), &|| true)? != store.sum() {
                 return Ok(false);
             }
         }

@@ -58,14 +58,8 @@ impl Sum {
         })
     }
 
-    /// Computes the checksum of a view. Reads all rows.
-    #[cfg(any(test, feature = "tools"))]
-    pub(crate) fn of_view(view: &View) -> Result<Sum, Error> {
-        Sum::of_view_while(view, &|| true)
-    }
-
-    /// Computes the checksum of a view, but leaves out the remaining rows when `is_wanted` returns false.
-    pub(crate) fn of_view_while(view: &View, is_wanted: &dyn Fn() -> bool) -> Result<Sum, Error> {
+    /// Computes the checksum of a view. Reads all rows, or stops when `is_wanted` returns false.
+    pub(crate) fn of_view(view: &View, is_wanted: &dyn Fn() -> bool) -> Result<Sum, Error> {
         let mut sum = Sum::default();
         let upper = [layout::SPACE_SESSION];
         for row in view.scan(Bound::Unbounded, Bound::Excluded(&upper), false)?.take_while(|_| is_wanted()) {
