@@ -26,12 +26,12 @@ impl FlushSchedule {
         FlushSchedule { buffer_bytes, next_check: now, checked_bytes: 0, jitter }
     }
 
-    /// Returns whether to flush these bytes now. `is_log_full`: only a flush lets the log return below its limit.
-    pub(super) fn take_due(&mut self, now: Instant, bytes: usize, is_log_full: bool) -> bool {
+    /// Returns whether to flush these bytes now. `is_needed`: the log is above its limit, or a backup waits.
+    pub(super) fn take_due(&mut self, now: Instant, bytes: usize, is_needed: bool) -> bool {
         if bytes < self.buffer_bytes && now < self.next_check {
             return false;
         }
-        let is_due = bytes >= self.buffer_bytes || is_log_full || bytes < self.checked_bytes + BUSY_BYTES;
+        let is_due = bytes >= self.buffer_bytes || is_needed || bytes < self.checked_bytes + BUSY_BYTES;
         self.next_check = now + CHECK_INTERVAL.mul_f64(0.8 + 0.4 * (self.jitter)());
         self.checked_bytes = if is_due { 0 } else { bytes };
         is_due
@@ -46,8 +46,7 @@ mod tests {
     fn a_busy_node_flushes_only_at_a_bound() {
         let start = Instant::now();
         let mut schedule = FlushSchedule::new(start, 32 << 20, || 0.5);
-        let mut is_due =
-            |ms, bytes, is_log_full| schedule.take_due(start + Duration::from_millis(ms), bytes, is_log_full);
+        let mut is_due = |ms, bytes, is_needed| schedule.take_due(start + Duration::from_millis(ms), bytes, is_needed);
         assert!(is_due(0, 100, false));
         assert!(!is_due(500, 100, false), "too early");
         assert!(!is_due(1_000, BUSY_BYTES, false) && !is_due(2_000, 2 * BUSY_BYTES, false), "busy");

@@ -326,12 +326,18 @@ impl ConsensusTask {
                     self.on_instance_ended(InstanceError::Panicked).await?;
                 }
                 Some(report) = inbox.recv() => match report {
-                    Report::Flushed => self.end_flush().await?,
+                    Report::Flushed => {
+                        self.end_flush().await?;
+                        self.flush_if_full();
+                    }
                     report => self.on_report(report)?,
                 },
                 Some(event) = events.recv() => self.on_event(event)?,
                 () = self.readers.woken(), if self.reads.room() > 0 => {}
-                _ = applied.changed() => self.fetch.on_progress(context.replica.applied(), context.fetch_target(), Instant::now()),
+                _ = applied.changed() => {
+                    self.fetch.on_progress(context.replica.applied(), context.fetch_target(), Instant::now());
+                    self.flush_if_full();
+                }
                 () = submitter.woken() => {}
                 () = tokio::time::sleep_until(expected_wakeup.into()) => {}
             }

@@ -162,6 +162,11 @@ impl Replica {
         self.durable.subscribe()
     }
 
+    /// Returns whether such a receiver exists.
+    pub(crate) fn is_flush_awaited(&self) -> bool {
+        self.durable.receiver_count() > 0
+    }
+
     /// Completes a flush.
     pub(crate) fn end_flush(&self, done: FlushDone) -> Result<RetiredRows, Error> {
         let mut machine = self.machine();

@@ -81,7 +81,8 @@ impl Tuning {
     /// Sets how many bytes of writes a busy node gathers in memory before it moves them from its log to its store: from 1 MiB to
     /// 1 GiB. The default is that of [`cache_bytes`](Self::cache_bytes). Writes are durable before that.
     ///
-    /// A larger buffer makes writes with random keys faster, and a start after a crash slower. The node may need twice this memory.
+    /// A larger buffer makes writes with random keys faster, and a start after a crash slower. The node may need twice this memory,
+    /// and more for writes that are already in progress. Give all nodes a similar size.
     #[must_use]
     pub fn write_buffer_bytes(mut self, bytes: usize) -> Self {
         self.cluster.write_buffer_bytes = bytes.clamp(1 << 20, 1 << 30);

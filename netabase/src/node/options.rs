@@ -82,7 +82,7 @@ impl Tuning {
     /// Sets the size of the cache for records on disk, in bytes. Reads and writes of random records are fastest if the cache
     /// holds all of them.
     ///
-    /// The default is 64 MiB. On Linux with less than 1 GiB of memory, or with such a limit for the container or service, it is a
+    /// The default is 64 MiB. On Linux with less than 1 GiB of memory, or with such a limit in its cgroup (version 2), it is a
     /// sixteenth of that, and at least 4 MiB.
     #[must_use]
     pub fn cache_bytes(mut self, bytes: usize) -> Self {

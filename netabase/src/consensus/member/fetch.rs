@@ -315,6 +315,13 @@ impl ConsensusTask {
         self.context.replica.machine().overlay_bytes() >= self.context.config.write_buffer_bytes / 2 * 3
     }
 
+    /// A small write buffer may fill several times between two runs of the housekeeping.
+    pub(super) fn flush_if_full(&mut self) {
+        if self.context.replica.machine().overlay_bytes() >= self.context.config.write_buffer_bytes {
+            self.flush();
+        }
+    }
+
     /// Flushes the store in the background. The log must sync the chosen rows first (D10).
     pub(super) fn flush(&mut self) {
         if self.flushing.is_some() || self.is_installing() {
@@ -322,7 +329,8 @@ impl ConsensusTask {
         }
         let bytes = self.context.replica.machine().overlay_bytes();
         let is_log_full = self.context.log.round_to_prune(self.log_bytes_max) > self.durable_round();
-        if !self.flush_schedule.take_due(Instant::now(), bytes, is_log_full) {
+        if !self.flush_schedule.take_due(Instant::now(), bytes, is_log_full || self.context.replica.is_flush_awaited())
+        {
             return;
         }
         let Some(flush) = self.context.replica.machine().begin_flush() else { return };

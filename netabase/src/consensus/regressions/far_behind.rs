@@ -185,7 +185,7 @@ fn writer(cluster: &Cluster<Item>, node: usize, stop: &Arc<AtomicBool>) -> tokio
 async fn a_follower_with_a_slow_store_falls_behind_instead_of_filling_its_memory() {
     // The slow node must not become the leader on a busy machine.
     let tuning = Tuning::default().heartbeat(Duration::from_millis(50), Duration::from_secs(2));
-    let cluster = Cluster::<Item>::start(3).tuning(tuning.write_buffer_bytes(1 << 20)).await.unwrap();
+    let mut cluster = Cluster::<Item>::start(3).tuning(tuning.write_buffer_bytes(1 << 20)).await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let slow = (leader + 1) % 3;
     cluster.store_disk(slow).hold_syncs(true);
@@ -193,9 +193,12 @@ async fn a_follower_with_a_slow_store_falls_behind_instead_of_filling_its_memory
         cluster.node(leader).put_record(Item { id, name: "n".repeat(20_000) }).await.unwrap();
     }
     let bytes = cluster.replica(slow).machine().overlay_bytes();
+    cluster.crash((leader + 2) % 3).await;
     cluster.store_disk(slow).hold_syncs(false);
     // One fetched page, with its index rows and changes, may exceed the limit.
     assert!(bytes < 6 << 20, "{bytes} bytes of 12 MB are in memory");
+    // The majority now needs the slow node.
+    put_until_acknowledged(&cluster, leader, 200).await;
     cluster.converged().await.unwrap();
 }
 
