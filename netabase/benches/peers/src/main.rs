@@ -109,7 +109,7 @@ async fn measure(system: System, directory: &Path, plan: &Plan, report: &mut Rep
     for &operation in plan.operations.iter().filter(|operation| system.has(**operation)) {
         for &callers in &plan.callers {
             running.settle().await;
-            let measurement = running.measure(operation, callers, plan.time).await?;
+            let measurement = running.measure(operation, callers, plan.time(operation)).await?;
             println!("  {:<16} {:>11} {measurement}", operation.name(), load::callers_text(callers));
             report.add(system, operation, callers, measurement);
         }

@@ -10,7 +10,7 @@ use crate::systems::System;
 
 /// Explains all arguments.
 pub(crate) const HELP: &str = "\
-Compares Netabase with other databases. Without arguments, it takes about 40 minutes.
+Compares Netabase with other databases. Without arguments, it takes about an hour.
 
   --short          one turn with 3 seconds per measurement: about 5 minutes
   --only NAME,…    these systems: etcd, client, client_follower, embedded, redb, native_db,
@@ -18,7 +18,7 @@ Compares Netabase with other databases. Without arguments, it takes about 40 min
   --puts           only puts
   --gets           only gets
   --callers N,…    these numbers of callers (1,16,64,256)
-  --seconds N      the time of each measurement (5)
+  --seconds N      the time of each measurement (20 for puts, 2 for gets)
   --turns N        how often to measure each system (5)
   --dir DIR        where to store the databases (./target); must be on a disk, not in memory
   --json FILE      write all results to a file
@@ -33,7 +33,7 @@ pub(crate) struct Plan {
     pub(crate) systems: Vec<System>,
     pub(crate) operations: Vec<Operation>,
     pub(crate) callers: Vec<usize>,
-    pub(crate) time: Duration,
+    seconds: Option<usize>,
     pub(crate) turns: usize,
     pub(crate) dir: PathBuf,
     pub(crate) json: Option<PathBuf>,
@@ -50,7 +50,7 @@ impl Plan {
             systems: System::ALL.to_vec(),
             operations: Operation::ALL.to_vec(),
             callers: vec![1, 16, 64, 256],
-            time: Duration::ZERO,
+            seconds: None,
             turns: 0,
             dir: "target".into(),
             json: None,
@@ -80,9 +80,15 @@ impl Plan {
         if puts != gets {
             plan.operations.retain(|operation| (*operation == Operation::Put) == puts);
         }
-        plan.time = Duration::from_secs(seconds.unwrap_or(if short { 3 } else { 5 }) as u64);
+        plan.seconds = seconds.or(short.then_some(3));
         plan.turns = turns.unwrap_or(if short { 1 } else { 5 });
         Ok(Some(plan))
+    }
+
+    /// Returns the time of one measurement. Puts need longer, so that they include the flushes of the store.
+    pub(crate) fn time(&self, operation: Operation) -> Duration {
+        let default = if operation == Operation::Put { 20 } else { 2 };
+        Duration::from_secs(self.seconds.unwrap_or(default) as u64)
     }
 
     /// Creates a directory for the files of one turn.

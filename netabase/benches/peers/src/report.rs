@@ -19,7 +19,8 @@ pub(crate) struct Report {
     pub(crate) versions: BTreeMap<&'static str, String>,
     keys: u64,
     value_bytes: usize,
-    seconds: u64,
+    put_seconds: u64,
+    get_seconds: u64,
     results: Vec<Measured>,
 }
 
@@ -41,7 +42,8 @@ impl Report {
             versions: BTreeMap::new(),
             keys: KEYS,
             value_bytes: VALUE_BYTES,
-            seconds: plan.time.as_secs(),
+            put_seconds: plan.time(Operation::Put).as_secs(),
+            get_seconds: plan.time(Operation::LinearizableGet).as_secs(),
             results: Vec::new(),
         }
     }
