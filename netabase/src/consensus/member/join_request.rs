@@ -130,3 +130,23 @@ fn answer(reply: Reply, answer: JoinAnswer) {
         reply.send(Bytes::from(bytes));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::testing::fixture::Item;
+    use crate::{Error, Netabase, Role};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_identity_of_a_shared_invite_cannot_become_a_member() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Netabase::<Item>::start().data_dir(dir.path()).listen("/ip4/127.0.0.1/tcp/0").await.unwrap();
+        let shared = db.shared_invite(Role::Reader, Duration::from_secs(3_600)).await.unwrap();
+        let invite = db.invite(Role::Client).await.unwrap();
+        let refused = Netabase::<Item>::connect(invite.clone()).identity(shared.invite_holder().unwrap()).await;
+        assert!(matches!(refused, Err(Error::InvalidInvite { .. })), "{refused:?}");
+        Netabase::<Item>::connect(invite).await.expect("the invite is still unused");
+        db.shutdown().await.unwrap();
+    }
+}

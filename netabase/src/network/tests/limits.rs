@@ -195,6 +195,27 @@ async fn connections_are_limited_per_peer_and_for_all_clients() {
 }
 
 #[tokio::test]
+async fn a_shared_invite_gets_half_of_the_connections() {
+    let limits = NetworkLimits::default().connections_max(6).connections_per_peer_max(2);
+    let (node, keypair) = node_with_limits(limits, Access::Shared { expires_at_ms: u64::MAX }).await;
+    let mut clients = Vec::new();
+    for _ in 0..3 {
+        clients.push(raw_peer(&node, &keypair, Channel::Client).await);
+    }
+    let mut fourth = Raw::start_on(Channel::Client, &keypair, node.network.listen_addresses().pop()).await;
+    fourth.closed().await;
+    assert_eq!(refused(&node), Refused { connections: 1, ..Refused::default() });
+}
+
+#[tokio::test]
+async fn the_holder_of_an_expired_shared_invite_is_a_stranger() {
+    let (node, keypair) = node_with_limits(NetworkLimits::default(), Access::Shared { expires_at_ms: 1 }).await;
+    let mut raw = Raw::start_on(Channel::Client, &keypair, node.network.listen_addresses().pop()).await;
+    raw.closed().await;
+    assert_eq!(refused(&node), Refused { strangers: 1, ..Refused::default() });
+}
+
+#[tokio::test]
 async fn too_many_new_streams_end_the_connection() {
     let (node, keypair) = node_with_limits(NetworkLimits::default().streams_per_connection_max(32), CLIENT).await;
     let mut raw = Raw::start_repeating(Channel::Client, &keypair, node.network.listen_addresses().pop()).await;
