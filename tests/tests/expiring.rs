@@ -10,13 +10,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use netabase::testing::{Cluster, Unsynced};
 use netabase::{Change, Changes, Error, Netabase, NetabaseSchema, Record as _, Tuning};
-use netabase_tests::Random;
+use netabase_tests::{Random, wait_until};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 const NODES: usize = 3;
 const CALLERS: u64 = 6;
 const ROUNDS: u64 = 5;
+/// The id of the record that is written after all others.
+const LAST_ID: u64 = u64::MAX;
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, NetabaseSchema)]
@@ -80,6 +82,9 @@ async fn run(seed: u64) -> netabase::Result<()> {
             stored += written.expect("no caller panics");
         }
     }
+    // A watch that lags may hold no record with an expiry for a moment. Only this record shows that it has caught up.
+    let last = Session { id: LAST_ID, token: "last".into(), caller: 0, until_ms: None };
+    wait_until(async || cluster.node(0).put_record(last.clone()).await.is_ok()).await;
     let left = watched.wait_until_expired_are_removed(seed).await;
     cluster.converged().await?;
     for node in 0..NODES {
@@ -210,18 +215,23 @@ impl WatchedSessions {
         self.0.lock().expect("no holder of the lock panics").removed
     }
 
-    /// Waits until the watch has received the removal of every record with an expiry. Returns the remaining records.
+    /// Waits until the watch has received the last record, and the removal of every record with an expiry. Returns the
+    /// remaining records.
     async fn wait_until_expired_are_removed(&self, seed: u64) -> Vec<Session> {
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
         loop {
             {
                 let seen = self.0.lock().expect("no holder of the lock panics");
                 assert_eq!(seen.error, None, "seed {seed}");
-                if seen.records.values().all(|session| session.until_ms.is_none()) {
+                let has_last = seen.records.contains_key(&LAST_ID);
+                let late = seen.records.values().find(|session| session.until_ms.is_some());
+                if has_last && late.is_none() {
                     return seen.records.values().cloned().collect();
                 }
-                let late = seen.records.values().find(|session| session.until_ms.is_some());
-                assert!(Instant::now() < deadline, "seed {seed}: a record was not removed in time: {late:?}");
+                assert!(
+                    Instant::now() < deadline,
+                    "seed {seed}: last record received: {has_last}, not removed: {late:?}"
+                );
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
