@@ -69,6 +69,14 @@ async fn node<N: StoredNote>() -> ExitCode {
                 Ok(hash) => print_line(&format!("hash {hash}")),
                 Err(error) => print_line(&format!("hash {error}")),
             },
+            "flushed" => {
+                let applied = db.status().await.map_or(u64::MAX, |status| status.applied_round);
+                netabase_tests::wait_until(async || {
+                    db.status().await.is_ok_and(|status| status.durable_round >= applied)
+                })
+                .await;
+                print_line("flushed ok");
+            }
             "leader" => {
                 let leader = db.status().await.ok().and_then(|status| status.leader);
                 print_line(&format!("leader {}", leader.map_or_else(|| "-".to_owned(), |peer| peer.to_string())));

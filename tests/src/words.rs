@@ -6,6 +6,7 @@
 //! | `write <first id> <callers>` | `ack <id>` for each acknowledged write, until `pause` |
 //! | `pause` | `paused` |
 //! | `hash` | `hash <round>:<hex>` |
+//! | `flushed` | `flushed ok`, once the store has flushed the applied rounds |
 //! | `leader` | `leader <peer id or ->` |
 //! | `check <file of ids>` | `missing <number of missing records>` |
 //! | `put <id>` | `put ok` or `put <error>` |

@@ -69,6 +69,8 @@ impl AttackedCluster {
     pub(crate) fn fill(&mut self, bytes: u64) -> Result<(), TestError> {
         let filled =
             self.cluster.ask(self.node, &format!("fill {} {} {FILL_BYTES}", 1_u64 << 40, bytes / FILL_BYTES))?;
+        // A busy node postpones its flush, whose memory would then count as that of the attack.
+        self.cluster.ask(self.node, "flushed")?;
         // Read everything once, so that the caches of the node are full before the attack.
         self.cluster.ask(self.node, "hash")?;
         if filled == "ok" { Ok(()) } else { Err(failed(filled)) }
