@@ -180,6 +180,7 @@ mod collections;
 mod command;
 pub mod docs;
 mod error;
+mod level;
 mod machine;
 mod receipt;
 mod schema;

@@ -1,4 +1,4 @@
-//! All messages between a client and a member, on channel `Client`. Changing one changes the version of the protocol.
+//! All messages between a client and a member, on channel `Client`. A new one needs a protocol level (`level`).
 //!
 //! A request is one [`Request`]. Its answer is `Result<T, ServerError>`, with the `T` that the variant names. Both are
 //! encoded with `schema::codec`. Each fits into the channel's limit, since rows and changes are sent in pages.

@@ -45,6 +45,9 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// How often the list of voters has changed.
     pub epoch: u64,
+    /// The protocol level that the cluster uses. It rises when all voters and learners run a release of Netabase with a
+    /// higher one. From then on, nodes with a lower one are refused. In a private network, it is the level of this program.
+    pub protocol_level: u8,
     /// The addresses on which this node listens. Empty on a client.
     pub listen_addresses: Vec<Multiaddr>,
     /// The full addresses of this node in the distributed hash table, for `Discovery::global` on other nodes. Empty on a
@@ -131,6 +134,8 @@ pub struct MemberStatus {
     /// The last round that the member reported to have applied. Members report to the leader only, so it is `None` on
     /// other nodes, except for the node itself.
     pub applied_round: Option<u64>,
+    /// The highest protocol level that the member has announced: see [`Status::protocol_level`]. `None` on a client.
+    pub protocol_level: Option<u8>,
 }
 
 /// A node with which this one exchanges eventually consistent records.
@@ -144,6 +149,8 @@ pub struct PeerStatus {
     /// The number of writes that this node has and the other one lacked when it last asked for them. A connected node
     /// asks every few seconds. `None` if it has not asked since this node started.
     pub missing_writes: Option<u64>,
+    /// The highest protocol level that both nodes support. `None` while they are not connected.
+    pub protocol_level: Option<u8>,
 }
 
 /// Returns the voters, and then the other nodes as learners.

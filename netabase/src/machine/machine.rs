@@ -13,6 +13,7 @@ use super::expire::{RemovalLimits, expire, is_due};
 use super::hash::HashableState;
 #[cfg(test)]
 use super::hash::StateHash;
+use super::level;
 use super::read_set;
 use super::requests::{Requests, recorded};
 use super::roster::Roster;
@@ -22,9 +23,11 @@ use super::upgrade::{retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
+use crate::collections::SortedMap;
 use crate::command::{
     Action, Applied, Batch, Command, Entry, MembershipChange, Outcome, Refusal, SessionId, Transaction, Write,
 };
+use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::archive::DurableState;
 use crate::storage::{self, Draft, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
@@ -51,6 +54,8 @@ pub(crate) enum DueUpgrade {
 pub(crate) struct Machine {
     store: Store,
     catalog: Catalog,
+    /// The highest protocol level of this program.
+    pub(super) level: Level,
     write_rules: WriteRules,
     versions: Versions,
     sessions: Sessions,
@@ -73,11 +78,13 @@ impl Machine {
         limits: SessionLimits,
     ) -> Result<Machine, Error> {
         let versions = bind_schema(&mut store, &catalog, RoundSource::Node, founders.founding_versions())?;
+        let level = Level::of_program();
+        level::check(level, versions.level())?;
         let roster = Arc::new(Roster::load(&store.view())?.unwrap_or(founders));
         let sessions = Sessions::load(&store.view(), limits)?;
         let requests = Requests::load(&store.view(), limits.requests_max)?;
         let write_rules = WriteRules::new(&catalog);
-        Ok(Machine { store, catalog, write_rules, versions, sessions, requests, roster, failed: false })
+        Ok(Machine { store, catalog, level, write_rules, versions, sessions, requests, roster, failed: false })
     }
 
     /// Returns the last applied round.
@@ -109,7 +116,12 @@ impl Machine {
         &self.versions
     }
 
-    /// Returns a record type to upgrade, and the next step.
+    /// Returns the versions and the level that this program announces in the log.
+    pub(crate) fn announcement(&self) -> SortedMap<RecordId, u8> {
+        level::announcement(&self.catalog, self.level)
+    }
+
+    /// Returns a record type to upgrade, or [`RecordId::LEVEL`], and the next step.
     ///
     /// Activating a version comes first, so that it does not wait for the rows of another record type. Converting comes
     /// before retrying rows that could not be converted. `may` returns whether a record type with unconverted rows may
@@ -119,6 +131,9 @@ impl Machine {
         &self,
         mut may: impl FnMut(RecordId, DueUpgrade) -> bool,
     ) -> Option<(RecordId, DueUpgrade)> {
+        if level::due(&self.roster, &self.versions).is_some() {
+            return Some((RecordId::LEVEL, DueUpgrade::Activate));
+        }
         let mut records = self.catalog.records().map(|(record, _)| record);
         if let Some(record) = records.find(|record| self.roster.readable(*record) > self.versions.active(*record)) {
             return Some((record, DueUpgrade::Activate));
@@ -215,6 +230,10 @@ impl Machine {
                                     expire(rules, &mut draft, *now_ms, round, RemovalLimits::PER_ROUND)
                                         .map(|removed| Ok(Applied { round, existed: removed > 0 }))
                                 }
+                                Action::Upgrade(RecordId::LEVEL) | Action::UpgradeAt { record: RecordId::LEVEL, .. } => {
+                                    level::activate(self.level, &self.roster, &mut self.versions, &mut draft)
+                                        .map(|()| Ok(Applied { round, existed: false }))
+                                }
                                 Action::Upgrade(record) | Action::UpgradeAt { record, .. }
                                     if self.roster.has_retired(*record) =>
                                 {
@@ -259,7 +278,7 @@ impl Machine {
     /// Replaces this state with that of a machine opened at a later round. Existing readers continue there. Must not be
     /// called during a flush. Returns the old view: drop it on a thread that may block.
     pub(crate) fn replace_with(&mut self, next: Machine) -> View {
-        let Machine { store, catalog, write_rules, versions, sessions, requests, roster, failed } = next;
+        let Machine { store, catalog, level: _, write_rules, versions, sessions, requests, roster, failed } = next;
         let before = self.store.replace_with(store);
         (self.catalog, self.write_rules, self.versions) = (catalog, write_rules, versions);
         (self.sessions, self.requests) = (sessions, requests);

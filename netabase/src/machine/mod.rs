@@ -19,6 +19,8 @@ mod write_rules;
 #[cfg(feature = "client")]
 mod hash;
 #[cfg(feature = "client")]
+mod level;
+#[cfg(feature = "client")]
 #[expect(clippy::module_inception, reason = "the module of the state machine itself")]
 mod machine;
 #[cfg(feature = "client")]

@@ -43,7 +43,7 @@ pub(crate) struct MemberInfo {
     pub(crate) addresses: Vec<String>,
     /// The vote log that it last announced.
     pub(crate) vote_log: Option<VoteLogId>,
-    /// The newest version that it can read, per record type.
+    /// The newest version that it can read, per record type, and its protocol level.
     pub(crate) reads: SortedMap<RecordId, u8>,
     admitted: LogPosition,
 }

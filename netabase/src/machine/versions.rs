@@ -16,10 +16,11 @@ use serde::{Deserialize, Serialize};
 use super::schema::RoundSource;
 use crate::Error;
 use crate::collections::SortedMap;
+use crate::level::Level;
 use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, codec};
 use crate::storage::{Rows, StoreError, WriteSet, layout};
 
-/// The versions of every record type that may be written.
+/// The versions of every record type that may be written, and the active protocol level once it is above the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Versions {
     of: SortedMap<RecordId, StoredVersions>,
@@ -171,20 +172,29 @@ impl Versions {
         self.of.get(&record).map(|stored| stored.active)
     }
 
-    /// Returns the version in which each record type is written.
+    /// Returns the protocol level that every voter and learner supports.
+    pub(crate) fn level(&self) -> Level {
+        self.active(RecordId::LEVEL).map_or(Level::FIRST, Level::new)
+    }
+
+    fn records(&self) -> impl Iterator<Item = (RecordId, &StoredVersions)> + Clone {
+        self.of.iter().map(|(&record, stored)| (record, stored)).filter(|(record, _)| *record != RecordId::LEVEL)
+    }
+
+    /// Returns the version in which each record type is written, and the level.
     pub(crate) fn all_active(&self) -> SortedMap<RecordId, u8> {
         self.of.iter().map(|(&record, stored)| (record, stored.active)).collect()
     }
 
     /// Returns the lowest and the highest version that stored rows may have, per record type.
     pub(crate) fn stored(&self) -> SortedMap<RecordId, (u8, u8)> {
-        self.of.iter().map(|(&record, stored)| (record, (stored.floor, stored.active))).collect()
+        self.records().map(|(record, stored)| (record, (stored.floor, stored.active))).collect()
     }
 
     /// Returns whether this program is too new for these versions: it can write all of them, or later ones, but lacks
     /// an earlier version in which rows may be stored.
     pub(crate) fn are_too_old_for(&self, catalog: &Catalog) -> bool {
-        let mut known = self.of.iter().map(|(&record, stored)| (catalog.record(record), stored));
+        let mut known = self.records().map(|(record, stored)| (catalog.record(record), stored));
         let is_later = |(vtable, stored): (Option<&RecordVtable>, &StoredVersions)| {
             vtable.is_none_or(|vtable| vtable.version < stored.active)
         };
@@ -206,7 +216,7 @@ impl Versions {
             let descriptor = descriptor.iter().find(|descriptor| RecordId::named(&descriptor.name) == record);
             descriptor.map_or_else(|| format!("{record:?}"), |descriptor| format!("`{}`", descriptor.name))
         };
-        for (&record, stored) in &self.of {
+        for (record, stored) in self.records() {
             let Some(vtable) = catalog.record(record) else {
                 if round_source != RoundSource::Node {
                     // The rows remain, for a program that has the record type.

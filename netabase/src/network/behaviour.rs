@@ -99,8 +99,9 @@ impl PaxosBehaviour {
             return Err(ConnectionDenied::new(DenyReason::Connections(peer)));
         }
         let (outbound, queues) = OutboundQueues::open();
+        let level = outbound.level.clone();
         self.opening.insert(connection, outbound);
-        Ok(Handler::new(peer, &self.directory, peer_limits, queues, &self.events))
+        Ok(Handler::new(peer, &self.directory, peer_limits, queues, &level, &self.events))
     }
 }
 

@@ -19,11 +19,13 @@ use super::{
     in_flight::{InFlightLimit, InFlightPermit},
     inbound::{NetworkEvent, Routes},
     limits::{NetworkLimits, OUTBOUND_QUEUE_BYTES_MAX, OUTBOUND_QUEUE_MAX},
+    peer_level::PeerLevel,
     peer_limits::{Access, PeerLimits},
     protocol::Channel,
     refused::{RefusalCounters, RefusalReason},
     strangers::StrangerLimits,
 };
+use crate::level::Level;
 use crate::tasks::time::Instant;
 
 /// One value per channel.
@@ -46,6 +48,7 @@ pub(super) type OutboundReceivers = PerChannel<mpsc::Receiver<Outgoing>>;
 #[derive(Debug)]
 pub(super) struct OutboundQueues {
     queues: PerChannel<(mpsc::Sender<Outgoing>, Arc<InFlightLimit>)>,
+    pub(super) level: PeerLevel,
 }
 
 impl OutboundQueues {
@@ -57,7 +60,7 @@ impl OutboundQueues {
             (sender, InFlightLimit::new(OUTBOUND_QUEUE_MAX, OUTBOUND_QUEUE_BYTES_MAX))
         });
         let receivers = receivers.map(|receiver| receiver.expect("the loop above creates a queue for every channel"));
-        (OutboundQueues { queues }, receivers)
+        (OutboundQueues { queues, level: PeerLevel::new(Level::of_program()) }, receivers)
     }
 
     fn is_open(&self) -> bool {
@@ -84,6 +87,10 @@ impl Peer {
     fn new(limits: &NetworkLimits, access: Access) -> Self {
         let peer_limits = PeerLimits::new(limits, access, Instant::now());
         Peer { connections: Vec::new(), peer_limits, silent_since: Mutex::default() }
+    }
+
+    fn newest_open(&self) -> Option<&(ConnectionId, OutboundQueues)> {
+        self.connections.iter().rev().find(|(_, outbound)| outbound.is_open())
     }
 
     fn silent_since(&self) -> MutexGuard<'_, Option<Instant>> {
@@ -193,8 +200,7 @@ impl Directory {
 
     /// Returns the newest open connection of the peer.
     pub(super) fn newest_connection(&self, peer: PeerId) -> Option<ConnectionId> {
-        let peers = self.peers();
-        peers.get(&peer)?.connections.iter().rev().find(|(_, outbound)| outbound.is_open()).map(|(id, _)| *id)
+        self.peers().get(&peer)?.newest_open().map(|(id, _)| *id)
     }
 
     pub(super) fn is_open(&self, peer: PeerId, connection: ConnectionId) -> bool {
@@ -249,9 +255,7 @@ impl Transport for Directory {
             return Err(RequestError::TooLarge { bytes, bytes_max });
         }
         let peers = self.peers();
-        let connections = peers.get(&to).map_or(&[][..], |peer| &peer.connections);
-        let (_, outbound) =
-            connections.iter().rev().find(|(_, outbound)| outbound.is_open()).ok_or(RequestError::NotConnected)?;
+        let (_, outbound) = peers.get(&to).and_then(Peer::newest_open).ok_or(RequestError::NotConnected)?;
         let (queue, in_flight) = &outbound.queues[channel.index()];
         let queued = in_flight.try_acquire(bytes).ok_or(RequestError::QueueFull)?;
         let (requester, response) = oneshot::channel();
@@ -268,6 +272,10 @@ impl Transport for Directory {
 
     fn is_connected(&self, peer: PeerId) -> bool {
         self.newest_connection(peer).is_some()
+    }
+
+    fn level_with(&self, peer: PeerId) -> Option<Level> {
+        self.peers().get(&peer)?.newest_open().map(|(_, outbound)| outbound.level.common())
     }
 
     fn connected_peers(&self) -> Vec<PeerId> {

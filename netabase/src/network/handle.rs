@@ -19,6 +19,7 @@ use super::{
     protocol::Channel,
     refused::{RefusalCounters, RefusalReason},
 };
+use crate::level::Level;
 use crate::tasks::time::{self, Instant};
 
 /// Why a request has no answer. `NotConnected`, `TooLarge` and `QueueFull` mean that the peer has not received the
@@ -54,6 +55,7 @@ pub(crate) trait Transport: Send + Sync {
     ) -> Result<oneshot::Receiver<RequestResult>, RequestError>;
     fn listen_addresses(&self) -> Vec<Multiaddr>;
     fn is_connected(&self, peer: PeerId) -> bool;
+    fn level_with(&self, peer: PeerId) -> Option<Level>;
     fn connected_peers(&self) -> Vec<PeerId>;
     /// Returns the counters of refused messages and connections.
     fn refusals(&self) -> &RefusalCounters;
@@ -159,6 +161,12 @@ impl Network {
 
     pub(crate) fn is_connected(&self, peer: PeerId) -> bool {
         self.transport.is_connected(peer)
+    }
+
+    /// Returns the highest protocol level that this program and a connected peer both support. On a new connection it is the
+    /// first level, until a request or an answer has arrived.
+    pub(crate) fn level_with(&self, peer: PeerId) -> Option<Level> {
+        self.transport.level_with(peer)
     }
 
     pub(crate) fn connected_peers(&self) -> Vec<PeerId> {

@@ -27,6 +27,7 @@ use super::{
     inbound::NetworkEvent,
     inlet::{Inlet, Source},
     outlet::{Outlet, OutletAction},
+    peer_level::PeerLevel,
     peer_limits::PeerLimits,
     protocol::Channel,
     refused::RefusalReason,
@@ -84,6 +85,7 @@ impl Handler {
         directory: &Arc<Directory>,
         peer_limits: Arc<PeerLimits>,
         queues: OutboundReceivers,
+        level: &PeerLevel,
         events: &mpsc::Sender<NetworkEvent>,
     ) -> Self {
         let limits = directory.limits();
@@ -91,6 +93,7 @@ impl Handler {
         let sources = Channel::ALL.map(|channel| Source {
             peer,
             connection,
+            level: level.clone(),
             channel,
             payload_bytes_max: limits.payload_bytes_max(channel),
             peer_limits: Arc::clone(&peer_limits),
@@ -100,7 +103,7 @@ impl Handler {
         let mut queues = queues.into_iter();
         let outlets = Channel::ALL.map(|channel| {
             let queue = queues.next().expect("a queue for every channel");
-            Outlet::new(channel, limits.payload_bytes_max(channel), queue)
+            Outlet::new(channel, limits.payload_bytes_max(channel), queue, level.clone())
         });
         Handler { peer_limits, sources, inlets: array::from_fn(|_| None), outlets, unreported: None, violated: false }
     }

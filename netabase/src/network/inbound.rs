@@ -11,6 +11,7 @@ use libp2p::PeerId;
 use tokio::sync::mpsc;
 
 use super::protocol::Channel;
+use crate::level::Level;
 
 /// All events go to the node through one bounded queue.
 ///
@@ -62,6 +63,8 @@ pub(crate) struct Inbound {
 pub(crate) trait ReplyPath: Send {
     fn send_answer(self: Box<Self>, answer: Answer);
 
+    fn level(&self) -> Level;
+
     /// Ready while the answers that the requester has not read yet are within their limit.
     fn poll_room(&self, _cx: &Context<'_>) -> Poll<()> {
         Poll::Ready(())
@@ -84,6 +87,11 @@ pub(crate) struct Reply {
 impl Reply {
     pub(crate) fn new(path: impl ReplyPath + 'static) -> Self {
         Reply { path: Some(Box::new(path)) }
+    }
+
+    /// Returns the highest protocol level that the requester and this program both support.
+    pub(crate) fn level(&self) -> Level {
+        self.path.as_ref().map_or(Level::FIRST, |path| path.level())
     }
 
     /// Waits until the requester has read enough of its earlier answers.

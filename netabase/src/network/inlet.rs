@@ -25,11 +25,13 @@ use super::{
     in_flight::InFlightPermit,
     inbound::{Answer, Inbound, NetworkEvent, Reply, ReplyPath},
     limits::{FRAMES_PER_POLL, UNANSWERED_MAX},
+    peer_level::PeerLevel,
     peer_limits::PeerLimits,
     protocol::{Channel, REFUSAL_BYTES_MAX},
     refused::RefusalReason,
     substream::{Substream, SubstreamError},
 };
+use crate::level::Level;
 use crate::tasks::time::{Instant, Sleep, sleep_until};
 
 /// The sender of the requests, and the queue that they go to.
@@ -37,6 +39,7 @@ use crate::tasks::time::{Instant, Sleep, sleep_until};
 pub(super) struct Source {
     pub(super) peer: PeerId,
     pub(super) connection: u64,
+    pub(super) level: PeerLevel,
     pub(super) channel: Channel,
     pub(super) payload_bytes_max: usize,
     pub(super) peer_limits: Arc<PeerLimits>,
@@ -138,7 +141,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
             return Poll::Pending;
         };
         let reply = Reply::new(InletReplyPath {
-            id: frame.id,
+            id: self.source.level.on_request(frame.id),
+            level: self.source.level.common(),
             payload_bytes_max: self.source.payload_bytes_max,
             permit,
             answers: self.answer.clone(),
@@ -247,18 +251,23 @@ impl SlotReservation {
 /// Carries the answer of one request back to its sender.
 struct InletReplyPath {
     id: u64,
+    level: Level,
     payload_bytes_max: usize,
     permit: InFlightPermit,
     answers: mpsc::Sender<(Frame, InFlightPermit)>,
 }
 
 impl ReplyPath for InletReplyPath {
+    fn level(&self) -> Level {
+        self.level
+    }
+
     fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
         self.permit.poll_room(cx)
     }
 
     fn send_answer(self: Box<Self>, answer: Answer) {
-        let InletReplyPath { id, payload_bytes_max, mut permit, answers } = *self;
+        let InletReplyPath { id, payload_bytes_max, mut permit, answers, .. } = *self;
         let (kind, payload) = match answer {
             Answer::Response(payload) if payload.len() <= payload_bytes_max => (FrameKind::Response, payload),
             Answer::Response(payload) => {

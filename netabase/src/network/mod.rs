@@ -46,6 +46,7 @@ mod listen;
 #[cfg(feature = "nat")]
 mod nat;
 mod outlet;
+mod peer_level;
 mod peer_limits;
 mod protocol;
 mod refused;

@@ -17,6 +17,7 @@ use super::{
     directory::Outgoing,
     handle::{RequestError, RequestResult},
     limits::{FRAMES_PER_POLL, IN_FLIGHT_MAX},
+    peer_level::PeerLevel,
     protocol::Channel,
     substream::{Substream, SubstreamError},
 };
@@ -38,6 +39,7 @@ pub(super) struct Outlet<S> {
     queue: mpsc::Receiver<Outgoing>,
     state: State<S>,
     awaited: AwaitedAnswers,
+    level: PeerLevel,
 }
 
 #[derive(Debug)]
@@ -53,8 +55,8 @@ enum State<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
-    pub(super) fn new(channel: Channel, payload_bytes_max: usize, queue: mpsc::Receiver<Outgoing>) -> Self {
-        Outlet { channel, payload_bytes_max, queue, state: State::Closed, awaited: AwaitedAnswers::default() }
+    pub(super) fn new(channel: Channel, payload_bytes_max: usize, queue: mpsc::Receiver<Outgoing>, level: PeerLevel) -> Self {
+        Outlet { channel, payload_bytes_max, queue, state: State::Closed, awaited: AwaitedAnswers::default(), level }
     }
 
     pub(super) fn on_opened(&mut self, stream: S) {
@@ -80,7 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
         let State::Open { substream, first } = &mut self.state else {
             return self.poll_open(cx);
         };
-        let error = match self.awaited.poll_read(substream, cx) {
+        let error = match self.awaited.poll_read(substream, &self.level, cx) {
             Poll::Ready(error) => error,
             Poll::Pending => {
                 let written = substream.poll_write(cx, |cx| {
@@ -92,7 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
                         let Some(outgoing) = outgoing else {
                             return Poll::Ready(None);
                         };
-                        if let Some(frame) = self.awaited.register(outgoing) {
+                        if let Some(frame) = self.awaited.register(outgoing, &self.level) {
                             return Poll::Ready(Some(frame));
                         }
                     }
@@ -138,7 +140,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
     }
 }
 
-/// Requests that were sent and have no answer yet, by correlation id.
+/// Requests that were sent and have no answer yet, by their number.
 #[derive(Debug, Default)]
 struct AwaitedAnswers {
     requesters: HashMap<u64, oneshot::Sender<RequestResult>>,
@@ -151,7 +153,7 @@ impl AwaitedAnswers {
     const SWEEP_MIN: usize = 256;
 
     /// Registers a request and returns its frame. `None` if its deadline has passed or too many requests are in flight.
-    fn register(&mut self, outgoing: Outgoing) -> Option<Frame> {
+    fn register(&mut self, outgoing: Outgoing, level: &PeerLevel) -> Option<Frame> {
         let Outgoing { payload, deadline, requester, .. } = outgoing;
         if deadline <= Instant::now() {
             let _ = requester.send(Err(RequestError::Timeout));
@@ -167,19 +169,20 @@ impl AwaitedAnswers {
         }
         self.last_id += 1;
         self.requesters.insert(self.last_id, requester);
-        Some(Frame { id: self.last_id, kind: FrameKind::Request, payload })
+        Some(Frame { id: level.request_id(self.last_id), kind: FrameKind::Request, payload })
     }
 
     /// Ready only with the error that ends the substream.
     fn poll_read<S: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
         substream: &mut Substream<S>,
+        level: &PeerLevel,
         cx: &mut Context<'_>,
     ) -> Poll<SubstreamError> {
         for _ in 0..FRAMES_PER_POLL {
             match substream.poll_read(cx) {
                 Poll::Ready(Ok(frame)) => {
-                    if let Err(error) = self.on_answer(frame) {
+                    if let Err(error) = self.on_answer(frame, level) {
                         return Poll::Ready(error.into());
                     }
                 }
@@ -193,14 +196,14 @@ impl AwaitedAnswers {
 
     /// Delivers an answer. Ignores unknown ids: of repeated answers, and of answers that arrive after the requester has
     /// given up.
-    fn on_answer(&mut self, frame: Frame) -> Result<(), FrameError> {
+    fn on_answer(&mut self, frame: Frame, level: &PeerLevel) -> Result<(), FrameError> {
         let Frame { id, kind, payload } = frame;
         let result = match kind {
             FrameKind::Response => Ok(payload),
             FrameKind::Refused => Err(RequestError::Refused(String::from_utf8_lossy(&payload).into_owned())),
             FrameKind::Request => return Err(FrameError::Misplaced(kind)),
         };
-        if let Some(requester) = self.requesters.remove(&id) {
+        if let Some(requester) = self.requesters.remove(&level.on_answer(id)) {
             let _ = requester.send(result);
         }
         Ok(())

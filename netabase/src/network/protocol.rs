@@ -1,6 +1,6 @@
 //! All names and numbers of the wire format below the messages: protocols, channels, frame header, size limits.
 //!
-//! A node can only talk to nodes with the same values: a new format needs a new protocol version.
+//! A node can only talk to nodes with the same values, so they never change: a new message gets a protocol level (`level`).
 
 use libp2p::StreamProtocol;
 

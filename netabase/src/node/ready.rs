@@ -32,7 +32,7 @@ impl Node {
     pub(super) async fn wait_until_upgraded(&self) -> Result<()> {
         let replica = self.replica()?;
         let mut applied = replica.follow();
-        let (me, newest) = (member_id(&self.peer_id), self.catalog.newest());
+        let (me, newest) = (member_id(&self.peer_id), replica.machine().announcement());
         let is_upgraded = || {
             let (roster, versions) = (replica.roster(), replica.versions());
             let is_announced = roster.member(&me).is_none_or(|known| known.reads == newest);

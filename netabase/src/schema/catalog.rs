@@ -33,6 +33,9 @@ fn id(space: &str, name: &str) -> u32 {
 }
 
 impl RecordId {
+    /// Stands for the protocol level wherever record types have versions (`machine::level`).
+    pub(crate) const LEVEL: RecordId = RecordId(u32::from_be_bytes(*b"levl"));
+
     pub(crate) fn named(name: &str) -> RecordId {
         RecordId(id("record:", name))
     }

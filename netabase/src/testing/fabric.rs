@@ -24,6 +24,7 @@ use tokio::{
     time::Instant,
 };
 
+use crate::level::Level;
 use crate::network::{
     AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits, PartitionMode,
     RefusalCounters, RefusalReason, RequestError, RequestResult, RestrictedPeers, Routes, Transport,
@@ -349,6 +350,10 @@ impl Transport for FabricLink {
 
     fn is_connected(&self, peer: PeerId) -> bool {
         self.fabric.lock().connected(self.peer, peer)
+    }
+
+    fn level_with(&self, peer: PeerId) -> Option<Level> {
+        self.is_connected(peer).then(Level::of_program)
     }
 
     fn connected_peers(&self) -> Vec<PeerId> {

@@ -46,6 +46,9 @@ pub(crate) use volume::Disks;
 pub use crate::clock::skew_clock;
 #[cfg(feature = "paxos")]
 pub use crate::eventual::keep_tombstones;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub use crate::level::pretend_later_release;
 #[cfg(all(test, feature = "paxos"))]
 pub(crate) use {
     disk::Fuse,

@@ -1,5 +1,5 @@
 //! Announces this node in the log when the roster has outdated facts about it: its vote log, its addresses, and the
-//! versions that its program reads.
+//! versions and the protocol level that its program reads.
 //!
 //! Invariants:
 //! - The founders of a new cluster announce no addresses, because they were started with each other's addresses.
@@ -37,7 +37,7 @@ impl ConsensusTask {
         let Some(known) = roster.member(&me) else { return };
         let addresses = self.sorted_addresses();
         let moved = !addresses.is_empty() && known.addresses != addresses;
-        let reads = self.context.replica.machine().catalog().newest();
+        let reads = self.context.replica.machine().announcement();
         let is_same = known.vote_log == Some(self.own) && known.reads == reads;
         if is_same && (!moved || roster.is_as_founded()) {
             return;

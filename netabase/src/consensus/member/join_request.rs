@@ -40,7 +40,8 @@ impl ConsensusTask {
                 format!("it is for the cluster {}, not for {}", join_request.cluster, self.context.config.cluster);
             return answer(reply, JoinAnswer::Invalid(reason));
         }
-        let stored = self.context.replica.versions().stored();
+        let versions = self.context.replica.versions();
+        let stored = versions.stored();
         let difference = self.schema.difference(&join_request.schema);
         if let Some((ours, theirs)) =
             difference.or_else(|| self.schema.first_unsupported(&join_request.schema, &stored))
@@ -58,8 +59,16 @@ impl ConsensusTask {
             return answer(reply, JoinAnswer::Invalid("the join request contains no valid peer id".to_owned()));
         };
         let member = MemberId::new(peer.to_bytes());
-        if let Err(refusal) = roster.invited(&invite, &member) {
-            return answer(reply, JoinAnswer::Invalid(reason_of(refusal)));
+        let role = match roster.invited(&invite, &member) {
+            Ok(role) => role,
+            Err(refusal) => return answer(reply, JoinAnswer::Invalid(reason_of(refusal))),
+        };
+        let (theirs, active) = (reply.level(), versions.level());
+        if role.is_node() && theirs < active {
+            let reason = format!(
+                "the cluster uses {active}, and the joining program has {theirs}: build it with a later Netabase"
+            );
+            return answer(reply, JoinAnswer::Invalid(reason));
         }
         // A member may use its invite again after it lost its disk, even while there is no quorum.
         let has_used = roster.has_used(&invite, &member);

@@ -7,14 +7,16 @@ use crate::client::Shared;
 use crate::client_server::Permission;
 use crate::cluster::Role;
 use crate::error::Result;
+use crate::level::Level;
 use crate::network::Refused;
+use crate::schema::RecordId;
 
 /// Returns the status that the member reports about itself and the cluster.
 pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
     let welcome = client.greet().await?;
     let nodes: Vec<PeerId> = welcome.members.iter().map(|(peer, _)| *peer).collect();
     let member =
-        |(peer_id, role)| MemberStatus { peer_id, role, connected: client.is_connected(peer_id), applied_round: None };
+        |(peer_id, role)| MemberStatus { peer_id, role, connected: client.is_connected(peer_id), applied_round: None, protocol_level: None };
     Ok(Status {
         peer_id: client.peer_id,
         cluster: client.target.cluster.to_string(),
@@ -27,6 +29,7 @@ pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
         leader: welcome.leader,
         members: with_roles(&welcome.voters, &nodes).into_iter().map(member).collect(),
         epoch: welcome.epoch,
+        protocol_level: welcome.active.get(&RecordId::LEVEL).copied().unwrap_or(Level::FIRST.number()),
         listen_addresses: Vec::new(),
         dht_addresses: Vec::new(),
         dht_nodes: 0,

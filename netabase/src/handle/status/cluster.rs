@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::private_network::peers;
 use super::{MemberStatus, RecordStatus, Status, known, with_roles};
 use crate::cluster::Role;
-use crate::consensus::{Replica, peer_of};
+use crate::consensus::{Replica, member_id, peer_of};
 use crate::error::Result;
 use crate::eventual::ClusterNodes as _;
 use crate::node::Node;
@@ -20,6 +20,7 @@ pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
     }
     let voters: Vec<PeerId> = local_status.voters.iter().copied().collect();
     let applied_round = local_status.applied.max(replica.applied());
+    let roster = replica.roster();
     let member = |(peer_id, role)| {
         let told = local_status.peers.get(&peer_id).copied();
         let own = peer_id == node.peer_id;
@@ -28,6 +29,7 @@ pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
             role,
             connected: own || told.is_some(),
             applied_round: if own { Some(applied_round) } else { told.flatten().filter(|_| local_status.leads) },
+            protocol_level: roster.member(&member_id(&peer_id)).map(|member| member.level().number()),
         }
     };
     // The disk of a stopped node may be unreadable.
@@ -40,6 +42,7 @@ pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
         leader: local_status.leader,
         members: with_roles(&voters, &replica.list()).into_iter().map(member).collect(),
         epoch: local_status.epoch.0,
+        protocol_level: replica.versions().level().number(),
         listen_addresses: node.network.listen_addresses(),
         dht_addresses: node.network.dht_addresses(),
         dht_nodes: node.network.dht_nodes(),

@@ -4,6 +4,7 @@ use super::{PeerStatus, RecordStatus, Status, known};
 use crate::cluster::Role;
 use crate::error::Result;
 use crate::eventual::ExchangedRecords;
+use crate::level::Level;
 use crate::network::Network;
 use crate::node::PrivateNode;
 
@@ -11,7 +12,7 @@ use crate::node::PrivateNode;
 pub(super) fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<Vec<PeerStatus>> {
     let missing_writes = exchanged.missing_writes(network)?.into_iter();
     let status =
-        |(peer_id, missing_writes)| PeerStatus { peer_id, connected: network.is_connected(peer_id), missing_writes };
+        |(peer_id, missing_writes)| PeerStatus { peer_id, connected: network.is_connected(peer_id), missing_writes, protocol_level: network.level_with(peer_id).map(Level::number) };
     Ok(missing_writes.map(status).collect())
 }
 
@@ -36,6 +37,7 @@ pub(in crate::handle) fn of_private_node(node: &PrivateNode) -> Result<Status> {
         leader: None,
         members: Vec::new(),
         epoch: 0,
+        protocol_level: Level::of_program().number(),
         listen_addresses: node.network.listen_addresses(),
         dht_addresses: node.network.dht_addresses(),
         dht_nodes: node.network.dht_nodes(),

@@ -432,3 +432,4 @@ fn no_record_type_waits_for_the_rows_of_another() {
 }
 
 mod indexes;
+mod levels;

@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::Fabric;
+use crate::level::Level;
 use crate::network::{Answer, Channel, EVENT_QUEUE_MAX, Inbound, NetworkEvent, Reply, ReplyPath, RequestError, Routes};
 
 /// A request in transit.
@@ -164,6 +165,10 @@ struct AnswerPath {
 }
 
 impl ReplyPath for AnswerPath {
+    fn level(&self) -> Level {
+        Level::of_program()
+    }
+
     fn send_answer(self: Box<Self>, answer: Answer) {
         self.fabric.answer(self.id, answer);
     }

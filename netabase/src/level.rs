@@ -1,0 +1,58 @@
+//! Protocol levels: the one switch for new commands, messages and replicated formats, so that a cluster upgrades one node
+//! at a time.
+//!
+//! A change that an older program cannot read gets the next level. The code uses it only if its readers support that level:
+//!
+//! | What is new | Who reads it | Ask |
+//! | --- | --- | --- |
+//! | a command, a rule of `apply`, a replicated row | every voter and learner | `Versions::level`, the active level of the cluster |
+//! | a request | its receiver | `Network::level_with` |
+//! | an answer | the requester | `Reply::level` |
+//!
+//! Invariants:
+//! - A program supports all levels from [`Level::FIRST`] to its own.
+//! - A program that announces nothing has the first level. So the first level needs no byte in the log or on the wire.
+//! - The active level of a cluster depends on the log alone, and never decreases.
+
+use std::fmt;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+/// How many levels a test adds to the level of this process.
+static PRETENDED: AtomicU8 = AtomicU8::new(0);
+
+/// A protocol level. `docs/format.md` lists what each one adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Level(u8);
+
+impl Level {
+    pub(crate) const FIRST: Level = Level(1);
+    const NEWEST: Level = Level::FIRST;
+
+    /// Returns the level with this number. There is no level 0: that gives the first one.
+    pub(crate) fn new(number: u8) -> Level {
+        Level(number).max(Level::FIRST)
+    }
+
+    /// Returns the highest level that this program supports.
+    pub(crate) fn of_program() -> Level {
+        Level(Level::NEWEST.0.saturating_add(PRETENDED.load(Ordering::Relaxed)))
+    }
+
+    pub(crate) fn number(self) -> u8 {
+        self.0
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "protocol level {}", self.0)
+    }
+}
+
+/// Lets all nodes and clients of this process announce a protocol level that is higher by `levels`, as a later release of
+/// Netabase would. Call it before the first one starts.
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub fn pretend_later_release(levels: u8) {
+    PRETENDED.store(levels, Ordering::Relaxed);
+}

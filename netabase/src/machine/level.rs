@@ -1,0 +1,65 @@
+//! The protocol level of a cluster. It rises like the version of a record type, under the reserved id [`RecordId::LEVEL`].
+//!
+//! ```text
+//! each node announces its level (roster) ─▶ Upgrade: the lowest becomes active (a version row) ─▶ older programs are refused
+//! ```
+//! A program that knows no levels stores these announcements like all others, so its state stays equal to that of the other
+//! nodes. It takes an active level for a record type that it lacks, and stops.
+
+use super::roster::{MemberInfo, Roster};
+use super::versions::{StoredVersions, Versions};
+use crate::Error;
+use crate::collections::SortedMap;
+use crate::level::Level;
+use crate::schema::{Catalog, RECORD_TYPES_MAX, RecordId};
+use crate::storage::{Draft, WriteSet};
+
+impl MemberInfo {
+    /// Returns the level that this member has announced.
+    pub(crate) fn level(&self) -> Level {
+        self.reads.get(&RecordId::LEVEL).copied().map_or(Level::FIRST, Level::new)
+    }
+}
+
+/// Returns what a program announces in the log: the newest version of each record type, and its level.
+pub(super) fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
+    let mut reads = catalog.newest();
+    // Other nodes refuse a longer announcement. A cluster with that many record types stays at the first level.
+    if program > Level::FIRST && reads.len() < RECORD_TYPES_MAX {
+        reads.insert(RecordId::LEVEL, program.number());
+    }
+    reads
+}
+
+/// Returns the level that every voter and learner has announced, if it is higher than the active one.
+pub(super) fn due(roster: &Roster, versions: &Versions) -> Option<Level> {
+    roster.readable(RecordId::LEVEL).map(Level::new).filter(|announced| *announced > versions.level())
+}
+
+/// Activates the level that is due, if any.
+pub(super) fn activate(
+    program: Level,
+    roster: &Roster,
+    versions: &mut Versions,
+    draft: &mut Draft<'_>,
+) -> Result<(), Error> {
+    let Some(level) = due(roster, versions) else { return Ok(()) };
+    check(program, level)?;
+    let stored = StoredVersions::new(level.number());
+    let (key, row) = stored.row(RecordId::LEVEL)?;
+    let mut rows = WriteSet::default();
+    rows.put(key, row);
+    draft.write(rows);
+    versions.set(RecordId::LEVEL, stored);
+    tracing::info!(level = level.number(), "all nodes support a higher protocol level, which is now active");
+    Ok(())
+}
+
+/// Returns an error if a program cannot take part in a cluster with this active level.
+pub(super) fn check(program: Level, active: Level) -> Result<(), Error> {
+    if program >= active {
+        return Ok(());
+    }
+    let reason = format!("its cluster uses {active}, and this program has {program}: build it with a later Netabase");
+    Err(Error::DataDirectory { reason })
+}
