@@ -15,6 +15,8 @@ use crate::TestError;
 const HEARTBEAT_MS: &str = "NETABASE_NODE_HEARTBEAT_MS";
 /// How many seconds the clock of the node is ahead.
 const SKEW_S: &str = "NETABASE_NODE_SKEW_S";
+/// By how much the protocol level of the node is higher than that of this release.
+pub(crate) const LATER_LEVELS: &str = "NETABASE_NODE_LATER_LEVELS";
 
 /// Set if other nodes can find the node with mDNS only.
 const ONLY_MDNS: &str = "NETABASE_NODE_ONLY_MDNS";
@@ -150,6 +152,7 @@ fn apply_clock_and_tuning() -> Tuning {
     if let Ok(seconds) = said(SKEW_S).parse() {
         netabase::testing::skew_clock(seconds);
     }
+    netabase::testing::pretend_later_release(said(LATER_LEVELS).parse().unwrap_or(0));
     let beat = said(HEARTBEAT_MS);
     let milliseconds = |text: &str| text.parse().ok().map(Duration::from_millis);
     match beat.split_once(',').and_then(|(every, silence)| Some((milliseconds(every)?, milliseconds(silence)?))) {

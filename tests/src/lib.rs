@@ -16,7 +16,7 @@ use netabase::testing::Cluster;
 pub use netabase::testing::Random;
 use netabase::{Netabase, Schema};
 pub use note::{Note, NoteV2, StoredNote};
-pub use processes::{Processes, VERSION, cpu_time_of_this_thread};
+pub use processes::{Processes, Program, VERSION, cpu_time_of_this_thread};
 
 /// The kind of handle that a test uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

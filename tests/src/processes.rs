@@ -8,6 +8,7 @@ mod acknowledged;
 mod dht;
 mod freezer;
 mod private;
+mod programs;
 mod usage;
 
 use std::collections::BTreeSet;
@@ -23,7 +24,9 @@ use std::time::{Duration, Instant};
 use netabase::Identity;
 
 use self::acknowledged::Acknowledged;
+pub use self::programs::Program;
 pub use self::usage::cpu_time_of_this_thread;
+use crate::host::LATER_LEVELS;
 use crate::{Host, TestError, words};
 
 /// The longest time that a node may need for an answer.
@@ -47,7 +50,8 @@ fn failed(what: impl std::fmt::Display) -> TestError {
 /// A cluster of node processes.
 #[derive(Debug)]
 pub struct Processes {
-    binary: PathBuf,
+    /// The program of all nodes that have none of their own.
+    program: Program,
     test_nodes: Vec<TestNode>,
     acknowledged: Arc<Mutex<Acknowledged>>,
 }
@@ -61,6 +65,7 @@ struct TestNode {
     told: Vec<String>,
     /// The latest version of the notes that its program supports.
     version: u8,
+    program: Option<Program>,
     running: Option<RunningProcess>,
 }
 
@@ -68,7 +73,7 @@ impl TestNode {
     fn new(dir: PathBuf, host: Host) -> Result<Self, TestError> {
         std::fs::create_dir_all(&dir).map_err(failed)?;
         let peer = Identity::load_or_create(&dir).map_err(failed)?.peer_id().to_string();
-        Ok(TestNode { dir, host, peer, told: Vec::new(), version: 1, running: None })
+        Ok(TestNode { dir, host, peer, told: Vec::new(), version: 1, program: None, running: None })
     }
 }
 
@@ -105,7 +110,7 @@ impl Processes {
     fn new(binary: &Path, dir: &Path, hosts: Vec<Host>) -> Result<Self, TestError> {
         let test_node = |(node, host)| TestNode::new(dir.join(format!("node-{node}")), host);
         let test_nodes = hosts.into_iter().enumerate().map(test_node).collect::<Result<Vec<_>, _>>()?;
-        Ok(Processes { binary: binary.to_owned(), test_nodes, acknowledged: Arc::default() })
+        Ok(Processes { program: Program::at(binary), test_nodes, acknowledged: Arc::default() })
     }
 
     /// Starts all nodes that do not run, and waits until they have started.
@@ -172,9 +177,11 @@ impl Processes {
         }
         let test_node = &self.test_nodes[node];
         let stderr = File::options().create(true).append(true).open(test_node.dir.join(STDERR_FILE)).map_err(failed)?;
+        let program = test_node.program.as_ref().unwrap_or(&self.program);
         let mut child = test_node
             .host
-            .command(&self.binary)
+            .command(&program.binary)
+            .env(LATER_LEVELS, program.later_levels.to_string())
             .env(VERSION, test_node.version.to_string())
             .env("RUST_LOG", std::env::var("RUST_LOG").unwrap_or_else(|_| "netabase=info".into()))
             .arg(&test_node.dir)

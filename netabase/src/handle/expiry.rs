@@ -133,7 +133,7 @@ async fn a_fast_clock_hides_records_from_its_own_handle_only() {
 /// The writes arrive after the expiry, and before the leader has removed the records.
 #[test]
 fn a_write_waits_for_the_removal_of_expired_records() {
-    isolated("handle::expiry::a_write_waits_for_the_removal_of_expired_records", async || {
+    isolated(async || {
         let cluster = three_nodes().await;
         let db = cluster.node((cluster.leader().await.unwrap() + 1) % 3);
         let client = cluster.client().await.unwrap();
@@ -178,7 +178,7 @@ async fn current_ids(db: &Netabase<Login>) -> Result<Vec<u64>> {
 /// Without a leader, nothing is removed. The member still hides expired records from the client.
 #[test]
 fn clients_do_not_read_expired_records_without_a_leader() {
-    isolated("handle::expiry::clients_do_not_read_expired_records_without_a_leader", async || {
+    isolated(async || {
         let mut cluster = three_nodes().await;
         let db = cluster.node(0);
         for id in 0..4 {
@@ -216,7 +216,7 @@ fn clients_do_not_read_expired_records_without_a_leader() {
 /// A page ends after 4,096 hidden records, even if it is empty.
 #[test]
 fn records_after_thousands_of_expired_ones_are_found() {
-    isolated("handle::expiry::records_after_thousands_of_expired_ones_are_found", async || {
+    isolated(async || {
         let mut cluster = three_nodes().await;
         let db = cluster.node(0);
         db.put_records((0..11_000).map(|id| login(id, hour()))).await.unwrap();

@@ -230,7 +230,8 @@ impl Machine {
                                     expire(rules, &mut draft, *now_ms, round, RemovalLimits::PER_ROUND)
                                         .map(|removed| Ok(Applied { round, existed: removed > 0 }))
                                 }
-                                Action::Upgrade(RecordId::LEVEL) | Action::UpgradeAt { record: RecordId::LEVEL, .. } => {
+                                Action::Upgrade(RecordId::LEVEL)
+                                | Action::UpgradeAt { record: RecordId::LEVEL, .. } => {
                                     level::activate(self.level, &self.roster, &mut self.versions, &mut draft)
                                         .map(|()| Ok(Applied { round, existed: false }))
                                 }

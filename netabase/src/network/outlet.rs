@@ -55,7 +55,12 @@ enum State<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
-    pub(super) fn new(channel: Channel, payload_bytes_max: usize, queue: mpsc::Receiver<Outgoing>, level: PeerLevel) -> Self {
+    pub(super) fn new(
+        channel: Channel,
+        payload_bytes_max: usize,
+        queue: mpsc::Receiver<Outgoing>,
+        level: PeerLevel,
+    ) -> Self {
         Outlet { channel, payload_bytes_max, queue, state: State::Closed, awaited: AwaitedAnswers::default(), level }
     }
 

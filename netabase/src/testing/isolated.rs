@@ -1,29 +1,16 @@
-//! Runs tests in processes of their own: tests that measure memory or count panics, and tests that change the clock of the
-//! whole process.
+//! Runs tests of nodes alone in a process, which then can measure its memory, count panics, and change its clock.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 
-const MARK: &str = "NETABASE_ISOLATED_TEST";
-/// The tests run one at a time: on a busy machine, late heartbeats would depose leaders.
-static TURN: Mutex<()> = Mutex::new(());
+use super::own_process::in_own_process;
+
 static PANICS: AtomicUsize = AtomicUsize::new(0);
 
-/// Runs the test with this path, such as `module::tests::name`, alone in a new process.
-pub(crate) fn isolated<F: Future<Output = ()>>(path: &str, test: impl FnOnce() -> F) {
-    if std::env::var_os(MARK).is_some() {
-        return run(test());
+/// Runs the calling test alone in a new process.
+pub(crate) fn isolated<F: Future<Output = ()>>(test: impl FnOnce() -> F) {
+    if in_own_process() {
+        run(test());
     }
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let output = Command::new(std::env::current_exe().expect("a test has an executable"))
-        .args(["--exact", path, "--nocapture", "--test-threads=1"])
-        .env(MARK, "1")
-        .output()
-        .expect("a test can start itself");
-    let told = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    println!("{told}");
-    assert!(output.status.success() && told.contains("1 passed"), "{path} failed, see above");
 }
 
 fn run(test: impl Future<Output = ()>) {

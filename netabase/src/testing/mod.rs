@@ -32,6 +32,8 @@ pub mod hostile;
 #[cfg(all(test, feature = "paxos"))]
 pub(crate) mod isolated;
 pub mod linearize;
+#[cfg(feature = "paxos")]
+mod own_process;
 mod random;
 #[cfg(feature = "paxos")]
 mod volume;
@@ -39,6 +41,9 @@ mod volume;
 #[cfg(feature = "paxos")]
 pub use cluster::{Cluster, DirectoryCopy, Setup};
 pub use disk::{ForgetfulDisk, Unsynced};
+#[cfg(feature = "paxos")]
+#[doc(hidden)]
+pub use own_process::in_own_process;
 pub use random::Random;
 #[cfg(any(all(test, feature = "paxos"), feature = "fuzzing"))]
 pub(crate) use volume::Disks;

@@ -1,6 +1,7 @@
 //! The writes that the nodes of a test acknowledged, and the longest time without an acknowledgement.
 
 use std::collections::BTreeSet;
+use std::ops::RangeBounds;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
@@ -43,8 +44,17 @@ impl Processes {
     /// # Errors
     /// If that takes too long.
     pub fn wait_for_writes(&self, more: usize) -> Result<(), TestError> {
-        let (goal, deadline) = (self.acknowledged_count() + more, Instant::now() + ANSWER_TIMEOUT);
-        while self.acknowledged_count() < goal {
+        self.wait_for_writes_of(.., more)
+    }
+
+    /// Does the same as [`Processes::wait_for_writes`], but counts only writes with these ids.
+    ///
+    /// # Errors
+    /// If that takes too long.
+    pub fn wait_for_writes_of(&self, ids: impl RangeBounds<u64> + Clone, more: usize) -> Result<(), TestError> {
+        let count = || self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).ids.range(ids.clone()).count();
+        let (goal, deadline) = (count() + more, Instant::now() + ANSWER_TIMEOUT);
+        while count() < goal {
             if Instant::now() > deadline {
                 return Err(failed("the nodes do not acknowledge enough writes"));
             }

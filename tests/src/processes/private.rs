@@ -49,17 +49,31 @@ impl Processes {
     pub fn wait_for(&mut self, question: &str, expected: &str) -> Result<Duration, TestError> {
         let start = Instant::now();
         for node in (0..self.len()).filter(|node| self.test_nodes[*node].running.is_some()).collect::<Vec<_>>() {
-            loop {
-                let answer = self.ask(node, question)?;
-                if answer == expected {
-                    break;
-                }
-                if start.elapsed() > TIMEOUT {
-                    return Err(failed(format!("node {node}: {question}: {answer} instead of {expected}")));
-                }
-                std::thread::sleep(Duration::from_millis(5));
-            }
+            self.wait_for_answer(node, question, |answer| answer == expected)?;
         }
         Ok(start.elapsed())
+    }
+
+    /// Asks a node until its answer is as expected.
+    ///
+    /// # Errors
+    /// If the node does not give such an answer in time.
+    pub fn wait_for_answer(
+        &mut self,
+        node: usize,
+        question: &str,
+        is_expected: impl Fn(&str) -> bool,
+    ) -> Result<(), TestError> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let answer = self.ask(node, question)?;
+            if is_expected(&answer) {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(failed(format!("node {node} still answers `{question}` with `{answer}`")));
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
     }
 }

@@ -15,8 +15,13 @@ use crate::schema::RecordId;
 pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
     let welcome = client.greet().await?;
     let nodes: Vec<PeerId> = welcome.members.iter().map(|(peer, _)| *peer).collect();
-    let member =
-        |(peer_id, role)| MemberStatus { peer_id, role, connected: client.is_connected(peer_id), applied_round: None, protocol_level: None };
+    let member = |(peer_id, role)| MemberStatus {
+        peer_id,
+        role,
+        connected: client.is_connected(peer_id),
+        applied_round: None,
+        protocol_level: None,
+    };
     Ok(Status {
         peer_id: client.peer_id,
         cluster: client.target.cluster.to_string(),

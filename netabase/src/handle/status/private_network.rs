@@ -11,8 +11,12 @@ use crate::node::PrivateNode;
 /// Returns the nodes with which this one exchanges eventually consistent records.
 pub(super) fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<Vec<PeerStatus>> {
     let missing_writes = exchanged.missing_writes(network)?.into_iter();
-    let status =
-        |(peer_id, missing_writes)| PeerStatus { peer_id, connected: network.is_connected(peer_id), missing_writes, protocol_level: network.level_with(peer_id).map(Level::number) };
+    let status = |(peer_id, missing_writes)| PeerStatus {
+        peer_id,
+        connected: network.is_connected(peer_id),
+        missing_writes,
+        protocol_level: network.level_with(peer_id).map(Level::number),
+    };
     Ok(missing_writes.map(status).collect())
 }
 

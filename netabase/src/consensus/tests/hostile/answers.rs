@@ -108,7 +108,7 @@ async fn assert_election_despite(
 
 #[test]
 fn lies_to_a_prepare_do_not_decide_an_election() {
-    isolated("consensus::tests::hostile::answers::lies_to_a_prepare_do_not_decide_an_election", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, lie) in LIES {
             assert_election_despite(
@@ -131,7 +131,7 @@ fn lies_to_a_prepare_do_not_decide_an_election() {
 
 #[test]
 fn lies_to_a_proposal_do_not_delay_a_write() {
-    isolated("consensus::tests::hostile::answers::lies_to_a_proposal_do_not_delay_a_write", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, lie) in LIES {
             assert_election_despite(&mut cluster, &format!("to a proposal: {what}"), |credentials, request| {
@@ -148,7 +148,7 @@ fn lies_to_a_proposal_do_not_delay_a_write() {
 
 #[test]
 fn lies_to_a_commit_have_no_effect() {
-    isolated("consensus::tests::hostile::answers::lies_to_a_commit_have_no_effect", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, lie) in LIES {
             assert_election_despite(
@@ -173,7 +173,7 @@ fn lies_to_a_commit_have_no_effect() {
 /// without this voter.
 #[test]
 fn votes_from_another_incarnation_do_not_count() {
-    isolated("consensus::tests::hostile::answers::votes_from_another_incarnation_do_not_count", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         cluster.voter.answer_with(|credentials, asked| {
             let NodeRequest::Paxos(request) = asked else { return None };
@@ -197,7 +197,7 @@ fn votes_from_another_incarnation_do_not_count() {
 /// other in its promise.
 #[test]
 fn contradicting_promises_do_not_stop_a_candidate() {
-    isolated("consensus::tests::hostile::answers::contradicting_promises_do_not_stop_a_candidate", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for _ in 0..3 {
             let first = cluster.settled_round().await + 1;

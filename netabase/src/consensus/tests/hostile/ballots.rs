@@ -23,7 +23,7 @@ fn all_requests(round: u64, ballot: u64) -> [(&'static str, PaxosRequest); 4] {
 
 #[test]
 fn invalid_ballots_are_not_answered() {
-    isolated("consensus::tests::hostile::ballots::invalid_ballots_are_not_answered", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let credentials = std::sync::Arc::clone(&cluster.voter.credentials);
         for (whose, ballot) in [
@@ -54,7 +54,7 @@ fn invalid_ballots_are_not_answered() {
 /// two could never elect each other again.
 #[test]
 fn ballots_sent_to_one_node_do_not_block_elections() {
-    isolated("consensus::tests::hostile::ballots::ballots_sent_to_one_node_do_not_block_elections", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for place in [0, 1, 0] {
             let mut ballot = cluster.voter.credentials.seen();
@@ -71,7 +71,7 @@ fn ballots_sent_to_one_node_do_not_block_elections() {
 
 #[test]
 fn valid_ballots_cost_only_an_election() {
-    isolated("consensus::tests::hostile::ballots::valid_ballots_cost_only_an_election", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for ahead in [1, 16, 17, 64] {
             cluster.voter.depose(cluster.applied().await + ahead).await;

@@ -13,7 +13,7 @@ use crate::testing::isolated::isolated;
 
 #[test]
 fn undecodable_bytes_are_refused_on_every_channel() {
-    isolated("consensus::tests::hostile::floods::undecodable_bytes_are_refused_on_every_channel", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let mut pattern = 1_u32;
         let noise: Vec<u8> = std::iter::repeat_with(|| {
@@ -47,7 +47,7 @@ fn put(session: SessionId, value_bytes: usize) -> Bytes {
 
 #[test]
 fn invalid_forwarded_commands_are_refused() {
-    isolated("consensus::tests::hostile::floods::invalid_forwarded_commands_are_refused", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let session = SessionId { round: u64::MAX, position: u32::MAX };
         let fits = entry_bytes_max(1 << 20);
@@ -88,7 +88,7 @@ fn exactly(session: SessionId, bytes: usize) -> Bytes {
 
 #[test]
 fn a_flood_of_forwarded_commands_does_not_stop_writes() {
-    isolated("consensus::tests::hostile::floods::a_flood_of_forwarded_commands_does_not_stop_writes", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let commands = vec![put(SessionId { round: 1, position: 0 }, 10); COMMANDS_MAX];
         let payload = cluster.voter.credentials.wrap(ForwardRequest::Commands(commands)).encode().unwrap();
@@ -102,7 +102,7 @@ fn a_flood_of_forwarded_commands_does_not_stop_writes() {
 
 #[test]
 fn impossible_catch_up_requests_and_answers_do_no_harm() {
-    isolated("consensus::tests::hostile::floods::impossible_catch_up_requests_and_answers_do_no_harm", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for (from, bytes_max) in [(0, 0), (0, u64::MAX), (u64::MAX, u64::MAX), (u64::MAX / 2, 1), (1, u64::MAX), (1, 0)]
         {

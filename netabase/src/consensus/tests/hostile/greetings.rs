@@ -31,7 +31,7 @@ fn greeting(credentials: &FounderCredentials, change: Change) -> Greeting {
 
 #[test]
 fn invalid_greetings_change_nothing() {
-    isolated("consensus::tests::hostile::greetings::invalid_greetings_change_nothing", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, change) in CHANGES {
             let said = Box::new(greeting(&cluster.voter.credentials, *change));
@@ -61,7 +61,7 @@ fn invalid_greetings_change_nothing() {
 /// A node ignores even a voter until that voter has greeted it.
 #[test]
 fn a_voter_is_ignored_until_it_has_greeted() {
-    isolated("consensus::tests::hostile::greetings::a_voter_is_ignored_until_it_has_greeted", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let said = Box::new(greeting(&cluster.voter.credentials, |greeting| greeting.cluster.0[0] ^= 1));
         cluster.voter.answer_with(|_, asked| matches!(asked, NodeRequest::Greeting).then_some(HostileAnswer::NoAnswer));

@@ -15,7 +15,7 @@ const ABSURD: [u64; 4] = [10_000_000, u64::MAX / 2 - 1, u64::MAX - 1, u64::MAX];
 
 #[test]
 fn heartbeats_with_impossible_numbers_change_nothing() {
-    isolated("consensus::tests::hostile::pulses::heartbeats_with_impossible_numbers_change_nothing", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for number in ABSURD {
             for ballot in [
@@ -48,7 +48,7 @@ fn heartbeats_with_impossible_numbers_change_nothing() {
 /// the true leader again.
 #[test]
 fn a_false_leader_with_one_heartbeat_is_forgotten() {
-    isolated("consensus::tests::hostile::pulses::a_false_leader_with_one_heartbeat_is_forgotten", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         // It claims to have a leader, so it does not support new campaigns.
         cluster.voter.answer_with(|credentials, asked| match asked {
@@ -73,7 +73,7 @@ fn a_false_leader_with_one_heartbeat_is_forgotten() {
 /// Once it stops, the nodes follow the true leader again.
 #[test]
 fn a_false_leader_is_forgotten_when_it_stops() {
-    isolated("consensus::tests::hostile::pulses::a_false_leader_is_forgotten_when_it_stops", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         type Answer = fn(&FounderCredentials) -> HostileAnswer;
         let answers: [(&str, Answer); 5] = [
@@ -118,7 +118,7 @@ fn a_false_leader_is_forgotten_when_it_stops() {
 
 #[test]
 fn answers_with_impossible_numbers_change_nothing() {
-    isolated("consensus::tests::hostile::pulses::answers_with_impossible_numbers_change_nothing", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for number in ABSURD {
             for promised in [number, 0, 1] {
@@ -153,7 +153,7 @@ fn answers_with_impossible_numbers_change_nothing() {
 /// sometimes, but not after every heartbeat.
 #[test]
 fn a_voter_that_always_objects_rarely_deposes_the_leader() {
-    isolated("consensus::tests::hostile::pulses::a_voter_that_always_objects_rarely_deposes_the_leader", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         cluster.voter.answer_with(|credentials, asked| match asked {
             NodeRequest::HeartbeatMessage(HeartbeatRequest::Heartbeat { ballot, .. }) => {
@@ -182,7 +182,7 @@ fn a_voter_that_always_objects_rarely_deposes_the_leader() {
 
 #[test]
 fn answers_of_the_wrong_kind_are_ignored() {
-    isolated("consensus::tests::hostile::pulses::answers_of_the_wrong_kind_are_ignored", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         cluster.voter.answer_with(|credentials, asked| match asked {
             NodeRequest::HeartbeatMessage(HeartbeatRequest::Heartbeat { .. }) => {
@@ -213,7 +213,7 @@ fn answers_of_the_wrong_kind_are_ignored() {
 
 #[test]
 fn a_flood_of_pre_vote_requests_does_not_stop_writes() {
-    isolated("consensus::tests::hostile::pulses::a_flood_of_pre_vote_requests_does_not_stop_writes", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let question = cluster.voter.credentials.pulse(HeartbeatRequest::PreVote);
         for peer in cluster.peers() {

@@ -17,7 +17,7 @@ fn entry(n: u64, body: Vec<u8>) -> Entry {
 
 #[test]
 fn messages_for_far_rounds_are_discarded() {
-    isolated("consensus::tests::hostile::rounds::messages_for_far_rounds_are_discarded", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let body = vec![1; 200 << 10];
         for far in [ROUNDS_AHEAD + 100, 10_000_000, u64::MAX / 2, u64::MAX - 1_000_000] {
@@ -64,7 +64,7 @@ fn messages_for_far_rounds_are_discarded() {
 /// An elected voter may propose entries for a limited number of rounds only. The next leader closes these rounds.
 #[test]
 fn open_rounds_are_closed_by_the_next_leader() {
-    isolated("consensus::tests::hostile::rounds::open_rounds_are_closed_by_the_next_leader", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, body) in [
             ("an undecodable batch", b"\xffnonsense".to_vec()),
@@ -91,7 +91,7 @@ fn open_rounds_are_closed_by_the_next_leader() {
 
 #[test]
 fn oversized_entries_and_unknown_commits_are_refused() {
-    isolated("consensus::tests::hostile::rounds::oversized_entries_and_unknown_commits_are_refused", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         let first = cluster.applied().await + 1;
         cluster.voter.depose(first).await;
@@ -120,7 +120,7 @@ fn oversized_entries_and_unknown_commits_are_refused() {
 /// them.
 #[test]
 fn a_false_commit_is_applied_without_harm() {
-    isolated("consensus::tests::hostile::rounds::a_false_commit_is_applied_without_harm", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         for body in [b"\xffnonsense".to_vec(), Vec::new(), b"\x01".to_vec()] {
             // No round may be open here: the honest nodes could choose another entry for it, and their states would

@@ -114,7 +114,7 @@ async fn strangers_over(cluster: &mut AttackedCluster, protocols: &str) {
 
 #[test]
 fn strangers_over_tcp_are_refused() {
-    isolated("consensus::tests::hostile::strangers::strangers_over_tcp_are_refused", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         strangers_over(&mut cluster, "ip4/tcp").await;
         cluster.end().await;
@@ -123,7 +123,7 @@ fn strangers_over_tcp_are_refused() {
 
 #[test]
 fn strangers_over_websocket_are_refused() {
-    isolated("consensus::tests::hostile::strangers::strangers_over_websocket_are_refused", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         strangers_over(&mut cluster, "ip4/tcp/ws").await;
         cluster.end().await;
@@ -132,7 +132,7 @@ fn strangers_over_websocket_are_refused() {
 
 #[test]
 fn strangers_over_quic_are_refused() {
-    isolated("consensus::tests::hostile::strangers::strangers_over_quic_are_refused", async || {
+    isolated(async || {
         let mut cluster = AttackedCluster::start().await;
         strangers_over(&mut cluster, "ip4/udp/quic-v1").await;
         cluster.end().await;

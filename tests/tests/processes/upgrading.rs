@@ -1,7 +1,6 @@
 //! The nodes of a running cluster are upgraded one after the other to a program with a later version of the record
 //! type.
 
-#[path = "upgrading/attributes.rs"]
 mod attributes;
 
 use std::path::Path;

@@ -3,11 +3,8 @@
 //! published there (`discovery/published.rs`).
 #![cfg(target_os = "linux")]
 
-#[path = "discovery/global.rs"]
 mod global;
-#[path = "discovery/published.rs"]
 mod published;
-#[path = "discovery/strangers.rs"]
 mod strangers;
 
 use std::path::Path;

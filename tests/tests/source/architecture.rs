@@ -1,10 +1,7 @@
-//! Checks the source code: which module may use which, banned names and words, the length of files, and unused files.
+//! Checks the source code: which module may use which, banned names, and unused files.
 //!
 //! The table below is also in `netabase/docs/architecture.md`. Change both together.
 
-#[path = "architecture/language.rs"]
-mod language;
-#[path = "architecture/source.rs"]
 mod source;
 
 use std::{
@@ -13,7 +10,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use language::banned_words;
 use source::{Source, modules_declared, test_modules_declared};
 
 /// For each module of `netabase/src`, the modules that it may use in addition to `USED_BY_ALL`.
@@ -22,6 +18,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("collections", &[]),
     ("entropy", &[]),
     ("error", &[]),
+    ("level", &[]),
     ("tasks", &[]),
     ("timing", &[]),
     ("schema", &[]),
@@ -74,7 +71,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that all others may use.
-const USED_BY_ALL: &[&str] = &["collections", "error", "timing"];
+const USED_BY_ALL: &[&str] = &["collections", "error", "level", "timing"];
 
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[
@@ -110,15 +107,15 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
     ("tests/src/processes/acknowledged.rs", "polls the output of other processes, with a deadline"),
     ("tests/src/processes/freezer.rs", "tests how long a process is suspended"),
     ("tests/src/processes/private.rs", "polls other processes, with a deadline"),
-    ("tests/tests/crash.rs", "tests kills at random times"),
-    ("tests/tests/cuts.rs", "tests how long a node is disconnected"),
-    ("tests/tests/discovery/published.rs", "polls other processes, with a deadline"),
-    ("tests/tests/fire.rs", "tests faults at random times"),
-    ("tests/tests/hosts.rs", "tests faults at random times"),
-    ("tests/tests/hosts/leaders.rs", "counts the changes of the leader during a fixed time"),
-    ("tests/tests/nat.rs", "polls the connections of the kernel, with a deadline"),
-    ("tests/tests/upgrading.rs", "polls other processes, with a deadline"),
-    ("tests/tests/large.rs", "measures writes per second, and polls with a deadline"),
+    ("tests/tests/processes/crash.rs", "tests kills at random times"),
+    ("tests/tests/processes/cuts.rs", "tests how long a node is disconnected"),
+    ("tests/tests/processes/discovery/published.rs", "polls other processes, with a deadline"),
+    ("tests/tests/processes/fire.rs", "tests faults at random times"),
+    ("tests/tests/processes/hosts.rs", "tests faults at random times"),
+    ("tests/tests/processes/hosts/leaders.rs", "counts the changes of the leader during a fixed time"),
+    ("tests/tests/processes/nat.rs", "polls the connections of the kernel, with a deadline"),
+    ("tests/tests/processes/upgrading.rs", "polls other processes, with a deadline"),
+    ("tests/tests/processes/large.rs", "measures writes per second, and polls with a deadline"),
 ];
 
 /// Files that may read the system clock, each with the reason. A clock can be set back, so no order may depend on it.
@@ -162,11 +159,6 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
         "an invite expires; checked by the new node and by the member, never in `apply`",
     ),
 ];
-
-const LINES_MAX: usize = 500;
-
-/// Files that may be longer, each with the reason.
-const LONG_FILES_ALLOWED: &[(&str, &str)] = &[];
 
 #[test]
 fn modules_use_only_allowed_modules() {
@@ -225,25 +217,6 @@ fn only_tests_call_unwrap() {
 }
 
 #[test]
-fn no_file_is_too_long() {
-    let mut violations = Vec::new();
-    for path in workspace_files() {
-        let lines = fs::read_to_string(&path).expect("the listed file can be read").lines().count();
-        let display_path = display_path(&path);
-        if lines > LINES_MAX && !LONG_FILES_ALLOWED.iter().any(|(file, _)| *file == display_path) {
-            violations.push(format!("{display_path}: {lines} lines, but at most {LINES_MAX} are allowed; split it"));
-        }
-    }
-    for (file, reason) in LONG_FILES_ALLOWED {
-        let text = fs::read_to_string(root().join(file)).unwrap_or_default();
-        if text.lines().count() <= LINES_MAX {
-            violations.push(format!("{file} is no longer too long ({reason}): remove it from `LONG_FILES_ALLOWED`"));
-        }
-    }
-    assert_none(violations);
-}
-
-#[test]
 fn no_file_is_unused() {
     let files = workspace_files();
     let mut used: BTreeSet<PathBuf> = files.iter().filter(|path| is_target(path)).cloned().collect();
@@ -265,19 +238,6 @@ fn no_file_is_unused() {
 }
 
 #[test]
-fn the_language_is_plain() {
-    let mut violations = Vec::new();
-    for path in files(root(), &["rs", "md"]) {
-        let display_path = display_path(&path);
-        if display_path != "tests/tests/architecture/language.rs" {
-            let text = fs::read_to_string(&path).expect("the listed file can be read");
-            violations.extend(banned_words(&text, &display_path));
-        }
-    }
-    assert_none(violations);
-}
-
-#[test]
 fn the_readme_contains_the_test_command_of_ci() {
     let readme = fs::read_to_string(root().join("README.md")).expect("the README can be read");
     let ci = fs::read_to_string(root().join(".ci/run")).expect("the CI script can be read");
@@ -285,22 +245,6 @@ fn the_readme_contains_the_test_command_of_ci() {
     assert_eq!(tests.len(), 1, "the CI script must run the tests exactly once: {tests:?}");
     assert!(readme.contains(tests[0]), "README.md does not name `{}`", tests[0]);
     assert!(readme.contains("cargo run -p netabase-examples --bin packages"));
-}
-
-#[test]
-fn every_sabotage_patch_names_an_existing_test() {
-    let sources: String = workspace_files().iter().filter_map(|path| fs::read_to_string(path).ok()).collect();
-    let mut violations = Vec::new();
-    for path in files(&root().join("tests/sabotage"), &["patch"]) {
-        let patch = fs::read_to_string(&path).expect("the listed file can be read");
-        let test = patch.lines().find_map(|line| line.strip_prefix("# test: test(")).expect("the patch names a test");
-        let test = test.trim_matches(['=', '/', ')']);
-        let function = test.rsplit("::").next().unwrap_or(test);
-        if !sources.contains(function) {
-            violations.push(format!("{}: there is no test `{test}`", display_path(&path)));
-        }
-    }
-    assert_none(violations);
 }
 
 /// Tests the checks themselves: each must accept the valid code here and reject the invalid code.

@@ -3,7 +3,6 @@
 //!
 //! The tests check the memory and only print the speed of the honest writers.
 
-#[path = "hostile/attacked_cluster.rs"]
 mod attacked_cluster;
 
 use std::time::Duration;

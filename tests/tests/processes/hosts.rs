@@ -10,7 +10,6 @@
 //! `NETABASE_HOSTS_SECONDS` (20) sets the duration. `NETABASE_SEED` repeats a run.
 #![cfg(target_os = "linux")]
 
-#[path = "hosts/leaders.rs"]
 mod leaders;
 
 use std::path::Path;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use netabase::coordination::{Lock, Sequence};
 use netabase::prelude::*;
-use netabase::testing::{Cluster, skew_clock};
+use netabase::testing::{Cluster, in_own_process, skew_clock};
 use netabase::{Result, Tuning};
 use netabase_tests::{Note, Random, wait_until};
 use tokio::time::sleep;
@@ -17,9 +17,6 @@ const LEASE_MS: u64 = 400;
 const FAULTS: usize = 8;
 /// The runs mostly wait, so several share the machine, and also its clock.
 const PARALLEL_RUNS: u64 = 4;
-
-/// All tests of a process have the same clock.
-static CLOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 #[derive(NetabaseSchema)]
 enum Jobs {
@@ -39,7 +36,9 @@ struct History {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_holders_of_a_lock_never_both_write() -> Result<()> {
-    let _clock = CLOCK.lock().await;
+    if !in_own_process() {
+        return Ok(());
+    }
     let seeds = std::env::var("NETABASE_LOCK_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(4);
     let (first, _) = Random::from_environment();
     for first in (first..first + seeds).step_by(PARALLEL_RUNS as usize) {
@@ -119,7 +118,6 @@ async fn work(db: Netabase<Jobs>, mut random: Random, history: &Mutex<History>) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_stays_while_it_renews_and_stops_when_it_is_cut_off() -> Result<()> {
-    let _clock = CLOCK.lock().await;
     let mut cluster = Cluster::<Jobs>::start(3).await?;
     let (lease, other) = (Duration::from_secs(3), cluster.node(1));
     let guard = cluster.node(0).lock("leader", "first", lease).await?;

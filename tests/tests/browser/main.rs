@@ -3,19 +3,14 @@
 //! open in several tabs. `tests/browser` has the pages, and `tests/browser/run` builds them and runs these tests. It also tests the
 //! console.
 
-#[path = "browser/chromium.rs"]
 mod chromium;
-#[path = "browser/console.rs"]
 mod console;
-#[path = "browser/copy.rs"]
 mod copy;
-#[path = "../browser/src/memo.rs"]
+#[path = "../../browser/src/memo.rs"]
 pub mod memo;
-#[path = "browser/page_server.rs"]
 mod page_server;
-#[path = "../browser/src/records.rs"]
+#[path = "../../browser/src/records.rs"]
 mod records;
-#[path = "browser/tabs.rs"]
 mod tabs;
 
 use std::path::{Path, PathBuf};

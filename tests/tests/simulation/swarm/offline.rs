@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Random, keep_tombstones, skew_clock};
+use netabase::testing::{Cluster, Random, in_own_process, keep_tombstones, skew_clock};
 use netabase::{Counter, Netabase, NetabaseSchema, Record, Set};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
@@ -189,6 +189,9 @@ impl Load {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_are_written_offline_converge_for_every_seed() {
+    if !in_own_process() {
+        return;
+    }
     let seeds = std::env::var("NETABASE_OFFLINE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20);
     let (first, _) = Random::from_environment();
     keep_tombstones(TOMBSTONES_KEPT);

@@ -2,11 +2,8 @@
 //!
 //! The tests with `test_with_node_and_client!` check in other files that the handles of clients and nodes behave alike.
 
-#[path = "clients/copy.rs"]
 mod copy;
-#[path = "clients/eventual.rs"]
 mod eventual;
-#[path = "clients/rules.rs"]
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};

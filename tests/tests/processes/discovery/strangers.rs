@@ -3,7 +3,6 @@
 //!
 //! The test checks the memory of the node, and that writes continue. It only prints the speed of the writes, and the CPU time.
 
-#[path = "strangers/attack.rs"]
 mod attack;
 
 use std::time::{Duration, Instant};

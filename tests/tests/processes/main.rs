@@ -1,0 +1,15 @@
+//! Nodes as processes, which are killed, suspended, attacked, upgraded, and put on hosts with bad links.
+
+mod crash;
+mod cuts;
+mod discovery;
+mod disks;
+mod failover;
+mod fire;
+mod hostile;
+mod hosts;
+mod large;
+mod nat;
+mod net;
+mod releases;
+mod upgrading;
