@@ -96,8 +96,7 @@ impl NodeParts {
             return Err(Error::DataDirectory {
                 reason: format!(
                     "{reason}, and no other voter has a copy: start it once with `recover_alone(\"{}\")`, which keeps \
-                     the records \
-                     of its store and loses the writes of about the last second",
+                     the records of its store and loses the writes since the last flush of the store",
                     metadata.cluster()
                 ),
             });
