@@ -1,7 +1,7 @@
 //! The system clock: for timestamps in logs, and for the expiry of invites and records.
 //!
 //! Clocks differ between machines and may be set back, so nothing else may depend on them.
-//! `tests/tests/architecture.rs` lists the modules that may read the clock, and why.
+//! `tests/tests/source/architecture.rs` lists the modules that may read the clock, and why.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -20,7 +20,7 @@
 //! - Nothing that a peer sends causes a panic, and a refused row changes nothing.
 //! - Whether a row is refused does not depend on the record types of the program (`local_copy/unread.rs`).
 //!
-//! `tests/tests/sync_model.rs` checks the protocol in every order of messages.
+//! `tests/tests/simulation/sync_model.rs` checks the protocol in every order of messages.
 
 mod audit;
 mod committer;
