@@ -102,10 +102,6 @@ impl Machine {
         self.store.overlay_bytes()
     }
 
-    pub(crate) fn catalog(&self) -> &Catalog {
-        &self.catalog
-    }
-
     /// Returns the members as of the last applied round.
     pub(crate) fn roster(&self) -> &Arc<Roster> {
         &self.roster

@@ -62,29 +62,35 @@ async fn connections_and_leader_changes_are_reported() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
+/// The leader can change at any time, and a former leader reports nothing. So the test looks for the leader before each status.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_reports_the_progress_of_all_members() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
-    let leader = cluster.leader().await?;
-    cluster.node(leader).put_record(Note::of(1)).await?;
+    let first = cluster.leader().await?; // PROBE
+    cluster.node(0).put_record(Note::of(1)).await?;
     let hash = cluster.converged().await?;
     let known = async {
         loop {
+            let leader = cluster.leader().await?;
             let status = cluster.node(leader).status().await?;
+            if leader != first {
+                println!("PROBE changed");
+            }
             let there = |at: Option<u64>| at.is_some_and(|round| round >= hash.round);
             if status.members.iter().all(|member| member.connected && there(member.applied_round)) {
-                return Ok::<_, Error>(());
+                return Ok::<_, Error>(leader);
             }
             // Without a pause, this loop would take the time of the nodes.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, known).await.expect("the leader receives the progress of all members")?;
-    let follower = cluster.node((leader + 1) % 3);
-    for member in follower.status().await?.members {
+    let leader =
+        tokio::time::timeout(DEADLINE, known).await.expect("the leader receives the progress of all members")?;
+    let follower = cluster.node((leader + 1) % 3).status().await?;
+    for member in follower.members {
         assert_eq!(
             member.applied_round.is_some(),
-            member.peer_id == follower.peer_id(),
+            member.peer_id == follower.peer_id,
             "a follower has only its own progress"
         );
     }

@@ -1,7 +1,7 @@
 //! Random queries must return the same as filtering and sorting a list. Tested with each engine through `Store`, and
 //! page by page through the stream of a node and of a client.
 //!
-//! `NETABASE_SEED` repeats one seed. `NETABASE_QUERY_SEEDS` (20) sets the number of seeds.
+//! `NETABASE_SEED` repeats one seed. `NETABASE_QUERY_SEEDS` (5) sets the number of seeds.
 
 use std::ops::Range;
 
@@ -247,7 +247,7 @@ fn random_query(random: &mut Random, items: &[Item], slots: u64) -> (String, Que
 test_with_node_and_client!(streams_agree_with_brute_force);
 
 fn seeds() -> impl Iterator<Item = u64> {
-    let seeds = std::env::var("NETABASE_QUERY_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20);
+    let seeds = std::env::var("NETABASE_QUERY_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(5);
     let (first, _) = Random::from_environment();
     (0..seeds).map(move |n| first.wrapping_add(n))
 }

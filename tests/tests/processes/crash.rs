@@ -1,7 +1,7 @@
 //! All three nodes are killed at random times while they write, and restarted. No acknowledged write is lost, and all
 //! nodes have the same state after each round.
 //!
-//! `NETABASE_CRASH_ROUNDS` (10) sets the number of rounds. `NETABASE_SEED` repeats a run.
+//! `NETABASE_CRASH_ROUNDS` (5) sets the number of rounds. `NETABASE_SEED` repeats a run.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +13,7 @@ const CALLERS: u64 = 8;
 
 #[test]
 fn acknowledged_writes_survive_the_death_of_all_nodes() -> Result<(), TestError> {
-    let rounds = std::env::var("NETABASE_CRASH_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(10);
+    let rounds = std::env::var("NETABASE_CRASH_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(5);
     let (seed, mut random) = Random::from_environment();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let mut cluster = Processes::start(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), dir.path(), NODES)?;

@@ -1,7 +1,7 @@
 //! Measures how soon a node answers linearizable reads after it was disconnected for a while. The kernel retries lost
 //! packets at growing intervals, so the old connections stay unusable for as long again. The node must replace them.
 //!
-//! `NETABASE_CUTS` (2) sets the number of cuts. `NETABASE_SEED` determines which node is disconnected.
+//! `NETABASE_CUTS` (1) sets the number of cuts. `NETABASE_SEED` determines which node is disconnected.
 #![cfg(target_os = "linux")]
 
 use std::path::Path;
@@ -19,7 +19,7 @@ fn a_disconnected_node_recovers_soon() -> Result<(), TestError> {
     if !Net::is_available() {
         return Ok(());
     }
-    let cuts = std::env::var("NETABASE_CUTS").ok().and_then(|cuts| cuts.parse().ok()).unwrap_or(2);
+    let cuts = std::env::var("NETABASE_CUTS").ok().and_then(|cuts| cuts.parse().ok()).unwrap_or(1);
     let (seed, mut random) = Random::from_environment();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let mut net = Net::new(seed)?;

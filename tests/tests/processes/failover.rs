@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use netabase::Netabase;
 use netabase::testing::{Cluster, Random};
-use netabase_tests::{Note, Processes, TestError};
+use netabase_tests::{Host, Note, Processes, TestError};
 use tokio::task::JoinSet;
 
 const NODES: usize = 3;
@@ -69,11 +69,24 @@ fn writes_continue_after_the_leader_was_shut_down() -> Result<(), TestError> {
     measure_failovers("stopped", |cluster, leader| cluster.stop(leader))
 }
 
-/// All nodes write as fast as possible, so that the machine is overloaded. There must be no election.
+/// Other programs can keep a leader from running for longer than the default election timeout, and an election is then right.
+/// With this timeout, only a leader that sends no heartbeats during writes loses its role.
 #[test]
 fn a_busy_leader_keeps_its_role() -> Result<(), TestError> {
+    let patient = |host: Host| host.heartbeat(Duration::from_millis(50), Duration::from_secs(2));
+    write_without_an_election(Host::on_loopback(NODES)?.into_iter().map(patient).collect())
+}
+
+#[test]
+#[ignore = "depends on real time: `.ci/long` runs it alone"]
+fn a_busy_leader_keeps_its_role_with_the_default_timeout() -> Result<(), TestError> {
+    write_without_an_election(Host::on_loopback(NODES)?)
+}
+
+/// All nodes write as fast as possible, so that the machine is overloaded. There must be no election.
+fn write_without_an_election(hosts: Vec<Host>) -> Result<(), TestError> {
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
-    let mut cluster = Processes::start(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), dir.path(), NODES)?;
+    let mut cluster = Processes::start_on(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), dir.path(), hosts)?;
     for node in 0..NODES {
         cluster.send(node, &format!("write {} {CALLERS}", node * 1_000_000_000))?;
     }

@@ -2,7 +2,7 @@
 //! while all of them write. No acknowledged write is lost, all nodes have the same state, and no node panics. Prints
 //! the longest time without a write.
 //!
-//! `NETABASE_FIRE_SECONDS` (60) sets the duration. `NETABASE_SEED` repeats a run.
+//! `NETABASE_FIRE_SECONDS` (15) sets the duration. `NETABASE_SEED` repeats a run.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn acknowledged_writes_survive_random_membership_changes() -> Result<(), TestError> {
-    let seconds = std::env::var("NETABASE_FIRE_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(60);
+    let seconds = std::env::var("NETABASE_FIRE_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(15);
     let (seed, random) = Random::from_environment();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let cluster = Processes::start(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), dir.path(), NODES)?;

@@ -30,7 +30,7 @@ async fn flood(stream: &mut Wire, frame: &[u8]) {
 #[test]
 fn a_stranger_that_sends_paxos_messages_is_refused() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
-    attacked_cluster.attack("a stranger that sends Paxos messages", async |address| {
+    attacked_cluster.attack("a stranger that sends Paxos messages", &["strangers"], async |address| {
         let stranger = Identity::generate();
         loop {
             if let Ok(peer) = Hostile::connect(&stranger, &address).await
@@ -41,22 +41,20 @@ fn a_stranger_that_sends_paxos_messages_is_refused() -> Result<(), TestError> {
             }
             pause().await;
         }
-    })?;
-    attacked_cluster.refused("strangers", 1)
+    })
 }
 
 /// On a fast machine, most of these connections are refused before the handshake.
 #[test]
 fn a_flood_of_strangers_is_refused() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
-    attacked_cluster.attack("2,000 connections of strangers", async |address| {
+    // The number of connections that are refused before the handshake depends on the machine. The test only prints it.
+    attacked_cluster.attack("2,000 connections of strangers", &["strangers"], async |address| {
         for _ in 0..2_000 {
             let _ = Hostile::connect(&Identity::generate(), &address).await;
         }
         std::future::pending().await
-    })?;
-    // The number of connections that are refused before the handshake depends on the machine. The test only prints it.
-    attacked_cluster.refused("strangers", 1)
+    })
 }
 
 #[test]
@@ -66,15 +64,14 @@ fn votes_of_a_removed_voter_are_ignored() -> Result<(), TestError> {
     // The credentials that the voter had as a member.
     let credentials = attacked_cluster.credentials(&voter_key)?;
     attacked_cluster.remove(&removed)?;
-    attacked_cluster.attack("a removed voter that still votes", async |address| {
+    attacked_cluster.attack("a removed voter that still votes", &["foreign"], async |address| {
         loop {
             if let Ok(peer) = Hostile::connect(&voter_key, &address).await {
                 let _ = vote(&peer, &credentials, credentials.epoch()).await;
             }
             pause().await;
         }
-    })?;
-    attacked_cluster.refused("foreign", 1)
+    })
 }
 
 /// Sends a greeting, then heartbeats and prepare requests in this epoch, until the connection is closed.
@@ -95,7 +92,7 @@ fn votes_of_another_epoch_are_ignored() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let (_, voter_key) = attacked_cluster.stop_voter()?;
     let credentials = attacked_cluster.credentials(&voter_key)?;
-    attacked_cluster.attack("a voter of a later and of an earlier epoch", async |address| {
+    attacked_cluster.attack("a voter of a later and of an earlier epoch", &["foreign"], async |address| {
         for epoch in [credentials.epoch() + 1_000, u64::MAX, credentials.epoch().wrapping_sub(1)].into_iter().cycle() {
             if let Ok(peer) = Hostile::connect(&voter_key, &address).await {
                 let voting = vote(&peer, &credentials, epoch);
@@ -103,8 +100,7 @@ fn votes_of_another_epoch_are_ignored() -> Result<(), TestError> {
             }
             pause().await;
         }
-    })?;
-    attacked_cluster.refused("foreign", 1)
+    })
 }
 
 #[test]
@@ -112,7 +108,7 @@ fn replayed_messages_change_nothing() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let (_, voter_key) = attacked_cluster.stop_voter()?;
     let credentials = attacked_cluster.credentials(&voter_key)?;
-    attacked_cluster.attack("messages of the leader, replayed to it", async |address| {
+    attacked_cluster.attack("messages of the leader, replayed to it", &["foreign"], async |address| {
         loop {
             let Ok(peer) = Hostile::connect(&voter_key, &address).await else { continue };
             let Ok(mut pulse) = peer.open(HEARTBEAT).await else { continue };
@@ -129,15 +125,14 @@ fn replayed_messages_change_nothing() -> Result<(), TestError> {
                 }
             }
         }
-    })?;
-    attacked_cluster.refused("foreign", 1)
+    })
 }
 
 #[test]
 fn a_client_that_uses_voter_protocols_is_disconnected() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let client = attacked_cluster.client()?;
-    attacked_cluster.attack("a client that uses voter protocols", async |address| {
+    attacked_cluster.attack("a client that uses voter protocols", &["not_allowed"], async |address| {
         for protocol in [PAXOS, FORWARD, HEARTBEAT].into_iter().cycle() {
             if let Ok(mut peer) = Hostile::connect(&client, &address).await
                 && let Ok(mut stream) = peer.open(protocol).await
@@ -147,26 +142,28 @@ fn a_client_that_uses_voter_protocols_is_disconnected() -> Result<(), TestError>
             }
             pause().await;
         }
-    })?;
-    attacked_cluster.refused("not_allowed", 1)
+    })
 }
 
 #[test]
 fn a_flood_of_invalid_requests_is_answered_and_blocks_no_writes() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let client = attacked_cluster.client()?;
-    attacked_cluster.attack("a client that sends invalid requests as fast as possible", async |address| {
-        let peer = Hostile::connect(&client, &address).await.expect("a client may connect");
-        let mut stream = peer.open(CLIENT).await.expect("a client may open its channel");
-        let requests = request(1, b"?").repeat(400);
-        while stream.send(&requests).await.is_ok() {
-            for _ in 0..400 {
-                stream.receive().await.expect("the node answers each request");
+    attacked_cluster.attack(
+        "a client that sends invalid requests as fast as possible",
+        &["malformed"],
+        async |address| {
+            let peer = Hostile::connect(&client, &address).await.expect("a client may connect");
+            let mut stream = peer.open(CLIENT).await.expect("a client may open its channel");
+            let requests = request(1, b"?").repeat(400);
+            while stream.send(&requests).await.is_ok() {
+                for _ in 0..400 {
+                    stream.receive().await.expect("the node answers each request");
+                }
             }
-        }
-        panic!("the node must not disconnect a client for its requests");
-    })?;
-    attacked_cluster.refused("malformed", 1)
+            panic!("the node must not disconnect a client for its requests");
+        },
+    )
 }
 
 /// The client requests megabytes per second on many connections and reads none of the answers.
@@ -176,7 +173,7 @@ fn a_client_that_never_reads_is_disconnected() -> Result<(), TestError> {
     attacked_cluster.fill(16 << 20)?;
     let client = attacked_cluster.client()?;
     attacked_cluster.last(Duration::from_secs(13));
-    attacked_cluster.attack("a client that never reads", async |address| {
+    attacked_cluster.attack("a client that never reads", &["connections", "slow_readers"], async |address| {
         let mut held = Vec::new();
         for _ in 0..20 {
             if let Ok(peer) = Hostile::connect(&client, &address).await
@@ -188,16 +185,14 @@ fn a_client_that_never_reads_is_disconnected() -> Result<(), TestError> {
             }
         }
         std::future::pending().await
-    })?;
-    attacked_cluster.refused("connections", 1)?;
-    attacked_cluster.refused("slow_readers", 1)
+    })
 }
 
 #[test]
 fn a_client_that_opens_too_many_streams_is_disconnected() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let client = attacked_cluster.client()?;
-    attacked_cluster.attack("10,000 streams", async |address| {
+    attacked_cluster.attack("10,000 streams", &["streams"], async |address| {
         let mut opened = 0;
         while opened < 10_000 {
             let Ok(peer) = Hostile::connect(&client, &address).await else {
@@ -221,15 +216,14 @@ fn a_client_that_opens_too_many_streams_is_disconnected() -> Result<(), TestErro
             }
         }
         std::future::pending().await
-    })?;
-    attacked_cluster.refused("streams", 1)
+    })
 }
 
 #[test]
 fn a_frame_above_the_limit_is_refused_before_it_is_received() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let client = attacked_cluster.client()?;
-    attacked_cluster.attack("a frame of 1 GiB, fast and slowly", async |address| {
+    attacked_cluster.attack("a frame of 1 GiB, fast and slowly", &["too_large"], async |address| {
         loop {
             let Ok(peer) = Hostile::connect(&client, &address).await else { continue };
             let Ok(mut stream) = peer.open(CLIENT).await else { continue };
@@ -248,6 +242,5 @@ fn a_frame_above_the_limit_is_refused_before_it_is_received() -> Result<(), Test
                 flood(&mut stream, &[1; 64 << 10]).await;
             }
         }
-    })?;
-    attacked_cluster.refused("too_large", 1)
+    })
 }

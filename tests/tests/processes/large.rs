@@ -41,6 +41,7 @@ fn mib(bytes: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn a_node_joins_a_large_store_during_writes() -> Result<(), TestError> {
     let size = setting("NETABASE_JOINER_MIB", 96);
     let dir = directory()?;
@@ -88,6 +89,7 @@ fn a_node_joins_a_large_store_during_writes() -> Result<(), TestError> {
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn nodes_with_many_rounds_restart_with_bounded_memory() -> Result<(), TestError> {
     let rounds = setting("NETABASE_RESTART_ROUNDS", 5_000);
     let dir = directory()?;

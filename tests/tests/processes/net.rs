@@ -66,6 +66,7 @@ impl Sockets {
 }
 
 #[test]
+#[ignore = "depends on real time: `.ci/long` runs it alone"]
 fn packets_are_delayed_as_configured() -> Result<(), TestError> {
     if !Net::is_available() {
         return Ok(());

@@ -83,7 +83,8 @@ fn upgrade_cluster(dir: &Path, old: &str, old_level: u8, new: &Program, new_leve
 
 /// Upgrades two of three devices. The first one relays between the others.
 fn upgrade_devices(dir: &Path, old: &str, old_level: u8, new: &Program, new_level: u8) -> Result<(), TestError> {
-    let (hosts, key) = (Host::on_loopback(NODES)?, NetworkKey::generate());
+    let key = NetworkKey::generate().map_err(|error| TestError(error.to_string()))?;
+    let hosts = Host::on_loopback(NODES)?;
     let mut load = Load::start(Processes::start_private_with_relay(Path::new(old), dir, hosts, &key)?)?;
     load.replace(0, new)?;
     load.replace(1, new)?;

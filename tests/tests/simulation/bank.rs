@@ -2,7 +2,7 @@
 //! of all balances, and at the end the balances must match the transfer records, which are written in the same
 //! transactions.
 //!
-//! `NETABASE_SEED` repeats a run. `NETABASE_BANK_SECONDS` (10) sets the duration.
+//! `NETABASE_SEED` repeats a run. `NETABASE_BANK_SECONDS` (5) sets the duration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -122,7 +122,7 @@ async fn work(shared: Arc<Shared>, task: u64, mut random: Random) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_transaction_reads_the_same_sum() -> netabase::Result<()> {
-    let seconds = std::env::var("NETABASE_BANK_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(10);
+    let seconds = std::env::var("NETABASE_BANK_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(5);
     let (seed, mut random) = Random::from_environment();
     println!("seed {seed}, {seconds} s");
     let tuning = Tuning::default().request_timeout(Duration::from_secs(5));

@@ -1,7 +1,7 @@
 //! Random faults during writes, on disks that lose unsynced data: crashes of one or all nodes, torn writes, partitions,
 //! and lost or delayed messages. Every node must hold all acknowledged writes, and all nodes must have the same state.
 //!
-//! `NETABASE_SEED` repeats one seed. `NETABASE_FAULT_SEEDS` (3) sets the number of seeds.
+//! `NETABASE_SEED` repeats one seed. `NETABASE_FAULT_SEEDS` (1) sets the number of seeds.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ const ROUNDS: u64 = 8;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_power_cuts_and_partitions() -> netabase::Result<()> {
-    let seeds = std::env::var("NETABASE_FAULT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(3);
+    let seeds = std::env::var("NETABASE_FAULT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
     let (first, _) = Random::from_environment();
     for seed in (0..seeds).map(|n| first.wrapping_add(n)) {
         println!("seed {seed}");

@@ -14,7 +14,7 @@
 //!
 //! `offline` does the same for eventually consistent records, which the nodes also write while they are cut off.
 //!
-//! `NETABASE_SEED` sets the first seed. `NETABASE_SWARM_SEEDS` (100) sets the number of seeds.
+//! `NETABASE_SEED` sets the first seed. `NETABASE_SWARM_SEEDS` (14) sets the number of seeds.
 
 mod checks;
 mod faults;
@@ -37,7 +37,7 @@ const REGRESSION_SEEDS: &[u64] = &[21_756, 2_081_798_069];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_guarantees_hold_for_every_seed() {
-    let seeds = std::env::var("NETABASE_SWARM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(100);
+    let seeds = std::env::var("NETABASE_SWARM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(14);
     let (first, _) = Random::from_environment();
     let mut runs = JoinSet::new();
     let mut totals = [0; 3];

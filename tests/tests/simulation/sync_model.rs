@@ -395,6 +395,7 @@ impl Model for Sync {
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn the_protocol_is_correct() {
     for (rules, writes_max, keys, disks_fail) in [
         (Rules::Correct, 2, 2, 0..3),

@@ -131,6 +131,7 @@ impl Bench {
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn compaction_keeps_the_file_below_about_twice_its_live_rows() {
     let small = Limits { file_bytes_min: 1 << 20, excess_factor: 2, chunk_bytes: 1 << 20, sync_bytes: 8 << 20 };
     let [filled, steady, _, emptied] = Bench::run(small);

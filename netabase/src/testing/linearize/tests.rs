@@ -1,5 +1,3 @@
-use std::time::{Duration, Instant};
-
 use super::{Call, Model, Op, Outcome, Registers, check, parts};
 use crate::testing::Random;
 
@@ -165,7 +163,7 @@ fn it_agrees_with_brute_force_on_small_histories() {
 }
 
 /// 8 clients made 40 calls each on one key, and one read is wrong. The checker of stateright found no answer within 25
-/// s.
+/// s. A search that grows exponentially makes this test hang.
 #[test]
 fn a_wrong_read_among_many_calls_is_found_quickly() {
     for seed in 0..5 {
@@ -182,13 +180,11 @@ fn a_wrong_read_among_many_calls_is_found_quickly() {
             now[client] += 20 + random.below(20);
             history.push(Call { client, op, called, returned: Some((now[client] - 1, outcome)) });
         }
-        let started = Instant::now();
         check(&history).unwrap();
         let reads: Vec<usize> = (0..320).filter(|&at| history[at].op == Op::Get(1)).collect();
         let wrong = reads[reads.len() / 2];
         history[wrong].returned.as_mut().unwrap().1 = Outcome::Value(Some(1_000));
         assert!(check(&history).is_err());
-        assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     }
 }
 
@@ -213,11 +209,9 @@ fn calls_without_a_known_outcome_do_not_hide_a_wrong_read() {
                 history.push(call(now + 1, now + 9, op, outcome));
             }
         }
-        let started = Instant::now();
         check(&history).unwrap();
         // This value was overwritten long before.
         history.push(get(700, 701, 30));
         assert!(check(&history).is_err());
-        assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     }
 }

@@ -14,6 +14,9 @@ use tokio::runtime::Runtime;
 /// How much more memory a node may use during an attack.
 const MEMORY_INCREASE_MAX: u64 = 50 << 20;
 const MEASURED_TIME: Duration = Duration::from_secs(2);
+/// How long an attack may last until it is refused and the honest writers have made progress.
+const DEADLINE: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CALLERS: u64 = 16;
 const FILL_BYTES: u64 = 4_096;
 
@@ -60,7 +63,7 @@ impl AttackedCluster {
         })
     }
 
-    /// Sets the duration of the next attack.
+    /// Sets the shortest duration of the next attack.
     pub(crate) fn last(&mut self, duration: Duration) {
         self.duration = duration;
     }
@@ -115,10 +118,12 @@ impl AttackedCluster {
         }
     }
 
-    /// Measures the honest writers first without and then during the attack. Checks the memory of the node.
+    /// Measures the honest writers first without and then during the attack. Checks the memory of the node, and that it counts a
+    /// refusal for each of these reasons.
     pub(crate) fn attack<F: Future<Output = ()> + Send>(
         &mut self,
         who: &str,
+        reasons: &[&str],
         hostile: impl FnOnce(String) -> F,
     ) -> Result<(), TestError> {
         self.cluster.send((self.node + 1) % 3, &format!("write 1 {CALLERS}")).ok();
@@ -135,12 +140,12 @@ impl AttackedCluster {
                 })
             })
             .collect();
-        self.rates(Duration::from_millis(500), std::future::pending())?;
+        self.rates(Duration::from_millis(500), &[], std::future::pending())?;
         self.cluster.memory_peak(self.node)?;
-        let (nodes, clients) = self.rates(MEASURED_TIME, std::future::pending())?;
+        let (nodes, clients) = self.rates(MEASURED_TIME, &[], std::future::pending())?;
         let before = self.cluster.memory_peak(self.node)?;
         let peer = hostile(self.cluster.address(self.node).to_owned());
-        let (nodes_then, clients_then) = self.rates(self.duration, peer)?;
+        let (nodes_then, clients_then) = self.rates(self.duration, reasons, peer)?;
         let during = self.cluster.memory_peak(self.node)?;
         writers.iter().for_each(tokio::task::JoinHandle::abort);
         println!(
@@ -151,28 +156,42 @@ impl AttackedCluster {
             self.cluster.ask(self.node, "refused")?,
         );
         assert!(during < before + MEMORY_INCREASE_MAX, "{who}: from {before} to {during} bytes");
-        assert!(nodes_then > 0.0 && clients_then > 0.0, "{who}: the honest writers were blocked");
         assert_eq!(self.cluster.panics(), [""; 0]);
         Ok(())
     }
 
-    /// Runs the peer for `lasts`. Returns the acknowledged writes per second of the nodes and of the client.
-    fn rates(&self, duration: Duration, peer: impl Future<Output = ()> + Send) -> Result<(f64, f64), TestError> {
-        let counts = || (self.cluster.acknowledged_count(), self.written.load(Ordering::Relaxed));
-        let (counted, since) = (counts(), Instant::now());
-        let attack = runtime()?;
-        // The timeout is the normal end of the attack.
-        let ended = attack.block_on(async { tokio::time::timeout(duration, peer).await });
-        attack.shutdown_background();
-        assert!(ended.is_err(), "the hostile peer ended early");
-        let (now, seconds) = (counts(), since.elapsed().as_secs_f64());
-        Ok(((now.0 - counted.0) as f64 / seconds, (now.1 - counted.1) as f64 / seconds))
+    /// Runs the peer for `duration`, and then until the node has counted a refusal for each reason and all honest writers
+    /// have made progress. Returns the acknowledged writes per second of the nodes and of the client.
+    fn rates(
+        &mut self,
+        duration: Duration,
+        reasons: &[&str],
+        peer: impl Future<Output = ()> + Send,
+    ) -> Result<(f64, f64), TestError> {
+        let (before, since) = (self.writes(), Instant::now());
+        let (attack, mut peer, mut turn) = (runtime()?, Box::pin(peer), duration);
+        loop {
+            let ended = attack.block_on(async { tokio::time::timeout(turn, &mut peer).await });
+            assert!(ended.is_err(), "the hostile peer ended early");
+            let (nodes, client) = (self.writes().0 - before.0, self.writes().1 - before.1);
+            let refused = reasons.iter().map(|reason| self.cluster.refused(self.node, reason));
+            let refused = refused.collect::<Result<Vec<_>, _>>()?;
+            if nodes > 0 && client > 0 && !refused.contains(&0) {
+                drop(peer);
+                attack.shutdown_background();
+                let seconds = since.elapsed().as_secs_f64();
+                return Ok((nodes as f64 / seconds, client as f64 / seconds));
+            }
+            assert!(
+                since.elapsed() < DEADLINE,
+                "{refused:?} refusals for {reasons:?}, {nodes} writes of nodes, {client} of the client"
+            );
+            turn = POLL_INTERVAL;
+        }
     }
 
-    /// Checks that the node counted at least this many refusals for the reason.
-    pub(crate) fn refused(&mut self, reason: &str, at_least: u64) -> Result<(), TestError> {
-        let count = self.cluster.refused(self.node, reason)?;
-        assert!(count >= at_least, "{reason}: {count} were counted, {at_least} were expected");
-        Ok(())
+    /// Returns the acknowledged writes of the nodes and of the client.
+    fn writes(&self) -> (u64, u64) {
+        (self.cluster.acknowledged_count() as u64, self.written.load(Ordering::Relaxed))
     }
 }

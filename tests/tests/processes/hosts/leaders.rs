@@ -38,6 +38,7 @@ fn a_leader_keeps_its_role_with_a_round_trip_of_300_ms() -> Result<(), TestError
 /// On bad connections without other faults, the leader must keep its role if the heartbeats fit. Leader changes with
 /// the default heartbeats are only printed: in a short run there are too few for a check.
 #[test]
+#[ignore = "depends on real time: `.ci/long` runs it alone"]
 fn leaders_keep_their_role_on_bad_links_with_slow_heartbeats() -> Result<(), TestError> {
     if !Net::is_available() {
         return Ok(());

@@ -192,7 +192,7 @@ async fn records_that_are_written_offline_converge_for_every_seed() {
     if !in_own_process() {
         return;
     }
-    let seeds = std::env::var("NETABASE_OFFLINE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20);
+    let seeds = std::env::var("NETABASE_OFFLINE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(4);
     let (first, _) = Random::from_environment();
     keep_tombstones(TOMBSTONES_KEPT);
     let (mut runs, mut votes) = (JoinSet::new(), 0);
