@@ -178,6 +178,7 @@ pub mod __private;
 mod clock;
 mod collections;
 mod command;
+mod deprecated;
 pub mod docs;
 mod error;
 mod level;
@@ -237,6 +238,8 @@ compile_error!("the feature `browser` is for the target `wasm32-unknown-unknown`
 /// field implements [`Expiry`](requirement::Expiry), that of a field with `merge` implements
 /// [`Merge`](requirement::Merge).
 pub mod requirement {
+    #[allow(deprecated)]
+    pub use crate::deprecated::{MadeFrom, RecordThreads, WrittenAs};
     pub use crate::schema::{
         DowngradeTo, Expiry, Merge, RecordClone, RecordDeserialize, RecordSendSync, RecordSerialize, SameKeyAs,
         UpgradeFrom,
@@ -292,6 +295,15 @@ pub use crate::{
     handle::{Backup, ClientRules, StateHash},
     node::Recovery,
 };
+
+#[cfg(feature = "handle")]
+#[allow(deprecated)]
+pub use crate::deprecated::Explain;
+#[allow(deprecated)]
+pub use crate::deprecated::Member;
+#[cfg(feature = "client")]
+#[allow(deprecated)]
+pub use crate::deprecated::Requested;
 
 /// The types that most programs need.
 ///

@@ -113,4 +113,10 @@ pub enum Event {
         /// The number of dropped events.
         events: u64,
     },
+    /// The former name of [`Event::FellBehind`]. It follows each such event, so that a `match` on either name works.
+    #[deprecated(note = "use `Event::FellBehind`")]
+    Lags {
+        /// The number of missing rounds, as far as this node knows.
+        rounds: u64,
+    },
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures::Stream;
 
@@ -17,7 +17,11 @@ use crate::schema::Schema;
 /// Call [`next`](Self::next) in a loop, or use it as a [`Stream`]. The newest 256 events wait for a slow reader. If
 /// older ones were dropped, it gets [`Event::Missed`] with their number. An `Events` does not keep the node running.
 #[must_use = "call `next` to read the events"]
-pub struct Events(EventReader<Event>);
+pub struct Events {
+    reader: EventReader<Event>,
+    /// The last event under its former name, until it is read.
+    repetition: Option<Event>,
+}
 
 impl<S: Schema> Netabase<S> {
     /// Returns the events from now on: connections, the leader, the voters, whether this node lags, refused peers, and
@@ -53,7 +57,7 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     pub fn events(&self) -> Events {
-        Events(self.origin.event_bus().read())
+        Events { reader: self.origin.event_bus().read(), repetition: None }
     }
 }
 
@@ -65,12 +69,15 @@ impl Events {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.0.poll_next(cx).map(|read| {
-            read.map(|read| match read {
-                ReadItem::Event(event) => event,
-                ReadItem::Missed(events) => Event::Missed { events },
-            })
-        })
+        if let Some(event) = self.repetition.take() {
+            return Poll::Ready(Some(event));
+        }
+        let event = ready!(self.reader.poll_next(cx)).map(|read| match read {
+            ReadItem::Event(event) => event,
+            ReadItem::Missed(events) => Event::Missed { events },
+        });
+        self.repetition = event.as_ref().and_then(Event::under_former_name);
+        Poll::Ready(event)
     }
 }
 
@@ -85,5 +92,25 @@ impl Stream for Events {
 impl fmt::Debug for Events {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Events").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::StreamExt;
+
+    use super::*;
+    use crate::event::EventBus;
+
+    #[tokio::test]
+    #[allow(deprecated)]
+    async fn a_reader_gets_a_lag_under_both_names() {
+        let bus = EventBus::new();
+        let events = Events { reader: bus.read(), repetition: None };
+        let (fell_behind, caught_up) = (Event::FellBehind { rounds: 7 }, Event::CaughtUp { round: 9 });
+        bus.publish(&fell_behind);
+        bus.publish(&caught_up);
+        bus.close();
+        assert_eq!(events.collect::<Vec<_>>().await, [fell_behind, Event::Lags { rounds: 7 }, caught_up]);
     }
 }

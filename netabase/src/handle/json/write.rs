@@ -20,6 +20,7 @@ enum AnySchema {}
 
 impl Schema for AnySchema {
     type Key = ();
+    type LogEntry = crate::LogEntry<Self>;
 
     const __RECORDS: &'static [RecordVtable] = &[];
 

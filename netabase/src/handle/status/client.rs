@@ -44,6 +44,8 @@ pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
         durable_round: welcome.durable,
         refused: Refused::default(),
         paxos_restarts: 0,
+        #[allow(deprecated)]
+        keeper_restarts: 0,
         #[cfg(feature = "paxos")]
         recovery: None,
         differs: None,

@@ -52,6 +52,8 @@ pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
         durable_round: local_status.durable,
         refused: node.network.refusals().all(),
         paxos_restarts: local_status.instance_restarts,
+        #[allow(deprecated)]
+        keeper_restarts: local_status.instance_restarts,
         recovery: node.recovery.clone(),
         differs: local_status.differs,
         peers: eventual.as_ref().map(|records| peers(records, &node.network)).transpose()?.unwrap_or_default(),

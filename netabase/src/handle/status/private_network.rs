@@ -51,6 +51,8 @@ pub(in crate::handle) fn of_private_node(node: &PrivateNode) -> Result<Status> {
         durable_round: records.durable_view().applied(),
         refused: node.network.refusals().all(),
         paxos_restarts: 0,
+        #[allow(deprecated)]
+        keeper_restarts: 0,
         #[cfg(feature = "paxos")]
         recovery: None,
         differs: None,
