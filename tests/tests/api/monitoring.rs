@@ -16,6 +16,37 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 const DEADLINE: Duration = Duration::from_secs(60);
 const TOKEN: &str = "the-token-of-this-test";
 
+/// The metrics of all releases, by type. Dashboards and alerts use them, so never remove one.
+const RELEASED_METRICS: [(&str, &str); 3] = [
+    (
+        "gauge",
+        "up is_leader has_leader has_vote applied_round durable_round lag_rounds peers connected_peers store_bytes \
+         log_bytes disk_free_bytes",
+    ),
+    ("counter", "failed_writes paxos_restarts refusals"),
+    (
+        "histogram",
+        "write_seconds eventual_write_seconds read_seconds read_confirmation_seconds log_sync_seconds flush_seconds",
+    ),
+];
+const RELEASED_REFUSAL_REASONS: &str =
+    "strangers barred connections streams too_large too_fast malformed foreign not_allowed slow_readers";
+
+/// The routes of all releases, each with a request, its body, and the status of the response. Never remove one.
+const RELEASED_ROUTES: [(&str, &str, u16); 11] = [
+    ("GET /", "", 200),
+    ("GET /records?type=item&index=&operator=from&value=1&reverse=true", "", 200),
+    ("GET /record?type=item&key=1", "", 200),
+    ("GET /edit?type=item&key=1", "", 200),
+    ("POST /edit", r#"type=item&json={"id":2}"#, 303),
+    ("POST /remove?type=item&key=1", "", 303),
+    ("GET /console.css", "", 200),
+    ("GET /console.js", "", 200),
+    ("GET /logo.svg", "", 200),
+    ("GET /livez", "", 200),
+    ("GET /readyz", "", 200),
+];
+
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 struct Item {
     #[netabase(key)]
@@ -85,6 +116,23 @@ async fn the_metrics_count_the_calls_of_a_node_and_its_clients() -> Result {
     db.shutdown().await?;
     assert_eq!(value(&scrape(&registry), "up"), 0);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_released_metrics_exist() -> Result {
+    let (dir, mut registry) = (tempfile::tempdir()?, Registry::default());
+    let db = Netabase::<Both>::start().data_dir(dir.path()).await?;
+    db.metrics(&mut registry)?;
+    let scrape = scrape(&registry);
+    for (kind, names) in RELEASED_METRICS {
+        for name in names.split(' ') {
+            assert!(scrape.contains(&format!("# TYPE netabase_{name} {kind}\n")), "no {kind} `{name}` in {scrape}");
+        }
+    }
+    for reason in RELEASED_REFUSAL_REASONS.split(' ') {
+        assert_eq!(value(&scrape, &format!("refusals_total{{reason=\"{reason}\"}}")), 0);
+    }
+    Ok(db.shutdown().await?)
 }
 
 /// The guide lists every metric, and the dashboard uses only metrics that exist.
@@ -192,5 +240,31 @@ async fn the_console_checks_the_token_the_host_and_the_origin_and_only_reads() -
         assert!(request(address, write, &headers[..2], "")?.1.contains("from other sites"));
         assert_eq!(db.count(Item::all()).await?, 1);
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_released_routes_exist() -> Result {
+    let cluster = Cluster::<Item>::start(1).await?;
+    let (db, host) = (cluster.node(0), "host: localhost:1");
+    db.put_record(Item { id: 1 }).await?;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?;
+    tokio::spawn(Console::new(db.inspector()?)?.with_token(TOKEN)?.editing(true).serve(listener));
+    let (_, login) = request(address, &format!("GET /?token={TOKEN}"), &[host], "")?;
+    let cookie = login.lines().find_map(|line| line.strip_prefix("set-")).ok_or("no cookie")?;
+    let headers = [host, cookie, "origin: http://localhost:1", "content-type: application/x-www-form-urlencoded"];
+    for (route, body, expected) in RELEASED_ROUTES {
+        let began = Instant::now();
+        // On a busy machine, `/readyz` can time out.
+        let (status, response) = loop {
+            let (status, response) = request(address, route, &headers, body)?;
+            if status != 503 || began.elapsed() > DEADLINE {
+                break (status, response);
+            }
+        };
+        assert_eq!(status, expected, "{route}: {response}");
+    }
+    assert_eq!(db.query(Item::all()).await?.iter().map(|item| item.id).collect::<Vec<_>>(), [2]);
     Ok(())
 }

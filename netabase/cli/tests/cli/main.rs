@@ -3,6 +3,7 @@
 mod doctor;
 mod manage;
 mod records;
+mod released;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
