@@ -133,7 +133,9 @@ async fn all_released_json_fields_exist() -> Result {
 
     for (call, released) in OUTPUT {
         let arguments = call.replace("$ROOT", &root).replace("$STOPPED", &stopped).replace("$READER", &reader);
-        let mut process = cluster.cli.command(&format!("{arguments} --json")).stderr(Stdio::inherit()).spawn()?;
+        let mut command = cluster.cli.command(&format!("{arguments} --json"));
+        // The test kills the process, which may leave temporary files.
+        let mut process = command.env("TMPDIR", &root).stderr(Stdio::inherit()).spawn()?;
         let mut lines = BufReader::new(process.stdout.take().ok_or("no output")?).lines();
         let mut fields = BTreeSet::new();
         // `watch` and `serve` do not end by themselves.
