@@ -32,16 +32,21 @@ impl Genesis {
         Genesis { cluster: ClusterId::random(), founders, records: schema.newest() }
     }
 
+    /// Returns `false` for a cluster that was founded with metadata format 5 (see `node::format_5`).
+    pub(crate) fn has_incarnations(&self) -> bool {
+        self.founders.iter().all(|founder| founder.incarnation != Incarnation::UNKNOWN)
+    }
+
     /// Returns the secret with which all members sign what they publish. Clients do not have it: they know the cluster id, but not
-    /// the founders.
+    /// the founders. Without their incarnations, there is no such secret here.
     #[cfg(feature = "dht")]
-    pub(crate) fn publisher_secret(&self) -> [u8; 32] {
+    pub(crate) fn publisher_secret(&self) -> Option<[u8; 32]> {
         let mut hasher = blake3::Hasher::new_derive_key("netabase publisher of a cluster v1");
         hasher.update(&self.cluster.0);
         for founder in &self.founders {
             hasher.update(&founder.peer.to_bytes()).update(&founder.incarnation.0);
         }
-        *hasher.finalize().as_bytes()
+        self.has_incarnations().then(|| *hasher.finalize().as_bytes())
     }
 
     #[cfg(any(test, feature = "fuzzing"))]

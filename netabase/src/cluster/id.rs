@@ -69,6 +69,9 @@ impl Voters {
 }
 
 impl Incarnation {
+    /// Stands for the incarnation of a founder in a cluster of metadata format 5, which recorded none.
+    pub(crate) const UNKNOWN: Incarnation = Incarnation([0; 16]);
+
     /// Draws a new incarnation for the node with this key. No other node can make it.
     pub(crate) fn new(identity: &Identity) -> Self {
         Incarnation(identity.make_incarnation(crate::entropy::bytes()))

@@ -20,7 +20,8 @@ use super::constraints::{Phase1Constraints, Phase1Violation};
 use super::genesis::Genesis;
 use super::guard::{BALLOT_JUMP_MAX, Guard, GuardRefusal};
 use super::id::{Ballot, Epoch, Incarnation, Round, Voters};
-use super::log::{Accepted, CountedVotes, Log, Mirror};
+use super::incarnations::OwnIncarnations;
+use super::log::{Accepted, CountedVotes, Log, Mirror, NotLogged};
 use super::message::Envelope;
 use super::replica::Replica;
 use crate::command::{Batch, Entry};
@@ -31,7 +32,9 @@ use crate::network::{ClusterId, Network};
 pub(crate) struct EpochConfig {
     pub(crate) cluster: ClusterId,
     pub(crate) epoch: Epoch,
+    /// The one of `own_incarnations` that this node uses in this epoch.
     pub(crate) incarnation: Incarnation,
+    pub(crate) own_incarnations: OwnIncarnations,
     pub(crate) me: PeerId,
     pub(crate) voters: Voters,
     /// The incarnation with which each voter votes, from the genesis configuration or from the seal before this epoch.
@@ -216,11 +219,12 @@ impl EpochContext {
     /// Returns the context of the next epoch. `log` writes to that epoch.
     pub(crate) fn next_epoch(
         &self,
+        incarnation: Incarnation,
         voters: Voters,
         incarnations: HashMap<PeerId, Incarnation>,
         log: Log,
     ) -> EpochContext {
-        let config = EpochConfig { epoch: log.epoch(), voters, incarnations, ..self.config.clone() };
+        let config = EpochConfig { epoch: log.epoch(), incarnation, voters, incarnations, ..self.config.clone() };
         let context = EpochContext::new(config, self.network.clone(), log, Arc::clone(&self.replica));
         context.note_claim(self.claimed.load(Ordering::Relaxed));
         context
@@ -241,9 +245,22 @@ impl EpochContext {
         row.map_or(0, |row| row.counted)
     }
 
-    /// Returns the incarnation with which a voter votes.
+    /// Returns the incarnation with which a voter votes. If the roster names none, it is the one that this node met first
+    /// in this epoch.
     pub(crate) fn incarnation_of(&self, peer: &PeerId) -> Option<Incarnation> {
-        self.config.incarnations.get(peer).copied()
+        self.config.incarnations.get(peer).copied().or_else(|| {
+            self.config.voters.position(peer)?;
+            let row = self.log.durable(|log| log.peer(peer))?;
+            (row.epoch == self.config.epoch).then_some(row.incarnation)
+        })
+    }
+
+    /// Records the incarnation of a voter that has none yet. That becomes durable before any later vote of this node.
+    pub(crate) fn record_first_incarnation(&self, peer: PeerId, incarnation: Incarnation) -> Result<(), NotLogged> {
+        if self.config.voters.position(&peer).is_none() || self.incarnation_of(&peer).is_some() {
+            return Ok(());
+        }
+        self.log.record_counted_vote(peer, CountedVotes { epoch: self.config.epoch, incarnation, counted: 0 }).queued()
     }
 
     /// Returns whether `peer` votes with another data directory than this one. The promises that it made there are

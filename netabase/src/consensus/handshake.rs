@@ -12,7 +12,7 @@ use std::sync::Arc;
 use libp2p::PeerId;
 
 use super::context::EpochContext;
-use super::id::Ballot;
+use super::id::{Ballot, Incarnation};
 use super::log::{LastSeen, LastSeenUpdate, Mirror};
 use super::message::Greeting;
 use super::submit::ErrorFactory;
@@ -70,6 +70,14 @@ impl Handshakes {
             self.greeted.remove(&from);
             return HandshakeOutcome::Incompatible(impossible_vote(from, theirs.counted));
         }
+        if theirs.epoch == context.config.epoch && context.record_first_incarnation(from, theirs.incarnation).is_err() {
+            self.greeted.remove(&from);
+            return HandshakeOutcome::Retry;
+        }
+        // A program that cannot migrate format 5 takes this placeholder for the incarnation of every founder. All
+        // founders would give up their votes at once.
+        let remembered = theirs.remembered.filter(|remembered| *remembered != Incarnation::UNKNOWN);
+        let theirs = &Greeting { remembered, ..theirs.clone() };
         let durable = context.log.durable(|log| log.seen(&from)).map_or(0, |seen| seen.durable);
         if context
             .log

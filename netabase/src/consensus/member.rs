@@ -52,7 +52,7 @@ pub(crate) use self::local_status::{Control, LocalStatus};
 pub(crate) use self::parts::{ConsensusTaskParts, IdentityStore};
 pub(crate) use self::report::Report;
 use self::seal::NodeProgress;
-use super::addresses::{Addresses, member_id};
+use super::addresses::Addresses;
 use super::context::EpochContext;
 use super::entries::EntryFactory;
 use super::flush_schedule::FlushSchedule;
@@ -183,7 +183,7 @@ impl ConsensusTask {
             rebuilding,
             identity_store,
         } = parts;
-        let votes = context.replica.roster().votes(&member_id(&context.config.me), own);
+        let votes = context.config.own_incarnations.votes(&context.replica.roster(), context.config.me, own.resets);
         let epoch = context.config.epoch;
         let (reports, inbox) = mpsc::channel(REPORTS_MAX);
         let applied = context.replica.applied();

@@ -26,7 +26,7 @@
 //!   `instance`, `election`, `member::lead`).
 //! - **D13** A failed log commit is fail-stop. A leader whose commits are stuck steps down (`log::writer`, `member`).
 //! - **D14** A vote counts only if it comes from the data directory that the genesis configuration or the last seal
-//!   names (`context`, `handshake`).
+//!   names (`context`, `handshake`). `node::format_5` has the rule for founders that neither of them names.
 //! - **Epochs**: the set of voters changes only with a seal, the last entry of an epoch. A node enters the next epoch
 //!   with a new Paxos instance, once the seal is durable in its log. Messages of one epoch do not count in another
 //!   (`member::epoch`, `member::seal`, `log`).
@@ -47,6 +47,7 @@ mod flush_schedule;
 pub(crate) mod fuzz;
 mod guard;
 mod handshake;
+mod incarnations;
 mod instance;
 mod leadership;
 mod log;
@@ -70,6 +71,7 @@ pub(crate) use self::checkpoint::CHECKPOINT_ROUNDS;
 pub(crate) use self::context::{EpochConfig, EpochContext};
 pub(crate) use self::guard::OPEN_ROUNDS_MAX;
 pub(crate) use self::handshake::limits_that_differ;
+pub(crate) use self::incarnations::OwnIncarnations;
 pub(crate) use self::leadership::Timing;
 pub(crate) use self::log::{Log, LogOwner, Reopen};
 pub(crate) use self::member::{

@@ -58,9 +58,10 @@ pub(crate) trait LocalNode: LocalRecords {
     /// Returns the version in which records of this type are written. `None` if they cannot be written yet.
     fn active(&self, record: RecordId) -> Result<Option<u8>>;
     fn network(&self) -> &Network;
-    /// Returns the key pair with which all members of the network sign what they publish.
+    /// Returns the key pair with which all members of the network sign what they publish. Fails with
+    /// `NoQuorum` while the members have yet to agree on it.
     #[cfg(feature = "dht")]
-    fn publisher(&self) -> &Publisher;
+    fn publisher(&self) -> Result<&Publisher>;
     fn event_bus(&self) -> &EventBus<Event>;
     fn status(&self) -> Result<Status>;
     fn shut_down(&self) -> BoxFuture<'_, Result<()>>;

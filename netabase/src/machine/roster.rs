@@ -219,6 +219,15 @@ impl Roster {
         Some((invite.role, invite.expires_at_ms))
     }
 
+    /// Returns the first shared invite that never expires. `node::format_5` stores a secret of the nodes in this way.
+    #[cfg(all(feature = "dht", feature = "paxos"))]
+    pub(crate) fn permanent_invite(&self) -> Option<&InviteHash> {
+        let is_permanent =
+            |invite: &IssuedInvite| invite.usage == InviteUsage::Shared && invite.expires_at_ms == u64::MAX;
+        let permanent = self.invites.iter().filter(|(_, invite)| is_permanent(invite));
+        permanent.min_by_key(|(_, invite)| invite.given).map(|(hash, _)| hash)
+    }
+
     /// Returns whether this member has joined with this invite.
     pub(crate) fn has_used(&self, hash: &InviteHash, member: &MemberId) -> bool {
         self.invites
@@ -241,9 +250,9 @@ impl Roster {
         (!same && !next.is_empty()).then_some(next)
     }
 
-    /// Returns whether this voter gains a vote with the next epoch.
+    /// Returns whether this voter gains a vote with the next epoch: this epoch does not name it with that vote log.
     pub(crate) fn gains_vote(&self, voter: &Voter) -> bool {
-        voter.vote_log.map_or(!self.is_voter(&voter.id), |vote_log| !self.votes(&voter.id, vote_log))
+        self.voter(&voter.id).is_none_or(|now| voter.vote_log.is_some() && voter.vote_log != now.vote_log)
     }
 
     /// Returns whether this member votes in this epoch with this vote log.

@@ -11,6 +11,7 @@ use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
 use super::bootstrap::{BootstrapOptions, BootstrapResult};
+use super::format_5;
 use super::lost_votes::start_log_at_store;
 use super::metadata::NodeMetadata;
 use super::options::{Limits, Tuning};
@@ -19,7 +20,9 @@ use super::snapshot_files;
 use super::space::FULL_BYTES;
 use super::volume::Volume;
 use crate::client_server::Rules;
-use crate::cluster::{Epoch, Founder, Genesis, NetworkSource, Recall, Round, Submitter, TemporaryNetworks};
+use crate::cluster::{
+    Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
+};
 use crate::collections::SortedMap;
 use crate::command::{EntryIds, MemberId, VoteLogId, entry_bytes_max};
 use crate::consensus::{
@@ -74,6 +77,7 @@ pub(super) struct OpenedDirectory {
 impl NodeParts {
     /// Opens the files. Sends nothing to other nodes.
     pub(super) fn open(&self, arrival: Option<BootstrapResult>) -> Result<OpenedDirectory> {
+        format_5::remove_reserve_file(&*self.volume)?;
         // Opening the files can require some free space, too.
         if self.volume.free_bytes().is_some_and(|free| free < FULL_BYTES)
             && let Some(reserve_file) = self.volume.reserve_file()
@@ -88,6 +92,7 @@ impl NodeParts {
                 let others = admission.peers.into_iter().filter(|(peer, _)| *peer != me).collect();
                 NodeMetadata {
                     left: self.bootstrap_options.cluster_to_leave.into_iter().collect(),
+                    resets: format_5::resets_of_new_directory(&admission.genesis),
                     ..NodeMetadata::new(admission.genesis, incarnation, me, others)
                 }
             }
@@ -221,10 +226,12 @@ impl NodeParts {
         self.temporary_networks.search_for(metadata.cluster());
         let (network, events) = self.connect(addresses.members(&roster)).await?;
         let record_bytes_max = self.limits.record_bytes();
+        let own_incarnations = metadata.incarnations(&self.identity);
         let config = EpochConfig {
             cluster: metadata.cluster(),
             epoch: log.epoch(),
-            incarnation: metadata.incarnation,
+            incarnation: own_incarnations.in_epoch(&roster, me),
+            own_incarnations,
             me,
             voters: voters_of(&roster),
             incarnations: incarnations_in(&roster),
@@ -244,7 +251,7 @@ impl NodeParts {
             addresses: addresses.clone(),
             ids: EntryIds::new(entropy::bytes()),
             schema: self.catalog.summary(),
-            own: metadata.vote_log(),
+            own: VoteLogId { incarnation: own_incarnations.announced.0, ..metadata.vote_log() },
             starts: metadata.starts.clone(),
             admitted,
             just_admitted: is_new || self.bootstrap_options.admission.is_some(),
@@ -322,13 +329,13 @@ impl NodeParts {
 
 /// Returns the members with which the log begins.
 pub(super) fn founding_roster(metadata: &NodeMetadata) -> Roster {
-    let lives: SortedMap<MemberId, VoteLogId> = metadata
-        .genesis
-        .founders
-        .iter()
-        .map(|founder| (member_id(&founder.peer), VoteLogId { incarnation: founder.incarnation.0, resets: 0 }))
-        .collect();
-    Roster::founded(lives.keys().cloned(), metadata.genesis.records.clone()).with_vote_logs(|id| lives.get(id).copied())
+    let vote_log = |founder: &Founder| {
+        let is_known = founder.incarnation != Incarnation::UNKNOWN;
+        (member_id(&founder.peer), is_known.then_some(VoteLogId { incarnation: founder.incarnation.0, resets: 0 }))
+    };
+    let vote_logs: SortedMap<MemberId, Option<VoteLogId>> = metadata.genesis.founders.iter().map(vote_log).collect();
+    Roster::founded(vote_logs.keys().cloned(), metadata.genesis.records.clone())
+        .with_vote_logs(|id| *vote_logs.get(id)?)
 }
 
 /// A member that is ready to run, and the parts of it that handles use.

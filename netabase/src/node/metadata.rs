@@ -12,17 +12,18 @@
 //! - A file that cannot be read is damaged. It is never treated as a new directory.
 
 use libp2p::{Multiaddr, PeerId};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::format_5;
 use super::recover_alone::Recovery;
 use super::volume::Volume;
-use crate::cluster::{Admission, Founder, Genesis, Incarnation};
+use crate::cluster::{Admission, Genesis, Incarnation};
 use crate::command::VoteLogId;
+use crate::consensus::OwnIncarnations;
 use crate::entropy;
 use crate::error::{Error, Result};
-use crate::network::ClusterId;
-use crate::schema::{Fingerprint, RecordId, codec};
+use crate::network::{ClusterId, Identity};
+use crate::schema::codec;
 
 const MAGIC: &[u8; 8] = b"netabase";
 const HASH_BYTES: usize = 32;
@@ -82,10 +83,10 @@ impl StoredMetadata {
 
     /// Writes the metadata of a new directory for a test, and returns its founder entry.
     #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn founder(volume: &dyn Volume, identity: &crate::network::Identity) -> Result<Founder> {
+    pub(crate) fn founder(volume: &dyn Volume, identity: &Identity) -> Result<crate::cluster::Founder> {
         let incarnation = Incarnation::new(identity);
         volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?)?;
-        Ok(Founder { peer: identity.peer_id(), incarnation })
+        Ok(crate::cluster::Founder { peer: identity.peer_id(), incarnation })
     }
 
     /// Returns the magic bytes, a checksum of the rest, and the rest.
@@ -107,17 +108,14 @@ impl StoredMetadata {
                     .into(),
             });
         };
-        decode_format::<(u32, StoredMetadata)>(FORMAT, body, |(format, _)| *format)
+        let current = codec::decode::<(u32, StoredMetadata)>(body).ok().filter(|(format, _)| *format == FORMAT);
+        current
             .map(|(_, stored)| stored)
-            .or_else(|| decode_format::<NodeMetadataV5>(5, body, |metadata| metadata.format).and_then(NodeMetadataV5::upgraded))
+            .or_else(|| format_5::decode_metadata(body).map(|metadata| StoredMetadata::Used(Box::new(metadata))))
             .ok_or_else(|| Error::DataDirectory {
                 reason: "its file `node` has a format that this program cannot read: use the version of Netabase that wrote it".into(),
             })
     }
-}
-
-fn decode_format<T: DeserializeOwned>(format: u32, body: &[u8], stored: impl Fn(&T) -> u32) -> Option<T> {
-    codec::decode(body).ok().filter(|decoded| stored(decoded) == format)
 }
 
 impl NodeMetadata {
@@ -177,6 +175,11 @@ impl NodeMetadata {
     /// Returns the id of the vote log in which this node votes.
     pub(crate) fn vote_log(&self) -> VoteLogId {
         VoteLogId { incarnation: self.incarnation.0, resets: self.resets }
+    }
+
+    /// Returns the incarnations by which other nodes may know this directory.
+    pub(crate) fn incarnations(&self, identity: &Identity) -> OwnIncarnations {
+        OwnIncarnations { stored: self.incarnation, announced: format_5::announced_incarnation(self, identity) }
     }
 
     /// Records that the vote state was lost, and that the node votes in `vote_log` from now on.
@@ -245,54 +248,5 @@ impl NodeMetadata {
         self.peers = peers;
         self.departed = false;
         self
-    }
-}
-
-/// Format 5, in which the id of a cluster was derived from its founders.
-#[derive(Deserialize)]
-struct NodeMetadataV5 {
-    format: u32,
-    genesis: GenesisV5,
-    cluster: ClusterId,
-    incarnation: Incarnation,
-    peer: String,
-    peers: Vec<(String, Vec<String>)>,
-    resets: u32,
-    reset_votes: Option<String>,
-    departed: bool,
-    recovery: Option<Recovery>,
-    quarantine: Option<u64>,
-}
-
-#[derive(Deserialize)]
-struct GenesisV5 {
-    founders: Vec<String>,
-    _salt: [u8; 16],
-    _schema: Fingerprint,
-    records: crate::collections::SortedMap<RecordId, u8>,
-}
-
-impl NodeMetadataV5 {
-    /// Upgrades the metadata of a sole founder. With several founders, the incarnations of the others are unknown.
-    fn upgraded(self) -> Option<StoredMetadata> {
-        let peer: PeerId = self.peer.parse().ok()?;
-        if self.genesis.founders != [self.peer] {
-            return None;
-        }
-        let founders = vec![Founder { peer, incarnation: self.incarnation }];
-        let genesis = Genesis { cluster: self.cluster, founders, records: self.genesis.records };
-        let parsed = |(peer, addresses): &(String, Vec<String>)| {
-            Some((peer.parse().ok()?, addresses.iter().filter_map(|address| address.parse().ok()).collect()))
-        };
-        let peers = self.peers.iter().filter_map(parsed).collect();
-        let metadata = NodeMetadata {
-            resets: self.resets,
-            reset_votes: self.reset_votes,
-            departed: self.departed,
-            recovery: self.recovery,
-            quarantine: self.quarantine,
-            ..NodeMetadata::new(genesis, self.incarnation, peer, peers)
-        };
-        Some(StoredMetadata::Used(Box::new(metadata)))
     }
 }

@@ -28,6 +28,8 @@ mod bootstrap;
 mod cluster_options;
 #[cfg(feature = "paxos")]
 mod failure;
+#[cfg(feature = "paxos")]
+mod format_5;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
 #[cfg(feature = "paxos")]

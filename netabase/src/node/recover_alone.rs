@@ -152,7 +152,7 @@ pub(crate) async fn leave_cluster(
     if !others.is_empty() {
         let members = voters_that_answer(temporary_networks.open(me), identity, others, catalog).await?;
         let answering = members.iter().filter(|admission| admission.genesis.cluster == cluster).count();
-        let with_me = answering + usize::from(roster.votes(&member_id(&me), metadata.vote_log()));
+        let with_me = answering + usize::from(metadata.incarnations(identity).votes(&roster, me, metadata.resets));
         if with_me >= voters.majority() {
             return Err(configuration_error(format!(
                 "{answering} of the {} voters of this cluster answer, so no majority is lost: start without \

@@ -68,10 +68,15 @@ impl ReserveFile {
 
     /// Removes the file. Returns whether it existed.
     pub(super) fn remove(&self) -> Result<bool> {
-        match fs::remove_file(self.directory.join(NAME)) {
+        self.remove_named(NAME)
+    }
+
+    /// Removes the reserve file with this name, which may be that of an earlier release. Returns whether it existed.
+    pub(super) fn remove_named(&self, name: &str) -> Result<bool> {
+        match fs::remove_file(self.directory.join(name)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(Error::storage("the reserve file `reserve` cannot be removed", error)),
+            Err(error) => Err(Error::storage(format!("the reserve file `{name}` cannot be removed"), error)),
         }
     }
 }

@@ -15,6 +15,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::format_5;
 use super::space::LOW_WATER_BYTES;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::consensus::{ExportedSnapshot, Incoming, Installation, SnapshotError, SnapshotFiles};
@@ -265,10 +266,16 @@ impl InstallationMarker {
 
     fn decode(bytes: &[u8]) -> Result<Self> {
         let body = bytes.split_first_chunk::<32>().filter(|(hash, body)| blake3::hash(body).as_bytes() == *hash);
-        body.and_then(|(_, body)| codec::decode(body).ok()).ok_or_else(|| Error::DataDirectory {
-            reason: "its file `install` is damaged: check the disk, then restore the directory, or remove it and let \
+        let of_format_5 = |body| {
+            format_5::decode_installation(body).map(|(installation, kind)| InstallationMarker { installation, kind })
+        };
+        body.and_then(|(_, body)| codec::decode(body).ok().or_else(|| of_format_5(body))).ok_or_else(|| {
+            Error::DataDirectory {
+                reason:
+                    "its file `install` is damaged: check the disk, then restore the directory, or remove it and let \
                      the node join again"
-                .into(),
+                        .into(),
+            }
         })
     }
 }

@@ -43,9 +43,9 @@ pub(crate) struct Node {
     pub(crate) peer_id: PeerId,
     pub(crate) identity: Identity,
     pub(crate) cluster: ClusterId,
-    /// Signs what the members publish.
+    /// Signs what the members publish. Empty until the first use if the genesis configuration has no secret for it.
     #[cfg(feature = "dht")]
-    pub(crate) publisher: Publisher,
+    pub(super) publisher: OnceLock<Publisher>,
     /// The round that the cluster had reached when it admitted this node; 0 if the node was a member before this start.
     pub(super) admitted: Round,
     pub(crate) recovery: Option<Recovery>,
@@ -123,7 +123,7 @@ impl Node {
             identity,
             cluster: genesis.cluster,
             #[cfg(feature = "dht")]
-            publisher: Publisher::from_secret(genesis.publisher_secret()),
+            publisher: genesis.publisher_secret().map(Publisher::from_secret).map(OnceLock::from).unwrap_or_default(),
             admitted,
             recovery,
             submitter,
@@ -384,6 +384,11 @@ async fn run(
         temporary_networks,
     };
     tasks::spawn_local(recaller.run());
+    #[cfg(feature = "dht")]
+    if !genesis.has_incarnations() {
+        let status = local_status.clone();
+        tasks::spawn_local(super::format_5::agree_on_publisher(status, Arc::clone(&replica), Arc::clone(&submitter)));
+    }
     let refuser = Arc::clone(&submitter);
     let refuse_writes = move |reason: Option<String>| refuser.refuse(reason.map(storage_error));
     tasks::spawn_local(space::watch(volume.clone(), refuse_writes, Arc::clone(event_bus)));

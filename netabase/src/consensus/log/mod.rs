@@ -249,6 +249,13 @@ impl Log {
 #[derive(Debug)]
 pub(crate) struct Durable(Option<oneshot::Receiver<()>>);
 
+impl Durable {
+    /// Returns at once whether the writer has received the request.
+    pub(crate) fn queued(self) -> Result<(), NotLogged> {
+        self.0.map(drop).ok_or(NotLogged)
+    }
+}
+
 impl Future for Durable {
     type Output = Result<(), NotLogged>;
 

@@ -45,7 +45,11 @@ impl ConsensusTask {
     }
 
     /// Compares a peer's record of this node with its directory.
-    pub(super) fn on_seen(&mut self, by: PeerId, seen: LastSeen) -> Result<()> {
+    pub(super) fn on_seen(&mut self, by: PeerId, mut seen: LastSeen) -> Result<()> {
+        if self.context.config.own_incarnations.contains(seen.incarnation) {
+            // The peer may have met this directory in an epoch in which it used its other incarnation.
+            seen.incarnation = self.context.config.incarnation;
+        }
         if seen.incarnation != self.context.config.incarnation {
             return Ok(());
         }

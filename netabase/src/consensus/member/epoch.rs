@@ -79,8 +79,10 @@ impl ConsensusTask {
         let voters = voters_of(roster);
         let me = self.context.config.me;
         self.context.replica.enter(log.clone());
-        self.context = Arc::new(self.context.next_epoch(voters.clone(), incarnations_in(roster), log));
-        self.votes = roster.votes(&member_id(&me), self.own);
+        let own = self.context.config.own_incarnations;
+        let next = self.context.next_epoch(own.in_epoch(roster, me), voters.clone(), incarnations_in(roster), log);
+        self.context = Arc::new(next);
+        self.votes = own.votes(roster, me, self.own.resets);
         self.leadership = Leadership::new(self.timing, me, voters, now, crate::entropy::fraction);
         // If this node is to lead first but has no vote, because it lost its directory, it must not wait for itself.
         let first = roster.first.as_ref().and_then(peer_of);

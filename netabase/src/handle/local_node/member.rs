@@ -59,8 +59,8 @@ impl LocalNode for Node {
     }
 
     #[cfg(feature = "dht")]
-    fn publisher(&self) -> &Publisher {
-        &self.publisher
+    fn publisher(&self) -> Result<&Publisher> {
+        self.agreed_publisher()
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

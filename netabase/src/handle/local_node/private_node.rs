@@ -54,8 +54,8 @@ impl LocalNode for PrivateNode {
     }
 
     #[cfg(feature = "dht")]
-    fn publisher(&self) -> &Publisher {
-        &self.publisher
+    fn publisher(&self) -> Result<&Publisher> {
+        Ok(&self.publisher)
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

@@ -147,6 +147,9 @@ impl Publishing {
 
     /// Publishes the current version of a record. Returns whether this was the task of this node.
     async fn publish(&self, record: RecordId, key: &[u8]) -> Result<bool> {
+        while matches!(self.node()?.publisher(), Err(Error::NoQuorum)) {
+            sleep(REPEAT_PAUSE_MIN).await;
+        }
         let Some(signed) = self.sign(record, key)? else { return Ok(false) };
         // A connection can close just when it is needed.
         for _ in 0..ATTEMPTS_MAX {
@@ -178,9 +181,10 @@ impl Publishing {
                 Some(content) => content,
             },
         };
+        let publisher = node.publisher()?;
         let sign = |content: &[u8]| {
             let value = Unsigned { name, version, signed_at_ms: clock::now_ms(), content };
-            SignedValue::sign(node.publisher(), &value)
+            SignedValue::sign(publisher, &value)
         };
         Ok(sign(&content).or_else(|| {
             let bytes = content.len();

@@ -123,7 +123,8 @@ fn a_new_vote_log_counts_from_the_next_seal_on() {
         )
     };
     present(&mut roster, vote_log(7, 0)).unwrap();
-    assert_eq!(roster.next_voters(), None, "this may be the vote log with which it already votes");
+    assert!(roster.votes(&id(2), vote_log(7, 0)), "this may be the vote log with which it already votes");
+    assert!(roster.next_voters().is_some(), "a seal has to name it");
     present(&mut roster, vote_log(7, 1)).unwrap();
     assert!(!roster.votes(&id(2), vote_log(7, 1)), "it may have voted in this epoch with another vote log");
     assert_eq!(roster.next_voters().map(|next| ids(&next)), Some(vec![id(1), id(2), id(3)]));
