@@ -1,50 +1,172 @@
-//! Directories of earlier releases can still be opened.
+//! The stored data of every release still opens.
 //!
-//! `fixtures/directory-5` has version 5 of the node metadata file. Its node stored notes 1 and 2, was shut down, stored
-//! note 41 and was killed, so note 41 is only in the log. The directory was created with `netabase-test-node`. Never
-//! create it again: for a new format, add another directory.
+//! `tests/fixtures/<commit>` has the files that a release wrote, and `tests/fixtures/bin` the program that describes them.
+//! `tests/fixtures/write <commit>` adds a release. Never write a fixture again: it is what users have on their disks.
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+#[path = "../fixtures/bin/cards.rs"]
+mod cards;
+#[path = "directories/clusters.rs"]
+mod clusters;
+#[path = "directories/eventual.rs"]
+mod eventual;
+#[path = "directories/formats.rs"]
+mod formats;
+#[path = "directories/migration.rs"]
+mod migration;
+#[path = "../fixtures/bin/records.rs"]
+mod records;
+#[path = "directories/single.rs"]
+mod single;
 
-use netabase::{Netabase, Record, StoreKind};
-use netabase_tests::{Note, NoteV2};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 
-const WRITTEN: [u64; 3] = [1, 2, 41];
+use netabase::{Change, Error, Netabase, Record, Result, Start, StoreKind};
+use netabase_tests::wait_until;
+use tempfile::TempDir;
+use tokio::task::JoinSet;
 
-/// Returns a copy of the directory, so that the test does not change the original.
-fn copy_of(name: &str) -> tempfile::TempDir {
-    let copy = tempfile::tempdir().expect("a temporary directory can be created");
-    let original = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name);
-    for file in fs::read_dir(original).expect("the directory is in the repository") {
-        let file = file.expect("the entry can be read");
-        let target = copy.path().join(file.file_name());
-        fs::copy(file.path(), &target).expect("the file can be copied");
-        // Git does not store that only the owner may read the key file.
-        fs::set_permissions(target, fs::Permissions::from_mode(0o600)).expect("the owner can change the permissions");
-    }
-    copy
+use self::records::{Account, Bank, ONCE, REMOVED, REQUEST, Voucher, account, accounts, vouchers};
+
+/// The release with metadata format 5.
+const FIRST_RELEASE: &str = "12c9215";
+const ANY_PORT: &str = "/ip4/127.0.0.1/tcp/0";
+
+fn fixtures() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_old_directory_is_readable_by_old_and_new_programs() -> netabase::Result<()> {
-    let dir = copy_of("directory-5");
-    let db = Netabase::<Note>::start().data_dir(dir.path()).store(StoreKind::Redb).await?;
-    for id in WRITTEN {
-        assert_eq!(db.get_record::<Note>(id).await?, Some(Note::of(id)), "note {id}");
-    }
-    assert_eq!(db.count(Note::all()).await?, 3);
-    assert_eq!(db.query(Note::by_writer("writer 9")).await?, [Note::of(41)]);
-    db.put_record(Note::of(5)).await?;
-    db.shutdown().await?;
+/// Returns the names in a folder, sorted.
+fn names_in(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder).expect("the folder exists");
+    let mut names: Vec<String> =
+        entries.map(|entry| entry.expect("the folder can be read").file_name().to_string_lossy().into()).collect();
+    names.sort();
+    names
+}
 
-    let later = Netabase::<NoteV2>::start().data_dir(dir.path()).await?;
-    for id in WRITTEN {
-        assert_eq!(later.get_record::<NoteV2>(id).await?, Some(NoteV2::from(Note::of(id))), "note {id}");
+/// Returns the commits that have fixtures.
+fn releases() -> Vec<String> {
+    let mut names = names_in(&fixtures());
+    names.retain(|name| name.chars().all(|digit| digit.is_ascii_hexdigit()));
+    names
+}
+
+/// Unpacks a fixture into a temporary directory. Returns `None` if this release has no such fixture.
+fn unpack(release: &str, name: &str) -> Option<TempDir> {
+    let archive = File::open(fixtures().join(release).join(format!("{name}.tar.gz"))).ok()?;
+    let directory = TempDir::new().expect("a temporary directory can be created");
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(&directory).expect("the fixture is intact");
+    Some(directory)
+}
+
+/// Runs the test with this fixture of each release that has it, all at the same time.
+async fn for_each_release<F>(name: &'static str, test: impl Fn(PathBuf) -> F)
+where
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    let mut runs = JoinSet::new();
+    for release in releases() {
+        let Some(directory) = unpack(&release, name) else { continue };
+        let run = tokio::spawn(test(directory.path().into()));
+        runs.spawn(async move {
+            let result = run.await;
+            assert!(matches!(result, Ok(Ok(()))), "`{name}` of {release}: {result:?}");
+            drop(directory);
+        });
     }
-    later.put_record(NoteV2::from(Note::of(80))).await?;
-    let status = later.status().await?;
-    assert_eq!((status.records[0].newest, status.records[0].active), (2, Some(2)), "{:?}", status.records);
-    later.shutdown().await
+    assert!(!runs.join_all().await.is_empty(), "no release has the fixture `{name}`");
+}
+
+fn read_text(path: &Path) -> String {
+    fs::read_to_string(path).expect("the file exists, and is text")
+}
+
+/// Compares all records with those of the writer and the accounts with these `later` ids, also through each index.
+async fn compare(db: &Netabase<Bank>, later: &[u64]) -> Result<()> {
+    let mut expected = accounts();
+    expected.extend(later.iter().copied().map(account));
+    wait_until(|| async { db.caught_up().await.is_ok() }).await;
+    assert_eq!(db.query(Account::all()).await?, expected);
+    assert_eq!(db.query(Voucher::all()).await?, vouchers());
+    for account in &expected {
+        assert_eq!(db.query(Account::by_email(account.email.as_str())).await?, std::slice::from_ref(account));
+    }
+    assert_eq!(db.count(Account::by_city("Rome")).await?, 0, "the index row of a replaced record");
+    expected.retain(|account| account.city == "東京");
+    assert_eq!(db.query(Account::by_city("東京")).await?, expected);
+    Ok(())
+}
+
+/// Puts the account with this id. Also checks that the stored unique index and the stored request id are in force.
+async fn write(db: &Netabase<Bank>, id: u64) -> Result<()> {
+    wait_until(|| async { db.put_record(account(id)).await.is_ok() }).await;
+    let twice = db.insert_record(Account { id: 99, ..account(1) }).await;
+    assert!(matches!(twice, Err(Error::UniqueViolation { .. })), "{twice:?}");
+    db.request_id(REQUEST).put_record(Account { balance: 0, ..account(ONCE) }).await?;
+    assert_eq!(db.get_record::<Account>(ONCE).await?, Some(account(ONCE)), "a request was executed twice");
+    Ok(())
+}
+
+/// Starts a cluster of one, compares its records and a part of their history, writes, and compares them again after a restart.
+async fn use_node(start: Start<Bank>) -> Result<()> {
+    let db = start.clone().await?;
+    compare(&db, &[]).await?;
+    let mut history = db.watch(Account::range(REMOVED..=REMOVED)).from_round(1).await?;
+    assert!(matches!(history.next().await, Some(Ok(Change::Put { record, .. })) if record == account(REMOVED)));
+    assert!(matches!(history.next().await, Some(Ok(Change::Remove { .. }))));
+    drop(history);
+    write(&db, 100).await?;
+    db.shutdown().await?;
+    let db = start.await?;
+    compare(&db, &[100]).await?;
+    db.shutdown().await
+}
+
+/// Returns the start line of the node in the folder `a`, `b` or `c` of a cluster. The stored addresses are out of date,
+/// so it gets those of the nodes that run.
+async fn start_line(cluster: &Path, name: &str, running: &[Netabase<Bank>]) -> Result<Start<Bank>> {
+    let kind = match name {
+        "b" => StoreKind::Sled,
+        "c" => StoreKind::Memory,
+        _ => StoreKind::Redb,
+    };
+    let mut peers = Vec::new();
+    for db in running {
+        peers.push(address_of(db).await?);
+    }
+    Ok(Netabase::start().data_dir(cluster.join(name)).store(kind).listen(ANY_PORT).peers(peers).without_waiting())
+}
+
+async fn address_of<S: netabase::Schema>(db: &Netabase<S>) -> Result<String> {
+    Ok(format!("{}/p2p/{}", db.status().await?.listen_addresses[0], db.peer_id()))
+}
+
+async fn start_nodes(cluster: &Path, names: &[&str]) -> Result<Vec<Netabase<Bank>>> {
+    let mut nodes = Vec::new();
+    for name in names {
+        nodes.push(start_line(cluster, name, &nodes).await?.await?);
+    }
+    Ok(nodes)
+}
+
+/// Waits until all nodes vote, and have the same state hash and the same publisher id.
+async fn agree(nodes: &[Netabase<Bank>]) {
+    wait_until(|| async {
+        let mut views = Vec::new();
+        for db in nodes {
+            let votes = db.status().await.is_ok_and(|status| status.role == netabase::Role::Voter);
+            let (true, Ok(hash), Ok(publisher)) = (votes, db.state_hash().await, db.publisher_id()) else {
+                return false;
+            };
+            views.push((hash, publisher));
+        }
+        views.iter().all(|view| *view == views[0])
+    })
+    .await;
+}
+
+async fn stop(nodes: Vec<Netabase<Bank>>) -> Result<()> {
+    let stops: JoinSet<_> = nodes.into_iter().map(Netabase::shutdown).collect();
+    stops.join_all().await.into_iter().collect()
 }

@@ -43,3 +43,39 @@ pub(super) fn decode<'a>(
     }
     Ok((!vtable.expires() || !vtable.has_expired(value, clock::now_ms())).then_some(value))
 }
+
+#[cfg(test)]
+mod tests {
+    use serde::{Deserialize, Serialize};
+
+    use super::*;
+    use crate::network::{NetworkKey, Publisher, SignedValue, ValueKey};
+    use crate::schema::{Key, Record};
+
+    /// As in `tests/fixtures/bin/cards.rs`.
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, crate::NetabaseSchema)]
+    #[netabase(crate = "crate", consistency = "eventual", publish)]
+    struct Profile {
+        #[netabase(key)]
+        name: String,
+        text: String,
+    }
+
+    #[test]
+    fn the_published_value_of_each_release_can_be_read() {
+        let fixtures = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures")).unwrap();
+        let files = fixtures.map(|release| release.unwrap().path().join("published-value"));
+        let values: Vec<Vec<u8>> = files.filter_map(|file| std::fs::read(file).ok()).collect();
+        assert!(!values.is_empty());
+        let publisher = Publisher::from_secret(NetworkKey::from_secret([7; 32]).publisher_secret());
+        let key = ValueKey::new(publisher.id(), name(Profile::NAME, &String::from("ada").to_bytes()));
+        let catalog = Catalog::of::<Profile>().unwrap();
+        let (_, vtable) = catalog.records().next().unwrap();
+        for value in values {
+            let value = SignedValue::parse(value).expect("the signature is valid");
+            assert_eq!(value.key(), key);
+            let stored = decode(&catalog, Profile::NAME, vtable, value.content()).unwrap().unwrap();
+            assert_eq!(Profile::__decode(stored).unwrap(), Profile { name: "ada".into(), text: "Hello!".into() });
+        }
+    }
+}

@@ -54,7 +54,7 @@ impl SignedValue {
     }
 
     /// Checks the bytes that another node has sent.
-    pub(super) fn parse(bytes: Vec<u8>) -> Option<Self> {
+    pub(crate) fn parse(bytes: Vec<u8>) -> Option<Self> {
         if bytes.len() < HEAD_BYTES || bytes.len() > VALUE_BYTES_MAX || bytes[0] != FORMAT {
             return None;
         }
@@ -64,7 +64,7 @@ impl SignedValue {
     }
 
     /// Returns the key under which the DHT stores the value. So no other publisher can occupy it.
-    pub(super) fn key(&self) -> ValueKey {
+    pub(crate) fn key(&self) -> ValueKey {
         ValueKey::new(PublisherId(self.array(PUBLISHER)), self.array(NAME))
     }
 

@@ -1,0 +1,90 @@
+//! Clusters of three: stopped, killed, and interrupted in the middle of a change of their files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use netabase::{Identity, Invite, Netabase, Result, Role};
+
+use super::records::Bank;
+use super::{ANY_PORT, agree, compare, for_each_release, read_text, start_nodes, stop, use_node, write};
+
+/// Starts all nodes, compares their records, writes through each, and compares them again after a restart.
+async fn use_cluster(cluster: PathBuf) -> Result<()> {
+    let nodes = start_nodes(&cluster, &["a", "b", "c"]).await?;
+    for db in &nodes {
+        compare(db, &[]).await?;
+    }
+    for (id, db) in (100..).zip(&nodes) {
+        write(db, id).await?;
+    }
+    agree(&nodes).await;
+    let publisher = nodes[0].publisher_id()?;
+    stop(nodes).await?;
+
+    let mut nodes = start_nodes(&cluster, &["c", "b", "a"]).await?;
+    compare(&nodes[0], &[100, 101, 102]).await?;
+    if cluster.join("invite").exists() {
+        use_old_client(&cluster, &nodes[0]).await?;
+    }
+    // A new node applies the log from its first round, and must arrive at the same roster.
+    let invite = nodes[0].invite(Role::Voter).await?;
+    nodes.push(Netabase::start().data_dir(cluster.join("new")).listen(ANY_PORT).join(invite).await?);
+    for db in &nodes {
+        compare(db, &[100, 101, 102]).await?;
+    }
+    agree(&nodes).await;
+    assert_eq!(nodes[0].publisher_id()?, publisher);
+    stop(nodes).await
+}
+
+/// The client is still a member, and its invite can still be read.
+async fn use_old_client(cluster: &Path, db: &Netabase<Bank>) -> Result<()> {
+    let invite: Invite = read_text(&cluster.join("invite")).parse()?;
+    assert_eq!(invite.role(), Role::Client);
+    fs::rename(cluster.join("client.key"), cluster.join("identity.key")).expect("the fixture has the client's key");
+    // This fails for a peer that the roster does not have.
+    db.remove_member(Identity::load_or_create(cluster)?.peer_id()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_cluster_of_founders_opens() {
+    for_each_release("founded", use_cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_founders_opens() {
+    for_each_release("founded-killed", use_cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_cluster_that_grew_by_invites_opens() {
+    for_each_release("grown", use_cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_that_grew_by_invites_opens() {
+    for_each_release("grown-killed", use_cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_installation_of_a_snapshot_is_completed() {
+    for_each_release("installing", |cluster| async move {
+        assert!(cluster.join("c/install").exists());
+        use_cluster(cluster).await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_recovery_is_completed() {
+    for_each_release("recovering", |cluster| async move {
+        assert!(cluster.join("a/install").exists());
+        let start = Netabase::<Bank>::start().data_dir(cluster.join("a"));
+        let db = start.clone().await?;
+        let recovery = db.status().await?.recovery.expect("the node has left its cluster");
+        db.shutdown().await?;
+        // The option may stay in the start line.
+        use_node(start.recover_alone(recovery.left)).await
+    })
+    .await;
+}

@@ -1,0 +1,128 @@
+//! Each format that this program writes has a fixture, and a row in `format.md`.
+//!
+//! The numbers of a release are read from its files. So only new fixtures make this test pass after a number has changed.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use redb::{ReadableDatabase, TableDefinition};
+
+use super::{fixtures, names_in, read_text, releases, unpack};
+
+/// The name of each format, and the file in `netabase/src` with its `const FORMAT`. Without that, its number is 1.
+const FORMATS: &[(&str, &str)] = &[
+    ("node metadata", "node/metadata.rs"),
+    ("rows", "storage/layout.rs"),
+    ("log", "consensus/log/layout.rs"),
+    ("snapshot", "storage/archive.rs"),
+    ("backup", "node/backup/parts.rs"),
+    ("eventual records", "eventual/layout.rs"),
+    ("published values", "network/discovery/dht/signed_value.rs"),
+];
+
+/// The fixtures that the other modules open.
+const OPENED: &[&str] = &[
+    "backup.tar.gz",
+    "browser.tar.gz",
+    "copy.tar.gz",
+    "engines.tar.gz",
+    "founded-killed.tar.gz",
+    "founded.tar.gz",
+    "grown-killed.tar.gz",
+    "grown.tar.gz",
+    "installing.tar.gz",
+    "notes.tar.gz",
+    "private.tar.gz",
+    "published-value",
+    "recovering.tar.gz",
+    "replaced.tar.gz",
+];
+
+fn package() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../netabase")
+}
+
+/// Returns the value of the `const FORMAT` in a source file.
+fn declared_number(file: &Path) -> Option<u32> {
+    let source = read_text(file);
+    let (_, declaration) = source.split_once("const FORMAT:")?;
+    let number = declaration.split(['=', ';']).nth(1).and_then(|number| number.trim().parse().ok());
+    Some(number.expect("a format is a literal number"))
+}
+
+/// Returns the number of each format that the fixtures of a release contain. `format.md` has the offsets.
+fn stored_numbers(release: &str) -> BTreeMap<&'static str, u32> {
+    let read = |path: PathBuf| fs::read(path).expect("the fixture has this file");
+    let number_at = |bytes: &[u8], at: usize| u32::from_be_bytes(std::array::from_fn(|index| bytes[at + index]));
+    let mut numbers = BTreeMap::new();
+
+    // bincode encodes a number below 251 as one byte.
+    let cluster = unpack(release, "founded").expect("each release has a cluster");
+    numbers.insert("node metadata", read(cluster.path().join("a/node"))[40].into());
+    let log = redb::Database::open(cluster.path().join("a/log.redb")).expect("the log is a redb file");
+    let log = log.begin_read().expect("the log can be read");
+    let meta = log.open_table(TableDefinition::<&str, &[u8]>::new("meta")).expect("the log has this table");
+    numbers.insert("log", meta.get("format").ok().flatten().expect("the log names its format").value()[0].into());
+
+    let backup = read(unpack(release, "backup").expect("each release has a backup").path().join("backup"));
+    let mut snapshot = &backup[..];
+    if backup.starts_with(b"netaback") {
+        numbers.insert("backup", number_at(&backup, 8));
+        snapshot = &backup[28..];
+    }
+    numbers.extend([("snapshot", number_at(snapshot, 8)), ("rows", snapshot[16].into())]);
+
+    if unpack(release, "private").is_some() {
+        // `eventual.redb` stores no number of its own. A second format has to add one, which this must then read.
+        numbers.insert("eventual records", 1);
+        numbers.insert("published values", read(fixtures().join(release).join("published-value"))[0].into());
+    }
+    numbers
+}
+
+#[test]
+fn each_format_has_a_fixture_and_is_documented() {
+    let stored: Vec<_> = releases().into_iter().map(|release| (stored_numbers(&release), release)).collect();
+    let documentation = read_text(&package().join("docs/format.md"));
+    for (format, file) in FORMATS {
+        let written_by = |number| {
+            let releases = stored.iter().filter(move |(numbers, _)| numbers.get(format) == Some(&number));
+            releases.map(|(_, release)| release)
+        };
+        let current = declared_number(&package().join("src").join(file)).unwrap_or(1);
+        assert!(
+            written_by(current).next().is_some(),
+            "no fixture has format {current} of {format}: commit the change, and run `tests/fixtures/write <commit>`"
+        );
+        for &number in stored.iter().filter_map(|(numbers, _)| numbers.get(format)) {
+            let is_documented = |release| documentation.contains(&format!("| {format} | {number} | {release} |"));
+            assert!(written_by(number).any(is_documented), "format.md has no row for format {number} of {format}");
+        }
+    }
+}
+
+#[test]
+fn each_format_number_in_the_source_is_checked() {
+    let source = package().join("src");
+    let mut folders = vec![source.clone()];
+    while let Some(folder) = folders.pop() {
+        for path in names_in(&folder).iter().map(|name| folder.join(name)) {
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "rs") && declared_number(&path).is_some() {
+                let is_checked = FORMATS.iter().any(|(_, file)| source.join(file) == path);
+                assert!(is_checked, "{} declares a format: add it to `FORMATS`, with a fixture", path.display());
+            }
+        }
+    }
+}
+
+#[test]
+fn each_fixture_is_opened() {
+    for release in releases() {
+        for name in names_in(&fixtures().join(&release)) {
+            assert!(OPENED.contains(&name.as_str()), "no test opens {release}/{name}");
+        }
+    }
+}
