@@ -101,9 +101,11 @@ async fn compare(db: &Netabase<Bank>, later: &[u64]) -> Result<()> {
 /// Puts the account with this id. Also checks that the stored unique index and the stored request id are in force.
 async fn write(db: &Netabase<Bank>, id: u64) -> Result<()> {
     wait_until(|| async { db.put_record(account(id)).await.is_ok() }).await;
-    let twice = db.insert_record(Account { id: 99, ..account(1) }).await;
-    assert!(matches!(twice, Err(Error::UniqueViolation { .. })), "{twice:?}");
-    db.request_id(REQUEST).put_record(Account { balance: 0, ..account(ONCE) }).await?;
+    // Each of these may meet the end of an epoch, and then has no effect.
+    let twice = || db.insert_record(Account { id: 99, ..account(1) });
+    wait_until(|| async { matches!(twice().await, Err(Error::UniqueViolation { .. })) }).await;
+    let again = || db.request_id(REQUEST).put_record(Account { balance: 0, ..account(ONCE) });
+    wait_until(|| async { again().await.is_ok() }).await;
     assert_eq!(db.get_record::<Account>(ONCE).await?, Some(account(ONCE)), "a request was executed twice");
     Ok(())
 }

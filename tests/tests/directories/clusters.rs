@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use netabase::{Identity, Invite, Netabase, Result, Role};
+use netabase_tests::wait_until;
 
 use super::records::Bank;
 use super::{ANY_PORT, agree, compare, for_each_release, read_text, start_nodes, stop, use_node, write};
@@ -26,8 +28,9 @@ async fn use_cluster(cluster: PathBuf) -> Result<()> {
     if cluster.join("invite").exists() {
         use_old_client(&cluster, &nodes[0]).await?;
     }
-    // A new node applies the log from its first round, and must arrive at the same roster.
-    let invite = nodes[0].invite(Role::Voter).await?;
+    // A new node applies the log from its first round, and must arrive at the same roster. The last node has
+    // the current addresses of all nodes for the invite.
+    let invite = invite_from(&nodes[2]).await;
     nodes.push(Netabase::start().data_dir(cluster.join("new")).listen(ANY_PORT).join(invite).await?);
     for db in &nodes {
         compare(db, &[100, 101, 102]).await?;
@@ -37,13 +40,22 @@ async fn use_cluster(cluster: PathBuf) -> Result<()> {
     stop(nodes).await
 }
 
+/// Retries, since a new epoch begins without a leader.
+async fn invite_from(db: &Netabase<Bank>) -> Invite {
+    let invite = OnceLock::new();
+    wait_until(|| async { db.invite(Role::Voter).await.is_ok_and(|issued| invite.set(issued).is_ok()) }).await;
+    invite.into_inner().expect("the wait has ended")
+}
+
 /// The client is still a member, and its invite can still be read.
 async fn use_old_client(cluster: &Path, db: &Netabase<Bank>) -> Result<()> {
     let invite: Invite = read_text(&cluster.join("invite")).parse()?;
     assert_eq!(invite.role(), Role::Client);
     fs::rename(cluster.join("client.key"), cluster.join("identity.key")).expect("the fixture has the client's key");
+    let client = Identity::load_or_create(cluster)?.peer_id();
     // This fails for a peer that the roster does not have.
-    db.remove_member(Identity::load_or_create(cluster)?.peer_id()).await
+    wait_until(|| async { db.remove_member(client).await.is_ok() }).await;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
