@@ -3,19 +3,14 @@
 //! `tests/fixtures/<commit>` has the files that a release wrote, and `tests/fixtures/bin` the program that describes them.
 //! `tests/fixtures/write <commit>` adds a release. Never write a fixture again: it is what users have on their disks.
 
-#[path = "../fixtures/bin/cards.rs"]
+#[path = "../../fixtures/bin/cards.rs"]
 mod cards;
-#[path = "directories/clusters.rs"]
 mod clusters;
-#[path = "directories/eventual.rs"]
 mod eventual;
-#[path = "directories/formats.rs"]
 mod formats;
-#[path = "directories/migration.rs"]
 mod migration;
-#[path = "../fixtures/bin/records.rs"]
+#[path = "../../fixtures/bin/records.rs"]
 mod records;
-#[path = "directories/single.rs"]
 mod single;
 
 use std::fs::{self, File};

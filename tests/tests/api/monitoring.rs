@@ -153,6 +153,9 @@ fn check_documents(scrape: &str) -> Result {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_round_leads_from_the_span_of_a_write_to_the_disk() -> Result {
+    if !netabase::testing::in_own_process() {
+        return Ok(());
+    }
     let (dir, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
     tracing_subscriber::fmt()
         .with_env_filter("netabase=debug")

@@ -217,7 +217,9 @@ async fn discarded_changes_are_reported() -> netabase::Result<()> {
     let first = db.put_record(note(1, 1, 1)).await?.round().expect("a write has a round");
     let mut slow = db.watch(Note::all()).from_round(first).await?;
     // 80 MB of changes, but only 64 MiB of them are kept.
-    db.put_records((0..80).map(|id| Note { text: "x".repeat(1_000_000), ..note(id, 1, 0) })).await?;
+    for id in 0..80 {
+        db.put_record(Note { text: "x".repeat(1_000_000), ..note(id, 1, 0) }).await?;
+    }
     let Err(Error::Compacted { oldest }) = db.watch(Note::all()).from_round(first).await.map(drop) else {
         panic!("the oldest changes were discarded");
     };

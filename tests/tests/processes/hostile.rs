@@ -46,6 +46,7 @@ fn a_stranger_that_sends_paxos_messages_is_refused() -> Result<(), TestError> {
 
 /// On a fast machine, most of these connections are refused before the handshake.
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn a_flood_of_strangers_is_refused() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     // The number of connections that are refused before the handshake depends on the machine. The test only prints it.
@@ -88,6 +89,7 @@ async fn vote(peer: &Hostile, credentials: &VoterCredentials, epoch: u64) -> std
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn votes_of_another_epoch_are_ignored() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let (_, voter_key) = attacked_cluster.stop_voter()?;
@@ -104,6 +106,7 @@ fn votes_of_another_epoch_are_ignored() -> Result<(), TestError> {
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn replayed_messages_change_nothing() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let (_, voter_key) = attacked_cluster.stop_voter()?;
@@ -146,6 +149,7 @@ fn a_client_that_uses_voter_protocols_is_disconnected() -> Result<(), TestError>
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn a_flood_of_invalid_requests_is_answered_and_blocks_no_writes() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     let client = attacked_cluster.client()?;
@@ -168,6 +172,7 @@ fn a_flood_of_invalid_requests_is_answered_and_blocks_no_writes() -> Result<(), 
 
 /// The client requests megabytes per second on many connections and reads none of the answers.
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn a_client_that_never_reads_is_disconnected() -> Result<(), TestError> {
     let mut attacked_cluster = AttackedCluster::start()?;
     attacked_cluster.fill(16 << 20)?;

@@ -50,11 +50,13 @@ fn writes_survive_network_faults_and_kills_with_wrong_clocks() -> Result<(), Tes
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn writes_survive_network_faults_and_kills_over_quic() -> Result<(), TestError> {
     run("over QUIC", QUIC)
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn writes_survive_bad_links_with_default_heartbeats() -> Result<(), TestError> {
     run("with default heartbeats", DEFAULT_HEARTBEATS)
 }

@@ -122,6 +122,7 @@ async fn work(shared: Arc<Shared>, task: u64, mut random: Random) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_transaction_reads_the_same_sum() -> netabase::Result<()> {
+    let _cores = crate::CORES.lock().await;
     let seconds = std::env::var("NETABASE_BANK_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(5);
     let (seed, mut random) = Random::from_environment();
     println!("seed {seed}, {seconds} s");

@@ -19,6 +19,7 @@ const ROUNDS: u64 = 8;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_power_cuts_and_partitions() -> netabase::Result<()> {
+    let _cores = crate::CORES.lock().await;
     let seeds = std::env::var("NETABASE_FAULT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
     let (first, _) = Random::from_environment();
     for seed in (0..seeds).map(|n| first.wrapping_add(n)) {

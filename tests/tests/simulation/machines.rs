@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 const SEEDS: u64 = 4;
 /// The number of clusters that run in parallel.
-const PARALLEL_CLUSTERS: usize = 4;
+const PARALLEL_CLUSTERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(40);
 const VOTERS_MAX: usize = 7;
 
@@ -176,6 +176,7 @@ async fn run_seed(seed: u64) -> netabase::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_machine_changes_keep_one_cluster_and_all_writes() {
+    let _cores = crate::CORES.lock().await;
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("NETABASE_MACHINE_SEED") {
         Some(seed) => seed..seed + 1,

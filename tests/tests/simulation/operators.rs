@@ -18,7 +18,7 @@ use tracing_subscriber::EnvFilter;
 
 const SEEDS: u64 = 12;
 /// The number of clusters that run in parallel.
-const PARALLEL_CLUSTERS: usize = 4;
+const PARALLEL_CLUSTERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(40);
 
 /// An action of the operator, or a failure of machines.
@@ -225,6 +225,7 @@ async fn run_seed(seed: u64) -> netabase::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_operator_actions_keep_one_cluster_and_all_writes() {
+    let _cores = crate::CORES.lock().await;
     let _ = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env()).with_test_writer().try_init();
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("NETABASE_OPERATOR_SEED") {

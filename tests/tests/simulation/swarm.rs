@@ -37,6 +37,7 @@ const REGRESSION_SEEDS: &[u64] = &[21_756, 2_081_798_069];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_guarantees_hold_for_every_seed() {
+    let _cores = crate::CORES.lock().await;
     let seeds = std::env::var("NETABASE_SWARM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(14);
     let (first, _) = Random::from_environment();
     let mut runs = JoinSet::new();

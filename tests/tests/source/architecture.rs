@@ -76,6 +76,7 @@ const USED_BY_ALL: &[&str] = &["collections", "error", "level", "timing"];
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[
     "lib",
+    "deprecated",
     "docs",
     "prelude",
     "private",

@@ -128,6 +128,7 @@ async fn a_store_on_a_full_disk_waits_for_free_space() -> Result<()> {
 /// Restarts the node after each compaction to check that the copy has all records.
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long: `.ci/long` runs it"]
 async fn a_node_accepts_writes_during_compaction() -> Result<()> {
     use std::os::unix::fs::MetadataExt;
     const RECORDS: u64 = 100;

@@ -161,6 +161,7 @@ async fn a_cluster_publishes_only_the_marked_record_types() -> netabase::Result<
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn every_record_is_found_from_every_node_after_a_third_of_them_were_killed() -> Result<(), TestError> {
     const RECORDS_PER_NODE: u64 = 4;
     let nodes = std::env::var("NETABASE_DHT_NODES").ok().and_then(|nodes| nodes.parse().ok()).unwrap_or(9);

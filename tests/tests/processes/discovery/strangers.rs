@@ -53,6 +53,7 @@ fn summary(latencies: &[Duration]) -> String {
 }
 
 #[test]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn strangers_cost_a_node_bounded_memory_and_stop_no_writes() -> Result<(), TestError> {
     let connections = std::env::var(CONNECTIONS).ok().and_then(|count| count.parse().ok());
     let connections = connections.unwrap_or(CONNECTIONS_DEFAULT);

@@ -189,6 +189,7 @@ impl Load {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_are_written_offline_converge_for_every_seed() {
+    let _cores = crate::CORES.lock().await;
     if !in_own_process() {
         return;
     }
