@@ -66,16 +66,12 @@ async fn connections_and_leader_changes_are_reported() -> netabase::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_reports_the_progress_of_all_members() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
-    let first = cluster.leader().await?; // PROBE
     cluster.node(0).put_record(Note::of(1)).await?;
     let hash = cluster.converged().await?;
     let known = async {
         loop {
             let leader = cluster.leader().await?;
             let status = cluster.node(leader).status().await?;
-            if leader != first {
-                println!("PROBE changed");
-            }
             let there = |at: Option<u64>| at.is_some_and(|round| round >= hash.round);
             if status.members.iter().all(|member| member.connected && there(member.applied_round)) {
                 return Ok::<_, Error>(leader);
