@@ -61,12 +61,12 @@ impl<'r> Reader<'r> {
 
     fn read_type(&mut self, known: &TypeShape, form: &Form) -> Result<Value, String> {
         match &known.kind {
-            Kind::Struct(_) if let Some((_, parts)) = merged_type(self.types, form) => {
+            Kind::Struct(fields) => {
+                let Some((_, parts)) = merged_type(self.types, form) else { return self.fields(fields) };
                 // The first part is the value, and the others are the changes since it was read.
                 let mut values = parts.iter().map(|part| self.read(&part.form)).collect::<Result<Vec<_>, _>>()?;
                 if values.is_empty() { Ok(Value::Null) } else { Ok(values.swap_remove(0)) }
             }
-            Kind::Struct(fields) => self.fields(fields),
             Kind::Enum(variants) => {
                 let variant = variants.get(self.decode::<u32>()? as usize).ok_or("an enum has an unknown variant")?;
                 if variant.fields.is_empty() {

@@ -114,15 +114,17 @@ impl<'w> Writer<'w> {
                 self.elements(forms.iter().zip(elements))
             }
             Form::Map(key, value) => self.map(key, value, json),
-            // Merged fields are stored elsewhere. Here, each has its default value, whose parts are all zero or empty.
-            Form::Type(_) if let Some((_, parts)) = merged_type(self.types, form) => {
-                parts.iter().try_for_each(|_| self.encode(&0_u8))
+            Form::Type(id) => {
+                if let Some((_, parts)) = merged_type(self.types, form) {
+                    // Merged fields are stored elsewhere. Here, each has its default value, whose parts are all zero or empty.
+                    return parts.iter().try_for_each(|_| self.encode(&0_u8));
+                }
+                match self.types.get(*id as usize).map(|known| &known.kind) {
+                    Some(Kind::Struct(fields)) => self.fields(fields, json),
+                    Some(Kind::Enum(variants)) => self.variant(variants, json),
+                    None => Err(WrongValue::new("the description of the record lacks a type")),
+                }
             }
-            Form::Type(id) => match self.types.get(*id as usize).map(|known| &known.kind) {
-                Some(Kind::Struct(fields)) => self.fields(fields, json),
-                Some(Kind::Enum(variants)) => self.variant(variants, json),
-                None => Err(WrongValue::new("the description of the record lacks a type")),
-            },
             Form::OneOf(_) | Form::Unseen => {
                 Err(WrongValue::new("this type has its own `Deserialize`, so only the program itself can write it"))
             }
