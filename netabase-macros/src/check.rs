@@ -80,7 +80,7 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
     let mut indexes = Vec::new();
     let (mut merged, mut maybe_merged) = (Vec::new(), Vec::new());
     let (mut key_words, mut index_words) = (Vec::new(), Vec::new());
-    let mut all = Vec::new();
+    let (mut all, mut stored) = (Vec::new(), Vec::new());
     for (field, member) in data.fields.iter().zip(data.fields.members()) {
         let attrs = &field.attrs;
         let written = attr::field(attrs, mistakes);
@@ -116,6 +116,9 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
         if let Some(word) = written.key {
             key_words.push(word);
             key.push(field.clone());
+        }
+        if !attr::serde(attrs).iter().any(|word| word == "skip") {
+            stored.push(field.clone());
         }
         all.push(field);
     }
@@ -172,6 +175,7 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
         key,
         key_type,
         indexes,
+        stored,
         ttl,
         consistency,
         is_published: attributes.publish.is_some(),
@@ -207,6 +211,7 @@ fn unusable(input: &DeriveInput, attributes: attr::Container, mut indexes: Vec<I
         key: Key::Missing,
         key_type: key_type(&input.ident),
         indexes,
+        stored: vec![],
         ttl: None,
         consistency: attributes.consistency.unwrap_or_default(),
         is_published: false,

@@ -26,6 +26,8 @@ pub(crate) struct Record {
     /// The name of the generated key type.
     pub(crate) key_type: Ident,
     pub(crate) indexes: Vec<Index>,
+    /// The fields that are part of the stored value.
+    pub(crate) stored: Vec<Field>,
     /// The field with the expiry time. `None` if records do not expire.
     pub(crate) ttl: Option<Field>,
     pub(crate) consistency: Consistency,

@@ -20,6 +20,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let encode_as = version::encode_as(record);
     let previous = version::previous_vtable(record);
     let key_fields = record.key.fields().iter().map(Field::name);
+    let stored_fields = record.stored.iter().map(Field::name);
     // For an unusable record, these are placeholders. They never run, because the reported error stops the build.
     let [clone, encode, decode, shape] = if record.is_usable {
         [
@@ -43,7 +44,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
             || {
                 #private::describe(
                     &<Self as #private::Record>::__VTABLE,
-                    &[#(#key_fields),*],
+                    (&[#(#key_fields),*], &[#(#stored_fields),*]),
                     <#key as #private::Key>::form(),
                     #shape,
                 )

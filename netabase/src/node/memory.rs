@@ -28,7 +28,9 @@ mod tests {
     use super::*;
 
     fn mib(files: &[(&str, &str)]) -> usize {
-        buffer_bytes(&|path| files.iter().filter(|(name, _)| path.as_os_str() == *name).map(|(_, text)| *text).collect()) >> 20
+        buffer_bytes(&|path| {
+            files.iter().filter(|(name, _)| path.as_os_str() == *name).map(|(_, text)| *text).collect()
+        }) >> 20
     }
 
     #[test]

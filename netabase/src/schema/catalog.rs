@@ -13,7 +13,7 @@ use super::descriptor::Descriptor;
 use super::fingerprint::Fingerprint;
 use super::record::RecordVtable;
 use super::schema_type::{RecordOf, Schema};
-#[cfg(feature = "client")]
+#[cfg(feature = "handle")]
 use super::summary::Summary;
 use crate::collections::SortedMap;
 use crate::error::Error;
@@ -190,7 +190,7 @@ impl Catalog {
     }
 
     /// Returns the record types and versions that this program supports, for a peer to compare.
-    #[cfg(feature = "client")]
+    #[cfg(feature = "handle")]
     pub(crate) fn summary(&self) -> Summary {
         Summary::of(&self.inner.descriptor)
     }

@@ -1,8 +1,11 @@
 //! The schema as plain data. It is stored in the node's directory, compared with the schemas of peers, and readable
 //! without the Rust types.
 
+mod stored;
+
 use serde::{Deserialize, Serialize};
 
+use self::stored::StoredVersion;
 use super::codec;
 use super::fingerprint::Fingerprint;
 use super::key::KeyForm;
@@ -29,6 +32,7 @@ pub struct RecordDescriptor {
 
 /// One version of a record type: its value and its indexes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredVersion", into = "StoredVersion")]
 pub(crate) struct VersionDescriptor {
     pub(crate) version: u8,
     /// The hash of all other fields; of `shape` without the type names.
@@ -55,7 +59,9 @@ impl VersionDescriptor {
         shape: Shape,
         indexes: Vec<IndexDescriptor>,
     ) -> Self {
-        let bytes = codec::encode(&(version, &key_fields, &key, &shape.canonical(), &indexes))
+        let bare = |index: &IndexDescriptor| IndexDescriptor { form: index.form.bare(), ..index.clone() };
+        let bare: Vec<_> = indexes.iter().map(bare).collect();
+        let bytes = codec::encode(&(version, &key_fields, key.bare(), &shape.canonical(), bare))
             .expect("plain data always encodes");
         let fingerprint = Fingerprint::of(VERSION_PURPOSE, &bytes);
         VersionDescriptor { version, fingerprint, key_fields, key, shape, indexes }

@@ -15,6 +15,7 @@ mod integer;
 mod option;
 mod part;
 mod shown;
+mod spelling;
 mod text;
 #[cfg(feature = "time")]
 mod time;
@@ -33,6 +34,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::part::{DebugPart, IntoField, KeyParts, KeyValue, PartReader, PartWriter};
 pub(crate) use self::shown::shown;
+pub use self::spelling::Spelling;
 pub(crate) use self::text::escape;
 pub use self::text::{Text, TextFor};
 pub use self::variant::{KeyVariants, deserialize_variant, serialize_variant};
@@ -189,6 +191,8 @@ pub enum KeyForm {
     Fields(Vec<(String, KeyForm)>),
     /// The position of one of these variants, as two bytes big-endian.
     Variants(Vec<String>),
+    /// The bytes of the inner form, which JSON spells in another way.
+    Spelled(Spelling, Box<KeyForm>),
 }
 
 /// The name of a field, and the function that returns its layout.

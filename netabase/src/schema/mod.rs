@@ -24,7 +24,7 @@ mod record;
 mod schema_type;
 mod selection;
 mod shape;
-#[cfg(feature = "client")]
+#[cfg(feature = "handle")]
 mod summary;
 mod version_traits;
 
@@ -64,12 +64,14 @@ pub(crate) use self::selection::{FirstFields, IntoFirst};
 pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
 
+#[cfg(feature = "client")]
+pub(crate) use self::catalog::RECORD_TYPES_MAX;
 #[cfg(any(feature = "dht", feature = "client"))]
 pub(crate) use self::fingerprint::Fingerprint;
 #[cfg(test)]
 pub(crate) use self::shape::{Form, Shape};
-#[cfg(feature = "client")]
-pub(crate) use self::{catalog::RECORD_TYPES_MAX, summary::Summary};
+#[cfg(feature = "handle")]
+pub(crate) use self::summary::Summary;
 
 #[cfg(test)]
 mod tests;

@@ -194,7 +194,7 @@ impl IndexVtable {
 
     /// Whether both indexes have the same key layout.
     pub(crate) fn has_form_of(&self, other: &IndexVtable) -> bool {
-        (self.form)() == (other.form)()
+        (self.form)().bare() == (other.form)().bare()
     }
 }
 
@@ -319,14 +319,33 @@ const fn bytes_equal(a: &[u8], b: &[u8]) -> bool {
 #[doc(hidden)]
 pub fn describe(
     vtable: &RecordVtable,
-    key_fields: &[&str],
+    (key_fields, stored_fields): (&[&str], &[&str]),
     key: KeyForm,
     shape: Result<shape::Shape, String>,
 ) -> Result<RecordDescriptor, String> {
+    let shape = shape?;
+    let shown = |field: &str, form: KeyForm| {
+        let forms =
+            shape.types.first().map(|root| root.kind.forms()).filter(|forms| forms.len() == stored_fields.len());
+        let shown = stored_fields.iter().position(|name| *name == field).zip(forms).map(|(at, forms)| forms[at]);
+        form.shown_as(shown.unwrap_or(&shape::Form::Unseen), &shape, false)
+    };
+    let key = match (key_fields, key) {
+        ([field], form) => shown(field, form),
+        (fields, KeyForm::Tuple(forms)) => {
+            KeyForm::Tuple(fields.iter().zip(forms).map(|(field, form)| shown(field, form)).collect())
+        }
+        (_, form) => form,
+    };
     let index = |index: &IndexVtable| IndexDescriptor {
         name: index.name.to_owned(),
         unique: index.unique,
-        form: (index.form)(),
+        form: match (index.form)() {
+            KeyForm::Fields(fields) => {
+                KeyForm::Fields(fields.into_iter().map(|(name, form)| (name.clone(), shown(&name, form))).collect())
+            }
+            form => shown(index.name, form),
+        },
     };
     let indexes = vtable.indexes.iter().map(index).collect();
     let key_fields = key_fields.iter().map(|&field| field.to_owned()).collect();
@@ -334,7 +353,6 @@ pub fn describe(
         Some(before) => (before.describe)()?.versions,
         None => Vec::new(),
     };
-    let shape = shape?;
     merge::check_places(&shape, vtable.merged.map_or(0, |fields| fields().len()))?;
     if vtable.merged.is_none() {
         shape.check_skipped_fields(vtable)?;

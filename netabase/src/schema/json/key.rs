@@ -86,6 +86,7 @@ fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongVa
             position.ok_or_else(|| expected(&format!("one of {}", names.join(", ")), json))?.encode(out);
             Ok(())
         }
+        KeyForm::Spelled(_, inner) => encode(inner, json, out),
         KeyForm::Tuple(forms) => encode_fields(&forms.iter().collect::<Vec<_>>(), json, out),
         KeyForm::Fields(fields) => encode_fields(&fields.iter().map(|(_, form)| form).collect::<Vec<_>>(), json, out),
     }
@@ -144,6 +145,7 @@ fn decode(form: &KeyForm, input: &mut &[u8]) -> Result<Value, KeyError> {
             let name = names.get(usize::from(u16::decode(input)?)).ok_or(KeyError::Malformed)?;
             name.as_str().into()
         }
+        KeyForm::Spelled(_, inner) => decode(inner, input)?,
         KeyForm::Tuple(forms) => forms.iter().map(|form| decode(form, input)).collect::<Result<_, _>>()?,
         KeyForm::Fields(fields) => fields.iter().map(|(_, form)| decode(form, input)).collect::<Result<_, _>>()?,
     })

@@ -143,6 +143,7 @@ fn of_key(form: &KeyForm) -> String {
         KeyForm::Bool => "boolean".to_owned(),
         KeyForm::Char | KeyForm::Text | KeyForm::Bytes | KeyForm::Array(_) => "string".to_owned(),
         KeyForm::Option(inner) => format!("{} | null", of_key(inner)),
+        KeyForm::Spelled(_, inner) => of_key(inner),
         KeyForm::Tuple(forms) => tuple(forms.iter().map(of_key).collect()),
         KeyForm::Fields(fields) => tuple(fields.iter().map(|(_, form)| of_key(form)).collect()),
         KeyForm::Variants(names) => names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(" | "),

@@ -74,6 +74,7 @@ fn show(form: &KeyForm, input: &mut &[u8], out: &mut String) -> Result<(), KeyEr
             let name = names.get(usize::from(position)).ok_or(KeyError::Malformed)?;
             append(out, name)
         }
+        KeyForm::Spelled(_, inner) => show(inner, input, out),
         KeyForm::Tuple(parts) => show_all(parts, input, out),
         KeyForm::Fields(fields) => show_all(fields.iter().map(|(_, form)| form), input, out),
     }

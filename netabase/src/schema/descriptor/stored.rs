@@ -1,0 +1,79 @@
+//! The bytes of a [`VersionDescriptor`], on disk and on the wire.
+//!
+//! The releases up to ad177f5b read these bytes too: in snapshots, and in their tools. So the layout stays theirs. Everything
+//! that they do not know is JSON in one more type at the end of the shape. No field has that type, so they never visit it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{IndexDescriptor, VersionDescriptor};
+use crate::schema::fingerprint::Fingerprint;
+use crate::schema::key::KeyForm;
+use crate::schema::shape::{Field, Form, Kind, Shape, TypeShape};
+
+const EXTENSION: &str = "netabase::Extension";
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredVersion {
+    version: u8,
+    fingerprint: Fingerprint,
+    key_fields: Vec<String>,
+    key: KeyForm,
+    shape: Shape,
+    indexes: Vec<IndexDescriptor>,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Extension {
+    /// The forms of the key and of each index, if any of them has a spelling.
+    spelled: Vec<KeyForm>,
+}
+
+impl Extension {
+    fn add_to(&self, shape: &mut Shape) {
+        if *self != Extension::default() {
+            let form = Form::Leaf(serde_json::to_string(self).expect("plain data always encodes"));
+            let kind = Kind::Struct(vec![Field { name: String::new(), form }]);
+            shape.types.push(TypeShape { name: EXTENSION.to_owned(), kind });
+        }
+    }
+
+    /// Ignores an extension that only a later release can read.
+    fn take_from(shape: &mut Shape) -> Extension {
+        let last = shape.types.pop_if(|last| last.name == EXTENSION);
+        match last.as_ref().map(|last| last.kind.forms()).as_deref() {
+            Some([Form::Leaf(json)]) => serde_json::from_str(json).unwrap_or_default(),
+            _ => Extension::default(),
+        }
+    }
+}
+
+impl StoredVersion {
+    fn key_forms(&mut self) -> impl Iterator<Item = &mut KeyForm> {
+        std::iter::once(&mut self.key).chain(self.indexes.iter_mut().map(|index| &mut index.form))
+    }
+}
+
+impl From<VersionDescriptor> for StoredVersion {
+    fn from(descriptor: VersionDescriptor) -> Self {
+        let VersionDescriptor { version, fingerprint, key_fields, key, shape, indexes } = descriptor;
+        let mut stored = StoredVersion { version, fingerprint, key_fields, key, shape, indexes };
+        let mut spelled: Vec<_> = stored.key_forms().map(|form| std::mem::replace(form, form.bare())).collect();
+        if stored.key_forms().zip(&spelled).all(|(bare, spelled)| bare == spelled) {
+            spelled.clear();
+        }
+        Extension { spelled }.add_to(&mut stored.shape);
+        stored
+    }
+}
+
+impl From<StoredVersion> for VersionDescriptor {
+    fn from(mut stored: StoredVersion) -> Self {
+        let Extension { spelled } = Extension::take_from(&mut stored.shape);
+        for (form, spelled) in stored.key_forms().zip(spelled) {
+            *form = spelled;
+        }
+        let StoredVersion { version, fingerprint, key_fields, key, shape, indexes } = stored;
+        VersionDescriptor { version, fingerprint, key_fields, key, shape, indexes }
+    }
+}
