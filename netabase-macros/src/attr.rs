@@ -2,7 +2,9 @@
 //!
 //! An invalid item does not hide the others: it is reported, and parsing continues after the next comma.
 
+mod change;
 mod consistency;
+mod filter;
 mod index;
 mod version;
 
@@ -13,6 +15,8 @@ use syn::parse::discouraged::Speculative;
 use syn::parse::{ParseStream, Parser};
 use syn::{Attribute, Expr, ExprLit, Lit, LitStr, Path, Token};
 
+pub(crate) use self::change::{Added, Json, Renamed};
+pub(crate) use self::filter::filtered;
 pub(crate) use self::index::{CompoundIndex, FieldIndex, FieldList};
 pub(crate) use self::version::{PreviousStruct, VersionNumber};
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
@@ -60,6 +64,8 @@ pub(crate) struct Container {
     pub(crate) ttl: Option<LitStr>,
     pub(crate) consistency: Option<Consistency>,
     pub(crate) publish: Option<Ident>,
+    pub(crate) json: Option<Json>,
+    pub(crate) added: Vec<Added>,
 }
 
 /// The attributes of a field.
@@ -71,6 +77,8 @@ pub(crate) struct Field {
     pub(crate) merge: Option<Ident>,
     pub(crate) since: Option<VersionNumber>,
     pub(crate) retired: Option<VersionNumber>,
+    pub(crate) renamed: Vec<Renamed>,
+    pub(crate) store: Option<Ident>,
 }
 
 impl Field {
@@ -102,6 +110,8 @@ pub(crate) fn container(attributes: &[Attribute], position: Position, mistakes: 
             }
             keyword::TTL => once(&mut container.ttl, text(&item, "expires", mistakes), &item, mistakes),
             keyword::CONSISTENCY => once(&mut container.consistency, consistency::of(&item, mistakes), &item, mistakes),
+            keyword::JSON => once(&mut container.json, change::json(&item, mistakes), &item, mistakes),
+            keyword::SINCE => container.added.extend(change::added(&item, mistakes)),
             keyword::PUBLISH => {
                 bare(&item, mistakes);
                 once(&mut container.publish, Some(item.word.clone()), &item, mistakes);
@@ -124,6 +134,11 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             keyword::UNIQUE => once(&mut field.unique, Some(index::of_field(&item, mistakes)), &item, mistakes),
             keyword::SINCE => once(&mut field.since, version::number(&item, mistakes), &item, mistakes),
             keyword::RETIRED => once(&mut field.retired, version::number(&item, mistakes), &item, mistakes),
+            keyword::RENAMED => field.renamed.extend(change::renamed(&item, mistakes)),
+            keyword::STORE => {
+                bare(&item, mistakes);
+                once(&mut field.store, Some(item.word.clone()), &item, mistakes);
+            }
             keyword::MERGE => {
                 bare(&item, mistakes);
                 once(&mut field.merge, Some(item.word.clone()), &item, mistakes);

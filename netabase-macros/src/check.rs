@@ -6,6 +6,7 @@ mod index;
 mod merge;
 mod names;
 mod own_key;
+mod serde;
 mod ttl;
 mod types;
 mod version;
@@ -19,12 +20,13 @@ pub(crate) use self::generics::{parameters, send_sync_bounds};
 pub(crate) use self::names::key_type;
 use self::names::snake_case;
 pub(crate) use self::own_key::own_key;
+pub(crate) use self::serde::{NEED_JSON, same_name};
 use self::types::reference;
 pub(crate) use self::types::{is_common, is_projection, mentions};
 use crate::attr;
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
 use crate::keyword::Position;
-use crate::model::{Consistency, Field, Index, Indexed, Key, Model, Record, Schema, Variant, Version};
+use crate::model::{Consistency, Encoding, Field, Index, Indexed, Key, Model, Record, Schema, Variant, Version};
 use crate::runtime_path::Runtime;
 
 /// The maximum number of key fields: the runtime implements its traits for tuples of up to this size.
@@ -51,7 +53,7 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
     let runtime = Runtime::new(attributes.runtime.as_ref());
     let version = version::version(&input.ident, &attributes, mistakes);
     let consistency = attributes.consistency.unwrap_or_default();
-    let is_refused_by_serde = serde_on_record(&input.attrs, mistakes);
+    let is_refused_by_serde = attr::serde(&input.attrs).iter().any(|word| word == "untagged");
 
     if data.fields.is_empty() {
         let ident = &input.ident;
@@ -81,11 +83,10 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
     let (mut merged, mut maybe_merged) = (Vec::new(), Vec::new());
     let (mut key_words, mut index_words) = (Vec::new(), Vec::new());
     let (mut all, mut stored) = (Vec::new(), Vec::new());
-    for (field, member) in data.fields.iter().zip(data.fields.members()) {
-        let attrs = &field.attrs;
-        let written = attr::field(attrs, mistakes);
+    for (declared, member) in data.fields.iter().zip(data.fields.members()) {
+        let written = attr::field(&declared.attrs, mistakes);
         let is_indexed = written.is_indexed() || index::is_named(&attributes.indexes, &member);
-        let field = Field { member, ty: types::normalized(&field.ty, input) };
+        let field = Field { member, ty: types::normalized(&declared.ty, input) };
         let purpose = if written.key.is_some() || is_indexed {
             Some("a key or an index")
         } else if written.merge.is_some() {
@@ -93,7 +94,7 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
         } else {
             ttl::is_named(&attributes, &field).then_some("the `ttl`")
         };
-        let is_stored = serde_on_field(attrs, purpose, mistakes);
+        let is_stored = serde::is_stored(declared, &written, purpose, mistakes);
         if let (Some(unique), Consistency::Eventual) = (&written.unique, consistency) {
             let message = "`unique` does not work with `consistency = \"eventual\"`: write `index` instead, or remove \
                            `consistency`";
@@ -117,12 +118,15 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
             key_words.push(word);
             key.push(field.clone());
         }
-        if !attr::serde(attrs).iter().any(|word| word == "skip") {
+        if is_stored {
             stored.push(field.clone());
         }
         all.push(field);
     }
 
+    if let Some(word) = serde::find(input, &["flatten"]).filter(|_| !merged.is_empty()) {
+        mistakes.at(word, "serde's `flatten` hides the fields with `merge`: move it into a nested struct");
+    }
     if key.len() > KEY_FIELDS_MAX {
         let message = format!("a key can have at most {KEY_FIELDS_MAX} fields: combine some of them in a tuple");
         mistakes.at(&key_words[KEY_FIELDS_MAX], message);
@@ -176,6 +180,9 @@ fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Re
         key_type,
         indexes,
         stored,
+        mirror: serde::mirror(input, mistakes),
+        encoding: (attributes.json.is_some() || serde::find(input, &NEED_JSON).is_some()).then_some(Encoding::Json),
+        added_later: vec![],
         ttl,
         consistency,
         is_published: attributes.publish.is_some(),
@@ -212,6 +219,9 @@ fn unusable(input: &DeriveInput, attributes: attr::Container, mut indexes: Vec<I
         key_type: key_type(&input.ident),
         indexes,
         stored: vec![],
+        mirror: None,
+        encoding: None,
+        added_later: vec![],
         ttl: None,
         consistency: attributes.consistency.unwrap_or_default(),
         is_published: false,
@@ -244,60 +254,6 @@ fn no_key(fields: &[Field]) -> String {
     let likely = fields.iter().find(|field| field.name() == "id").or(fields.first());
     let field = likely.map_or_else(|| "id".to_owned(), Field::name);
     format!("this record has no key: add `#[netabase(key)]` to the field that identifies it, for example to `{field}`")
-}
-
-/// Reports serde attributes that need a self-describing format. Returns whether there is an attribute that serde itself
-/// rejects: `untagged` on a struct.
-fn serde_on_record(attributes: &[syn::Attribute], mistakes: &mut Mistakes) -> bool {
-    let words = attr::serde(attributes);
-    for word in &words {
-        if word == "tag" {
-            let message =
-                "serde's `tag` is not supported in a record: the stored bytes are not self-describing; remove it";
-            mistakes.at(word, message);
-        }
-    }
-    words.iter().any(|word| word == "untagged")
-}
-
-/// Reports unsupported serde attributes. Returns `false` if serde skips a field that is needed for `purpose`, such as a
-/// key or an index.
-fn serde_on_field(attributes: &[syn::Attribute], purpose: Option<&str>, mistakes: &mut Mistakes) -> bool {
-    let words = attr::serde(attributes);
-    let find = |name: &str| words.iter().find(|word| *word == name);
-    if let Some(word) = find("flatten") {
-        let message = "serde's `flatten` is not supported in a record: the stored bytes have no field names; remove \
-                       it, or write the fields in this struct";
-        mistakes.at(word, message);
-    }
-    if let Some(word) = find("skip_serializing_if") {
-        let message = "serde's `skip_serializing_if` is not supported in a record: the stored bytes do not show that a \
-                       field is missing; remove it";
-        mistakes.at(word, message);
-    }
-    let skip = match (find("skip"), find("skip_serializing"), find("skip_deserializing")) {
-        (Some(word), _, _) | (_, Some(word), Some(_)) => Some(word),
-        (None, Some(word), None) | (None, None, Some(word)) => {
-            let message = format!(
-                "serde's `{word}` is not supported alone: a stored field must be both written and read; use `skip` to \
-                 do neither"
-            );
-            mistakes.at(word, message);
-            None
-        }
-        (None, None, None) => None,
-    };
-    match (skip, purpose) {
-        (Some(word), Some(purpose)) => {
-            let message = format!(
-                "serde's `{word}` leaves this field out of the stored record, so it cannot be {purpose}: remove one of \
-                 the two"
-            );
-            mistakes.at(word, message);
-            false
-        }
-        _ => true,
-    }
 }
 
 fn schema(input: &DeriveInput, data: &DataEnum, mistakes: &mut Mistakes) -> Option<Schema> {

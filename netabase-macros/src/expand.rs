@@ -12,6 +12,7 @@ mod merge;
 mod own_key;
 mod record;
 mod schema;
+mod value;
 mod version;
 
 use proc_macro2::{Span, TokenStream};
@@ -50,6 +51,7 @@ fn expand_record(record: &Record) -> TokenStream {
         index::checks(record),
         merge::checks(record),
         record::record(record),
+        value::mirror(record).unwrap_or_default(),
         schema::of_record(record),
         version::checks(record).unwrap_or_default(),
     ];

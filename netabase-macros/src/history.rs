@@ -1,5 +1,5 @@
-//! Fields with `since` or `retired`: turns one struct into a struct for each version, as a user would write them with
-//! `version`, `from` and `into`. The rest of the derive then handles each one as usual.
+//! Attributes that declare a change, such as `since`: turns one struct into a struct for each version, as a user would write
+//! them with `version`, `from` and `into`. The rest of the derive then handles each one as usual.
 //!
 //! ```text
 //! struct Account { id, #[netabase(since = 2)] nickname }
@@ -7,59 +7,48 @@
 //!   └─▶ #[netabase(version = 2, from = AccountVersion1, into = AccountVersion1)] struct Account { id, nickname }
 //! ```
 
-use proc_macro2::{Ident, TokenStream, TokenTree};
-use quote::{format_ident, quote};
-use syn::ext::IdentExt;
-use syn::{Attribute, Data, DeriveInput, Field, Fields, LitStr, Type, parse_quote};
+mod field;
 
-use crate::attr;
+use std::cell::Cell;
+
+use proc_macro2::{Group, Ident, TokenStream, TokenTree};
+use quote::{ToTokens, format_ident, quote};
+use syn::ext::IdentExt;
+use syn::{Attribute, Data, DeriveInput, Field, Fields, LitStr, Meta, parse_quote};
+
+use self::field::VersionedField;
+use crate::attr::{self, filtered};
+use crate::check::{self, NEED_JSON};
 use crate::diagnostics::Mistakes;
+use crate::expand;
 use crate::keyword::{self, NETABASE, Position, SERDE};
-use crate::model::Model;
+use crate::model::{Encoding, Model};
 use crate::runtime_path::Runtime;
-use crate::{check, expand};
 
 /// A struct that describes several versions of a record.
 pub(crate) struct History<'a> {
     input: &'a DeriveInput,
     runtime: Runtime,
+    container: attr::Container,
     fields: Vec<VersionedField<'a>>,
-    /// The field with the expiry time.
-    ttl: Option<String>,
     /// The version before the first change.
     first: u8,
     last: u8,
 }
 
-struct VersionedField<'a> {
-    field: &'a Field,
-    attributes: attr::Field,
-}
-
-impl VersionedField<'_> {
-    fn changes(&self) -> impl Iterator<Item = &attr::VersionNumber> {
-        self.attributes.since.iter().chain(&self.attributes.retired)
-    }
-
-    fn exists_in(&self, version: u8) -> bool {
-        self.attributes.since.as_ref().is_none_or(|since| since.value <= version)
-    }
-
-    fn is_stored_in(&self, version: u8) -> bool {
-        self.exists_in(version) && self.attributes.retired.as_ref().is_none_or(|retired| version < retired.value)
-    }
-}
-
 impl<'a> History<'a> {
-    /// Returns `None` if no field has `since` or `retired`, or if these are wrong, which is reported.
+    /// Returns `None` if no attribute declares a change, or if one is wrong, which is reported.
     pub(crate) fn of(input: &'a DeriveInput, mistakes: &mut Mistakes) -> Option<Self> {
         let Data::Struct(data) = &input.data else { return None };
         // `check` reports these.
         let mut syntax = Mistakes::default();
         let container = attr::container(&input.attrs, Position::Record, &mut syntax);
         let versioned = |field: &'a Field| VersionedField { field, attributes: attr::field(&field.attrs, &mut syntax) };
-        let fields: Vec<_> = data.fields.iter().map(versioned).collect();
-        let newest = fields.iter().flat_map(VersionedField::changes).max_by_key(|change| change.value)?;
+        let fields = data.fields.iter().map(versioned).collect();
+        let first = container.version.as_ref().map_or(1, |version| version.value);
+        let runtime = Runtime::new(container.runtime.as_ref());
+        let history = History { input, runtime, container, fields, first, last: first };
+        let newest = history.changes().max_by_key(|change| change.value)?;
         let is_converted = attr::serde(&input.attrs).iter().any(|word| word == "into" || word == "transparent");
         if !input.generics.params.is_empty() || !matches!(data.fields, Fields::Named(_)) || is_converted {
             let message = format!(
@@ -69,42 +58,37 @@ impl<'a> History<'a> {
             );
             mistakes.at(&newest.word, message);
         }
-        let (first, last) = (container.version.map_or(1, |version| version.value), newest.value);
-        let history = History {
-            input,
-            runtime: Runtime::new(container.runtime.as_ref()),
-            fields,
-            ttl: container.ttl.map(|ttl| ttl.value()),
-            first,
-            last,
-        };
-        history.fields.iter().for_each(|field| history.check(field, mistakes));
-        (mistakes.count() + syntax.count() == 0).then_some(history)
+        history.check(mistakes);
+        let last = newest.value;
+        (mistakes.count() + syntax.count() == 0).then_some(History { last, ..history })
     }
 
-    fn check(&self, versioned: &VersionedField<'_>, mistakes: &mut Mistakes) {
-        let is_used =
-            |version| self.fields.iter().flat_map(VersionedField::changes).any(|other| other.value == version);
+    fn changes(&self) -> impl Iterator<Item = &attr::VersionNumber> {
+        let attr::Container { added, indexes, .. } = &self.container;
+        let of_struct = added.iter().map(|added| &added.version).chain(self.json_since());
+        let of_indexes = indexes.iter().flat_map(|index| index.versions.changes());
+        of_struct.chain(of_indexes).chain(self.fields.iter().flat_map(VersionedField::changes))
+    }
+
+    fn json_since(&self) -> Option<&attr::VersionNumber> {
+        self.container.json.as_ref()?.since.as_ref()
+    }
+
+    fn is_before_json(&self, version: u8) -> bool {
+        self.json_since().is_some_and(|since| version < since.value)
+    }
+
+    fn check(&self, mistakes: &mut Mistakes) {
+        let is_used = |version| self.changes().any(|other| other.value == version);
         let next = (self.first..=u8::MAX).skip(1).find(|version| !is_used(*version)).unwrap_or(u8::MAX);
-        let is_skipped = attr::serde(&versioned.field.attrs).iter().any(|word| word == "skip");
-        let Field { ident, ty, .. } = versioned.field;
-        let is_ttl = ident.as_ref().is_some_and(|ident| self.ttl == Some(ident.unraw().to_string()));
-        let is_option =
-            matches!(ty, Type::Path(ty) if ty.path.segments.last().is_some_and(|last| last.ident == "Option"));
-        for attr::VersionNumber { word, value } in versioned.changes() {
-            let retires = word == keyword::RETIRED;
-            if versioned.attributes.key.is_some() {
-                mistakes.at(word, format!("all versions of a record have the same key: remove `{word}` or `key`"));
-            } else if *value <= self.first || *value > next || (retires && !versioned.exists_in(value - 1)) {
-                mistakes.at(word, format!("the next version of this record is {next}: write `{word} = {next}`"));
-            } else if retires && !is_skipped {
-                mistakes.at(word, "a retired field is no longer stored: add `#[serde(skip)]` to it");
-            } else if !retires && !is_option && is_ttl {
-                mistakes.at(ty, "all stored records would expire with the default of this field: make it an `Option`");
-            } else if !retires && !is_option && versioned.attributes.unique.is_some() {
-                mistakes
-                    .at(ty, "all stored records would have the same value in this unique field: make it an `Option`");
-            }
+        let before = mistakes.count();
+        for attr::VersionNumber { word, value } in self.changes().filter(|it| it.value <= self.first || it.value > next)
+        {
+            mistakes.at(word, format!("the next version of this record is {next}: write {next} instead of {value}"));
+        }
+        if mistakes.count() == before {
+            let ttl = self.container.ttl.as_ref().map(LitStr::value);
+            self.fields.iter().for_each(|field| field.check(ttl == Some(field.name()), next, mistakes));
         }
     }
 
@@ -120,10 +104,15 @@ impl<'a> History<'a> {
             if let Some(previous) = &mut record.version.previous {
                 previous.is_generated = version > self.first;
             }
+            let added = self.container.added.iter().filter(|added| added.version.value > version);
+            record.added_later = added.flat_map(|added| added.members.clone()).collect();
+            if self.is_before_json(version) {
+                record.encoding = Some(Encoding::Bincode);
+            }
             expansion.extend(expand::expand(&Model::Record(record), &input.attrs));
             if version < self.last {
                 let conversions = [self.conversion(version, version + 1), self.conversion(version + 1, version)];
-                expansion.extend([self.definition(input)].into_iter().chain(conversions));
+                expansion.extend([self.definition(input), self.default(version)].into_iter().chain(conversions));
             }
         }
         expansion
@@ -140,33 +129,114 @@ impl<'a> History<'a> {
     /// Returns the struct of a version. Retired fields stay in it, so that a record keeps their values while it is still
     /// stored in an earlier version.
     fn struct_of(&self, version: u8) -> DeriveInput {
-        let missing = self.fields.iter().filter(|field| !field.is_stored_in(version));
-        let missing: Vec<String> =
-            missing.filter_map(|missing| Some(missing.field.ident.as_ref()?.unraw().to_string())).collect();
-        let mut attributes = filtered(&self.input.attrs, NETABASE, |word, value| match word {
-            keyword::VERSION | keyword::FROM | keyword::INTO | keyword::OLDEST => version == self.first,
-            keyword::INDEX | keyword::TTL => !named_fields(value).iter().any(|field| missing.contains(field)),
-            _ => true,
-        });
+        let mut attributes = self.netabase_attributes(version);
         if version > self.first {
             let previous = self.name_of(version - 1);
             attributes.push(parse_quote!(#[netabase(version = #version, from = #previous, into = #previous)]));
         }
+        let is_kept = |word: &str| !(self.is_before_json(version) && NEED_JSON.contains(&word));
         if version == self.last {
             attributes.extend(self.input.attrs.iter().filter(|other| !other.path().is_ident(NETABASE)).cloned());
         } else {
-            attributes.extend(filtered(&self.input.attrs, SERDE, |word, _| word == "rename_all"));
+            let is_copied = |word: &str| ["rename", "rename_all", "tag"].contains(&word) && is_kept(word);
+            attributes.extend(filtered(&self.input.attrs, SERDE, |word, _| is_copied(word)));
+            attributes.extend(check::same_name(self.input));
+            attributes.extend(self.has_default().then(|| parse_quote!(#[serde(default)])));
             attributes.push(parse_quote!(#[allow(dead_code)]));
         }
         let fields = self.fields.iter().filter(|field| field.exists_in(version)).map(|versioned| {
-            let (Field { attrs, ident, ty, .. }, is_stored) = (versioned.field, versioned.is_stored_in(version));
+            let (Field { attrs, ty, .. }, is_stored) = (versioned.field, versioned.is_stored_in(version));
+            let has = |index: &Option<attr::FieldIndex>| index.as_ref().is_some_and(|it| it.versions.contain(version));
+            let ours = filtered(attrs, NETABASE, |word, _| match word {
+                _ if !is_stored => false,
+                keyword::INDEX => has(&versioned.attributes.index),
+                keyword::UNIQUE => has(&versioned.attributes.unique),
+                _ => true,
+            });
             let is_retired_later = is_stored && versioned.attributes.retired.is_some();
-            let ours = filtered(attrs, NETABASE, |_, _| is_stored);
-            let serde = filtered(attrs, SERDE, |word, _| !(is_retired_later && word == "skip"));
+            let serde = filtered(attrs, SERDE, |word, _| is_kept(word) && !(is_retired_later && word == "skip"));
+            let ident = versioned.ident_in(version);
             quote!(#(#ours)* #(#serde)* #ident: #ty)
         });
         let (name, visibility) = (self.name_of(version), (version == self.last).then_some(&self.input.vis));
         parse_quote!(#(#attributes)* #visibility struct #name { #(#fields),* })
+    }
+
+    /// Returns the attributes of the struct that hold for a version, with the names that its fields had then.
+    fn netabase_attributes(&self, version: u8) -> Vec<Attribute> {
+        let has_fields = |value: &[TokenTree]| {
+            let named = named_fields(value);
+            self.fields.iter().all(|field| field.is_stored_in(version) || !named.contains(&field.name()))
+        };
+        let indexes_seen = Cell::new(0);
+        let mut attributes = filtered(&self.input.attrs, NETABASE, |word, value| match word {
+            keyword::VERSION | keyword::FROM | keyword::INTO | keyword::OLDEST => version == self.first,
+            keyword::TTL => has_fields(value),
+            keyword::INDEX => {
+                let index = self.container.indexes.get(indexes_seen.replace(indexes_seen.get() + 1));
+                index.is_some_and(|index| index.versions.contain(version)) && has_fields(value)
+            }
+            _ => true,
+        });
+        for attribute in &mut attributes {
+            if let Meta::List(list) = &mut attribute.meta {
+                list.tokens = self.with_names_of(version, list.tokens.clone());
+            }
+        }
+        attributes
+    }
+
+    /// Replaces the names in `ttl = "…"` and in `fields(…)`.
+    fn with_names_of(&self, version: u8, tokens: TokenStream) -> TokenStream {
+        let renamed = |token: &TokenTree| {
+            let field = self.fields.iter().find(|field| field.name() == bare_name(token))?;
+            field.ident_in(version).filter(|old| Some(*old) != field.field.ident.as_ref()).cloned()
+        };
+        let mut tokens = Vec::from_iter(tokens);
+        for at in 1..tokens.len() {
+            let word = tokens[at - 1].to_string();
+            match &tokens[at] {
+                TokenTree::Group(list) => {
+                    let inner = if word == keyword::FIELDS {
+                        list.stream().into_iter().map(|name| renamed(&name).map_or(name, TokenTree::Ident)).collect()
+                    } else {
+                        self.with_names_of(version, list.stream())
+                    };
+                    let mut group = Group::new(list.delimiter(), inner);
+                    group.set_span(list.span());
+                    tokens[at] = group.into();
+                }
+                name if at == 2 && tokens[0].to_string() == keyword::TTL => {
+                    if let Some(old) = renamed(name) {
+                        return quote!(ttl =).into_iter().chain(old.unraw().to_string().into_token_stream()).collect();
+                    }
+                }
+                _ => {}
+            }
+        }
+        tokens.into_iter().collect()
+    }
+
+    fn has_default(&self) -> bool {
+        attr::serde(&self.input.attrs).iter().any(|word| word == "default")
+    }
+
+    /// Implements `Default` for an earlier version, if serde takes missing fields from that of the struct.
+    fn default(&self, version: u8) -> TokenStream {
+        let (private, name) = (self.runtime.path(), self.name_of(version));
+        let fields = self.fields.iter().filter(|field| field.exists_in(version)).map(|versioned| {
+            let (ident, default) = (versioned.ident_in(version), self.default_of(versioned.field));
+            quote!(#ident: #default)
+        });
+        let implementation = quote! {
+            #[automatically_derived]
+            impl #private::Default for #name {
+                fn default() -> Self {
+                    Self { #(#fields),* }
+                }
+            }
+        };
+        if self.has_default() { implementation } else { TokenStream::new() }
     }
 
     /// Declares the struct of an earlier version.
@@ -206,9 +276,9 @@ impl<'a> History<'a> {
     fn conversion(&self, from: u8, to: u8) -> TokenStream {
         let (private, source, target) = (self.runtime.path(), self.name_of(from), self.name_of(to));
         let fields = self.fields.iter().filter(|field| field.exists_in(to)).map(|versioned| {
-            let ident = &versioned.field.ident;
+            let (ident, before) = (versioned.ident_in(to), versioned.ident_in(from));
             if versioned.exists_in(from) {
-                quote!(#ident: __record.#ident)
+                quote!(#ident: __record.#before)
             } else {
                 let default = self.default_of(versioned.field);
                 quote!(#ident: #default)
@@ -225,34 +295,17 @@ impl<'a> History<'a> {
     }
 }
 
-/// Returns an attribute for each item in `#[name(…)]` that `keep` accepts, given its first word and the tokens after it.
-fn filtered(attributes: &[Attribute], name: &str, keep: impl Fn(&str, &[TokenTree]) -> bool) -> Vec<Attribute> {
-    let mut kept = Vec::new();
-    for list in attributes.iter().filter_map(|attribute| attribute.meta.require_list().ok()) {
-        let (path, tokens) = (&list.path, Vec::from_iter(list.tokens.clone()));
-        // The commas in `from = Tagged<u8, u8>` separate no items.
-        let mut depth = 0;
-        let items = tokens.split(|token| {
-            let TokenTree::Punct(sign) = token else { return false };
-            depth += i32::from(sign.as_char() == '<') - i32::from(sign.as_char() == '>');
-            sign.as_char() == ',' && depth == 0
-        });
-        for (word, value) in items.filter_map(<[_]>::split_first) {
-            if path.is_ident(name) && keep(&word.to_string(), value) {
-                kept.push(parse_quote!(#[#path(#word #(#value)*)]));
-            }
-        }
-    }
-    kept
-}
-
 /// Returns the fields in the value of `ttl = "…"` or of `index(…, fields(…))`.
 fn named_fields(value: &[TokenTree]) -> Vec<String> {
     let inside =
         |token: TokenTree| if let TokenTree::Group(group) = token { group.stream() } else { TokenStream::new() };
-    let name = |token: TokenTree| token.to_string().trim_matches('"').trim_start_matches("r#").to_owned();
     match value {
-        [_, field] => vec![name(field.clone())],
-        list => list.iter().cloned().flat_map(inside).flat_map(inside).map(name).collect(),
+        [_, field] => vec![bare_name(field)],
+        list => list.iter().cloned().flat_map(inside).flat_map(inside).map(|name| bare_name(&name)).collect(),
     }
+}
+
+/// Returns the name of a field without quotes and `r#`.
+fn bare_name(token: &TokenTree) -> String {
+    token.to_string().trim_matches('"').trim_start_matches("r#").to_owned()
 }

@@ -9,13 +9,16 @@ pub(crate) const FIELDS: &str = "fields";
 pub(crate) const FROM: &str = "from";
 pub(crate) const INDEX: &str = "index";
 pub(crate) const INTO: &str = "into";
+pub(crate) const JSON: &str = "json";
 pub(crate) const KEY: &str = "key";
 pub(crate) const MERGE: &str = "merge";
 pub(crate) const NAME: &str = "name";
 pub(crate) const OLDEST: &str = "oldest";
 pub(crate) const PUBLISH: &str = "publish";
+pub(crate) const RENAMED: &str = "renamed";
 pub(crate) const RETIRED: &str = "retired";
 pub(crate) const SINCE: &str = "since";
+pub(crate) const STORE: &str = "store";
 pub(crate) const TTL: &str = "ttl";
 pub(crate) const UNIQUE: &str = "unique";
 pub(crate) const VERSION: &str = "version";
@@ -48,8 +51,10 @@ impl Position {
     /// Returns the words that are allowed here.
     pub(crate) fn words(self) -> &'static [&'static str] {
         match self {
-            Position::Record => &[NAME, CRATE, INDEX, VERSION, FROM, INTO, OLDEST, TTL, CONSISTENCY, PUBLISH],
-            Position::Field => &[KEY, INDEX, UNIQUE, MERGE, SINCE, RETIRED],
+            Position::Record => {
+                &[NAME, CRATE, INDEX, VERSION, FROM, INTO, OLDEST, TTL, CONSISTENCY, PUBLISH, JSON, SINCE]
+            }
+            Position::Field => &[KEY, INDEX, UNIQUE, MERGE, SINCE, RETIRED, RENAMED, STORE],
             Position::Schema | Position::OwnKey => &[CRATE],
             Position::Variant => &[NAME, RETIRED],
         }
@@ -73,7 +78,7 @@ impl Position {
             "unique_key" | "unique_index" => "use `#[netabase(unique)]` on the field",
             "rename" | "table" | "table_name" | "entity" => {
                 "for the stored name, use `#[netabase(name = \"…\")]` on the struct; to rename a field, use \
-                 `#[serde(rename = \"…\")]`"
+                 `#[netabase(renamed(2, from = \"…\"))]`"
             }
             "skip" | "ignore" | "transient" => "use `#[serde(skip)]` to leave out a field",
             "default" => "use `#[serde(default)]`",

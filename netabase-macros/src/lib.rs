@@ -36,6 +36,11 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `merge` | a `Counter`, `Set` or `Text` field | the changes of all nodes count; only with `consistency = "eventual"` |
 /// | `since = 2` | a field | version 2 of the record has added this field, see below |
 /// | `retired = 3` | a field | version 3 no longer stores this field, see below |
+/// | `renamed(2, from = "town")` | a field | version 2 has given the field its name |
+/// | `store` | a field | stores the field although serde skips it |
+/// | `index(since = 2)`, `index(retired = 3)` | a field, the struct | version 2 has added the index, or version 3 has removed it |
+/// | `since(2, "State::Refunded")` | the struct | version 2 has added this variant, or this field of a nested struct |
+/// | `json`, `json(since = 2)` | the struct | stores the record as JSON, see `netabase::docs::types` |
 /// | `index(name = "by_town")`, `unique(name = "by_town")` | a field | the same with another name |
 /// | `index(name = "by_city_balance", fields(city, balance))` | the struct | an index over several fields |
 /// | `name = "accounts"` | the struct | the stored name; by default the name of the struct in snake case |
@@ -95,6 +100,8 @@ use syn::{DeriveInput, parse_macro_input};
 /// fax: String,
 /// ```
 ///
+/// The other attributes with a version work in the same way: see `netabase::docs::everyday`.
+///
 /// Then restart one node after the other. Until all of them run the new program, a write with another value than the default in
 /// a new field fails with `Error::UpgradePending`, because the value would be lost. The derive generates a private struct for
 /// each earlier version, such as `AccountVersion1`. When `status()` reports that all records have version 3, you can write
@@ -118,7 +125,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// `from`: other nodes may still have records in earlier versions.
 ///
 /// The set of indexes and their fields is part of a version. Nodes with different indexes for the same version refuse
-/// each other's data, so add or remove an index with a new version. The order of the attributes does not matter.
+/// each other's data, so add an index with `since`, and remove it with `retired`. The order of the attributes does not matter.
 ///
 /// # Expiry
 ///

@@ -2,7 +2,7 @@
 
 use proc_macro2::Ident;
 use syn::ext::IdentExt;
-use syn::{Generics, LitStr, Member, Path, Type, Visibility};
+use syn::{DeriveInput, Generics, LitStr, Member, Path, Type, Visibility};
 
 use crate::runtime_path::Runtime;
 
@@ -28,6 +28,12 @@ pub(crate) struct Record {
     pub(crate) indexes: Vec<Index>,
     /// The fields that are part of the stored value.
     pub(crate) stored: Vec<Field>,
+    /// The struct that serde sees instead, if a field has `store`.
+    pub(crate) mirror: Option<DeriveInput>,
+    /// `None` if the types of the fields decide.
+    pub(crate) encoding: Option<Encoding>,
+    /// The variants and nested fields that later versions have added, such as `State::Refunded`.
+    pub(crate) added_later: Vec<String>,
     /// The field with the expiry time. `None` if records do not expire.
     pub(crate) ttl: Option<Field>,
     pub(crate) consistency: Consistency,
@@ -39,6 +45,12 @@ pub(crate) struct Record {
     /// Whether the record can be encoded and decoded. If not, which was reported, placeholders are generated so that
     /// other code compiles.
     pub(crate) is_usable: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Encoding {
+    Bincode,
+    Json,
 }
 
 /// How writes to a record are replicated.

@@ -6,6 +6,9 @@ pub mod architecture {}
 #[doc = include_str!("../docs/everyday.md")]
 pub mod everyday {}
 
+#[doc = include_str!("../docs/types.md")]
+pub mod types {}
+
 #[doc = include_str!("../docs/tools.md")]
 pub mod tools {}
 

@@ -146,10 +146,11 @@ pub enum Error {
     /// The schema of this program differs from that of the data directory, the backup or another node.
     #[error(
         "the schemas differ (ours: {ours}, theirs: {theirs}): use the program that wrote the data, or declare the \
-         change: `since` on a new field, `retired` on an old field or record type, `version` and `from` for the rest"
+         change: `name` on a renamed struct, `since` on a new field, `version` and `from` for the rest"
     )]
     SchemaMismatch {
-        /// The first record type that differs, in this program: with the field that differs, or with its fingerprint.
+        /// The first record type that differs, in this program: with the field that differs, or with its fingerprint. If one
+        /// attribute declares the change, it follows.
         ours: String,
         /// The same for the other schema.
         theirs: String,

@@ -9,6 +9,7 @@ use syn::ext::IdentExt;
 use syn::parse::{ParseStream, Parser};
 use syn::{LitInt, LitStr, Member, Token};
 
+use super::version::{self, VersionNumber};
 use super::{Item, NAME_BYTES_MAX, Value, list_of_items, once, skip_to_next, text};
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
 use crate::keyword;
@@ -19,6 +20,7 @@ pub(crate) struct FieldIndex {
     pub(crate) word: Ident,
     /// The name `by_town`, with the span where it is written.
     pub(crate) function: Option<Ident>,
+    pub(crate) versions: Versions,
     /// Whether an error in this attribute was reported.
     pub(crate) is_broken: bool,
 }
@@ -30,6 +32,36 @@ pub(crate) struct CompoundIndex {
     /// of the fields.
     pub(crate) function: Option<Ident>,
     pub(crate) fields: Option<FieldList>,
+    pub(crate) versions: Versions,
+}
+
+/// `since = 2` and `retired = 3` among the arguments of an index.
+#[derive(Default)]
+pub(crate) struct Versions {
+    pub(crate) since: Option<VersionNumber>,
+    retired: Option<VersionNumber>,
+}
+
+impl Versions {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &VersionNumber> {
+        self.since.iter().chain(&self.retired)
+    }
+
+    pub(crate) fn contain(&self, version: u8) -> bool {
+        self.since.as_ref().is_none_or(|since| since.value <= version)
+            && self.retired.as_ref().is_none_or(|retired| version < retired.value)
+    }
+
+    /// Returns whether the item is one of the two.
+    fn parse(&mut self, item: &Item, mistakes: &mut Mistakes) -> bool {
+        let slot = match item.word.to_string().as_str() {
+            keyword::SINCE => &mut self.since,
+            keyword::RETIRED => &mut self.retired,
+            _ => return false,
+        };
+        once(slot, version::number(item, mistakes), item, mistakes);
+        true
+    }
 }
 
 /// `fields(city, balance)`
@@ -42,7 +74,7 @@ pub(crate) struct FieldList {
 
 pub(super) fn of_field(item: &Item, mistakes: &mut Mistakes) -> FieldIndex {
     let (word, before) = (item.word.clone(), mistakes.count());
-    let mut function = None;
+    let (mut function, mut versions) = (None, Versions::default());
     match &item.value {
         // Only `from` and `into` have a `Value::Path`.
         Value::None | Value::Path(_) => {}
@@ -62,17 +94,17 @@ pub(super) fn of_field(item: &Item, mistakes: &mut Mistakes) -> FieldIndex {
                          `#[netabase(index(name = \"by_…\", fields(…)))]` there, or `{word}` here"
                     );
                     mistakes.at(&inner, message);
-                } else {
-                    unknown(&inner, &item.word, &[keyword::NAME], mistakes);
+                } else if !versions.parse(&inner, mistakes) {
+                    unknown(&inner, &item.word, &[keyword::NAME, keyword::SINCE, keyword::RETIRED], mistakes);
                 }
             }
         }
     }
-    FieldIndex { word, function, is_broken: mistakes.count() > before }
+    FieldIndex { word, function, versions, is_broken: mistakes.count() > before }
 }
 
 pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundIndex {
-    let (mut name, mut fields) = (None, None);
+    let (mut name, mut fields, mut versions) = (None, None, Versions::default());
     let word = item.word.clone();
     let list = match &item.value {
         Value::List(list) => list.clone(),
@@ -82,7 +114,7 @@ pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundInde
         let message = "an index on a struct needs a name and fields: write `index(name = \"by_…\", fields(…, …))`; for \
                        an index over one field, write `index` on the field";
         mistakes.at(item, message);
-        return CompoundIndex { word, function: None, fields: None };
+        return CompoundIndex { word, function: None, fields: None, versions };
     }
     let (mut has_name, mut has_fields, before) = (false, false, mistakes.count());
     for inner in list_of_items(list, "`name = \"by_…\"` or `fields(…, …)`", mistakes) {
@@ -92,8 +124,8 @@ pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundInde
         } else if inner.word == keyword::FIELDS {
             has_fields = true;
             once(&mut fields, field_list(&inner, mistakes), &inner, mistakes);
-        } else {
-            unknown(&inner, &item.word, &[keyword::NAME, keyword::FIELDS], mistakes);
+        } else if !versions.parse(&inner, mistakes) {
+            unknown(&inner, &item.word, &[keyword::NAME, keyword::FIELDS, keyword::SINCE, keyword::RETIRED], mistakes);
         }
     }
     // After another error, a missing argument may just be misspelled.
@@ -117,7 +149,7 @@ pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundInde
             format!("this index has no name: add `name = \"{example}\"`, which is also the name of its function");
         mistakes.at(item, message);
     }
-    CompoundIndex { word, function, fields }
+    CompoundIndex { word, function, fields, versions }
 }
 
 fn unknown(item: &Item, outer: &Ident, words: &[&str], mistakes: &mut Mistakes) {

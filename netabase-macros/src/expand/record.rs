@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 
-use super::{index, key, merge, version};
+use super::{index, key, merge, value, version};
 use crate::check::send_sync_bounds;
 use crate::model::{Consistency, Field, Index, Key, Record};
 
@@ -22,20 +22,11 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let key_fields = record.key.fields().iter().map(Field::name);
     let stored_fields = record.stored.iter().map(Field::name);
     // For an unusable record, these are placeholders. They never run, because the reported error stops the build.
-    let [clone, encode, decode, shape] = if record.is_usable {
-        [
-            quote!(<#ident #arguments as #private::RecordClone>::__clone_record(self)),
-            if record.merged.is_empty() {
-                quote!(<#ident #arguments as #private::RecordSerialize>::__to_value(self, #number, #stored_name))
-            } else {
-                quote!(#private::encode_merged::<#ident #arguments>(self, #number, #stored_name))
-            },
-            version::decode(record),
-            quote!(<#ident #arguments as #private::RecordDeserialize>::__shape()),
-        ]
+    let [clone, format, encode, decode] = if record.is_usable {
+        let clone = quote!(<#ident #arguments as #private::RecordClone>::__clone_record(self));
+        [clone, value::format(record), value::encode(record), version::decode(record)]
     } else {
-        let unknown = quote!(#private::Err(#private::String::new()));
-        [quote!(loop {}), quote!(loop {}), quote!(loop {}), unknown]
+        [(); 4].map(|()| quote!(loop {}))
     };
     let vtable = quote! {
         #private::vtable::<Self>(
@@ -46,7 +37,6 @@ pub(super) fn record(record: &Record) -> TokenStream {
                     &<Self as #private::Record>::__VTABLE,
                     (&[#(#key_fields),*], &[#(#stored_fields),*]),
                     <#key as #private::Key>::form(),
-                    #shape,
                 )
             },
             #previous,
@@ -81,6 +71,9 @@ pub(super) fn record(record: &Record) -> TokenStream {
             }
             fn __clone(&self) -> Self {
                 #clone
+            }
+            fn __format() -> #private::Result<&'static #private::ValueFormat, #private::String> {
+                #format
             }
             fn __encode(
                 &self,

@@ -4,19 +4,13 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 
-use super::{key, place};
+use super::{key, place, value};
 use crate::model::{Consistency, Key, Previous, Record};
 
 /// Returns the body of `__decode`.
 pub(super) fn decode(record: &Record) -> TokenStream {
     let private = record.runtime.private();
-    let (ident, number, stored_name) = (&record.ident, record.version.number, &record.stored_name);
-    let (_, arguments, _) = record.generics.split_for_impl();
-    let own = if record.merged.is_empty() {
-        quote!(<#ident #arguments as #private::RecordDeserialize>::__from_value(__bytes, #number, #stored_name))
-    } else {
-        quote!(#private::decode_merged::<#ident #arguments>(__bytes, #number, #stored_name))
-    };
+    let (number, own) = (record.version.number, value::decode(record));
     let Some(Previous { path, .. }) = &record.version.previous else { return own };
     let here = record.runtime.private_at(place(path));
     let previous = quote_spanned!(place(path)=> <#path as #here::Record>::__decode);

@@ -7,7 +7,7 @@ use super::shared::Shared;
 use crate::client_server::message::{Request, WatchedChange};
 use crate::client_server::tool_message::{Entries, ToolRequest};
 use crate::error::{Error, Result};
-use crate::schema::{Plan, RecordId};
+use crate::schema::{Plan, Question, RecordId};
 
 impl Shared {
     pub(crate) async fn entries(&self, plan: &Plan) -> Result<Entries> {
@@ -28,17 +28,25 @@ impl Shared {
             .await
     }
 
-    /// Lets a member decode these values. Returns the key of each, or why it is invalid.
-    pub(crate) async fn keys(&self, record: RecordId, values: &[Bytes]) -> Result<Vec<Result<Bytes, String>>> {
-        let mut keys = Vec::with_capacity(values.len());
-        while let Some(rest) = values.get(keys.len()..).filter(|rest| !rest.is_empty()) {
-            let more: Vec<_> =
-                self.read(|| Request::Tool(ToolRequest::Keys { record, values: first_keys(rest).to_vec() })).await?;
+    /// Lets a member decode these values. Returns the answer for each, or why it is invalid.
+    pub(crate) async fn ask_type(
+        &self,
+        record: RecordId,
+        question: Question,
+        values: &[Bytes],
+    ) -> Result<Vec<Result<Bytes, String>>> {
+        let mut answers = Vec::with_capacity(values.len());
+        while let Some(rest) = values.get(answers.len()..).filter(|rest| !rest.is_empty()) {
+            let request = |values| match question {
+                Question::Key => ToolRequest::Keys { record, values },
+                Question::Complete => ToolRequest::Complete { record, values },
+            };
+            let more: Vec<_> = self.read(|| Request::Tool(request(first_keys(rest).to_vec()))).await?;
             if more.is_empty() {
                 return Err(Error::Network { reason: "the member sent an invalid answer".into() });
             }
-            keys.extend(more);
+            answers.extend(more);
         }
-        Ok(keys)
+        Ok(answers)
     }
 }

@@ -22,6 +22,8 @@ pub(crate) enum ToolRequest {
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
+    /// Like `Keys`, but the stored value for each draft in JSON. Every member with such a record type knows this request.
+    Complete { record: RecordId, values: Vec<Bytes> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ use crate::command::InviteHash;
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
 use crate::network::Reply;
-use crate::schema::{Plan, RecordId};
+use crate::schema::{Plan, Question, RecordId};
 use crate::storage::archive::RandomAccessFile;
 use crate::tasks;
 
@@ -53,7 +53,10 @@ impl ClientRequestHandler {
                 send(reply, self.history(seen, record, key, limit).await)
             }
             ToolRequest::Describe => send(reply, Ok(self.describe())),
-            ToolRequest::Keys { record, values } => send(reply, self.keys(client, record, &values)),
+            ToolRequest::Keys { record, values } => send(reply, self.answers(client, record, Question::Key, &values)),
+            ToolRequest::Complete { record, values } => {
+                send(reply, self.answers(client, record, Question::Complete, &values))
+            }
             ToolRequest::Health => send(reply, self.health()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client.peer, &*node, request, reply).await,
@@ -105,24 +108,25 @@ impl ClientRequestHandler {
         }
     }
 
-    fn keys(
+    fn answers(
         &self,
         client: &Client,
         record: RecordId,
+        question: Question,
         values: &[Bytes],
     ) -> Result<Vec<Result<Bytes, String>>, ServerError> {
         client.permission.check_write()?;
         let vtable = record_vtable(&self.catalog, record)?;
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let (mut answers, mut bytes) = (Vec::new(), 0);
         for value in values {
-            let key = (vtable.rows)(value).map(|rows| Bytes::from(rows.key));
-            bytes += size_of_val(&key) + key.as_ref().map_or_else(String::len, Bytes::len);
-            keys.push(key);
+            let answer = vtable.answer(question, value);
+            bytes += size_of_val(&answer) + answer.as_ref().map_or_else(String::len, Bytes::len);
+            answers.push(answer);
             if bytes >= PAGE_BYTES {
                 break;
             }
         }
-        Ok(keys)
+        Ok(answers)
     }
 
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {

@@ -16,8 +16,8 @@ use super::origin::{Origin, RecordsOrigin};
 use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::schema::{
-    self, Catalog, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor, key_from_json,
-    key_to_json, unreadable_value,
+    self, Catalog, EXPIRY, Encoding, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor,
+    key_from_json, key_to_json, unreadable_value,
 };
 use crate::storage::{RowsExt, View};
 
@@ -65,9 +65,12 @@ use crate::storage::{RowsExt, View};
 /// | bytes | strings in hex |
 /// | `Counter`, `Set`, `Text` | a number, an array, a string |
 ///
+/// That is for bincode. A record that is [stored as JSON](crate::docs::types) appears as serde_json writes it, and is written as
+/// serde_json reads it. Only its integers beyond 2^53 are strings, except inside tagged enums, `flatten` and `serde_json::Value`.
+///
 /// A key is the value of the key field, or an array if there are several.
 ///
-/// A stored value that cannot be shown, for example because its type has its own `Deserialize`, becomes an object with the fields
+/// A stored value that cannot be shown, for example because it is damaged, becomes an object with the fields
 /// `unreadable`, which says why, and `bytes`. You can store such an object again.
 #[derive(Clone, Debug)]
 pub struct JsonRecords {
@@ -286,8 +289,17 @@ impl<'s> RecordType<'s> {
     fn encode(&self, version: &VersionDescriptor, record: &Value, before: Option<&Value>) -> Result<Bytes> {
         // Stored bytes do not say how the merged fields have to change.
         let unreadable = || unreadable_value(record).filter(|_| !version.has_merged_fields());
-        let value = version.to_value(record, before).or_else(|reason| unreadable().ok_or(reason));
+        let value = match unreadable().filter(|_| version.encoding == Encoding::Json) {
+            Some(value) => Ok(value),
+            None => version.to_value(record, before).or_else(|reason| unreadable().ok_or(reason)),
+        };
         value.map(Bytes::from).map_err(|reason| self.codec_error(reason))
+    }
+
+    /// Whether the result of `encode` is only a draft, which the Rust type must complete.
+    fn is_draft(&self, value: &[u8]) -> bool {
+        let is_it = |known: &VersionDescriptor| value.first() == Some(&known.version);
+        self.descriptor.versions.iter().any(|known| is_it(known) && known.encoding == Encoding::Json)
     }
 
     fn codec_error(&self, reason: String) -> Error {

@@ -10,6 +10,7 @@
 
 mod convert;
 mod expire;
+mod recheck;
 mod schema;
 mod upgrade;
 mod verify;

@@ -4,6 +4,7 @@
 //! - Records are never read under a schema that is incompatible with the one they were written with.
 //! - A store whose rounds come from consensus is only written by a node, and any other store never is.
 
+use super::recheck::check_records;
 use super::versions::Versions;
 use crate::Error;
 use crate::collections::SortedMap;
@@ -88,6 +89,7 @@ pub(crate) fn bind_schema(
         versions.check(catalog, round_source, stored.as_ref())?;
         in_use(catalog, &versions, stored.as_ref())
     };
+    check_records(store, catalog, stored.as_ref(), round_source)?;
     if stored.as_ref() != Some(&in_use) {
         store.set_meta(layout::META_DESCRIPTOR, encoded(&in_use)?.into())?;
     }

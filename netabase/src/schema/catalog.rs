@@ -185,8 +185,7 @@ impl Catalog {
     /// Returns the fingerprint of a version of a record type. `None` if this program does not support it.
     #[cfg(feature = "dht")]
     pub(crate) fn version_fingerprint(&self, record: &str, version: u8) -> Option<Fingerprint> {
-        let record = self.descriptor().records().iter().find(|known| known.name == record)?;
-        record.versions.iter().find(|known| known.version == version).map(|known| known.fingerprint)
+        self.descriptor().version(record, version).map(|known| known.fingerprint)
     }
 
     /// Returns the record types and versions that this program supports, for a peer to compare.

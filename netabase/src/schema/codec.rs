@@ -6,16 +6,21 @@
 //! depth (see `bounded`).
 
 mod bounded;
+mod gaps;
 
 use bincode::config::{Configuration, standard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::gaps::Gap;
+use self::gaps::Gaps;
+
 const CONFIGURATION: Configuration = standard();
 
 /// Why a value cannot be encoded or decoded.
+#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CodecError {
+pub enum CodecError {
     #[error("{0}")]
     Encode(#[from] bincode::error::EncodeError),
     #[error("{0}")]
@@ -37,13 +42,27 @@ pub(crate) fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) -> Result<
 
 /// Decodes a value that must take all of `bytes`.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    bounded::decode(bytes)
+    bounded::decode(bytes, None)
+}
+
+/// Decodes a value that was encoded when its types lacked these fields and variants.
+#[inline]
+pub(super) fn decode_with_gaps<T: DeserializeOwned>(bytes: &[u8], gaps: &[Gap]) -> Result<T, CodecError> {
+    if gaps.is_empty() {
+        return decode(bytes);
+    }
+    let gaps = Gaps::new(gaps);
+    loop {
+        match bounded::decode(bytes, Some(&gaps)) {
+            Err(_) if gaps.try_zeros() => {}
+            decoded => return decoded,
+        }
+    }
 }
 
 /// Decodes a value from the front of `input`, and advances it.
-#[cfg(feature = "json")]
 pub(super) fn decode_from<T: DeserializeOwned>(input: &mut &[u8]) -> Result<T, CodecError> {
-    bounded::decode_from(input)
+    bounded::decode_from(input, None)
 }
 
 #[cfg(test)]

@@ -1,19 +1,24 @@
 //! The schema as plain data. It is stored in the node's directory, compared with the schemas of peers, and readable
 //! without the Rust types.
 
+mod describe;
+mod difference;
 mod stored;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::describe::describe;
 use self::stored::StoredVersion;
 use super::codec;
 use super::fingerprint::Fingerprint;
 use super::key::KeyForm;
 use super::shape::Shape;
+use super::value::Encoding;
 use crate::error::Error;
 
 /// Domain separation for the hashes below. Change it with every change to what is hashed, or how.
 const VERSION_PURPOSE: &str = "netabase 2026 record version fingerprint 2";
+const JSON_VERSION_PURPOSE: &str = "netabase 2026 JSON record version fingerprint 1";
 const SCHEMA_PURPOSE: &str = "netabase 2026 schema fingerprint 2";
 
 /// All record types of a schema, sorted by name.
@@ -35,8 +40,10 @@ pub struct RecordDescriptor {
 #[serde(from = "StoredVersion", into = "StoredVersion")]
 pub(crate) struct VersionDescriptor {
     pub(crate) version: u8,
-    /// The hash of all other fields; of `shape` without the type names.
+    /// The hash by which all releases know this version. For a few types it covers less than
+    /// [`exact_fingerprint`](Self::exact_fingerprint): see `shape::Mode::Released`.
     pub(crate) fingerprint: Fingerprint,
+    pub(crate) encoding: Encoding,
     pub(crate) key_fields: Vec<String>,
     pub(crate) key: KeyForm,
     pub(crate) shape: Shape,
@@ -59,22 +66,35 @@ impl VersionDescriptor {
         shape: Shape,
         indexes: Vec<IndexDescriptor>,
     ) -> Self {
-        let bare = |index: &IndexDescriptor| IndexDescriptor { form: index.form.bare(), ..index.clone() };
-        let bare: Vec<_> = indexes.iter().map(bare).collect();
-        let bytes = codec::encode(&(version, &key_fields, key.bare(), &shape.canonical(), bare))
-            .expect("plain data always encodes");
-        let fingerprint = Fingerprint::of(VERSION_PURPOSE, &bytes);
-        VersionDescriptor { version, fingerprint, key_fields, key, shape, indexes }
+        let (fingerprint, encoding) = (Fingerprint([0; 32]), Encoding::Bincode);
+        let version = VersionDescriptor { version, fingerprint, encoding, key_fields, key, shape, indexes };
+        VersionDescriptor { fingerprint: version.exact_fingerprint(), ..version }
     }
 
-    fn show_indexes(&self) -> String {
-        let show = |index: &IndexDescriptor| {
-            let kind = if index.unique { "unique " } else { "" };
-            format!("{kind}`{}` {:?}", index.name, index.form)
-        };
-        let indexes: Vec<_> = self.indexes.iter().map(show).collect();
-        if indexes.is_empty() { "no indexes".to_owned() } else { format!("the indexes {}", indexes.join(", ")) }
+    /// Returns the hash of everything that affects the stored bytes.
+    pub(crate) fn exact_fingerprint(&self) -> Fingerprint {
+        self.fingerprint_with(&self.shape)
     }
+
+    fn fingerprint_with(&self, shape: &Shape) -> Fingerprint {
+        let hashed = (self.version, &self.key_fields, self.key.bare(), shape.canonical(), self.bare_indexes());
+        let purpose = if self.encoding == Encoding::Json { JSON_VERSION_PURPOSE } else { VERSION_PURPOSE };
+        Fingerprint::of(purpose, &codec::encode(&hashed).expect("plain data always encodes"))
+    }
+
+    fn bare_indexes(&self) -> Vec<IndexDescriptor> {
+        self.indexes.iter().map(|index| IndexDescriptor { form: index.form.bare(), ..index.clone() }).collect()
+    }
+
+    fn is_same(&self, other: &VersionDescriptor) -> bool {
+        let both = |version: &VersionDescriptor| (version.fingerprint, version.exact_fingerprint());
+        are_same(both(self), both(other))
+    }
+}
+
+/// Compares two versions, each with its fingerprint and its exact one. An earlier release has only the first of them.
+pub(super) fn are_same<H: PartialEq>((ours, our_exact): (H, H), (theirs, their_exact): (H, H)) -> bool {
+    our_exact == their_exact || (ours == theirs && (ours == our_exact || theirs == their_exact))
 }
 
 impl RecordDescriptor {
@@ -93,6 +113,16 @@ impl Descriptor {
     /// The record types, sorted by name.
     pub(crate) fn records(&self) -> &[RecordDescriptor] {
         &self.records
+    }
+
+    pub(crate) fn version(&self, record: &str, version: u8) -> Option<&VersionDescriptor> {
+        self.records.iter().find(|known| known.name == record)?.version(version)
+    }
+
+    /// Whether this descriptor shows parts of a version that are untraced in `stored`.
+    pub(crate) fn shows_more(&self, stored: &Descriptor, record: &str, version: u8) -> bool {
+        let both = self.version(record, version).zip(stored.version(record, version));
+        both.is_some_and(|(ours, stored)| stored.shape.untraced().is_some() && stored.shape != ours.shape)
     }
 
     /// Keeps the record types that are in use, with their versions up to the active one.
@@ -142,23 +172,12 @@ impl Descriptor {
                 continue;
             };
             for ours in &our.versions {
-                let Some(theirs) = their.version(ours.version) else { continue };
-                if ours.fingerprint == theirs.fingerprint {
-                    continue;
-                }
-                let show = |version: &VersionDescriptor, other: &VersionDescriptor| {
-                    let what = if let Some(difference) = version.shape.difference(&other.shape) {
-                        difference
-                    } else if ours.key_fields != theirs.key_fields {
-                        format!("with the key `{}`", version.key_fields.join(", "))
-                    } else if ours.indexes == theirs.indexes {
-                        format!("({})", version.fingerprint.short())
-                    } else {
-                        format!("with {}", version.show_indexes())
-                    };
-                    format!("`{}` version {} {what}", our.name, version.version)
-                };
-                return Err(Error::SchemaMismatch { ours: show(ours, theirs), theirs: show(theirs, ours) });
+                let Some(theirs) = their.version(ours.version).filter(|theirs| !ours.is_same(theirs)) else { continue };
+                let show = |difference: String| format!("`{}` version {} {difference}", our.name, ours.version);
+                let next = our.versions.last().map_or(ours.version, |newest| newest.version).saturating_add(1);
+                let remedy = ours.remedy(theirs, next).map(|remedy| format!("; {remedy}")).unwrap_or_default();
+                let (ours, theirs) = (show(ours.difference(theirs)) + &remedy, show(theirs.difference(ours)));
+                return Err(Error::SchemaMismatch { ours, theirs });
             }
         }
         Ok(())

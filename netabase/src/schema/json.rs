@@ -10,6 +10,8 @@
 //! | bytes | strings in hex |
 //! | `Counter`, `Set`, `Text` | a number, an array, a string |
 //!
+//! That is for bincode. A version that is stored as JSON appears as serde_json writes it (`text`).
+//!
 //! Invariants:
 //! - The JSON of a value leads back to the same value.
 //! - Any bytes, any JSON and any descriptor give a result or an error, in time and memory proportional to the input.
@@ -18,8 +20,11 @@ mod key;
 mod read;
 #[cfg(test)]
 mod tests;
+mod text;
 mod typescript;
 mod write;
+
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
@@ -33,6 +38,7 @@ use super::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
 use super::key::KeyForm;
 use super::merge;
 use super::shape::{Field, Form, Kind, TypeShape};
+use super::value::{Encoding, json as stored};
 
 /// The maximum nesting depth, as for typed values.
 const DEPTH_MAX: u32 = 128;
@@ -131,8 +137,12 @@ impl VersionDescriptor {
         let merged = self.merged_fields();
         let (plain, encoded) =
             if merged.is_empty() { (value, Vec::new()) } else { merge::split_fields(value).ok_or("it is damaged")? };
-        let fields = plain.get(1..).unwrap_or_default();
-        let mut json = Reader::new(&self.shape.types, fields).read_all(&self.shape.root)?;
+        let mut json = match self.encoding {
+            Encoding::Bincode => {
+                Reader::new(&self.shape.types, plain.get(1..).unwrap_or_default()).read_all(&self.shape.root)?
+            }
+            Encoding::Json => text::read(&self.shape, stored::split(plain)?.1)?,
+        };
         if let Value::Object(object) = &mut json {
             for (field, bytes) in merged.into_iter().zip(&encoded) {
                 object.insert(field.name.clone(), Reader::new(&self.shape.types, bytes).read_all(&field.form)?);
@@ -142,15 +152,20 @@ impl VersionDescriptor {
     }
 
     /// Returns the stored value of a record in JSON. The merged fields change from `before` to the new ones: an added element of
-    /// a `Set`, for example, is an insertion.
+    /// a `Set`, for example, is an insertion. For a version in JSON, this is only a draft: see `Question::Complete`.
     ///
     /// # Errors
     /// The path of the wrong field, and what is expected there.
     pub(crate) fn to_value(&self, json: &Value, before: Option<&Value>) -> Result<Vec<u8>, String> {
         let merged = self.merged_fields();
-        let mut writer = Writer::new(&self.shape.types, vec![self.version]);
-        writer.write(&self.shape.root, json)?;
-        let plain = writer.finish();
+        let plain = match self.encoding {
+            Encoding::Bincode => {
+                let mut writer = Writer::new(&self.shape.types, vec![self.version]);
+                writer.write(&self.shape.root, json)?;
+                writer.finish()
+            }
+            Encoding::Json => stored::join(self.version, None, text::write(&self.shape, &self.plain(json))?.as_bytes()),
+        };
         if merged.is_empty() {
             return Ok(plain);
         }
@@ -163,6 +178,19 @@ impl VersionDescriptor {
             Ok(Bytes::from(writer.finish()))
         });
         merge::join_fields(&plain, &encoded.collect::<Result<Vec<Bytes>, String>>()?)
+    }
+
+    /// Returns a record with the default values in its merged fields.
+    fn plain<'j>(&self, json: &'j Value) -> Cow<'j, Value> {
+        let mut plain = Cow::Borrowed(json);
+        for field in self.merged_fields().into_iter().filter(|_| json.is_object()) {
+            plain.to_mut()[&field.name] = match merged_type(&self.shape.types, &field.form) {
+                Some((merge::COUNTER, _)) => 0.into(),
+                Some((merge::TEXT, _)) => "".into(),
+                _ => Value::Array(Vec::new()),
+            };
+        }
+        plain
     }
 
     /// Returns the fields with `merge`. Their values are not stored with the others.

@@ -31,7 +31,7 @@ pub use self::set::Set;
 pub use self::text::Text;
 #[cfg(feature = "fuzzing")]
 pub(crate) use self::text::fuzz;
-pub(super) use self::value::check_places;
+pub(super) use self::value::{check_places, split};
 pub use self::value::{decode_merged, encode_merged};
 pub(crate) use self::value::{plain, update};
 use super::codec;

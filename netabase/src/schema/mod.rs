@@ -18,20 +18,26 @@ mod json;
 mod key;
 mod log_entry;
 pub(crate) mod merge;
+mod outline;
 mod plan;
 mod query;
+#[cfg(any(feature = "json", feature = "paxos"))]
+mod question;
+mod recheck;
 mod record;
 mod schema_type;
 mod selection;
 mod shape;
 #[cfg(feature = "handle")]
 mod summary;
+mod value;
 mod version_traits;
 
 pub(crate) use self::catalog::{Catalog, IndexId, RecordId};
 pub(crate) use self::descriptor::Descriptor;
 #[cfg(test)]
 pub(crate) use self::descriptor::IndexDescriptor;
+pub use self::descriptor::describe;
 #[cfg(any(test, feature = "json"))]
 pub(crate) use self::descriptor::{RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form};
@@ -47,11 +53,13 @@ pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
 pub use self::merge::{Counter, IsMerged, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, merged};
 pub(crate) use self::plan::{After, Plan, successor};
 pub use self::query::Query;
+#[cfg(any(feature = "json", feature = "paxos"))]
+pub(crate) use self::question::Question;
 #[cfg(test)]
 pub(crate) use self::record::RecordRows;
 pub use self::record::{
-    IndexVtable, Record, RecordClone, RecordDeserialize, RecordFor, RecordSendSync, RecordSendSyncFor, RecordSerialize,
-    RecordVtable, describe, eventual, is_unused_name, is_version, named, published, retired, vtable,
+    IndexVtable, Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual,
+    is_unused_name, is_version, named, published, retired, vtable,
 };
 pub(crate) use self::schema_type::assert_no_merged_fields;
 #[cfg(feature = "native")]
@@ -62,6 +70,9 @@ pub(crate) use self::selection::Bounds;
 #[cfg(any(feature = "chrono", feature = "time", feature = "uuid"))]
 pub(crate) use self::selection::{FirstFields, IntoFirst};
 pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
+pub use self::value::{
+    Declared, Encoding, Formats, Mirror, Mirrored, RecordDeserialize, RecordSerialize, ValueFormat, decode, encode,
+};
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
 
 #[cfg(feature = "client")]

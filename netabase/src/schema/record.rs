@@ -4,17 +4,15 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::catalog::IndexId;
-use super::codec;
-use super::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+use super::descriptor::RecordDescriptor;
 use super::key::{Key, KeyForm};
-use super::merge::{self, MergedField, NewMergedFields};
+use super::merge::{MergedField, NewMergedFields};
 use super::query::Query;
 use super::selection::{IntoPrefix, IntoRange};
-use super::shape;
+use super::value::{Encoding, ValueFormat};
 use crate::error::Error;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.
@@ -51,6 +49,10 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
 
     #[doc(hidden)]
     fn __clone(&self) -> Self;
+
+    /// Returns how this version is encoded, or why it cannot be stored.
+    #[doc(hidden)]
+    fn __format() -> Result<&'static ValueFormat, String>;
 
     /// Returns the stored value: the version byte, then the fields.
     #[doc(hidden)]
@@ -105,9 +107,10 @@ pub struct RecordVtable {
     pub indexes: &'static [IndexVtable],
     /// Decodes a stored value of this version or an earlier one, and returns its key and index keys as of this version.
     pub rows: fn(value: &[u8]) -> Result<RecordRows, String>,
-    /// Converts a stored value of an earlier version to this version.
+    /// Decodes a stored value of this version or an earlier one, and encodes it in this version.
     pub convert: fn(value: &[u8]) -> Result<Vec<u8>, String>,
-    /// Traces the shape of the value. Called once, when a schema is opened.
+    pub format: fn() -> Result<&'static ValueFormat, String>,
+    /// Called once, when a schema is opened.
     pub describe: fn() -> Result<RecordDescriptor, String>,
     /// The vtable of the previous version. `None` if that version cannot be read. Its `name` can differ from the stored
     /// name.
@@ -173,7 +176,7 @@ impl RecordVtable {
     }
 }
 
-fn unknown_version(version: u8) -> String {
+pub(super) fn unknown_version(version: u8) -> String {
     format!("the value was written in version {version}, which this program cannot read")
 }
 
@@ -200,11 +203,17 @@ impl IndexVtable {
 
 /// The rows that a stored record takes: one under its key, and one per index.
 #[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordRows {
     pub key: Vec<u8>,
     /// One key per index, in declaration order. `None` if the record is not in that index.
     pub index_keys: Vec<Option<Vec<u8>>>,
+}
+
+impl RecordRows {
+    pub(super) fn of<R: Record>(record: &R) -> RecordRows {
+        RecordRows { key: record.key().to_bytes(), index_keys: record.__index_keys() }
+    }
 }
 
 /// Builds the vtable of a record type, for the generated `__VTABLE`.
@@ -223,6 +232,7 @@ pub const fn vtable<R: Record>(
         indexes,
         rows: rows::<R>,
         convert: convert::<R>,
+        format: R::__format,
         describe,
         before,
         eventual: false,
@@ -254,10 +264,15 @@ pub const fn retired(vtable: RecordVtable) -> RecordVtable {
 }
 
 fn rows<R: Record>(value: &[u8]) -> Result<RecordRows, String> {
-    catch_panic(value, |value| {
-        let record = R::__decode(value)?;
-        Ok(RecordRows { key: record.key().to_bytes(), index_keys: record.__index_keys() })
-    })
+    let format = R::__format()?;
+    if format.encoding == Encoding::Json && is_version(value, format.version) {
+        let keys = format.split(value)?.0.ok_or("the value has no keys")?;
+        // Each device decides for itself which eventual records it can show.
+        if !R::__VTABLE.eventual {
+            return Ok(keys);
+        }
+    }
+    catch_panic(value, |value| Ok(RecordRows::of(&R::__decode(value)?)))
 }
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {
@@ -315,52 +330,6 @@ const fn bytes_equal(a: &[u8], b: &[u8]) -> bool {
     true
 }
 
-/// Returns the descriptor of this version and the earlier ones, for the generated `__VTABLE`.
-#[doc(hidden)]
-pub fn describe(
-    vtable: &RecordVtable,
-    (key_fields, stored_fields): (&[&str], &[&str]),
-    key: KeyForm,
-    shape: Result<shape::Shape, String>,
-) -> Result<RecordDescriptor, String> {
-    let shape = shape?;
-    let shown = |field: &str, form: KeyForm| {
-        let forms =
-            shape.types.first().map(|root| root.kind.forms()).filter(|forms| forms.len() == stored_fields.len());
-        let shown = stored_fields.iter().position(|name| *name == field).zip(forms).map(|(at, forms)| forms[at]);
-        form.shown_as(shown.unwrap_or(&shape::Form::Unseen), &shape, false)
-    };
-    let key = match (key_fields, key) {
-        ([field], form) => shown(field, form),
-        (fields, KeyForm::Tuple(forms)) => {
-            KeyForm::Tuple(fields.iter().zip(forms).map(|(field, form)| shown(field, form)).collect())
-        }
-        (_, form) => form,
-    };
-    let index = |index: &IndexVtable| IndexDescriptor {
-        name: index.name.to_owned(),
-        unique: index.unique,
-        form: match (index.form)() {
-            KeyForm::Fields(fields) => {
-                KeyForm::Fields(fields.into_iter().map(|(name, form)| (name.clone(), shown(&name, form))).collect())
-            }
-            form => shown(index.name, form),
-        },
-    };
-    let indexes = vtable.indexes.iter().map(index).collect();
-    let key_fields = key_fields.iter().map(|&field| field.to_owned()).collect();
-    let mut versions = match vtable.before {
-        Some(before) => (before.describe)()?.versions,
-        None => Vec::new(),
-    };
-    merge::check_places(&shape, vtable.merged.map_or(0, |fields| fields().len()))?;
-    if vtable.merged.is_none() {
-        shape.check_skipped_fields(vtable)?;
-    }
-    versions.push(VersionDescriptor::new(vtable.version, key_fields, key, shape, indexes));
-    Ok(RecordDescriptor { name: vtable.name.to_owned(), versions })
-}
-
 /// Whether a stored value has this version, for the generated `__decode`.
 #[doc(hidden)]
 #[must_use]
@@ -415,73 +384,3 @@ pub trait RecordSendSyncFor<'a>: Send + Sync + Unpin {}
 
 #[diagnostic::do_not_recommend]
 impl<T: Send + Sync + Unpin> RecordSendSyncFor<'_> for T {}
-
-/// Requires `serde::Serialize`, to encode the record.
-#[diagnostic::on_unimplemented(
-    message = "the record `{Self}` does not implement `serde::Serialize`",
-    label = "add `#[derive(serde::Serialize)]` to this struct",
-    note = "`serde` must be a dependency with the feature `derive`"
-)]
-pub trait RecordSerialize: Sized {
-    #[doc(hidden)]
-    fn __to_value(&self, version: u8, record: &str) -> Result<Vec<u8>, Error>;
-}
-
-#[diagnostic::do_not_recommend]
-impl<T: Serialize> RecordSerialize for T {
-    fn __to_value(&self, version: u8, record: &str) -> Result<Vec<u8>, Error> {
-        to_value(version, record, &|value| codec::encode_into(self, value))
-    }
-}
-
-/// Not generic, so that it is compiled once and not for each record type.
-fn to_value(
-    version: u8,
-    record: &str,
-    encode_into: &dyn Fn(&mut Vec<u8>) -> Result<(), codec::CodecError>,
-) -> Result<Vec<u8>, Error> {
-    let mut value = vec![version];
-    encode_into(&mut value).map_err(|error| codec_error(record, &error))?;
-    Ok(value)
-}
-
-fn codec_error(record: &str, reason: &dyn ToString) -> Error {
-    Error::Codec { record: record.to_owned(), reason: reason.to_string() }
-}
-
-/// Returns the encoded fields of a stored value of this version.
-fn fields_of<'a>(value: &'a [u8], version: u8, record: &str) -> Result<&'a [u8], Error> {
-    match value.split_first() {
-        Some((written, fields)) if *written == version => Ok(fields),
-        Some((written, _)) => Err(codec_error(record, &unknown_version(*written))),
-        None => Err(codec_error(record, &"the stored value is empty")),
-    }
-}
-
-/// Requires `serde::Deserialize`, to decode the record.
-#[diagnostic::on_unimplemented(
-    message = "the record `{Self}` does not implement `serde::Deserialize`",
-    label = "add `#[derive(serde::Deserialize)]` to this struct",
-    note = "`serde` must be a dependency with the feature `derive`"
-)]
-pub trait RecordDeserialize: Sized {
-    #[doc(hidden)]
-    fn __from_value(bytes: &[u8], version: u8, record: &str) -> Result<Self, Error>;
-    #[doc(hidden)]
-    fn __shape() -> Result<shape::Shape, String>;
-}
-
-#[diagnostic::do_not_recommend]
-impl<T: DeserializeOwned> RecordDeserialize for T {
-    fn __from_value(bytes: &[u8], version: u8, record: &str) -> Result<Self, Error> {
-        let fields = fields_of(bytes, version, record)?;
-        match codec::decode(fields) {
-            Ok(value) => Ok(value),
-            Err(error) => Err(codec_error(record, &error)),
-        }
-    }
-
-    fn __shape() -> Result<shape::Shape, String> {
-        shape::trace::<T>()
-    }
-}

@@ -9,16 +9,33 @@
 //! `serde-reflection` a separate call for every nested enum, so neither is used.
 
 mod access;
+mod added;
 mod difference;
+mod fields;
+mod names;
+mod passes;
 mod sample;
 mod skipped;
 mod tracer;
 mod walk;
 
+use std::collections::VecDeque;
+
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::tracer::trace;
+pub(crate) use self::added::Added;
+pub(crate) use self::passes::{Traced, trace};
+pub(crate) use self::tracer::Tracer;
+pub(crate) use self::walk::Mode;
 use super::merge;
+
+/// The leaf for a `serde_json::Value`, which reads any JSON as it was written.
+const JSON_VALUE: &str = "json";
+/// The leaf for any other type that lets the format choose. serde does not show what is inside: tagged and untagged enums, and
+/// structs with `flatten`.
+const UNTRACED: &str = "any";
+/// The leaf for a name that decides how the values next to it are read. Only while tracing.
+const IDENTIFIER: &str = "identifier";
 
 /// The shape of a value type.
 #[doc(hidden)]
@@ -42,7 +59,8 @@ pub(crate) enum Form {
     Type(u32),
     /// One of these, depending on an earlier value. Only with a hand-written `Deserialize`.
     OneOf(Vec<Form>),
-    /// Not traced, because a hand-written `Deserialize` rejected all samples for an earlier value.
+    /// Not traced, because a hand-written `Deserialize` rejected all samples for an earlier value, such as an element of the
+    /// same tuple.
     Unseen,
 }
 
@@ -81,9 +99,82 @@ impl Shape {
         }
         shape
     }
+
+    /// Numbers the types in the order of a walk from the root, and drops those that it does not reach.
+    fn numbered(mut self) -> Shape {
+        let mut order = Vec::new();
+        self.root.number(&mut order);
+        let mut types: Vec<TypeShape> = Vec::new();
+        while let Some(&id) = order.get(types.len()) {
+            let mut known = self.types[id as usize].clone();
+            known.kind.forms_mut().into_iter().for_each(|form| form.number(&mut order));
+            types.push(known);
+        }
+        Shape { root: self.root, types }
+    }
+
+    /// Returns the path of the first value whose type the shape does not show. A change of that type does not change the shape.
+    pub(crate) fn untraced(&self) -> Option<Vec<&str>> {
+        self.path_to(&|form| matches!(form, Form::Unseen | Form::OneOf(_)) || *form == Form::Leaf(UNTRACED.to_owned()))
+    }
+
+    /// Returns the names of the fields and variants that lead to the first value for which `is_wanted` holds.
+    fn path_to(&self, is_wanted: &dyn Fn(&Form) -> bool) -> Option<Vec<&str>> {
+        let (mut visited, mut queue) = (vec![false; self.types.len()], VecDeque::from([(&self.root, Vec::new())]));
+        while let Some((form, path)) = queue.pop_front() {
+            if is_wanted(form) {
+                return Some(path);
+            }
+            queue.extend(form.children().into_iter().map(|child| (child, path.clone())));
+            if let Form::Type(id) = form
+                && visited.get_mut(*id as usize).is_some_and(|visited| !std::mem::replace(visited, true))
+            {
+                for (variant, field) in self.types[*id as usize].kind.fields() {
+                    // The only field of a newtype is not worth a name.
+                    let name = Some(&*field.name).filter(|name| *name != "0");
+                    queue.push_back((&field.form, path.iter().copied().chain(variant).chain(name).collect()));
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether an enum with this name has exactly these variants.
+    pub(crate) fn has_enum(&self, name: &str, variants: &[String]) -> bool {
+        self.types.iter().filter(|known| known.name == name).any(|known| match &known.kind {
+            Kind::Enum(known) => known.iter().map(|variant| &variant.name).eq(variants),
+            Kind::Struct(_) => false,
+        })
+    }
 }
 
 impl Form {
+    /// Whether only a self-describing format can store this value.
+    pub(crate) fn is_self_describing(&self) -> bool {
+        matches!(self, Form::Leaf(name) if name == JSON_VALUE || name == UNTRACED)
+    }
+
+    /// Assigns the final type numbers, and turns tuples of equal elements into arrays.
+    fn number(&mut self, order: &mut Vec<u32>) {
+        if let Form::Type(id) = self {
+            let known = order.iter().position(|known| known == id);
+            *id = known.unwrap_or_else(|| {
+                order.push(*id);
+                order.len() - 1
+            }) as u32;
+        }
+        for child in self.children_mut() {
+            child.number(order);
+        }
+        if let Form::Tuple(forms) = self
+            && let [first, rest @ ..] = forms.as_slice()
+            && !rest.is_empty()
+            && rest.iter().all(|other| other == first)
+        {
+            *self = Form::Array(forms.len() as u64, Box::new(first.clone()));
+        }
+    }
+
     /// Merges the results of two passes for the same value.
     pub(crate) fn merge(&mut self, seen: Form) {
         match (&mut *self, seen) {
@@ -129,13 +220,19 @@ impl Form {
 }
 
 impl Kind {
-    pub(crate) fn forms(&self) -> Vec<&Form> {
+    /// Returns all fields, each with the name of its variant.
+    fn fields(&self) -> Vec<(Option<&str>, &Field)> {
         match self {
-            Kind::Struct(fields) => fields.iter().map(|field| &field.form).collect(),
-            Kind::Enum(variants) => {
-                variants.iter().flat_map(|variant| &variant.fields).map(|field| &field.form).collect()
-            }
+            Kind::Struct(fields) => fields.iter().map(|field| (None, field)).collect(),
+            Kind::Enum(variants) => variants
+                .iter()
+                .flat_map(|variant| variant.fields.iter().map(|field| (Some(&*variant.name), field)))
+                .collect(),
         }
+    }
+
+    pub(crate) fn forms(&self) -> Vec<&Form> {
+        self.fields().into_iter().map(|(_, field)| &field.form).collect()
     }
 
     pub(crate) fn forms_mut(&mut self) -> Vec<&mut Form> {

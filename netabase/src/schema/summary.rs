@@ -7,8 +7,12 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "client")]
 use super::catalog::RecordId;
-use super::descriptor::Descriptor;
+use super::descriptor::{Descriptor, RecordDescriptor, are_same};
 use crate::collections::SortedMap;
+
+/// In the place of this version, which no record type has, stand the exact hashes that differ from the others, such as
+/// `1:0123456789ab 2:…`. The releases up to ad177f5b ignore a version that they lack.
+const EXACT: u8 = 0;
 
 /// The versions of each record type, by name, with a short hash of each version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,9 +30,14 @@ impl Summary {
     }
 
     pub(super) fn of(descriptor: &Descriptor) -> Summary {
-        let record = |record: &super::descriptor::RecordDescriptor| {
-            let versions = record.versions.iter().map(|known| (known.version, known.fingerprint.short())).collect();
-            (record.name.clone(), versions)
+        let record = |record: &RecordDescriptor| {
+            let hashes = record.versions.iter().map(|known| (known.version, known.fingerprint.short()));
+            let exact = record.versions.iter().filter_map(|known| {
+                let exact = known.exact_fingerprint();
+                (exact != known.fingerprint).then(|| format!("{}:{}", known.version, exact.short()))
+            });
+            let exact = Some((EXACT, exact.collect::<Vec<_>>().join(" "))).filter(|(_, exact)| !exact.is_empty());
+            (record.name.clone(), hashes.chain(exact).collect())
         };
         Summary(descriptor.records().iter().map(record).collect())
     }
@@ -37,10 +46,10 @@ impl Summary {
     pub(crate) fn difference(&self, theirs: &Summary) -> Option<(String, String)> {
         self.0.iter().find_map(|(name, ours)| {
             let theirs = theirs.0.get(name)?;
-            ours.iter().find_map(|(version, ours)| {
-                let theirs = theirs.get(version).filter(|theirs| *theirs != ours)?;
+            versions(ours).find_map(|version| {
+                let (ours, theirs) = (hashes(ours, version)?, hashes(theirs, version)?);
                 let show = |hash: &str| format!("`{name}` version {version} ({hash})");
-                Some((show(ours), show(theirs)))
+                (!are_same(ours, theirs)).then(|| (show(ours.1), show(theirs.1)))
             })
         })
     }
@@ -51,7 +60,8 @@ impl Summary {
         let show = |name: &str, known: Option<&SortedMap<u8, String>>| match known {
             None => format!("no `{name}`"),
             Some(known) => {
-                let versions: Vec<_> = known.iter().map(|(version, hash)| format!("{version} ({hash})")).collect();
+                let show = |version| Some(format!("{version} ({})", hashes(known, version)?.1));
+                let versions: Vec<_> = versions(known).filter_map(show).collect();
                 format!("`{name}` version {}", versions.join(", "))
             }
         };
@@ -74,7 +84,7 @@ impl Summary {
                 return Some((format!("`{name}` version {newest}"), format!("no `{name}`")));
             };
             let missing = (*oldest..=*newest).find(|version| !known.contains_key(version))?;
-            let known: Vec<String> = known.keys().map(ToString::to_string).collect();
+            let known: Vec<String> = versions(known).map(|version| version.to_string()).collect();
             Some((format!("`{name}` version {missing}"), format!("`{name}` version {}", known.join(", "))))
         })
     }
@@ -91,4 +101,15 @@ impl Summary {
     pub(crate) fn first_missing_in(&self, theirs: &Summary) -> Option<&str> {
         self.0.keys().find(|name| !theirs.0.contains_key(*name)).map(String::as_str)
     }
+}
+
+fn versions(known: &SortedMap<u8, String>) -> impl Iterator<Item = u8> + '_ {
+    known.keys().copied().filter(|version| *version != EXACT)
+}
+
+/// Returns the hash of a version, and its exact one.
+fn hashes(known: &SortedMap<u8, String>, version: u8) -> Option<(&str, &str)> {
+    let (hash, label) = (known.get(&version)?, format!("{version}:"));
+    let exact = known.get(&EXACT).and_then(|all| all.split(' ').find_map(|entry| entry.strip_prefix(&label)));
+    Some((hash, exact.unwrap_or(hash)))
 }

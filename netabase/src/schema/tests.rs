@@ -288,13 +288,6 @@ things! {
     other_index
         { #[derive(Clone, Serialize, Deserialize)] pub(super) struct Address { street: String, town: String } }
         { #[netabase(key)] id: u64, name: String, at: Vec<Address>, #[netabase(unique)] age: u8 }
-    untraceable
-        {
-            #[derive(Clone, Serialize, Deserialize)]
-            #[serde(untagged)]
-            pub(super) enum Address { Street(String), Number(u8) }
-        }
-        { #[netabase(key)] id: u64, at: Vec<Address> }
 }
 
 fn difference<A: Schema, B: Schema>() -> Option<(String, String)> {
@@ -333,13 +326,6 @@ fn changed_stored_bytes_are_a_schema_mismatch() {
     // Schemas without a common record type never conflict.
     let (ours, theirs) = (Catalog::of::<Account>(), Catalog::of::<base::Thing>());
     assert!(ours.expect("it opens").descriptor().check(theirs.expect("it opens").descriptor()).is_ok());
-}
-
-#[test]
-fn opening_a_schema_rejects_types_that_cannot_be_decoded() {
-    let Err(Error::Codec { record, reason }) = Catalog::of::<untraceable::Thing>() else { panic!("it opened") };
-    assert_eq!(record, "thing");
-    assert!(reason.starts_with("in `Thing`") && reason.contains("untagged"), "{reason}");
 }
 
 /// The derive finds equal names, but not different names with the same id.

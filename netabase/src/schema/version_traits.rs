@@ -60,7 +60,9 @@ pub fn encode_without_loss<R: Record + From<E>, E: Record>(
     earlier: E,
     version: u8,
 ) -> Result<Option<Vec<u8>>> {
-    let value = earlier.__encode_as(version)?;
-    let is_complete = R::from(earlier).__encode()? == record.__encode()?;
+    let whole = record.__encode()?;
+    // The record itself can be stored, so an error is about a variant or a nested field that the earlier version lacks.
+    let value = earlier.__encode_as(version).ok().flatten();
+    let is_complete = R::from(earlier).__encode()? == whole;
     Ok(value.filter(|_| is_complete))
 }

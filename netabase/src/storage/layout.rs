@@ -51,6 +51,8 @@ pub(super) const META_SUM: &str = "sum";
 pub(crate) const META_ROUND_SOURCE: &str = "keeper";
 /// codec(Descriptor) of all versions that were ever in use.
 pub(crate) const META_DESCRIPTOR: &str = "descriptor";
+/// A hash of the last build of the program that has read all records whose shape has untraced parts.
+pub(crate) const META_CHECKED_BUILD: &str = "checked build";
 
 const ROUND_BYTES: usize = 8;
 const RECORD_PREFIX_BYTES: usize = 1 + 4;

@@ -8,10 +8,16 @@ mod cards;
 mod clusters;
 mod eventual;
 mod formats;
+#[path = "../../fixtures/bin/json.rs"]
+#[expect(dead_code, reason = "only the writer has the first version")]
+mod json;
 mod migration;
 #[path = "../../fixtures/bin/records.rs"]
 mod records;
 mod single;
+#[path = "../../fixtures/bin/types.rs"]
+mod types;
+mod values;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

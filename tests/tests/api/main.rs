@@ -18,6 +18,7 @@ mod queries;
 mod recovering;
 mod starting;
 mod transactions;
+mod types;
 mod upgrading_eventual;
 mod watches;
 mod websocket;

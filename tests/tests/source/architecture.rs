@@ -102,6 +102,7 @@ const BANNED: &[(&str, &str)] = &[
 
 /// Files that may call `thread::sleep`, each with the reason.
 const SLEEP_ALLOWED: &[(&str, &str)] = &[
+    ("netabase/src/schema/recheck.rs", "lets the clock advance between two calls of a default"),
     ("netabase/src/storage/fjall.rs", "polls the threads of fjall, which do not report when they have finished"),
     ("tests/src/processes.rs", "polls another process, with a deadline"),
     ("tests/src/processes/dht.rs", "polls another process, with a deadline"),

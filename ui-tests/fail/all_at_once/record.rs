@@ -10,7 +10,7 @@ pub struct Account { // mistake
     #[netabase(uniqe)] // mistake
     email: String,
     #[netabase(index, unique)] // mistake
-    #[serde(flatten)] // mistake
+    #[serde(skip_serializing)] // mistake
     city: String,
 }
 

@@ -7,7 +7,9 @@ use serde_json::Value;
 
 use super::{RecordType, invalid};
 use crate::error::Result;
-use crate::schema::{After, IndexId, KeyForm, Plan, VersionDescriptor, key_from_json, successor, text_prefix};
+use crate::schema::{
+    After, IndexId, KeyForm, Plan, Question, VersionDescriptor, key_from_json, successor, text_prefix,
+};
 
 /// Which records to read, in which order, and how many. All fields are optional, also in JSON: `{"index": "city", "equals":
 /// "Paris", "limit": 10}`.
@@ -115,7 +117,11 @@ impl JsonQuery {
     }
 
     fn position_of(&self, record_type: RecordType<'_>, version: &VersionDescriptor, record: &Value) -> Result<After> {
-        let value = record_type.encode(version, record, None)?;
+        let mut value = record_type.encode(version, record, None)?;
+        if record_type.is_draft(&value) {
+            let completed = record_type.vtable.answer(Question::Complete, &value);
+            value = completed.map_err(|reason| record_type.codec_error(reason))?;
+        }
         let (vtable, rows) =
             record_type.vtable.stored_rows(&value).map_err(|reason| record_type.codec_error(reason))?;
         let Some(name) = &self.index else { return Ok(After::Key(rows.key)) };

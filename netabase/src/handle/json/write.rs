@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::handle::Receipt;
 use crate::handle::pipeline::run_all;
 use crate::handle::write::{check_size, submit};
-use crate::schema::{RecordVtable, Schema, merge};
+use crate::schema::{Question, RecordVtable, Schema, merge};
 #[cfg(doc)]
 use crate::{Error, Netabase};
 
@@ -37,8 +37,7 @@ impl JsonRecords {
     /// [`Error::Codec`] with the path of the field that is wrong, if the JSON does not fit the record type.
     pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
-        let value = self.encode(record_type, record, None)?;
-        let key = self.checked_key(record_type, &value).await?;
+        let (key, value) = self.checked(record_type, record, None).await?;
         self.put(record_type, record, key, value).await
     }
 
@@ -52,10 +51,10 @@ impl JsonRecords {
         let encoded = records
             .iter()
             .try_for_each(|record| self.encode(record_type, record, None).map(|value| values.push(value)));
-        let keys = self.checked_keys(record_type, &values).await?;
-        let mut writes = Vec::with_capacity(keys.len());
-        for ((record, key), value) in records.into_iter().zip(keys).zip(values) {
-            writes.push(key.map(|key| (key.clone(), (record, key, value))));
+        let checked = self.check_all(record_type, values).await?;
+        let mut writes = Vec::with_capacity(checked.len());
+        for (record, checked) in records.into_iter().zip(checked) {
+            writes.push(checked.map(|(key, value)| (key.clone(), (record, key, value))));
         }
         writes.extend(encoded.err().map(Err));
         let put = |(record, key, value)| {
@@ -72,8 +71,7 @@ impl JsonRecords {
     /// Those of [`put_record`](Self::put_record).
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
-        let value = self.encode(record_type, record, Some(before))?;
-        self.checked_key(record_type, &value).await?;
+        let (_, value) = self.checked(record_type, record, Some(before)).await?;
         self.submit(record_type, Write::Put { record: record_type.id, value }).await
     }
 
@@ -92,7 +90,7 @@ impl JsonRecords {
     /// Those of [`put_record`](Self::put_record).
     pub async fn key_of(&self, record_type: &str, record: &Value) -> Result<Value> {
         let record_type = self.record_type(record_type)?;
-        record_type.key_to_json(&self.checked_key(record_type, &self.encode(record_type, record, None)?).await?)
+        record_type.key_to_json(&self.checked(record_type, record, None).await?.0)
     }
 
     async fn put(&self, record_type: RecordType<'_>, record: &Value, key: Vec<u8>, value: Bytes) -> Result<Receipt> {
@@ -102,7 +100,8 @@ impl JsonRecords {
         loop {
             let before = self.stored(record_type, key.clone()).await?;
             let json = before.as_ref().map(|before| record_type.descriptor.to_json(before));
-            let write = Write::Put { record: record_type.id, value: self.encode(record_type, record, json.as_ref())? };
+            let (_, value) = self.checked(record_type, record, json.as_ref()).await?;
+            let write = Write::Put { record: record_type.id, value };
             // Nothing is written if the record has changed meanwhile.
             if let Some(applied) = self.origin()?.write_eventual(self.request, before, write).await? {
                 return Ok(Receipt::local(applied));
@@ -115,27 +114,58 @@ impl JsonRecords {
     }
 
     fn encode(&self, record_type: RecordType<'_>, record: &Value, before: Option<&Value>) -> Result<Bytes> {
-        let (origin, version) = (self.origin()?, self.written_version(record_type)?);
-        let value = record_type.encode(version, record, before)?;
+        let value = record_type.encode(self.written_version(record_type)?, record, before)?;
+        self.within_limit(record_type, value)
+    }
+
+    fn within_limit(&self, record_type: RecordType<'_>, value: Bytes) -> Result<Bytes> {
         // The changes to merged fields have a limit of their own.
-        let limited = version.has_merged_fields().then(|| merge::plain(&value)).flatten();
-        check_size(origin, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;
+        let limited = record_type.newest()?.has_merged_fields().then(|| merge::plain(&value)).flatten();
+        check_size(self.origin()?, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;
         Ok(value)
     }
 
-    async fn checked_key(&self, record_type: RecordType<'_>, value: &Bytes) -> Result<Vec<u8>> {
-        self.checked_keys(record_type, std::slice::from_ref(value)).await?.pop().expect("each value has a result")
+    async fn checked(&self, record_type: RecordType<'_>, record: &Value, before: Option<&Value>) -> Result<Checked> {
+        let values = vec![self.encode(record_type, record, before)?];
+        self.check_all(record_type, values).await?.pop().expect("each value has a result")
     }
 
-    /// Decodes the values with their Rust type, which may have rules of its own, and returns their keys.
-    async fn checked_keys(&self, record_type: RecordType<'_>, values: &[Bytes]) -> Result<Vec<Result<Vec<u8>>>> {
-        let keys: Vec<_> = match self.origin()? {
+    /// Decodes the values with their Rust type, which may have rules of its own, and which completes drafts.
+    async fn check_all(&self, record_type: RecordType<'_>, mut values: Vec<Bytes>) -> Result<Vec<Result<Checked>>> {
+        let mut refusals = vec![None; values.len()];
+        if values.iter().any(|value| record_type.is_draft(value)) {
+            let completed = self.ask(record_type, Question::Complete, &values).await?;
+            for ((value, refusal), completed) in values.iter_mut().zip(&mut refusals).zip(completed) {
+                match completed {
+                    Ok(completed) => *value = completed,
+                    Err(reason) => *refusal = Some(reason),
+                }
+            }
+        }
+        let keys = self.ask(record_type, Question::Key, &values).await?;
+        let checked = keys.into_iter().zip(values).zip(refusals).map(|((key, value), refusal)| {
+            let key = refusal.map_or(key, Err).map_err(|reason| record_type.codec_error(reason))?;
+            Ok((key.into(), self.within_limit(record_type, value)?))
+        });
+        Ok(checked.collect())
+    }
+
+    /// Asks the Rust type about each value. A tool has to ask a member.
+    async fn ask(
+        &self,
+        record_type: RecordType<'_>,
+        question: Question,
+        values: &[Bytes],
+    ) -> Result<Vec<Result<Bytes, String>>> {
+        match self.origin()? {
             #[cfg(feature = "client")]
             super::Origin::Client { client, .. } if !self.catalog.has_types() => {
-                client.shared.keys(record_type.id, values).await?.into_iter().map(|key| key.map(Vec::from)).collect()
+                client.shared.ask_type(record_type.id, question, values).await
             }
-            _ => values.iter().map(|value| (record_type.vtable.rows)(value).map(|rows| rows.key)).collect(),
-        };
-        Ok(keys.into_iter().map(|key| key.map_err(|reason| record_type.codec_error(reason))).collect())
+            _ => Ok(values.iter().map(|value| record_type.vtable.answer(question, value)).collect()),
+        }
     }
 }
+
+/// The key and the stored value of a record.
+type Checked = (Vec<u8>, Bytes);

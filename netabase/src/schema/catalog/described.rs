@@ -52,6 +52,7 @@ fn vtable(record: &RecordDescriptor, eventual: bool) -> Option<&'static RecordVt
             indexes: indexes.collect::<Vec<_>>().leak(),
             rows: |_| Err(NO_TYPES.into()),
             convert: |_| Err(NO_TYPES.into()),
+            format: || Err(NO_TYPES.into()),
             describe: || Err(NO_TYPES.into()),
             before,
             eventual,

@@ -18,20 +18,21 @@ use serde::de::{
     VariantAccess, Visitor,
 };
 
+use super::gaps::{Fill, Gaps, Owner};
 use super::{CONFIGURATION, CodecError};
 
 /// The maximum nesting depth. serde_json has the same limit.
 pub(super) const DEPTH_MAX: u32 = 128;
 
-pub(super) fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, CodecError> {
-    let value = decode_from(&mut bytes)?;
+pub(super) fn decode<T: DeserializeOwned>(mut bytes: &[u8], gaps: Option<&Gaps<'_>>) -> Result<T, CodecError> {
+    let value = decode_from(&mut bytes, gaps)?;
     if bytes.is_empty() { Ok(value) } else { Err(CodecError::Trailing(bytes.len())) }
 }
 
-pub(super) fn decode_from<T: DeserializeOwned>(input: &mut &[u8]) -> Result<T, CodecError> {
-    let mut decoder = Decoder { input, depth: DEPTH_MAX, elements: input.len() };
+pub(super) fn decode_from<T: DeserializeOwned>(input: &mut &[u8], gaps: Option<&Gaps<'_>>) -> Result<T, CodecError> {
+    let mut decoder = Decoder { input, depth: DEPTH_MAX, elements: input.len(), gaps };
     let value = T::deserialize(&mut decoder)?;
-    *input = decoder.input;
+    *input = &input[input.len() - decoder.input.len()..];
     Ok(value)
 }
 
@@ -42,6 +43,7 @@ struct Decoder<'de> {
     depth: u32,
     /// How many more elements the sequences and maps may have.
     elements: usize,
+    gaps: Option<&'de Gaps<'de>>,
 }
 
 impl<'de> Decoder<'de> {
@@ -65,6 +67,18 @@ impl<'de> Decoder<'de> {
         let length = self.read()?;
         self.elements = self.elements.checked_sub(length).ok_or_else(too_long)?;
         Ok(length)
+    }
+
+    #[inline]
+    fn fields(&mut self, owner: Owner) -> Elements<'_, 'de> {
+        Elements { left: owner.fields.len(), owner: self.gaps.map(|_| owner), decoder: self }
+    }
+
+    #[inline]
+    fn variant(&mut self, name: &'static str, variants: &[&str]) -> Result<Variant<'_, 'de>, DecodeError> {
+        let written = self.read()?;
+        let index = self.gaps.map_or(written, |gaps| gaps.variant(name, variants, written));
+        Ok(Variant { decoder: self, name, index })
     }
 }
 
@@ -147,11 +161,11 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let left = self.read_length()?;
-        self.nest(|decoder| visitor.visit_map(Elements { decoder, left }))
+        self.nest(|decoder| visitor.visit_map(Elements { decoder, left, owner: None }))
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, DecodeError> {
-        self.nest(|decoder| visitor.visit_seq(Elements { decoder, left }))
+        self.nest(|decoder| visitor.visit_seq(Elements { decoder, left, owner: None }))
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -165,20 +179,20 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
-        self.deserialize_tuple(fields.len(), visitor)
+        self.nest(|decoder| visitor.visit_seq(decoder.fields(Owner { name, variant: None, fields })))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _: &'static str,
-        _: &'static [&'static str],
+        name: &'static str,
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
-        self.nest(|decoder| visitor.visit_enum(decoder))
+        self.nest(|decoder| visitor.visit_enum(decoder.variant(name, variants)?))
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, DecodeError> {
@@ -202,13 +216,32 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 struct Elements<'d, 'de> {
     decoder: &'d mut Decoder<'de>,
     left: usize,
+    /// Only for the fields of a value with gaps.
+    owner: Option<Owner>,
 }
 
 impl<'de> Elements<'_, 'de> {
     fn next<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
         let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
         self.left = left;
-        seed.deserialize(&mut *self.decoder).map(Some)
+        let input = match self.fill() {
+            Fill::Input => None,
+            Fill::Nothing => return Ok(None),
+            Fill::Zeros(zeros) => Some(std::mem::replace(&mut self.decoder.input, zeros)),
+        };
+        let value = seed.deserialize(&mut *self.decoder);
+        if let Some(input) = input {
+            self.decoder.input = input;
+        }
+        value.map(Some)
+    }
+
+    #[inline]
+    fn fill(&self) -> Fill {
+        match (self.owner, self.decoder.gaps) {
+            (Some(owner), Some(gaps)) => gaps.fill(owner, owner.fields.len() - self.left - 1),
+            _ => Fill::Input,
+        }
     }
 }
 
@@ -240,17 +273,25 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
     }
 }
 
-impl<'de> EnumAccess<'de> for &mut Decoder<'de> {
+/// A variant whose number was read.
+struct Variant<'d, 'de> {
+    decoder: &'d mut Decoder<'de>,
+    /// The name of the enum.
+    name: &'static str,
+    index: u32,
+}
+
+impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
     type Error = DecodeError;
     type Variant = Self;
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), DecodeError> {
-        let index: U32Deserializer<DecodeError> = self.read::<u32>()?.into_deserializer();
+        let index: U32Deserializer<DecodeError> = self.index.into_deserializer();
         Ok((seed.deserialize(index)?, self))
     }
 }
 
-impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
+impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
     type Error = DecodeError;
 
     fn unit_variant(self) -> Result<(), DecodeError> {
@@ -258,11 +299,11 @@ impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, DecodeError> {
-        seed.deserialize(self)
+        seed.deserialize(self.decoder)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, DecodeError> {
-        visitor.visit_seq(Elements { decoder: self, left })
+        visitor.visit_seq(Elements { decoder: self.decoder, left, owner: None })
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -270,6 +311,6 @@ impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
-        self.tuple_variant(fields.len(), visitor)
+        visitor.visit_seq(self.decoder.fields(Owner { name: self.name, variant: Some(self.index), fields }))
     }
 }

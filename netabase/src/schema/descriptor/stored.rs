@@ -3,12 +3,15 @@
 //! The releases up to ad177f5b read these bytes too: in snapshots, and in their tools. So the layout stays theirs. Everything
 //! that they do not know is JSON in one more type at the end of the shape. No field has that type, so they never visit it.
 
+use std::mem::replace;
+
 use serde::{Deserialize, Serialize};
 
 use super::{IndexDescriptor, VersionDescriptor};
 use crate::schema::fingerprint::Fingerprint;
 use crate::schema::key::KeyForm;
 use crate::schema::shape::{Field, Form, Kind, Shape, TypeShape};
+use crate::schema::value::Encoding;
 
 const EXTENSION: &str = "netabase::Extension";
 
@@ -27,6 +30,8 @@ pub(super) struct StoredVersion {
 struct Extension {
     /// The forms of the key and of each index, if any of them has a spelling.
     spelled: Vec<KeyForm>,
+    /// The root of a version in JSON. The shape has an unknown leaf instead, so that no earlier release reads it as bincode.
+    json_root: Option<Form>,
 }
 
 impl Extension {
@@ -56,24 +61,27 @@ impl StoredVersion {
 
 impl From<VersionDescriptor> for StoredVersion {
     fn from(descriptor: VersionDescriptor) -> Self {
-        let VersionDescriptor { version, fingerprint, key_fields, key, shape, indexes } = descriptor;
+        let VersionDescriptor { version, fingerprint, encoding, key_fields, key, mut shape, indexes } = descriptor;
+        let json_root = (encoding == Encoding::Json).then(|| replace(&mut shape.root, Form::Leaf("JSON".to_owned())));
         let mut stored = StoredVersion { version, fingerprint, key_fields, key, shape, indexes };
-        let mut spelled: Vec<_> = stored.key_forms().map(|form| std::mem::replace(form, form.bare())).collect();
+        let mut spelled: Vec<_> = stored.key_forms().map(|form| replace(form, form.bare())).collect();
         if stored.key_forms().zip(&spelled).all(|(bare, spelled)| bare == spelled) {
             spelled.clear();
         }
-        Extension { spelled }.add_to(&mut stored.shape);
+        Extension { spelled, json_root }.add_to(&mut stored.shape);
         stored
     }
 }
 
 impl From<StoredVersion> for VersionDescriptor {
     fn from(mut stored: StoredVersion) -> Self {
-        let Extension { spelled } = Extension::take_from(&mut stored.shape);
+        let Extension { spelled, json_root } = Extension::take_from(&mut stored.shape);
         for (form, spelled) in stored.key_forms().zip(spelled) {
             *form = spelled;
         }
-        let StoredVersion { version, fingerprint, key_fields, key, shape, indexes } = stored;
-        VersionDescriptor { version, fingerprint, key_fields, key, shape, indexes }
+        let StoredVersion { version, fingerprint, key_fields, key, mut shape, indexes } = stored;
+        let encoding = if json_root.is_some() { Encoding::Json } else { Encoding::Bincode };
+        shape.root = json_root.unwrap_or(shape.root);
+        VersionDescriptor { version, fingerprint, encoding, key_fields, key, shape, indexes }
     }
 }

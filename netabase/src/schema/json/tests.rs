@@ -71,7 +71,11 @@ fn everything() -> impl Strategy<Value = Everything> {
         })
 }
 
-static EVERYTHING: LazyLock<Shape> = LazyLock::new(|| shape::trace::<Everything>().expect("it is traced"));
+fn shape_of<T: DeserializeOwned>() -> Shape {
+    shape::trace(shape::Mode::Bincode, &|tracer, _| T::deserialize(tracer).is_ok()).expect("it is traced").shape
+}
+
+static EVERYTHING: LazyLock<Shape> = LazyLock::new(|| shape_of::<Everything>());
 
 fn to_json(value: &Everything) -> Value {
     let bytes = codec::encode(value).expect("it encodes");
@@ -176,7 +180,7 @@ fn errors_name_the_field_and_what_it_can_be() {
         city[change.0] = change.1;
         city
     };
-    let shape = shape::trace::<City>().expect("it is traced");
+    let shape = shape_of::<City>();
     assert!(from_json::<City>(&shape, &city(("size", Value::Null))).is_ok());
     for (json, expected) in [
         (json!(7), "expected an object, and not 7"),

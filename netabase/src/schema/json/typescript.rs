@@ -6,7 +6,8 @@ use super::{Layout, is_name, is_nullable, merged_type};
 use crate::schema::descriptor::{Descriptor, VersionDescriptor};
 use crate::schema::key::KeyForm;
 use crate::schema::merge;
-use crate::schema::shape::{Field, Form, Kind, Shape, TypeShape};
+use crate::schema::shape::{Field, Form, Kind, TypeShape};
+use crate::schema::value::Encoding;
 
 /// Large integers are strings, because JavaScript would round them.
 const PRELUDE: &str =
@@ -18,7 +19,7 @@ pub(crate) fn typescript(descriptor: &Descriptor) -> String {
     let (mut types, mut records) = (PRELUDE.to_owned(), String::new());
     for record in descriptor.records() {
         let Some(version) = record.versions.last() else { continue };
-        let declared = Declared::new(&version.shape, &mut names);
+        let declared = Declared::new(version, &mut names);
         declared.write(&mut types);
         let VersionDescriptor { key, indexes, .. } = version;
         let indexes: Vec<String> =
@@ -35,11 +36,14 @@ pub(crate) fn typescript(descriptor: &Descriptor) -> String {
 struct Declared<'s> {
     types: &'s [TypeShape],
     names: BTreeMap<u32, String>,
+    /// Whether the record appears as serde_json writes it.
+    is_json: bool,
 }
 
 impl<'s> Declared<'s> {
-    fn new(shape: &'s Shape, used: &mut BTreeSet<String>) -> Self {
-        let mut declared = Declared { types: &shape.types, names: BTreeMap::new() };
+    fn new(version: &'s VersionDescriptor, used: &mut BTreeSet<String>) -> Self {
+        let (shape, is_json) = (&version.shape, version.encoding == Encoding::Json);
+        let mut declared = Declared { types: &shape.types, names: BTreeMap::new(), is_json };
         let mut forms = vec![&shape.root];
         while let Some(form) = forms.pop() {
             forms.extend(form.children());
@@ -100,17 +104,23 @@ impl<'s> Declared<'s> {
 
     fn of(&self, form: &Form) -> String {
         match form {
+            form if form.is_self_describing() => "unknown".to_owned(),
             Form::Leaf(name) => match name.as_str() {
                 "bool" => "boolean",
                 "i8" | "i16" | "i32" | "u8" | "u16" | "u32" | "f32" | "f64" => "number",
                 "i64" | "i128" | "u64" | "u128" => "Integer",
                 "unit" => "null",
+                "bytes" if self.is_json => "Array<number>",
                 _ => "string",
             }
             .to_owned(),
-            Form::Option(inner) if is_nullable(self.types, inner) => format!("{{ some: {} }} | null", self.of(inner)),
+            Form::Option(inner) if !self.is_json && is_nullable(self.types, inner) => {
+                format!("{{ some: {} }} | null", self.of(inner))
+            }
             Form::Option(inner) => format!("{} | null", self.of(inner)),
-            Form::Seq(inner) | Form::Array(_, inner) if matches!(&**inner, Form::Leaf(name) if name == "u8") => {
+            Form::Seq(inner) | Form::Array(_, inner)
+                if !self.is_json && matches!(&**inner, Form::Leaf(name) if name == "u8") =>
+            {
                 "string".to_owned()
             }
             Form::Seq(inner) | Form::Array(_, inner) => format!("Array<{}>", self.of(inner)),

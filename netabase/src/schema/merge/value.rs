@@ -8,12 +8,14 @@
 use bytes::Bytes;
 
 use super::{MergedField, TYPE_NAMES, decode, encode};
-use crate::error::{Error, Result};
-use crate::schema::record::{Record, RecordDeserialize, RecordSerialize};
+use crate::error::Result;
+use crate::schema::outline::place;
+use crate::schema::record::Record;
 use crate::schema::shape::{Form, Shape};
+use crate::schema::value::{self, Encoding, RecordDeserialize, RecordSerialize, StoredAs, codec_error};
 
 /// Splits a stored value into the value of the plain fields and the encoded merged fields.
-fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(in crate::schema) fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
     let (parts, length) = value.split_last_chunk::<4>()?;
     parts.split_at_checked(parts.len().checked_sub(u32::from_be_bytes(*length) as usize)?)
 }
@@ -49,20 +51,32 @@ pub(super) fn decode_fields(value: &[u8], fields: Vec<&mut dyn MergedField>) -> 
 
 /// Returns the stored value of a record with merged fields, for the generated `__encode`.
 #[doc(hidden)]
-pub fn encode_merged<R: Record + RecordSerialize>(record: &R, version: u8, name: &str) -> Result<Vec<u8>> {
-    let codec_error = |reason| Error::Codec { record: name.to_owned(), reason };
+pub fn encode_merged<R: Record, T: StoredAs<R> + RecordSerialize + RecordDeserialize>(record: &R) -> Result<Vec<u8>> {
+    let codec_error = |reason| codec_error(R::NAME, reason);
     let mut plain = record.__clone();
     let fields: Result<Vec<Bytes>, String> = plain.__merged_fields().into_iter().map(|field| field.take()).collect();
-    joined(&plain.__to_value(version, name)?, &fields.map_err(codec_error)?).map_err(codec_error)
+    let value = joined(&value::encode::<R, T>(&plain)?, &fields.map_err(codec_error)?).map_err(codec_error)?;
+    // The elements of a `Set` have the user's types, and are written without an adjustment.
+    let format = R::__format().map_err(codec_error)?;
+    if format.encoding == Encoding::Json || !T::lend(record, |whole| whole.__writable().fits(&format.shape)) {
+        let outline = |record| T::lend(record, |whole| whole.__writable().outline(Encoding::Json)).map_err(codec_error);
+        let read = decode_merged::<R, T>(&value)?;
+        if let Some(path) = outline(record)?.difference(outline(&read)?) {
+            return Err(codec_error(format!(
+                "{} is not read from bincode as it is written: give its elements a type without skipped fields or variants",
+                place(&path)
+            )));
+        }
+    }
+    Ok(value)
 }
 
 /// Decodes a record with merged fields, for the generated `__decode`.
 #[doc(hidden)]
-pub fn decode_merged<R: Record + RecordDeserialize>(value: &[u8], version: u8, name: &str) -> Result<R> {
+pub fn decode_merged<R: Record, T: StoredAs<R> + RecordDeserialize>(value: &[u8]) -> Result<R> {
     let (plain, _) = split(value).unwrap_or_default();
-    let mut record = R::__from_value(plain, version, name)?;
-    decode_fields(value, record.__merged_fields())
-        .map_err(|reason| Error::Codec { record: name.to_owned(), reason })?;
+    let mut record = value::decode::<R, T>(plain)?;
+    decode_fields(value, record.__merged_fields()).map_err(|reason| codec_error(R::NAME, reason))?;
     Ok(record)
 }
 

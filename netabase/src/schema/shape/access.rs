@@ -1,79 +1,13 @@
-//! serde access types for compound values: fields, elements, map entries and variants. Each passes the inner values to
-//! a visitor one by one, records their shape, and notes rejected samples.
-
-use std::cell::RefCell;
+//! serde access types for tuples, sequences, maps and variants. Each passes the inner values to a visitor one by one, records
+//! their shape, and notes rejected samples.
 
 use serde::de::value::U32Deserializer;
 use serde::de::{DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor};
 
+use super::fields::Fields;
 use super::tracer::{PassAborted, Tracer};
-use super::walk::{TypeWalk, ValuePath};
-use super::{Field, Form, sample};
-
-/// The fields of a struct or a variant.
-pub(super) struct Fields<'w> {
-    walk: &'w RefCell<TypeWalk>,
-    owner: (usize, usize),
-    attempt: usize,
-    depth: u32,
-    tracing: bool,
-    seen: Vec<Field>,
-    next: usize,
-}
-
-impl<'w> Fields<'w> {
-    pub(super) fn new(tracer: &Tracer<'w, '_>, owner: (usize, usize), names: &[&str], tracing: bool) -> Self {
-        let field = |name: &&str| Field { name: (*name).to_owned(), form: Form::Unseen };
-        let seen = names.iter().map(field).collect();
-        Fields { walk: tracer.walk, owner, attempt: tracer.attempt, depth: tracer.depth, tracing, seen, next: 0 }
-    }
-
-    /// Returns the next field. Must not be called after the last one.
-    pub(super) fn next_field(&mut self) -> (ValuePath, Tracer<'w, '_>) {
-        let index = self.next;
-        self.next += 1;
-        let path = ValuePath { owner: Some(self.owner), steps: vec![index as u32] };
-        let attempt = self.walk.borrow().attempt(&path, self.attempt);
-        let form = if self.tracing { Some(&mut self.seen[index].form) } else { None };
-        (path.clone(), Tracer { walk: self.walk, path, attempt, depth: self.depth + 1, form })
-    }
-}
-
-impl Fields<'_> {
-    pub(super) fn rejected(&self, path: &ValuePath) {
-        self.walk.borrow_mut().rejected(path);
-    }
-
-    /// Ends a struct, and stores the shape of its fields, as far as they were deserialized.
-    pub(super) fn end(self) {
-        let mut walk = self.walk.borrow_mut();
-        if self.tracing {
-            let (id, variant) = self.owner;
-            walk.merge_fields(id, variant, self.seen);
-        }
-        walk.leave(self.tracing);
-    }
-}
-
-impl<'de> SeqAccess<'de> for &mut Fields<'_> {
-    type Error = PassAborted;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, PassAborted> {
-        if self.next >= self.seen.len() {
-            return Ok(None);
-        }
-        let (path, tracer) = self.next_field();
-        let outcome = seed.deserialize(tracer);
-        if outcome.is_err() {
-            self.walk.borrow_mut().rejected(&path);
-        }
-        outcome.map(Some)
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.seen.len() - self.next)
-    }
-}
+use super::walk::{Mode, PassResult, ValuePath};
+use super::{Form, names, sample};
 
 /// The elements of a tuple.
 pub(super) struct Tuple<'w, 'f> {
@@ -145,6 +79,15 @@ impl<'w, 'f> Elements<'w, 'f> {
         outcome
     }
 
+    fn continues_without_key(&self) -> bool {
+        let mut walk = self.tracer.walk.borrow_mut();
+        let continues = self.tracing && walk.mode != Mode::Released && walk.signal == PassResult::DeadEnd;
+        if continues {
+            walk.signal = PassResult::None;
+        }
+        continues
+    }
+
     pub(super) fn end<T>(self, outcome: Result<T, PassAborted>) -> Result<T, PassAborted> {
         if outcome.is_err() {
             self.tracer.walk.borrow_mut().abandon(self.tracing, &self.path);
@@ -184,6 +127,23 @@ impl<'de> MapAccess<'de> for &mut Elements<'_, '_> {
         self.read(1, seed)
     }
 
+    /// Also traces the value if the key rejects every sample.
+    fn next_entry_seed<K: DeserializeSeed<'de>, V: DeserializeSeed<'de>>(
+        &mut self,
+        key: K,
+        value: V,
+    ) -> Result<Option<(K::Value, V::Value)>, PassAborted> {
+        let Some(key) = self.next_key_seed(key).transpose() else { return Ok(None) };
+        if key.is_err() && !self.continues_without_key() {
+            return Err(PassAborted::default());
+        }
+        let value = self.read(1, value)?;
+        match key {
+            Ok(key) => Ok(Some((key, value))),
+            Err(_) => self.tracer.walk.borrow_mut().abort(PassResult::DeadEnd),
+        }
+    }
+
     fn size_hint(&self) -> Option<usize> {
         Some(self.left)
     }
@@ -195,11 +155,17 @@ pub(super) struct ChosenVariant<'w, 'f> {
     id: usize,
     variant: usize,
     tracing: bool,
+    /// The listed name that is offered instead, to find out which variant it stands for.
+    question: Option<&'static str>,
 }
 
 impl<'w, 'f> ChosenVariant<'w, 'f> {
     pub(super) fn new(tracer: Tracer<'w, 'f>, id: usize, variant: usize, tracing: bool) -> Self {
-        ChosenVariant { tracer, id, variant, tracing }
+        ChosenVariant { tracer, id, variant, tracing, question: None }
+    }
+
+    pub(super) fn asking(tracer: Tracer<'w, 'f>, id: usize, name: &'static str) -> Self {
+        ChosenVariant { question: Some(name), ..ChosenVariant::new(tracer, id, 0, false) }
     }
 
     fn fields<T>(
@@ -209,9 +175,7 @@ impl<'w, 'f> ChosenVariant<'w, 'f> {
     ) -> Result<T, PassAborted> {
         let mut fields = Fields::new(&self.tracer, (self.id, self.variant), names, self.tracing);
         let outcome = read(&mut fields);
-        if self.tracing {
-            self.tracer.walk.borrow_mut().merge_fields(self.id, self.variant, fields.seen);
-        }
+        fields.end();
         outcome
     }
 }
@@ -221,6 +185,10 @@ impl<'de> EnumAccess<'de> for ChosenVariant<'_, '_> {
     type Variant = Self;
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), PassAborted> {
+        if let Some(name) = self.question {
+            self.tracer.walk.borrow_mut().offered_variant = names::offer(seed, name)?.1;
+            return Err(PassAborted::default());
+        }
         let index: U32Deserializer<PassAborted> = (self.variant as u32).into_deserializer();
         Ok((seed.deserialize(index)?, self))
     }
@@ -251,6 +219,6 @@ impl<'de> VariantAccess<'de> for ChosenVariant<'_, '_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, PassAborted> {
-        self.fields(fields, |fields| visitor.visit_seq(fields))
+        self.fields(fields, |access| access.visit(fields, visitor))
     }
 }

@@ -1,34 +1,83 @@
-//! Names the field in which two shapes differ, for error messages.
+//! Names the field in which two shapes differ, and the attribute that declares the change, for error messages.
 
-use super::{Field, Form, Kind, Shape};
+use super::{Field, Form, Kind, Shape, TypeShape};
+
+/// A field or a variant: its name, and its type as text.
+type Member<'s> = (&'s str, String);
 
 impl Shape {
     /// Describes this shape at the first place where the other one differs, such as "with `age: u8` in `Account`".
     pub(crate) fn difference(&self, other: &Shape) -> Option<String> {
-        self.types.iter().zip(&other.types).find_map(|(ours, theirs)| {
-            let (own, others) = (members(&ours.kind), members(&theirs.kind));
-            let at = (0..own.len().max(others.len())).find(|at| own.get(*at) != others.get(*at))?;
-            let has = |members: &[(&str, String)], name: &str| members.iter().any(|(known, _)| *known == name);
-            let is_only_ours = own.get(at).is_some_and(|(name, _)| !has(&others, name));
-            Some(match others.get(at) {
-                Some((name, _)) if !is_only_ours && !has(&own, name) => format!("without `{name}` in `{}`", ours.name),
-                _ => format!("with `{}{}` in `{}`", own.get(at)?.0, own.get(at)?.1, ours.name),
-            })
+        let (id, ours, theirs) = self.first_other_type(other)?;
+        let (own, others) = (members(&ours.kind), members(&theirs.kind));
+        let at = first_other(&own, &others)?;
+        let is_only_ours = own.get(at).is_some_and(|(name, _)| !has(&others, name));
+        let member = match others.get(at) {
+            Some((name, _)) if !is_only_ours && !has(&own, name) => format!("without `{name}`"),
+            _ => format!("with `{}{}`", own.get(at)?.0, own.get(at)?.1),
+        };
+        let path = self.path_to(&|form| *form == Form::Type(id)).filter(|path| !path.is_empty());
+        let path = path.map(|path| format!(" at `{}`", path.join("."))).unwrap_or_default();
+        Some(format!("{member} in `{}`{path}", ours.name))
+    }
+
+    /// Says how a program with this shape declares its first change from `stored`, as version `next`. `None` if no attribute
+    /// can.
+    pub(crate) fn remedy(&self, stored: &Shape, next: u8) -> Option<String> {
+        let (id, ours, theirs) = self.first_other_type(stored)?;
+        let (mut own, mut others, mut owner) = (members(&ours.kind), members(&theirs.kind), ours.name.clone());
+        let mut at = first_other(&own, &others)?;
+        if let (Kind::Enum(variants), Kind::Enum(before)) = (&ours.kind, &theirs.kind)
+            && let Some((variant, before)) = variants.get(at).zip(before.get(at)).filter(|(a, b)| a.name == b.name)
+        {
+            (own, others, owner) =
+                (fields(&variant.fields), fields(&before.fields), format!("{owner}::{}", variant.name));
+            at = first_other(&own, &others)?;
+        }
+        let is_named = |(name, _): &&Member<'_>| name.parse::<u32>().is_err();
+        let new = own.get(at).filter(is_named).filter(|(name, _)| !has(&others, name));
+        let old = others.get(at).filter(is_named).filter(|(name, _)| !has(&own, name));
+        Some(match (new, old, self.root == Form::Type(id)) {
+            (Some((new, form)), Some((old, before)), true) if form == before => {
+                format!("if `{old}` was renamed, add `#[netabase(renamed({next}, from = \"{old}\"))]` to `{new}`")
+            }
+            (Some((new, form)), Some((old, before)), false) if form == before => {
+                format!("if `{old}` was renamed, add `#[serde(rename = \"{old}\")]` to `{new}`")
+            }
+            (_, Some((old, _)), true) => format!("keep `{old}`, with `#[netabase(retired = {next})]`"),
+            (Some((new, _)), None, true) => format!("add `#[netabase(since = {next})]` to `{new}`"),
+            (Some((new, _)), None, false) => {
+                format!("add `#[netabase(since({next}, \"{owner}::{new}\"))]` to the record")
+            }
+            _ => return None,
         })
+    }
+
+    /// Both shapes number their types alike, up to the first one that differs.
+    fn first_other_type<'s>(&'s self, other: &'s Shape) -> Option<(u32, &'s TypeShape, &'s TypeShape)> {
+        let mut pairs = (0..).zip(self.types.iter().zip(&other.types)).map(|(id, (ours, theirs))| (id, ours, theirs));
+        pairs.find(|(_, ours, theirs)| members(&ours.kind) != members(&theirs.kind))
     }
 }
 
-/// Returns the name and the type of each field or variant.
-fn members(kind: &Kind) -> Vec<(&str, String)> {
-    let fields = |fields: &[Field]| -> String {
-        fields.iter().map(|field| format!(" {}: {}", field.name, shown(&field.form))).collect()
-    };
+fn first_other(own: &[Member<'_>], others: &[Member<'_>]) -> Option<usize> {
+    (0..own.len().max(others.len())).find(|at| own.get(*at) != others.get(*at))
+}
+
+fn has(members: &[Member<'_>], name: &str) -> bool {
+    members.iter().any(|(known, _)| *known == name)
+}
+
+fn members(kind: &Kind) -> Vec<Member<'_>> {
+    let listed = |all: &[Field]| fields(all).iter().map(|(name, form)| format!(" {name}{form}")).collect();
     match kind {
-        Kind::Struct(fields) => {
-            fields.iter().map(|field| (&*field.name, format!(": {}", shown(&field.form)))).collect()
-        }
-        Kind::Enum(variants) => variants.iter().map(|variant| (&*variant.name, fields(&variant.fields))).collect(),
+        Kind::Struct(all) => fields(all),
+        Kind::Enum(variants) => variants.iter().map(|variant| (&*variant.name, listed(&variant.fields))).collect(),
     }
+}
+
+fn fields(fields: &[Field]) -> Vec<Member<'_>> {
+    fields.iter().map(|field| (&*field.name, format!(": {}", shown(&field.form)))).collect()
 }
 
 fn shown(form: &Form) -> String {

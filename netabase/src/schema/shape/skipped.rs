@@ -1,35 +1,28 @@
 //! Finds `skip_serializing_if` in the types that a record contains, whose attributes the derive cannot see.
 //!
-//! Stored values have no field names, so a value with a skipped field cannot be decoded. Fields are usually skipped if they are
-//! `None`, empty or zero. So for each struct and variant, this module builds a record that contains it with such values, and
-//! checks that it can be read after it was written. Other conditions are only found at the write, which is then refused.
+//! bincode stores no field names, so it cannot read a value with a skipped field. Fields are usually skipped if they are `None`,
+//! empty or zero. So for each struct and variant, this module builds a record that contains it with such values.
+//!
+//! The releases up to ad177f5b refuse exactly the types that these probes find, so none of them is stored in bincode. More
+//! probes would find types that are, and must not be added.
 
-use super::{Form, Kind, Shape, sample};
-use crate::schema::{RecordVtable, codec};
+use super::{Form, Kind, Mode, Shape, sample};
+use crate::schema::codec;
 
-/// An encoded value, and the name of the type that it tests.
-type Probe<'s> = (Vec<u8>, &'s str);
+/// The encoded fields of a record.
+type Probe = Vec<u8>;
 
 impl Shape {
-    /// Fails if the record type writes a value that it cannot read.
-    pub(crate) fn check_skipped_fields(&self, vtable: &RecordVtable) -> Result<(), String> {
-        // The derive has checked the fields of the record itself.
-        if self.types.len() < 2 {
-            return Ok(());
-        }
+    /// Whether a value is written without a field. `rewrite` decodes a value, and encodes it again.
+    pub(crate) fn skips_fields(&self, rewrite: &dyn Fn(&[u8]) -> Option<Vec<u8>>) -> bool {
         // Some types accept only certain texts, such as dates.
-        for text in (0..sample::SAMPLES_MAX).map(sample::text) {
-            for (fields, name) in Prober::new(self, text).probes(&self.root) {
-                let written = (vtable.convert)(&[&[vtable.version], &fields[..]].concat());
-                if written.is_ok_and(|written| written.len() <= fields.len() && (vtable.rows)(&written).is_err()) {
-                    return Err(format!(
-                        "`{name}`, or a type in it, leaves out a field when it is serialized, but stored records need all \
-                         fields: remove `skip_serializing_if` and `skip_serializing`"
-                    ));
-                }
-            }
-        }
-        Ok(())
+        let texts = (0..sample::RELEASED_SAMPLES).map(|attempt| sample::text(attempt, Mode::Released));
+        let mut probes = texts.flat_map(|text| Prober::new(self, text).probes(&self.root));
+        let skips = |probe: Probe| {
+            rewrite(&probe).is_some_and(|written| written.len() < probe.len() && rewrite(&written).is_none())
+        };
+        // The derive has checked the fields of the record itself.
+        self.types.len() > 1 && probes.any(skips)
     }
 }
 
@@ -84,7 +77,7 @@ impl<'s> Prober<'s> {
     }
 
     /// Returns a value of this form for each struct and variant in it that has no probe yet.
-    fn probes(&mut self, form: &Form) -> Vec<Probe<'s>> {
+    fn probes(&mut self, form: &Form) -> Vec<Probe> {
         match form {
             // `Some`, or one element.
             Form::Option(_) | Form::Seq(_) | Form::Map(..) => self.probes_of_parts(&[1], &form.children()),
@@ -93,9 +86,7 @@ impl<'s> Prober<'s> {
             Form::Type(id) if !std::mem::replace(&mut self.is_probed[*id as usize], true) => {
                 let (shape, mut probes) = (&self.shape.types[*id as usize], Vec::new());
                 for (tag, forms) in alternatives(&shape.kind) {
-                    // The outer type first: the probes of its parts contain its other fields, too.
-                    probes
-                        .extend(self.smallest_of_all(&forms).map(|value| ([&tag[..], &value].concat(), &*shape.name)));
+                    probes.extend(self.smallest_of_all(&forms).map(|value| [&tag[..], &value].concat()));
                     probes.append(&mut self.probes_of_parts(&tag, &forms));
                 }
                 probes
@@ -105,14 +96,14 @@ impl<'s> Prober<'s> {
     }
 
     /// Returns the probes of each part, between the smallest values of the other parts.
-    fn probes_of_parts(&mut self, tag: &[u8], parts: &[&Form]) -> Vec<Probe<'s>> {
+    fn probes_of_parts(&mut self, tag: &[u8], parts: &[&Form]) -> Vec<Probe> {
         let mut probes = Vec::new();
         for (at, part) in parts.iter().enumerate() {
-            for (value, name) in self.probes(part) {
+            for value in self.probes(part) {
                 if let Some((before, after)) =
                     self.smallest_of_all(&parts[..at]).zip(self.smallest_of_all(&parts[at + 1..]))
                 {
-                    probes.push(([tag, &before, &value, &after].concat(), name));
+                    probes.push([tag, &before, &value, &after].concat());
                 }
             }
         }

@@ -9,32 +9,30 @@ use std::time::{Duration, SystemTime};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{Field, Form, Kind, Shape, trace};
+use super::{Form, Kind, Mode, Shape, trace};
 
-fn shape<T: DeserializeOwned>() -> Shape {
-    trace::<T>().expect("it can be traced")
+fn traced<T: DeserializeOwned>(mode: Mode) -> Option<Shape> {
+    trace(mode, &|tracer, _| T::deserialize(tracer).is_ok()).map(|traced| traced.shape)
 }
 
-fn unseen(form: &Form) -> bool {
-    match form {
-        Form::Unseen => true,
-        Form::Option(a) | Form::Seq(a) | Form::Array(_, a) => unseen(a),
-        Form::Map(a, b) => unseen(a) || unseen(b),
-        Form::Tuple(forms) | Form::OneOf(forms) => forms.iter().any(unseen),
-        Form::Leaf(_) | Form::Type(_) => false,
+fn shape<T: DeserializeOwned>() -> Shape {
+    traced::<T>(Mode::Bincode).expect("it can be traced")
+}
+
+fn names(kind: &Kind) -> Vec<&str> {
+    match kind {
+        Kind::Struct(fields) => fields.iter().map(|field| &*field.name).collect(),
+        Kind::Enum(variants) => variants.iter().map(|variant| &*variant.name).collect(),
     }
 }
 
 /// Asserts that the type was traced down to its primitive fields.
 fn complete<T: DeserializeOwned>() {
     let shape = shape::<T>();
-    let fields = |fields: &[Field]| fields.iter().any(|field| unseen(&field.form));
-    let hidden = unseen(&shape.root)
-        || shape.types.iter().any(|kind| match &kind.kind {
-            Kind::Struct(all) => fields(all),
-            Kind::Enum(variants) => variants.iter().any(|variant| fields(&variant.fields)),
-        });
-    assert!(!hidden, "{}: {shape:#?}", std::any::type_name::<T>());
+    assert_eq!(shape.untraced(), None, "{}: {shape:#?}", std::any::type_name::<T>());
+    // A type that the releases trace completely keeps its fingerprint.
+    let released = traced::<T>(Mode::Released).expect("it can be traced");
+    assert!(released.untraced().is_some() || released == shape, "{released:#?} {shape:#?}");
 }
 
 #[test]
@@ -193,8 +191,8 @@ fn validating_types_are_offered_more_samples() {
 }
 
 #[test]
-fn a_type_that_rejects_all_samples_hides_only_later_fields() {
-    let shape = shape::<Hidden>();
+fn the_released_shape_ends_at_a_field_that_rejects_all_samples() {
+    let shape = traced::<Hidden>(Mode::Released).expect("it can be traced");
     let Kind::Struct(fields) = &shape.types[0].kind else { panic!("{shape:#?}") };
     let text = Form::Leaf("string".to_owned());
     assert_eq!(fields[1].form, Form::Option(Box::new(text.clone())));
@@ -202,6 +200,70 @@ fn a_type_that_rejects_all_samples_hides_only_later_fields() {
     assert!(matches!(fields[3].form, Form::Type(_)));
     assert_eq!(fields[4].form, text);
     assert_eq!(fields[5].form, Form::Unseen);
+}
+
+#[derive(Deserialize)]
+#[allow(dead_code, reason = "traced only")]
+enum Deep {
+    Never { first: Impossible, token: Token, hidden: Box<Hidden>, last: i8 },
+    Keys(HashMap<NeverAKey, Expression>),
+    Before(Vec<(Late, Impossible)>),
+}
+
+#[derive(PartialEq, Eq, Hash, Deserialize)]
+struct NeverAKey(#[serde(deserialize_with = "never")] ());
+
+fn never<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    Impossible::deserialize(deserializer).map(drop)
+}
+
+#[test]
+fn a_field_that_rejects_all_samples_hides_no_other() {
+    complete::<Hidden>();
+    complete::<(Option<Hidden>, Deep)>();
+    let shape = shape::<Deep>();
+    let types: BTreeSet<_> = shape.types.iter().map(|known| known.name.as_str()).collect();
+    let all = ["Callee", "Deep", "Duration", "Expression", "Hidden", "Inner", "Late", "Leaf", "NeverAKey", "Token"];
+    assert_eq!(types, all.into());
+}
+
+#[test]
+fn the_rest_of_a_tuple_after_such_a_value_is_untraced() {
+    assert_eq!(shape::<Outer<(Impossible, u8)>>().untraced(), Some(vec!["inner"]));
+}
+
+#[derive(Deserialize)]
+#[allow(dead_code, reason = "traced only")]
+struct Aliased {
+    #[serde(alias = "a", alias = "z")]
+    middle: u8,
+    state: AliasedState,
+    never: Impossible,
+    #[serde(alias = "end")]
+    last: String,
+}
+
+#[derive(Deserialize)]
+#[allow(dead_code, reason = "traced only")]
+enum AliasedState {
+    #[serde(alias = "Pending")]
+    Open,
+    Paid {
+        #[serde(alias = "amount")]
+        cents: u64,
+    },
+    #[serde(other)]
+    Unknown,
+}
+
+#[test]
+fn aliases_are_neither_fields_nor_variants() {
+    complete::<Aliased>();
+    let shape = shape::<Aliased>();
+    assert_eq!(names(&shape.types[0].kind), ["middle", "state", "never", "last"]);
+    assert_eq!(names(&shape.types[1].kind), ["Open", "Paid", "Unknown"]);
+    let Kind::Enum(variants) = &shape.types[1].kind else { panic!("{shape:#?}") };
+    assert_eq!(names(&Kind::Struct(variants[1].fields.clone())), ["cents"]);
 }
 
 mod one {
@@ -293,12 +355,13 @@ enum Adjacent {
 }
 
 #[test]
-fn undecodable_types_are_rejected_with_their_path() {
-    for outcome in [trace::<Outer<Untagged>>(), trace::<Outer<Tagged>>(), trace::<Outer<Adjacent>>()] {
-        let reason = outcome.expect_err("it cannot be read back");
-        assert!(reason.starts_with("in `Outer`") && reason.contains("untagged"), "{reason}");
+fn what_serde_does_not_show_is_untraced() {
+    fn untraced<T: DeserializeOwned>() -> Option<String> {
+        assert_eq!(traced::<Outer<T>>(Mode::Released), None);
+        traced::<Outer<T>>(Mode::Json(&[])).expect("it can be traced").untraced().map(|path| path.join("."))
     }
-    assert!(trace::<Outer<serde_json::Value>>().is_err());
-    let reason = trace::<Outer<Flat>>().expect_err("it cannot be read back");
-    assert!(reason.contains("`Outer`") && reason.contains("flatten"), "{reason}");
+    for path in [untraced::<Untagged>(), untraced::<Tagged>(), untraced::<Adjacent>(), untraced::<Flat>()] {
+        assert_eq!(path.as_deref(), Some("inner"));
+    }
+    assert_eq!(untraced::<serde_json::Value>(), None);
 }

@@ -1,67 +1,30 @@
 //! A serde `Deserializer` without input: it records what a `Deserialize` requests, and returns sample values.
 //!
-//! It behaves like bincode's: it is not human-readable, reads structs and variants as sequences, identifies variants by
-//! index, and rejects what bincode rejects. For a value whose type is already traced, it returns the smallest sample.
+//! It behaves like bincode's: it reads structs and variants as sequences, and identifies variants by index. For a value whose
+//! type is already traced, it returns the smallest sample.
 
 use std::any::type_name;
 use std::cell::RefCell;
 use std::fmt;
 
-use serde::de::{DeserializeOwned, Deserializer, Visitor};
+use serde::de::value::MapDeserializer;
+use serde::de::{Deserializer, Visitor};
 
-use super::access::{ChosenVariant, Elements, Fields, Tuple};
-use super::walk::{Identity, PassResult, TypeWalk, ValuePath};
-use super::{Form, Shape, sample};
+use super::access::{ChosenVariant, Elements, Tuple};
+use super::fields::Fields;
+use super::walk::{Identity, Mode, PassResult, TypeWalk, ValuePath};
+use super::{Form, IDENTIFIER, JSON_VALUE, UNTRACED, sample};
 
 /// The maximum nesting depth. Only a recursive type without any named type reaches it.
 const DEPTH_MAX: u32 = 64;
 
-/// The maximum number of passes, far above what any real type needs.
-const PASSES_MAX: u32 = 1_000_000;
-
-const NOT_SELF_DESCRIBING: &str = "serde's `untagged`, `tag` and `flatten`, and types such as `serde_json::Value`, need a \
-                      self-describing format, which stored records do not have: use a plain struct or enum";
-
-/// Returns the shape of `T`, or the reason why it cannot be stored.
-pub(crate) fn trace<T: DeserializeOwned>() -> Result<Shape, String> {
-    trace_with(|tracer| T::deserialize(tracer).is_ok())
-}
-
-/// Traces the type that `deserialize` reads. It returns whether it could create a value.
-///
-/// Takes a function pointer, so that this is compiled once and not for each record type. For the same reason, the
-/// generic functions below only call the visitor.
-fn trace_with(deserialize: fn(Tracer<'_, '_>) -> bool) -> Result<Shape, String> {
-    let walk = RefCell::new(TypeWalk::new());
-    let mut root = Form::Unseen;
-    for _ in 0..PASSES_MAX {
-        walk.borrow_mut().begin_pass();
-        let mut seen = Form::Unseen;
-        let path = ValuePath::root();
-        let attempt = walk.borrow().attempt(&path, 0);
-        let has_value =
-            deserialize(Tracer { walk: &walk, path: path.clone(), attempt, depth: 0, form: Some(&mut seen) });
-        root.merge(seen);
-        let mut state = walk.borrow_mut();
-        if !has_value {
-            state.rejected(&path);
-        }
-        match &state.signal {
-            PassResult::Refused(reason) => return Err(reason.clone()),
-            PassResult::Retry => {}
-            PassResult::None | PassResult::DeadEnd if state.progress => {}
-            PassResult::None | PassResult::DeadEnd => {
-                drop(state);
-                return Ok(walk.into_inner().finish(root));
-            }
-        }
-    }
-    Err("the type is too large to trace".to_owned())
-}
-
 /// Aborts a pass. The reason is in `TypeWalk::signal`.
-#[derive(Debug)]
-pub(super) struct PassAborted;
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct PassAborted {
+    /// The own name of a field that the visitor has got twice.
+    pub(super) repeated_field: Option<&'static str>,
+}
 
 impl fmt::Display for PassAborted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -73,17 +36,23 @@ impl std::error::Error for PassAborted {}
 
 impl serde::de::Error for PassAborted {
     fn custom<T: fmt::Display>(_: T) -> Self {
-        PassAborted
+        PassAborted::default()
+    }
+
+    fn duplicate_field(field: &'static str) -> Self {
+        PassAborted { repeated_field: Some(field) }
     }
 }
 
 /// The deserializer for one value. `form` receives its shape; `None` if the type is already traced and any value will
 /// do.
-pub(super) struct Tracer<'w, 'f> {
+#[doc(hidden)]
+pub struct Tracer<'w, 'f> {
     pub(super) walk: &'w RefCell<TypeWalk>,
     pub(super) path: ValuePath,
     pub(super) attempt: usize,
     pub(super) depth: u32,
+    pub(super) is_json: bool,
     pub(super) form: Option<&'f mut Form>,
 }
 
@@ -105,25 +74,44 @@ impl<'w, 'f> Tracer<'w, 'f> {
     /// Returns the deserializer for an inner value.
     pub(super) fn inner<'g>(&self, path: ValuePath, form: Option<&'g mut Form>) -> Tracer<'w, 'g> {
         let attempt = self.walk.borrow().attempt(&path, self.attempt);
-        Tracer { walk: self.walk, path, attempt, depth: self.depth + 1, form }
+        Tracer { walk: self.walk, path, attempt, depth: self.depth + 1, is_json: self.is_json, form }
     }
 
-    fn refuse<T>(&self, reason: &str) -> Result<T, PassAborted> {
-        self.walk.borrow_mut().refuse(reason);
-        Err(PassAborted)
+    pub(super) fn without_form(&self) -> Tracer<'w, 'w> {
+        let Tracer { walk, attempt, depth, is_json, .. } = *self;
+        Tracer { walk, path: self.path.clone(), attempt, depth, is_json, form: None }
+    }
+
+    fn text(&self) -> &'static str {
+        sample::text(self.attempt, self.walk.borrow().mode)
+    }
+
+    /// Offers values of several types to a visitor that lets the format choose.
+    fn any<'de, V: Visitor<'de>>(mut self, name: &str, visitor: V) -> Result<V::Value, PassAborted> {
+        if self.walk.borrow().mode == Mode::Released {
+            return self.walk.borrow_mut().abort(PassResult::Refused);
+        }
+        self.leaf(name);
+        match self.attempt {
+            _ if !self.is_json => self.dead_end(),
+            0 => visitor.visit_u64(0),
+            2 => visitor.visit_unit(),
+            4 => visitor.visit_bool(true),
+            6 => visitor.visit_map(MapDeserializer::new(std::iter::empty::<((), ())>())),
+            _ => visitor.visit_borrowed_str(self.text()),
+        }
     }
 
     fn dead_end<T>(&self) -> Result<T, PassAborted> {
-        self.walk.borrow_mut().signal = PassResult::DeadEnd;
-        Err(PassAborted)
+        self.walk.borrow_mut().abort(PassResult::DeadEnd)
     }
 
     fn check_depth(&self) -> Result<(), PassAborted> {
         if self.depth > DEPTH_MAX { self.dead_end() } else { Ok(()) }
     }
 
-    /// Begins a struct of any kind, and returns the access to its fields. Call `Fields::end` after them.
-    fn structure(mut self, identity: Identity, names: &[&str]) -> Result<Fields<'w>, PassAborted> {
+    /// Begins a struct of any kind, and returns the access to its fields. Call `end_struct` after them.
+    fn structure(&mut self, identity: Identity, names: &[&str]) -> Result<Fields<'w>, PassAborted> {
         self.check_depth()?;
         let id = self.walk.borrow_mut().structure(identity, names);
         self.set_form(Form::Type(id as u32));
@@ -132,7 +120,12 @@ impl<'w, 'f> Tracer<'w, 'f> {
             return self.dead_end();
         }
         self.walk.borrow_mut().enter(id, tracing);
-        Ok(Fields::new(&self, (id, 0), names, tracing))
+        Ok(Fields::new(self, (id, 0), names, tracing))
+    }
+
+    fn end_struct(&self, fields: Fields<'_>) {
+        let tracing = fields.end();
+        self.walk.borrow_mut().leave(tracing);
     }
 
     fn enumeration<'de, V: Visitor<'de>>(
@@ -142,14 +135,16 @@ impl<'w, 'f> Tracer<'w, 'f> {
         visitor: V,
     ) -> Result<V::Value, PassAborted> {
         self.check_depth()?;
-        let identity = (type_name::<V>(), name, variants, size_of::<V::Value>());
+        let identity = (type_name::<V>(), name, variants, size_of::<V::Value>(), self.is_json);
         let id = self.walk.borrow_mut().enumeration(identity, variants);
         self.set_form(Form::Type(id as u32));
-        let next = if self.form.is_some() && self.walk.borrow_mut().visit(id) {
-            self.walk.borrow().next_variant(id)
-        } else {
-            None
-        };
+        let is_traced = self.form.is_some() && self.walk.borrow_mut().visit(id);
+        let question = self.walk.borrow().variant_question(id).filter(|_| is_traced);
+        if let Some(name) = question {
+            drop(visitor.visit_enum(ChosenVariant::asking(self.without_form(), id, name)));
+            return self.walk.borrow_mut().answer_variant_question(id);
+        }
+        let next = if is_traced { self.walk.borrow().next_variant(id) } else { None };
         let tracing = next.is_some();
         if !tracing && self.walk.borrow().sampling.contains(&id) {
             return self.dead_end();
@@ -203,8 +198,8 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         deserialize_f32 visit_f32 "f32" |t| t.number().into();
         deserialize_f64 visit_f64 "f64" |t| t.number().into();
         deserialize_char visit_char "char" |t| char::from(b'a' + t.number() % 26);
-        deserialize_str visit_borrowed_str "string" |t| sample::text(t.attempt);
-        deserialize_string visit_borrowed_str "string" |t| sample::text(t.attempt);
+        deserialize_str visit_borrowed_str "string" |t| t.text();
+        deserialize_string visit_borrowed_str "string" |t| t.text();
         deserialize_bytes visit_borrowed_bytes "bytes" |t| sample::bytes(t.attempt);
         deserialize_byte_buf visit_borrowed_bytes "bytes" |t| sample::bytes(t.attempt);
     }
@@ -218,16 +213,17 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         self.deserialize_unit(visitor)
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, PassAborted> {
-        self.refuse(NOT_SELF_DESCRIBING)
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, PassAborted> {
+        let is_json_value = type_name::<V::Value>() == type_name::<serde_json::Value>();
+        self.any(if is_json_value { JSON_VALUE } else { UNTRACED }, visitor)
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, PassAborted> {
-        self.refuse(NOT_SELF_DESCRIBING)
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, PassAborted> {
+        self.any(IDENTIFIER, visitor)
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, PassAborted> {
-        self.refuse(NOT_SELF_DESCRIBING)
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, PassAborted> {
+        self.any(UNTRACED, visitor)
     }
 
     fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, PassAborted> {
@@ -253,18 +249,18 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
+        mut self,
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, PassAborted> {
-        let identity = (type_name::<V>(), name, &["0"] as &[_], size_of::<V::Value>());
+        let identity = (type_name::<V>(), name, &["0"] as &[_], size_of::<V::Value>(), self.is_json);
         let mut fields = self.structure(identity, &["0"])?;
         let (path, tracer) = fields.next_field();
         let outcome = visitor.visit_newtype_struct(tracer);
         if outcome.is_err() {
             fields.rejected(&path);
         }
-        fields.end();
+        self.end_struct(fields);
         outcome
     }
 
@@ -291,30 +287,30 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
-        self,
+        mut self,
         name: &'static str,
         len: usize,
         visitor: V,
     ) -> Result<V::Value, PassAborted> {
         let names: Vec<String> = (0..len).map(|index| index.to_string()).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let identity = (type_name::<V>(), name, &[] as &[_], size_of::<V::Value>());
+        let identity = (type_name::<V>(), name, &[] as &[_], size_of::<V::Value>(), self.is_json);
         let mut fields = self.structure(identity, &names)?;
         let outcome = visitor.visit_seq(&mut fields);
-        fields.end();
+        self.end_struct(fields);
         outcome
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
-        self,
+        mut self,
         name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, PassAborted> {
-        let identity = (type_name::<V>(), name, fields, size_of::<V::Value>());
-        let mut fields = self.structure(identity, fields)?;
-        let outcome = visitor.visit_seq(&mut fields);
-        fields.end();
+        let identity = (type_name::<V>(), name, fields, size_of::<V::Value>(), self.is_json);
+        let mut access = self.structure(identity, fields)?;
+        let outcome = access.visit(fields, visitor);
+        self.end_struct(access);
         outcome
     }
 
@@ -328,6 +324,6 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
     }
 
     fn is_human_readable(&self) -> bool {
-        false
+        self.is_json
     }
 }

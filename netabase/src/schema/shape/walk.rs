@@ -7,14 +7,29 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::sample::SAMPLES_MAX;
-use super::{Field, Form, Kind, Shape, TypeShape, Variant};
+use super::names::{Member, Names};
+use super::tracer::PassAborted;
+use super::{Field, Form, Kind, Shape, TypeShape, Variant, sample};
+
+/// How a type is traced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// For bincode, as the releases up to ad177f5b do it: aliases count as members, and a field that rejects every sample
+    /// hides the later ones. Their programs and directories know a version by this shape, so it must never change.
+    Released,
+    Bincode,
+    /// For serde_json. The fields of the record at these positions are merged, and stay in bincode.
+    Json(&'static [usize]),
+}
+
+/// A type, and its variant (0 for a struct).
+pub(super) type Owner = (usize, usize);
 
 /// The path to a value, from a variant of a named type (0 for a struct) or from the root: first the field, then steps
 /// into options, sequences and so on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ValuePath {
-    pub(super) owner: Option<(usize, usize)>,
+    pub(super) owner: Option<Owner>,
     pub(super) steps: Vec<u32>,
 }
 
@@ -34,14 +49,14 @@ impl ValuePath {
     }
 }
 
-/// Identifies a struct or enum: the visitor, serde's name and fields, and the size of the value.
+/// Identifies a struct or enum: the visitor, serde's name and fields, the size of the value, and whether it is in JSON.
 ///
 /// The name of the visitor includes the module and the type arguments. It is not enough alone: two types with the same
 /// name in different blocks have the same visitor name.
-pub(super) type Identity = (&'static str, &'static str, &'static [&'static str], usize);
+pub(super) type Identity = (&'static str, &'static str, &'static [&'static str], usize, bool);
 
 /// Why the current pass is being aborted.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PassResult {
     /// The pass is not being aborted.
     None,
@@ -49,8 +64,8 @@ pub(super) enum PassResult {
     Retry,
     /// No value can be created here. The nearest enclosing choice must change.
     DeadEnd,
-    /// The type cannot be stored.
-    Refused(String),
+    /// The type needs a self-describing format. Only in `Mode::Released`.
+    Refused,
 }
 
 #[derive(Debug)]
@@ -61,10 +76,13 @@ pub(super) struct TracedType {
     seen: Vec<bool>,
     /// The variant to use where any value will do.
     sample: usize,
+    /// The names that an enum lists.
+    variant_names: Names,
 }
 
 #[derive(Debug)]
 pub(super) struct TypeWalk {
+    pub(super) mode: Mode,
     pub(super) types: Vec<TracedType>,
     identities: HashMap<Identity, usize>,
     attempts: HashMap<ValuePath, usize>,
@@ -76,11 +94,17 @@ pub(super) struct TypeWalk {
     pub(super) tracing: Vec<usize>,
     pub(super) sampling: Vec<usize>,
     pub(super) progress: bool,
+    pub(super) field_names: HashMap<Owner, Names>,
+    /// For the structs and variants that never produce a value: the field that is traced next.
+    pub(super) traced_by_name: HashMap<Owner, usize>,
+    /// The variant for which the visitor has taken the name that this pass offers.
+    pub(super) offered_variant: Member,
 }
 
 impl TypeWalk {
-    pub(super) fn new() -> TypeWalk {
+    pub(super) fn new(mode: Mode) -> TypeWalk {
         TypeWalk {
+            mode,
             types: Vec::new(),
             identities: HashMap::new(),
             attempts: HashMap::new(),
@@ -90,6 +114,9 @@ impl TypeWalk {
             tracing: Vec::new(),
             sampling: Vec::new(),
             progress: false,
+            field_names: HashMap::new(),
+            traced_by_name: HashMap::new(),
+            offered_variant: None,
         }
     }
 
@@ -101,22 +128,56 @@ impl TypeWalk {
         self.progress = false;
     }
 
+    /// Ends the pass.
+    pub(super) fn abort<T>(&mut self, signal: PassResult) -> Result<T, PassAborted> {
+        self.signal = signal;
+        Err(PassAborted::default())
+    }
+
     pub(super) fn structure(&mut self, identity: Identity, fields: &[&str]) -> usize {
         let field = |name: &&str| Field { name: (*name).to_owned(), form: Form::Unseen };
+        // The other modes add the fields when they know which names are aliases.
+        let fields = if self.mode == Mode::Released { fields } else { &[] };
         self.intern(identity, || (Kind::Struct(fields.iter().map(field).collect()), 0))
     }
 
     pub(super) fn enumeration(&mut self, identity: Identity, variants: &[&str]) -> usize {
-        let variant = |name: &&str| Variant { name: (*name).to_owned(), fields: Vec::new() };
-        self.intern(identity, || (Kind::Enum(variants.iter().map(variant).collect()), variants.len()))
+        self.intern(identity, || (enumeration(variants), variants.len()))
     }
 
     fn intern(&mut self, identity: Identity, kind: impl FnOnce() -> (Kind, usize)) -> usize {
         *self.identities.entry(identity).or_insert_with(|| {
-            let (kind, variants) = kind();
-            self.types.push(TracedType { name: identity.1, kind, seen: vec![false; variants], sample: 0 });
+            let ((kind, variants), variant_names) = (kind(), Names::new(identity.2));
+            self.types.push(TracedType {
+                name: identity.1,
+                kind,
+                seen: vec![false; variants],
+                sample: 0,
+                variant_names,
+            });
             self.types.len() - 1
         })
+    }
+
+    /// Whether this field is a merged one of the record.
+    pub(super) fn is_merged(&self, owner: Owner, field: usize) -> bool {
+        matches!(self.mode, Mode::Json(merged) if owner == (0, 0) && merged.contains(&field))
+    }
+
+    /// Returns the name to offer to an enum, as long as it is unknown which of its names are aliases.
+    pub(super) fn variant_question(&self, id: usize) -> Option<&'static str> {
+        self.types[id].variant_names.question().filter(|_| self.mode != Mode::Released)
+    }
+
+    /// Ends a pass that has offered that name.
+    pub(super) fn answer_variant_question<T>(&mut self, id: usize) -> Result<T, PassAborted> {
+        let known = &mut self.types[id];
+        known.variant_names.answer(self.offered_variant.take(), None);
+        if known.variant_names.question().is_none() {
+            let variants = known.variant_names.members(&|_| false);
+            (known.kind, known.seen) = (enumeration(&variants), vec![false; variants.len()]);
+        }
+        self.abort(PassResult::Retry)
     }
 
     /// Returns whether this is the first visit to the type in this pass. Only then is it traced.
@@ -148,14 +209,17 @@ impl TypeWalk {
         if self.signal == PassResult::None {
             let attempts = self.attempts.entry(path.clone()).or_default();
             *attempts += 1;
-            self.signal = if *attempts < SAMPLES_MAX { PassResult::Retry } else { PassResult::DeadEnd };
+            self.signal = if *attempts < sample::count(self.mode) { PassResult::Retry } else { PassResult::DeadEnd };
         }
     }
 
     /// Excludes a choice at this path (`Some`, an element, a variant) that cannot produce a value.
     pub(super) fn abandon(&mut self, tracing: bool, path: &ValuePath) {
         if self.signal == PassResult::DeadEnd {
-            self.dead_end.insert((tracing, path.clone()));
+            // The enums on the way to the dead end may have more variants.
+            if self.mode == Mode::Released || !self.progress {
+                self.dead_end.insert((tracing, path.clone()));
+            }
             self.signal = PassResult::Retry;
         }
     }
@@ -226,7 +290,7 @@ impl TypeWalk {
     }
 
     /// Merges the fields that a pass traced in a struct or a variant.
-    pub(super) fn merge_fields(&mut self, id: usize, variant: usize, seen: Vec<Field>) {
+    pub(super) fn merge_fields(&mut self, (id, variant): Owner, seen: Vec<Field>) {
         let fields = match &mut self.types[id].kind {
             Kind::Struct(fields) => fields,
             Kind::Enum(variants) => match variants.get_mut(variant) {
@@ -242,46 +306,37 @@ impl TypeWalk {
         }
     }
 
-    /// Rejects the type. The message names the path of types that leads to the problem.
-    pub(super) fn refuse(&mut self, reason: &str) {
-        let way: Vec<_> = self.tracing.iter().map(|&id| format!("`{}`", self.types[id].name)).collect();
-        self.signal = PassResult::Refused(format!("in {}: {reason}", way.join(" > ")));
+    /// Marks the variants that no pass has reached, so that they do not look like variants without fields.
+    pub(super) fn mark_unseen_variants(&mut self) {
+        for known in &mut self.types {
+            let Kind::Enum(variants) = &mut known.kind else { continue };
+            for (variant, _) in variants.iter_mut().zip(&known.seen).filter(|(_, seen)| !**seen) {
+                variant.fields = vec![Field { name: "0".to_owned(), form: Form::Unseen }];
+            }
+        }
     }
 
-    /// Returns the shape, with the types numbered in the order of a walk from the root.
-    pub(super) fn finish(self, mut root: Form) -> Shape {
-        let mut order = Vec::new();
-        number(&mut root, &mut order);
-        let mut types: Vec<TypeShape> = Vec::new();
-        while let Some(&id) = order.get(types.len()) {
-            let known: &TracedType = &self.types[id];
-            let mut kind = known.kind.clone();
-            for form in kind.forms_mut() {
-                number(form, &mut order);
-            }
-            types.push(TypeShape { name: known.name.to_owned(), kind });
+    /// Lets the next passes go through all variants again.
+    pub(super) fn forget_seen_variants(&mut self) {
+        self.types.iter_mut().for_each(|known| known.seen.fill(false));
+    }
+
+    /// Gives each variant with aliases the name for which `is_written` holds, given the name of its enum.
+    pub(super) fn name_variants(&mut self, is_written: &dyn Fn(&str, &str) -> bool) {
+        for known in &mut self.types {
+            let Kind::Enum(variants) = &mut known.kind else { continue };
+            let names = known.variant_names.members(&|name| is_written(known.name, name));
+            variants.iter_mut().zip(names).for_each(|(variant, name)| name.clone_into(&mut variant.name));
         }
-        Shape { root, types }
+    }
+
+    /// Returns the types in the order in which the passes have met them.
+    pub(super) fn finish(self, root: Form) -> Shape {
+        let types = self.types.into_iter().map(|known| TypeShape { name: known.name.to_owned(), kind: known.kind });
+        Shape { root, types: types.collect() }
     }
 }
 
-/// Assigns the final type numbers, and turns tuples of equal elements into arrays.
-fn number(form: &mut Form, order: &mut Vec<usize>) {
-    if let Form::Type(id) = form {
-        let known = order.iter().position(|known| *known == *id as usize);
-        *id = known.unwrap_or_else(|| {
-            order.push(*id as usize);
-            order.len() - 1
-        }) as u32;
-    }
-    for child in form.children_mut() {
-        number(child, order);
-    }
-    if let Form::Tuple(forms) = form
-        && let [first, rest @ ..] = forms.as_slice()
-        && !rest.is_empty()
-        && rest.iter().all(|other| other == first)
-    {
-        *form = Form::Array(forms.len() as u64, Box::new(first.clone()));
-    }
+fn enumeration(variants: &[&str]) -> Kind {
+    Kind::Enum(variants.iter().map(|name| Variant { name: (*name).to_owned(), fields: Vec::new() }).collect())
 }

@@ -32,11 +32,13 @@ const OPENED: &[&str] = &[
     "grown-killed.tar.gz",
     "grown.tar.gz",
     "installing.tar.gz",
+    "json.tar.gz",
     "notes.tar.gz",
     "private.tar.gz",
     "published-value",
     "recovering.tar.gz",
     "replaced.tar.gz",
+    "types.tar.gz",
 ];
 
 fn package() -> PathBuf {
@@ -57,8 +59,9 @@ fn stored_numbers(release: &str) -> BTreeMap<&'static str, u32> {
     let number_at = |bytes: &[u8], at: usize| u32::from_be_bytes(std::array::from_fn(|index| bytes[at + index]));
     let mut numbers = BTreeMap::new();
 
+    // A commit that has only added an encoding of values has only the fixture for that.
+    let Some(cluster) = unpack(release, "founded") else { return numbers };
     // bincode encodes a number below 251 as one byte.
-    let cluster = unpack(release, "founded").expect("each release has a cluster");
     numbers.insert("node metadata", read(cluster.path().join("a/node"))[40].into());
     let log = redb::Database::open(cluster.path().join("a/log.redb")).expect("the log is a redb file");
     let log = log.begin_read().expect("the log can be read");

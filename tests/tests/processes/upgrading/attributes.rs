@@ -198,33 +198,8 @@ fn an_undeclared_field_is_named_with_the_way_out() -> Result<()> {
     let path = directory.path().join("store");
     Store::<User>::open(&path, StoreKind::Redb)?.put_record(user(1))?;
     let error = Store::<Changed>::open(&path, StoreKind::Redb).expect_err("the schemas differ").to_string();
-    for part in ["`user` version 1 with `age: Option<u8>`", "without `age`", "`since` on a new field"] {
+    for part in ["`user` version 1 with `age: Option<u8>`", "without `age`", "add `#[netabase(since = 2)]` to `age`"] {
         assert!(error.contains(part), "{error}");
     }
     Ok(())
-}
-
-#[test]
-fn a_skipped_field_of_a_nested_type_is_refused_when_the_schema_is_opened() {
-    #[derive(Clone, Serialize, Deserialize)]
-    struct Address {
-        #[serde(skip_serializing_if = "Option::is_none")]
-        floor: Option<u8>,
-        city: String,
-    }
-    #[derive(Clone, Serialize, Deserialize)]
-    enum Delivery {
-        Again(Box<Delivery>),
-        Pickup,
-        Mail(Option<Address>),
-    }
-    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-    struct Order {
-        #[netabase(key)]
-        id: u64,
-        deliveries: Vec<Delivery>,
-        total: f64,
-    }
-    let error = Store::<Order>::open("unused", StoreKind::Memory).expect_err("a field is skipped").to_string();
-    assert!(error.contains("`Address`") && error.contains("skip_serializing_if"), "{error}");
 }

@@ -2,12 +2,11 @@ use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-#[serde(tag = "kind")] // mistake
-pub struct Account {
+struct Account {
     #[netabase(key)]
     id: u64,
+    #[netabase(renamed = 2)] // mistake
+    city: String,
 }
 
-fn main() {
-    let _ = Account::range(1..2);
-}
+fn main() {}

@@ -2,11 +2,10 @@ use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-pub struct Account {
+#[netabase(json = 2)] // mistake
+struct Account {
     #[netabase(key)]
     id: u64,
-    #[serde(skip_serializing_if = "Option::is_none")] // mistake
-    city: Option<String>,
 }
 
 fn main() {}

@@ -1,0 +1,67 @@
+//! One field of a struct with several versions: in which of them it exists, and under which name.
+
+use proc_macro2::Ident;
+use syn::ext::IdentExt;
+use syn::{Field, Type};
+
+use crate::attr;
+use crate::diagnostics::Mistakes;
+
+pub(super) struct VersionedField<'a> {
+    pub(super) field: &'a Field,
+    pub(super) attributes: attr::Field,
+}
+
+impl VersionedField<'_> {
+    pub(super) fn changes(&self) -> impl Iterator<Item = &attr::VersionNumber> {
+        let attr::Field { since, retired, renamed, index, unique, .. } = &self.attributes;
+        let indexes = index.iter().chain(unique).flat_map(|index| index.versions.changes());
+        since.iter().chain(retired).chain(renamed.iter().map(|renamed| &renamed.version)).chain(indexes)
+    }
+
+    pub(super) fn exists_in(&self, version: u8) -> bool {
+        self.attributes.since.as_ref().is_none_or(|since| since.value <= version)
+    }
+
+    pub(super) fn is_stored_in(&self, version: u8) -> bool {
+        self.exists_in(version) && self.attributes.retired.as_ref().is_none_or(|retired| version < retired.value)
+    }
+
+    /// Returns today's name.
+    pub(super) fn name(&self) -> String {
+        self.field.ident.as_ref().map(|ident| ident.unraw().to_string()).unwrap_or_default()
+    }
+
+    pub(super) fn ident_in(&self, version: u8) -> Option<&Ident> {
+        let later = self.attributes.renamed.iter().filter(|renamed| renamed.version.value > version);
+        later.min_by_key(|renamed| renamed.version.value).map(|renamed| &renamed.from).or(self.field.ident.as_ref())
+    }
+
+    /// Reports a `since` or `retired` that would lose records or values. `next` is the next free version.
+    pub(super) fn check(&self, is_ttl: bool, next: u8, mistakes: &mut Mistakes) {
+        let (attr::Field { since, retired, key, unique, .. }, ty) = (&self.attributes, &self.field.ty);
+        let is_skipped = attr::serde(&self.field.attrs).iter().any(|word| word == "skip");
+        let is_option =
+            matches!(ty, Type::Path(ty) if ty.path.segments.last().is_some_and(|last| last.ident == "Option"));
+        if key.is_some() {
+            for attr::VersionNumber { word, .. } in since.iter().chain(retired) {
+                mistakes.at(word, format!("all versions of a record have the same key: remove `{word}` or `key`"));
+            }
+            return;
+        }
+        match retired {
+            Some(attr::VersionNumber { word, value }) if !self.exists_in(value - 1) => {
+                mistakes.at(word, format!("the next version of this record is {next}: write `{word} = {next}`"));
+            }
+            Some(retired) if !is_skipped => {
+                mistakes.at(&retired.word, "a retired field is no longer stored: add `#[serde(skip)]` to it");
+            }
+            _ => {}
+        }
+        if since.is_some() && !is_option && is_ttl {
+            mistakes.at(ty, "all stored records would expire with the default of this field: make it an `Option`");
+        } else if since.is_some() && !is_option && unique.as_ref().is_some_and(|it| it.versions.since.is_none()) {
+            mistakes.at(ty, "all stored records would have the same value in this unique field: make it an `Option`");
+        }
+    }
+}

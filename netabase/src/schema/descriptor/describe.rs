@@ -1,0 +1,102 @@
+//! Builds the descriptor of a record type from its vtable.
+
+use super::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+use crate::schema::key::{KeyForm, Spelling};
+use crate::schema::merge;
+use crate::schema::record::{IndexVtable, RecordVtable};
+use crate::schema::shape::Form;
+use crate::schema::value::{Encoding, ValueFormat};
+
+/// Returns the descriptor of this version and the earlier ones, for the generated `__VTABLE`. The fields have their names in
+/// Rust.
+#[doc(hidden)]
+pub fn describe(
+    vtable: &RecordVtable,
+    (key_fields, stored_fields): (&[&str], &[&str]),
+    key: KeyForm,
+) -> Result<RecordDescriptor, String> {
+    let format = (vtable.format)()?;
+    merge::check_places(&format.shape, vtable.merged.map_or(0, |fields| fields().len()))?;
+    let keys = Keys { format, stored_fields };
+    let key = match (key_fields, key) {
+        ([field], form) => keys.of_field(field, form)?,
+        (fields, KeyForm::Tuple(forms)) => {
+            let forms = fields.iter().zip(forms).map(|(field, form)| keys.of_field(field, form));
+            KeyForm::Tuple(forms.collect::<Result<_, _>>()?)
+        }
+        (_, form) => form,
+    };
+    let indexes = vtable.indexes.iter().map(|index| keys.index(index)).collect::<Result<_, _>>()?;
+    let key_fields = key_fields.iter().map(|&field| field.to_owned()).collect();
+    let mut version = VersionDescriptor::new(vtable.version, key_fields, key, format.shape.clone(), indexes);
+    version.encoding = format.encoding;
+    version.fingerprint = version.fingerprint_with(format.released_shape.as_ref().unwrap_or(&format.shape));
+    let mut versions = vtable.before.map_or(Ok(Vec::new()), |before| (before.describe)().map(|all| all.versions))?;
+    versions.push(version);
+    Ok(RecordDescriptor { name: vtable.name.to_owned(), versions })
+}
+
+/// Completes the forms of keys with what the shape says about their fields.
+struct Keys<'k> {
+    format: &'k ValueFormat,
+    stored_fields: &'k [&'k str],
+}
+
+impl Keys<'_> {
+    fn index(&self, index: &IndexVtable) -> Result<IndexDescriptor, String> {
+        let form = match (index.form)() {
+            KeyForm::Fields(fields) => {
+                let fields = fields.into_iter().map(|(name, form)| Ok((name.clone(), self.of_field(&name, form)?)));
+                KeyForm::Fields(fields.collect::<Result<_, String>>()?)
+            }
+            form => self.of_field(index.name, form)?,
+        };
+        Ok(IndexDescriptor { name: index.name.to_owned(), unique: index.unique, form })
+    }
+
+    fn of_field(&self, field: &str, form: KeyForm) -> Result<KeyForm, String> {
+        let shape = &self.format.shape_of_types;
+        let forms = shape.types.first().map(|root| root.kind.forms());
+        let forms = forms.filter(|forms| forms.len() == self.stored_fields.len());
+        let shown = self.stored_fields.iter().position(|name| *name == field).zip(forms).map(|(at, forms)| forms[at]);
+        let mut form = form.shown_as(shown.unwrap_or(&Form::Unseen), shape, self.format.encoding == Encoding::Json);
+        self.remove_added(&mut form).map_err(|added| {
+            format!(
+                "the field `{field}` is in a key or an index, whose order the variant `{added}` would change: move that \
+                 variant to the end"
+            )
+        })?;
+        Ok(form)
+    }
+
+    /// Removes the variants that later versions have added. Returns one that is not at the end of its enum.
+    fn remove_added(&self, form: &mut KeyForm) -> Result<(), &'static str> {
+        match form {
+            KeyForm::Spelled(Spelling::Names(names), inner) => {
+                self.remove_last(names)?;
+                if let KeyForm::Variants(variants) = &mut **inner {
+                    variants.truncate(names.len());
+                }
+                Ok(())
+            }
+            KeyForm::Variants(variants) => self.remove_last(variants),
+            KeyForm::Option(inner) | KeyForm::Spelled(_, inner) => self.remove_added(inner),
+            KeyForm::Tuple(forms) => forms.iter_mut().try_for_each(|form| self.remove_added(form)),
+            _ => Ok(()),
+        }
+    }
+
+    fn remove_last(&self, names: &mut Vec<String>) -> Result<(), &'static str> {
+        let shape = &self.format.shape_of_types;
+        let all = names.clone();
+        let added = |name: &String| {
+            self.format.added_later.iter().copied().find(|path| {
+                let is_in_shape = !shape.members_at(path).is_empty();
+                path.split_once("::")
+                    .is_some_and(|(owner, variant)| variant == name && (!is_in_shape || shape.has_enum(owner, &all)))
+            })
+        };
+        while names.pop_if(|last| added(last).is_some()).is_some() {}
+        names.iter().find_map(added).map_or(Ok(()), Err)
+    }
+}

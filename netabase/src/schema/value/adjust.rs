@@ -1,0 +1,166 @@
+//! Adjusts the outline of a value to the shape that will read it, and notes where the writer and the reader disagree.
+//!
+//! A variant gets the number under which it is read: serde counts skipped variants when it writes, but not when it reads. The
+//! fields that a later version has added are removed.
+
+use crate::schema::outline::{Outline, WrittenField, WrittenVariant};
+use crate::schema::shape::{Added, Field, Form, Kind, Shape, TypeShape};
+
+/// How `Serialize` deviates from the shape, the most telling way first. Some deviations are harmless, such as a field with one
+/// name for writing and another for reading: only reading the value again decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Deviation {
+    /// A later version has added this variant.
+    AddedLater,
+    /// The field is read, but neither written nor skipped for its value.
+    NotWritten,
+    /// `skip_serializing_if` has left out the field.
+    Skipped,
+    /// The field or variant is written, but not read.
+    NotRead,
+    /// The reader asks the format which type the value has.
+    NeedsTypes,
+    /// The reader expects another type, or could not be traced.
+    OtherType,
+}
+
+/// A deviation with the path of its field.
+pub(super) type Found<'w> = (Deviation, Vec<&'w str>);
+
+/// Adjusts `outline`, and returns its most telling deviation.
+pub(super) fn adjust<'w>(outline: &mut Outline, shape: &'w Shape, added: &'w [Added]) -> Option<Found<'w>> {
+    let mut walk = Walk { types: &shape.types, added, path: Vec::new(), found: None };
+    walk.value(outline, &shape.root);
+    walk.found
+}
+
+struct Walk<'w> {
+    types: &'w [TypeShape],
+    added: &'w [Added],
+    path: Vec<&'w str>,
+    found: Option<Found<'w>>,
+}
+
+impl<'w> Walk<'w> {
+    fn note(&mut self, deviation: Deviation, name: Option<&'w str>) {
+        if self.found.as_ref().is_none_or(|(found, _)| deviation < *found) {
+            self.found = Some((deviation, self.path.iter().copied().chain(name).collect()));
+        }
+    }
+
+    fn value(&mut self, outline: &mut Outline, form: &'w Form) {
+        let known = if let Form::Type(id) = form { self.types.get(*id as usize) } else { None };
+        match (outline, form, known) {
+            (_, form, _) if form.is_self_describing() => self.note(Deviation::NeedsTypes, None),
+            (outline, Form::Leaf(name), _) if leaf_name(outline) == Some(name.as_str()) => {}
+            (Outline::Option(inner), Form::Option(form), _) => {
+                inner.iter_mut().for_each(|inner| self.value(inner, form))
+            }
+            (Outline::Seq(elements), Form::Seq(form), _) | (Outline::Tuple(elements), Form::Array(_, form), _) => {
+                elements.iter_mut().for_each(|element| self.value(element, form));
+            }
+            (Outline::Tuple(elements), Form::Tuple(forms), _) => {
+                elements.iter_mut().zip(forms).for_each(|(element, form)| self.value(element, form));
+            }
+            (Outline::Map(entries), Form::Map(key_form, value_form), _) => {
+                for (key, value) in entries {
+                    self.value(key, key_form);
+                    self.value(value, value_form);
+                }
+            }
+            (Outline::Variant(variant), _, Some(known)) => self.variant(variant, known),
+            (outline, _, Some(TypeShape { name, kind: Kind::Struct(fields) })) => {
+                self.fields(outline, fields, (name, None));
+            }
+            (Outline::Newtype(inner), form, _) => self.value(inner, form),
+            _ => self.note(Deviation::OtherType, None),
+        }
+    }
+
+    fn variant(&mut self, written: &mut WrittenVariant, known: &'w TypeShape) {
+        let Kind::Enum(variants) = &known.kind else { return self.note(Deviation::OtherType, None) };
+        match (0..).zip(variants).find(|(_, variant)| variant.name == written.name) {
+            Some((index, _)) => written.index = index,
+            None if self.is_added((&known.name, None), written.name) => {
+                return self.note(Deviation::AddedLater, Some(written.name));
+            }
+            None => self.note(Deviation::NotRead, Some(written.name)),
+        }
+        if let Some((fields, variant)) = written.fields.as_mut().zip(variants.get(written.index as usize)) {
+            self.path.push(written.name);
+            self.fields(fields, &variant.fields, (&known.name, Some(&variant.name)));
+            self.path.pop();
+        }
+    }
+
+    /// `owner` has the name of the type, and that of the variant.
+    fn fields(&mut self, outline: &mut Outline, fields: &'w [Field], owner: (&str, Option<&str>)) {
+        match (outline, fields) {
+            (Outline::Struct(_, written), _) => {
+                written.retain(|(name, _)| !self.is_added(owner, name));
+                self.named_fields(written, fields);
+            }
+            (Outline::Tuple(elements), _) => {
+                if elements.len() != fields.len() {
+                    self.note(Deviation::OtherType, None);
+                }
+                elements.iter_mut().zip(fields).for_each(|(element, field)| self.value(element, &field.form));
+            }
+            (Outline::Newtype(inner), [field]) => self.value(inner, &field.form),
+            _ => self.note(Deviation::OtherType, None),
+        }
+    }
+
+    fn named_fields(&mut self, written: &mut [WrittenField], fields: &'w [Field]) {
+        let is_written = |field: &Field| written.iter().any(|(name, _)| *name == field.name);
+        if written.len() < fields.len()
+            && let Some(missing) = fields.iter().find(|field| !is_written(field) && field.form != Form::Unseen)
+        {
+            self.note(Deviation::NotWritten, Some(&missing.name));
+        }
+        let is_in_order = written.len() == fields.len();
+        for (position, (name, value)) in written.iter_mut().enumerate() {
+            let named = fields.iter().find(|field| field.name == *name);
+            if named.is_none() {
+                self.note(Deviation::NotRead, Some(name));
+            }
+            match (value, named.or(fields.get(position).filter(|_| is_in_order))) {
+                (None, _) => self.note(Deviation::Skipped, Some(name)),
+                (Some(value), Some(field)) => {
+                    self.path.push(name);
+                    self.value(value, &field.form);
+                    self.path.pop();
+                }
+                (Some(_), None) => {}
+            }
+        }
+    }
+
+    fn is_added(&self, owner: (&str, Option<&str>), name: &str) -> bool {
+        self.added.iter().any(|added| added.is(owner, name))
+    }
+}
+
+/// Returns the name that a shape has for this primitive.
+fn leaf_name(outline: &Outline) -> Option<&'static str> {
+    Some(match outline {
+        Outline::Bool(_) => "bool",
+        Outline::I8(_) => "i8",
+        Outline::I16(_) => "i16",
+        Outline::I32(_) => "i32",
+        Outline::I64(_) => "i64",
+        Outline::I128(_) => "i128",
+        Outline::U8(_) => "u8",
+        Outline::U16(_) => "u16",
+        Outline::U32(_) => "u32",
+        Outline::U64(_) => "u64",
+        Outline::U128(_) => "u128",
+        Outline::F32(_) => "f32",
+        Outline::F64(_) => "f64",
+        Outline::Char(_) => "char",
+        Outline::Text(_) => "string",
+        Outline::Bytes(_) => "bytes",
+        Outline::Unit => "unit",
+        _ => return None,
+    })
+}

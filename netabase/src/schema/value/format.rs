@@ -1,0 +1,202 @@
+//! Chooses the encoding of one version of a record type, and traces its shape. This happens once per process.
+
+use std::any::TypeId;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
+
+use super::{RecordDeserialize, RecordSerialize, Writable, json};
+use crate::schema::codec::Gap;
+use crate::schema::outline::Outline;
+use crate::schema::shape::{self, Added, Mode, Shape, Traced, Tracer};
+
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    Bincode,
+    Json,
+}
+
+/// What the derive knows about the stored values of a version.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Declared {
+    pub version: u8,
+    /// `None` if the types decide.
+    pub encoding: Option<Encoding>,
+    /// The positions of the merged fields among the stored ones.
+    pub merged: &'static [usize],
+    /// The variants and nested fields that later versions have added, such as `State::Refunded`.
+    pub added_later: &'static [&'static str],
+}
+
+/// How the records of one version are encoded.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ValueFormat {
+    /// The Rust type.
+    pub(in crate::schema) id: TypeId,
+    pub(in crate::schema) version: u8,
+    pub(in crate::schema) encoding: Encoding,
+    pub(in crate::schema) shape: Shape,
+    /// The shape by which the releases up to ad177f5b know this version. `None` if they refuse it.
+    pub(in crate::schema) released_shape: Option<Shape>,
+    /// The shape of the Rust types, with all that later versions have added.
+    pub(in crate::schema) shape_of_types: Shape,
+    pub(in crate::schema) added_later: &'static [&'static str],
+    /// Whether a later version has declared a change in a part that the shape does not show.
+    pub(in crate::schema) has_untraced_change: bool,
+    /// A made-up value, if the types accept one. In JSON it is a draft.
+    pub(in crate::schema) sample: Option<Vec<u8>>,
+    pub(super) added: Vec<Added>,
+    pub(super) gaps: Vec<Gap>,
+    read: fn(&ValueFormat, &[u8]) -> Result<Box<dyn Writable>, String>,
+}
+
+/// The user's `Deserialize` and `Serialize` of one record type.
+#[derive(Clone, Copy)]
+struct Serde {
+    id: TypeId,
+    sample: fn(Tracer<'_, '_>) -> Option<Box<dyn Writable>>,
+    read: fn(&ValueFormat, &[u8]) -> Result<Box<dyn Writable>, String>,
+}
+
+impl Serde {
+    fn of<T: RecordSerialize + RecordDeserialize + 'static>() -> Serde {
+        Serde {
+            id: TypeId::of::<T>(),
+            sample: |tracer| T::__sample(tracer).map(RecordSerialize::__boxed),
+            read: |format, payload| T::__read(format, payload).map(RecordSerialize::__boxed),
+        }
+    }
+
+    fn trace(self, mode: Mode) -> Option<Traced> {
+        let encoding = if matches!(mode, Mode::Json(_)) { Encoding::Json } else { Encoding::Bincode };
+        shape::trace(mode, &|tracer, samples| {
+            let Some(value) = (self.sample)(tracer) else { return false };
+            if let Some(samples) = samples {
+                samples.extend(attempt(|| value.outline(encoding).ok()));
+            }
+            true
+        })
+    }
+}
+
+/// Runs the user's code on a value that the tracer or a probe has made up, which it may answer with a panic.
+pub(super) fn attempt<T>(run: impl FnOnce() -> Option<T>) -> Option<T> {
+    catch_unwind(AssertUnwindSafe(run)).ok().flatten()
+}
+
+impl ValueFormat {
+    fn new(declared: &Declared, serde: Serde) -> Result<ValueFormat, String> {
+        let empty = Shape { root: shape::Form::Unseen, types: Vec::new() };
+        let mut format = ValueFormat {
+            id: serde.id,
+            version: declared.version,
+            encoding: Encoding::Bincode,
+            shape: empty.clone(),
+            released_shape: None,
+            shape_of_types: empty,
+            added_later: declared.added_later,
+            has_untraced_change: false,
+            sample: None,
+            added: Vec::new(),
+            gaps: Vec::new(),
+            read: serde.read,
+        };
+        // A type that those releases accept may have stored records, so it stays in bincode.
+        let released = serde.trace(Mode::Released).map(|traced| traced.shape);
+        let is_released = released.as_ref().is_some_and(|shape| !declared.merged.is_empty() || !format.skips(shape));
+        format.encoding = declared.encoding.unwrap_or(if is_released { Encoding::Bincode } else { Encoding::Json });
+        let mode = if format.encoding == Encoding::Json { Mode::Json(declared.merged) } else { Mode::Bincode };
+        let Traced { shape, mut samples } = serde.trace(mode).ok_or("its types are too many to trace: split it up")?;
+        (format.shape, format.shape_of_types) = (shape.clone(), shape);
+        format.released_shape = released.filter(|_| mode == Mode::Bincode);
+        format.check_all_fields_are_written(&samples)?;
+        if !declared.added_later.is_empty() {
+            samples.retain(|sample| attempt(|| format.round_trip(sample).ok()).is_some());
+            format.remove_added()?;
+            format.check_added_fields_have_defaults(&samples)?;
+        }
+        format.sample = samples.iter().find_map(|sample| attempt(|| format.round_trip(sample).ok())).map(|payload| {
+            match format.encoding {
+                Encoding::Bincode => [&[format.version], &payload[..]].concat(),
+                Encoding::Json => json::join(format.version, None, &payload),
+            }
+        });
+        Ok(format)
+    }
+
+    fn skips(&self, shape: &Shape) -> bool {
+        shape.skips_fields(&|payload| {
+            let mut written = Vec::new();
+            attempt(|| (self.read)(self, payload).ok()?.bincode(&mut written).ok()).map(|()| written)
+        })
+    }
+
+    /// Makes this the format of the version before the additions.
+    fn remove_added(&mut self) -> Result<(), String> {
+        for path in self.added_later {
+            let members = self.shape.members_at(path);
+            if members.is_empty() && self.shape.untraced().is_none() {
+                return Err(format!(
+                    "`since` names `{path}`, but the record contains no such variant or field: write serde's names, as \
+                     in `State::Refunded`, `Address::zip` or `Payment::Card::code`"
+                ));
+            }
+            self.has_untraced_change |= members.is_empty();
+            self.added.extend(members);
+        }
+        self.gaps = self.added.iter().map(|added| added.gap.clone()).collect();
+        self.shape = self.shape.clone().without(&self.added);
+        self.released_shape = self.released_shape.take().map(|shape| shape.without(&self.added));
+        Ok(())
+    }
+
+    /// Decodes an encoded record, and returns its outline.
+    pub(in crate::schema) fn outline_of(&self, payload: &[u8]) -> Result<Outline, String> {
+        (self.read)(self, payload)?.outline(self.encoding)
+    }
+}
+
+/// The formats of a struct, in a static of the generated `__format`. A generic struct has one for each list of arguments.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Formats(OnceLock<Box<Known>>);
+
+#[derive(Debug)]
+struct Known {
+    id: TypeId,
+    format: Result<ValueFormat, String>,
+    others: Formats,
+}
+
+impl Formats {
+    #[expect(clippy::new_without_default, reason = "only used for statics")]
+    #[must_use]
+    pub const fn new() -> Formats {
+        Formats(OnceLock::new())
+    }
+
+    /// Returns the format of the values of `T`, or the reason why they cannot be stored.
+    #[inline]
+    pub fn of<T: RecordSerialize + RecordDeserialize + 'static>(
+        &'static self,
+        declared: &Declared,
+    ) -> Result<&'static ValueFormat, String> {
+        match self.0.get().filter(|first| first.id == TypeId::of::<T>()) {
+            Some(first) => first.format.as_ref().map_err(String::clone),
+            None => self.find_or_add(declared, Serde::of::<T>()),
+        }
+    }
+
+    fn find_or_add(&'static self, declared: &Declared, serde: Serde) -> Result<&'static ValueFormat, String> {
+        let new =
+            || Box::new(Known { id: serde.id, format: ValueFormat::new(declared, serde), others: Formats::new() });
+        let known = self.0.get_or_init(new);
+        if known.id == serde.id {
+            known.format.as_ref().map_err(String::clone)
+        } else {
+            known.others.find_or_add(declared, serde)
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Parts of a record whose type serde does not show, such as the inside of a tagged enum.
+
+use netabase::prelude::*;
+use netabase::testing::Cluster;
+use netabase::{Counter, JsonQuery, Result, Set};
+use serde_json::json;
+
+use super::{StoreFile, assert_refused, plain, records};
+
+plain! {
+    #[serde(tag = "type")]
+    enum Payment { Cash, Card { digits: String } }
+    #[serde(tag = "type")]
+    enum MorePayments { Voucher, Cash, Card { digits: String, bank: Option<String> } }
+    #[serde(tag = "type")]
+    enum RenamedField { Cash, Card { number: Option<String> } }
+    #[serde(tag = "type")]
+    enum AliasedField { Cash, Card { #[serde(alias = "digits")] number: Option<String> } }
+}
+
+records! {
+    #[netabase(name = "order")]
+    struct Order<P> { #[netabase(key)] id: u64, #[netabase(index)] shop: u8, payment: P }
+}
+
+fn order<P>(id: u64, payment: P) -> Order<P> {
+    Order { id, shop: 3, payment }
+}
+
+#[test]
+fn a_program_that_would_lose_a_part_of_a_record_is_refused() -> Result<()> {
+    records! {
+        #[netabase(name = "order", since(2, "Payment::number"))]
+        struct Declared { #[netabase(key)] id: u64, #[netabase(index)] shop: u8, payment: AliasedField }
+    }
+    let file = StoreFile::with([order(1, Payment::Cash), order(2, Payment::Card { digits: "0000".into() })])?;
+    assert_refused(file.open::<Order<RenamedField>>(), &["`order`", "`payment.digits`", "the record 2", "since(2"]);
+    assert_eq!(
+        file.read::<Order<MorePayments>>()?[1].payment,
+        MorePayments::Card { digits: "0000".into(), bank: None }
+    );
+
+    file.open::<Order<MorePayments>>()?.put_record(order(3, MorePayments::Voucher))?;
+    assert_refused(file.open::<Order<Payment>>(), &["`payment.type`", "unknown variant `Voucher`", "the record 3"]);
+    file.open::<Order<MorePayments>>()?.remove_record::<Order<MorePayments>>(3)?;
+    assert_eq!(file.read::<Declared>()?[1].payment, AliasedField::Card { number: Some("0000".into()) });
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_agree_on_a_variant_that_only_one_of_them_knows() -> Result<()> {
+    let mut cluster = Cluster::<Order<Payment>>::start(3).await?;
+    cluster.change_schema::<Order<MorePayments>>()?;
+    cluster.stop(0).await?;
+    cluster.restart(0).await?;
+    cluster.leader().await?;
+    cluster.node_with::<Order<MorePayments>>(0).put_record(order(1, MorePayments::Voucher)).await?;
+    cluster.converged().await?;
+    let db = cluster.node(1);
+    assert_eq!(db.count(Order::<Payment>::by_shop(3)).await?, 1);
+    assert_refused(db.get_record::<Order<Payment>>(1).await, &["`order`", "`payment.type`", "`Voucher`"]);
+    cluster.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tool_without_the_types_reads_and_writes_records_in_json() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a directory");
+    let db = Netabase::<Order<Payment>>::start().data_dir(directory.path()).listen("/ip4/127.0.0.1/tcp/0").await?;
+    let tool =
+        netabase::tools::Inspector::connect(&db.invite(Role::Admin).await?, std::time::Duration::from_secs(30)).await?;
+    let (records, id) = (tool.records(), u64::MAX.to_string());
+    let card = json!({"id": id, "shop": 3, "payment": {"type": "Card", "digits": "0000"}});
+    records.put_records("order", vec![card.clone()]).await?;
+    assert_eq!(
+        db.query(Order::<Payment>::by_shop(3)).await?,
+        [order(u64::MAX, Payment::Card { digits: "0000".into() })]
+    );
+    assert_eq!(records.query("order", &JsonQuery::index("shop").equals(json!(3))).await?, [card]);
+    let cheque = json!({"id": 1, "shop": 3, "payment": {"type": "Cheque"}});
+    assert_refused(records.put_record("order", &cheque).await, &["`payment.type`", "expected `Cash` or `Card`"]);
+    db.shutdown().await
+}
+
+#[tokio::test]
+async fn merged_fields_work_in_json_and_are_checked() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+    enum Flag {
+        Spam,
+        #[serde(skip)]
+        Draft,
+        Pinned,
+        Hidden,
+    }
+    records! {
+        #[netabase(consistency = "eventual")]
+        struct Post {
+            #[netabase(key)] id: u64,
+            #[netabase(merge)] likes: Counter,
+            body: serde_json::Value,
+            #[netabase(merge)] flags: Set<Flag>,
+        }
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let db = Netabase::<Post>::start().data_dir(directory.path()).await?;
+    db.json()?.put_record("post", &json!({"id": 1, "likes": 2, "body": [1]})).await?;
+    db.update_record::<Post>(1, |post| post.likes.add(1)).await?;
+    db.update_record::<Post>(1, |post| drop(post.flags.insert(Flag::Spam))).await?;
+    for flag in [Flag::Draft, Flag::Pinned] {
+        assert_refused(
+            db.update_record::<Post>(1, move |post| drop(post.flags.insert(flag.clone()))).await,
+            &["`post`"],
+        );
+    }
+    assert_eq!(
+        db.json()?.get_record("post", &json!(1)).await?,
+        Some(json!({"id": 1, "likes": 3, "body": [1], "flags": ["Spam"]}))
+    );
+    db.shutdown().await
+}

@@ -1,0 +1,12 @@
+use netabase::prelude::*;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+struct Account {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index(since = 3))] // mistake
+    city: String,
+}
+
+fn main() {}
