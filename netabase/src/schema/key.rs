@@ -7,19 +7,30 @@
 //! - No encoding is a prefix of another one, so that fields can be concatenated.
 //! - `decode` reads exactly what `encode` wrote, and never panics on other bytes.
 
+mod address;
+pub(super) mod calendar;
 #[cfg(feature = "chrono")]
 mod chrono;
-#[cfg(any(feature = "chrono", feature = "time"))]
-mod date_time;
+mod converted;
+#[cfg(feature = "rust_decimal")]
+mod decimal;
+mod float;
 mod integer;
+#[cfg(feature = "jiff")]
+mod jiff;
+pub(super) mod moment;
 mod option;
 mod part;
+mod record_spelling;
 mod shown;
-mod spelling;
+pub(super) mod spelling;
+mod std_time;
 mod text;
 #[cfg(feature = "time")]
 mod time;
 mod tuple;
+#[cfg(feature = "url")]
+mod url;
 #[cfg(feature = "uuid")]
 mod uuid;
 mod variant;
@@ -34,7 +45,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::part::{DebugPart, IntoField, KeyParts, KeyValue, PartReader, PartWriter};
 pub(crate) use self::shown::shown;
-pub use self::spelling::Spelling;
+pub(crate) use self::spelling::Spelling;
 pub(crate) use self::text::escape;
 pub use self::text::{Text, TextFor};
 pub use self::variant::{KeyVariants, deserialize_variant, serialize_variant};
@@ -47,14 +58,15 @@ pub use self::variant::{KeyVariants, deserialize_variant, serialize_variant};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a key or an index",
     label = "this type cannot be part of a key or an index",
-    note = "the key types are `u8` to `u128`, `i8` to `i128`, `bool`, `char`, `String`, `[u8; N]`, `Vec<u8>`, and \
-            tuples and `Option`s of key types; for your own types, add `#[derive(NetabaseKey)]` to an enum without \
-            fields or to a struct with one field; to refer to another record, use its key type, such as `AccountKey`",
+    note = "the key types are `u8` to `u128`, `i8` to `i128`, `f32`, `f64`, `bool`, `char`, `String`, `[u8; N]`, \
+            `Vec<u8>`, `SystemTime`, `Duration`, `IpAddr`, `Ipv4Addr`, `Ipv6Addr`, and tuples and `Option`s of key \
+            types; for your own types, add `#[derive(NetabaseKey)]` to an enum without fields or to a struct with one \
+            field; to refer to another record, use its key type, such as `AccountKey`",
     note = "netabase's feature `uuid` adds `uuid::Uuid`; `time` adds `OffsetDateTime`, `UtcDateTime`, \
             `PrimitiveDateTime`, `Date` and `Time`; `chrono` adds `DateTime<Utc>`, `NaiveDateTime`, `NaiveDate` and \
-            `NaiveTime`; enable one in Cargo.toml, such as `features = [\"uuid\"]`",
-    note = "the size of `usize` and `isize` depends on the machine: use `u64` or `i64`; floating-point numbers have no \
-            total order"
+            `NaiveTime`; `jiff` adds `Timestamp`, `SignedDuration`, and the civil `DateTime`, `Date` and `Time`; \
+            `rust_decimal` adds `Decimal`; `url` adds `Url`; enable one in Cargo.toml, such as `features = [\"uuid\"]`",
+    note = "the size of `usize` and `isize` depends on the machine: use `u64` or `i64`"
 )]
 pub trait Key: Send + Sync + Unpin + Sized + 'static {
     /// Whether this type is an `Option`. A single-field index then holds only the `Some` values.

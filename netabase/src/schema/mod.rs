@@ -65,10 +65,8 @@ pub(crate) use self::schema_type::assert_no_merged_fields;
 #[cfg(feature = "native")]
 pub(crate) use self::schema_type::assert_only_eventual_records;
 pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
-#[cfg(any(feature = "chrono", feature = "fuzzing", feature = "time", feature = "uuid"))]
+#[cfg(feature = "fuzzing")]
 pub(crate) use self::selection::Bounds;
-#[cfg(any(feature = "chrono", feature = "time", feature = "uuid"))]
-pub(crate) use self::selection::{FirstFields, IntoFirst};
 pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
 pub use self::value::{
     Declared, Encoding, Formats, Mirror, Mirrored, RecordDeserialize, RecordSerialize, ValueFormat, decode, encode,

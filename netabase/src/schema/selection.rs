@@ -274,7 +274,6 @@ macro_rules! values {
     )* };
 }
 
-#[cfg(any(feature = "chrono", feature = "time", feature = "uuid"))]
 pub(super) use values;
 
 values! {

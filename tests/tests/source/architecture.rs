@@ -124,6 +124,7 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
 const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/clock.rs", "reads the system clock for the files below"),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
+    ("netabase/src/schema/key/std_time.rs", "encodes a `SystemTime` as a key, and reads no clock"),
     (
         "netabase/src/command/entry.rs",
         "an id contains its creation time as information for people; its random part makes it unique",

@@ -10,5 +10,5 @@ pub struct Tagged<T> {
 fn record<R: netabase::Record>() {}
 
 fn main() {
-    record::<Tagged<f64>>(); // mistake
+    record::<Tagged<usize>>(); // mistake
 }

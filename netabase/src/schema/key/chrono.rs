@@ -2,23 +2,27 @@
 //!
 //! chrono represents a leap second as a second with more than 1,000,000,000 nanoseconds, and so do the keys.
 
+use std::fmt::Display;
+
 use ::chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Timelike, Utc};
 
-use super::date_time::date_times;
-use super::part::identity_part;
-use super::{Key, KeyError, KeyForm, native_key, serde_key};
-use crate::schema::selection::values;
-use crate::schema::{Bounds, FirstFields, IntoField, IntoFirst, IntoSelection};
+use super::converted::converted_keys;
+use super::moment::{Library, TimeKind};
+use super::native_key;
 
-date_times! {
+converted_keys! {
+    native_key, Display::fmt;
     // Days; day 1 is the first day of the year 1.
-    NaiveDate: i32, |date| date.num_days_from_ce(), NaiveDate::from_num_days_from_ce_opt;
+    NaiveDate: i32 as Library::Chrono.spelling(TimeKind::Date),
+        |date| date.num_days_from_ce(), NaiveDate::from_num_days_from_ce_opt;
     // Seconds since midnight, and nanoseconds.
-    NaiveTime: (u32, u32), |time| (time.num_seconds_from_midnight(), time.nanosecond()),
+    NaiveTime: (u32, u32) as Library::Chrono.spelling(TimeKind::Time),
+        |time| (time.num_seconds_from_midnight(), time.nanosecond()),
         |(seconds, nanoseconds)| NaiveTime::from_num_seconds_from_midnight_opt(seconds, nanoseconds);
-    NaiveDateTime: (NaiveDate, NaiveTime), |local| (local.date(), local.time()),
-        |(date, time)| Some(NaiveDateTime::new(date, time));
-    DateTime<Utc>: NaiveDateTime, DateTime::naive_utc, |utc| Some(utc.and_utc());
+    NaiveDateTime: (NaiveDate, NaiveTime) as Library::Chrono.spelling(TimeKind::DateTime),
+        |local| (local.date(), local.time()), |(date, time)| Some(NaiveDateTime::new(date, time));
+    DateTime<Utc>: NaiveDateTime as Library::Chrono.spelling(TimeKind::Utc),
+        DateTime::naive_utc, |utc| Some(utc.and_utc());
 }
 
 #[cfg(test)]

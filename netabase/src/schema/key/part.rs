@@ -252,7 +252,6 @@ macro_rules! identity_part {
     )* };
 }
 
-#[cfg(any(feature = "chrono", feature = "time", feature = "uuid"))]
 pub(super) use identity_part;
 
 identity_part! { u8 u16 u32 u64 u128 i8 i16 i32 i64 i128 bool char String Vec<u8> }

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use serde_json::Value;
+
 use super::{Key, KeyError, KeyForm};
 
 /// Formats an encoded key. Incomplete keys end in `…`.
@@ -74,7 +76,11 @@ fn show(form: &KeyForm, input: &mut &[u8], out: &mut String) -> Result<(), KeyEr
             let name = names.get(usize::from(position)).ok_or(KeyError::Malformed)?;
             append(out, name)
         }
-        KeyForm::Spelled(_, inner) => show(inner, input, out),
+        KeyForm::Spelled(spelling, inner) => match spelling.read(inner, input) {
+            Some(Value::String(text)) => append(out, text),
+            Some(json) => append(out, json),
+            None => show(inner, input, out),
+        },
         KeyForm::Tuple(parts) => show_all(parts, input, out),
         KeyForm::Fields(fields) => show_all(fields.iter().map(|(_, form)| form), input, out),
     }
@@ -122,7 +128,7 @@ fn unterminated(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-fn hex(bytes: &[u8], out: &mut String) {
+pub(super) fn hex(bytes: &[u8], out: &mut String) {
     out.extend(bytes.iter().map(|byte| format!("{byte:02x}")));
 }
 

@@ -1,5 +1,7 @@
 use std::cmp::Ordering;
 use std::fmt::Debug;
+use std::net::IpAddr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -35,7 +37,6 @@ fn check_everywhere<K: Key + Clone + Ord + Debug>(a: K, b: K, text: &str, number
 }
 
 /// Checks every pair of keys.
-#[cfg(any(feature = "chrono", feature = "time", feature = "uuid"))]
 pub(super) fn check_all<K: Key + Clone + Ord + Debug>(keys: &[K]) {
     for a in keys {
         for b in keys {
@@ -46,12 +47,12 @@ pub(super) fn check_all<K: Key + Clone + Ord + Debug>(keys: &[K]) {
 }
 
 /// Decodes bytes at the ends of the value range. Some of them are not valid keys.
-#[cfg(any(feature = "chrono", feature = "time"))]
 pub(super) fn decode_edges<K: Key + Debug>() {
     for first in [0, 1, 0x7F, 0x80, 0xFF] {
         for last in [0, 1, 0x3B, 0x80, 0xFF] {
             decode_any::<K>(&[[first; 4], [last; 4], [first; 4]].concat());
             decode_any::<K>(&[[first; 8], [last; 8]].concat());
+            decode_any::<K>(&[[first; 16], [last; 16]].concat());
         }
     }
 }
@@ -122,6 +123,21 @@ proptest! {
         decode_any::<u8>(&input);
         decode_any::<i128>(&input);
         decode_any::<bool>(&input);
+        decode_any::<f32>(&input);
+        decode_any::<f64>(&input);
+        decode_any::<Duration>(&input);
+        decode_any::<SystemTime>(&input);
+        decode_any::<IpAddr>(&input);
+        #[cfg(feature = "jiff")]
+        {
+            decode_any::<::jiff::Timestamp>(&input);
+            decode_any::<::jiff::civil::DateTime>(&input);
+            decode_any::<::jiff::SignedDuration>(&input);
+        }
+        #[cfg(feature = "rust_decimal")]
+        decode_any::<::rust_decimal::Decimal>(&input);
+        #[cfg(feature = "url")]
+        decode_any::<::url::Url>(&input);
         decode_any::<char>(&input);
         decode_any::<String>(&input);
         decode_any::<Vec<u8>>(&input);
@@ -149,6 +165,12 @@ fn the_encoding_is_stable() {
     assert_eq!("a\0b".to_owned().to_bytes(), [b'a', 0, 0xFF, b'b', 0, 0]);
     assert_eq!((Some(true), 'a', [9u8, 8]).to_bytes(), [1, 1, 0, 0, 0, b'a', 9, 8]);
     assert_eq!(None::<u64>.to_bytes(), [0]);
+    assert_eq!((1.0f32, -1.0f32, f32::NAN).to_bytes(), (0xBF80_0000u32, 0x407F_FFFFu32, u32::MAX).to_bytes());
+    assert_eq!(Duration::new(7, 8).to_bytes(), (7u64, 8u32).to_bytes());
+    assert_eq!((UNIX_EPOCH - Duration::from_millis(250)).to_bytes(), (-1i64, 750_000_000u32).to_bytes());
+    assert_eq!(IpAddr::from([0, 0, 1, 2]).to_bytes(), (4u8, 0x0102u128).to_bytes());
+    #[cfg(feature = "rust_decimal")]
+    assert_eq!(::rust_decimal::Decimal::new(-15, 1).to_bytes(), (-1i128, -5 * 10i128.pow(27)).to_bytes());
 }
 
 #[test]

@@ -3,28 +3,32 @@
 //! Two `OffsetDateTime`s at the same instant are equal even if their offsets differ, so only the instant is encoded. A
 //! key that is decoded from its bytes is in UTC. The record's value keeps the offset.
 
+use std::fmt::Display;
+
 use ::time::{Date, OffsetDateTime, PrimitiveDateTime, Time, UtcDateTime, UtcOffset};
 
-use super::date_time::date_times;
-use super::part::identity_part;
-use super::{Key, KeyError, KeyForm, native_key, serde_key};
-use crate::schema::selection::values;
-use crate::schema::{Bounds, FirstFields, IntoField, IntoFirst, IntoSelection};
+use super::converted::converted_keys;
+use super::moment::{Library, TimeKind};
+use super::native_key;
 
 /// The largest UTC offset.
 const OFFSET_SECONDS_MAX: i32 = (25 * 60 + 59) * 60 + 59;
 
-date_times! {
+converted_keys! {
+    native_key, Display::fmt;
     // The Julian day.
-    Date: i32, |date| date.to_julian_day(), |day| Date::from_julian_day(day).ok();
+    Date: i32 as Library::Time.spelling(TimeKind::Date),
+        |date| date.to_julian_day(), |day| Date::from_julian_day(day).ok();
     // Nanoseconds since midnight.
-    Time: u64, nanoseconds, time;
-    PrimitiveDateTime: (Date, Time), |local| (local.date(), local.time()),
-        |(date, time)| Some(PrimitiveDateTime::new(date, time));
+    Time: u64 as Library::Time.spelling(TimeKind::Time), nanoseconds, time;
+    PrimitiveDateTime: (Date, Time) as Library::Time.spelling(TimeKind::DateTime),
+        |local| (local.date(), local.time()), |(date, time)| Some(PrimitiveDateTime::new(date, time));
     // Seconds since 1970, and nanoseconds.
-    UtcDateTime: (i64, u32), |utc| (utc.unix_timestamp(), utc.nanosecond()),
+    UtcDateTime: (i64, u32) as Library::Time.spelling(TimeKind::Utc),
+        |utc| (utc.unix_timestamp(), utc.nanosecond()),
         |(seconds, nanosecond)| UtcDateTime::from_unix_timestamp(seconds).ok()?.replace_nanosecond(nanosecond).ok();
-    OffsetDateTime: (i64, u32), |date_time| (date_time.unix_timestamp(), date_time.nanosecond()), date_time;
+    OffsetDateTime: (i64, u32) as Library::Time.spelling(TimeKind::Offset),
+        |date_time| (date_time.unix_timestamp(), date_time.nanosecond()), date_time;
 }
 
 fn nanoseconds(time: &Time) -> u64 {

@@ -1,34 +1,16 @@
 //! `uuid::Uuid`: its 16 bytes, which sort like the value.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use ::uuid::Uuid;
 
-use super::part::identity_part;
-use super::{Key, KeyError, KeyForm, native_key, serde_key, take};
-use crate::schema::selection::values;
-use crate::schema::{Bounds, FirstFields, IntoField, IntoFirst, IntoSelection};
+use super::converted::converted_keys;
+use super::{Spelling, native_key};
 
-#[diagnostic::do_not_recommend]
-impl Key for Uuid {
-    fn encode(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.as_bytes());
-    }
-    fn decode(input: &mut &[u8]) -> Result<Self, KeyError> {
-        take(input).map(Uuid::from_bytes)
-    }
-    fn form() -> KeyForm {
-        KeyForm::Array(16)
-    }
-    fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Display::fmt(self, f)
-    }
-    native_key!();
-    serde_key!();
+converted_keys! {
+    native_key, Display::fmt;
+    Uuid: [u8; 16] as Spelling::Uuid, |uuid| uuid.into_bytes(), |bytes| Some(Uuid::from_bytes(bytes));
 }
-
-identity_part! { Uuid }
-values! { [] Uuid; }
 
 #[cfg(test)]
 mod tests {

@@ -2,11 +2,6 @@ use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-pub struct Account {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(key)]
-    score: f32, // mistake
-}
+pub struct Account(#[netabase(key)] usize, String); // mistake
 
 fn main() {}

@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
 pub struct Account {
     #[netabase(key)]
-    id: f64, // mistake
-    city: String,
+    id: u64,
+    #[netabase(index)]
+    score: Option<usize>, // mistake
 }
 
 fn main() {}

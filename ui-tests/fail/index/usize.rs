@@ -6,7 +6,7 @@ pub struct Account {
     #[netabase(key)]
     id: u64,
     #[netabase(index)]
-    score: f64, // mistake
+    score: usize, // mistake
 }
 
 fn main() {}

@@ -2,7 +2,7 @@ use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Serialize, Deserialize, NetabaseKey)]
-pub struct Score(f64); // mistake
+pub struct Score(usize); // mistake
 
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
 pub struct Player {

@@ -2,6 +2,11 @@ use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-pub struct Account(#[netabase(key)] f64, String); // mistake
+pub struct Account {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(key)]
+    score: usize, // mistake
+}
 
 fn main() {}
