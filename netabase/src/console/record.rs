@@ -30,7 +30,7 @@ async fn content(site: &Site, name: &RecordName) -> Result<Markup> {
     let history = records.history(type_name, Some(&key), WRITES_MAX).await?;
     Ok(html! {
         header {
-            div { a href=(site.type_link("records", type_name)) { "← " (type_name) } h1 { (key_text(&key)) } }
+            div { a href=(site.type_link("records", type_name)) { "← " (type_name) } h1 { (key_text(&record_type, &key)) } }
             div #actions .actions data-live {
                 @if site.console().editing && record.is_some() {
                     form method="post" action=(site.record_link("remove", type_name, &key)) data-confirm="Remove this record?" {

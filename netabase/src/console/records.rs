@@ -140,7 +140,7 @@ fn table(site: &Site, record_type: &JsonType, entries: &[JsonEntry]) -> Markup {
             tbody {
                 @for JsonEntry { key, record, .. } in entries {
                     tr {
-                        td { a href=(site.record_link("record", &record_type.name, key)) { (short(&key_text(key).into())) } }
+                        td { a href=(site.record_link("record", &record_type.name, key)) { (short(&key_text(record_type, key).into())) } }
                         @if record_type.fields.iter().any(|field| record.get(field).is_some()) {
                             @for field in &columns { td.number[is_number(field)] data-label=(field) { (short(&record[field])) } }
                         } @else {

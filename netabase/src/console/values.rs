@@ -29,8 +29,10 @@ pub(super) fn whole(value: &Value) -> Markup {
     html! { pre.value.muted[value.is_null()] { @if value.is_string() { (plain(value)) } @else { (format!("{value:#}")) } } }
 }
 
-pub(super) fn key_text(key: &Value) -> String {
-    key.as_array().map_or_else(|| plain(key), |fields| fields.iter().map(plain).collect::<Vec<_>>().join(" / "))
+/// Shows each field of a key as the record does.
+pub(super) fn key_text(record_type: &JsonType, key: &Value) -> String {
+    let fields = key.as_array().filter(|_| record_type.key.len() > 1);
+    fields.map_or_else(|| plain(key), |fields| fields.iter().map(plain).collect::<Vec<_>>().join(" / "))
 }
 
 /// Leaves out the quotes of a string, unless it is empty.

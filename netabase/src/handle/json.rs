@@ -68,7 +68,27 @@ use crate::storage::{RowsExt, View};
 /// That is for bincode. A record that is [stored as JSON](crate::docs::types) appears as serde_json writes it, and is written as
 /// serde_json reads it. Only its integers beyond 2^53 are strings, except inside tagged enums, `flatten` and `serde_json::Value`.
 ///
-/// A key is the value of the key field, or an array if there are several.
+/// A key is the value of the key field, or an array if there are several. Keys and the values of indexes are spelled as the record
+/// shows their fields. Calls also accept these spellings:
+///
+/// | Type | Also accepted |
+/// |---|---|
+/// | dates and times | ISO 8601: `"2026-01-31"`, `"12:30"`, `"2026-01-31T12:30:00+01:00"`. An instant without an offset is in UTC |
+/// | `SystemTime`, `jiff::Timestamp` | seconds since 1970 |
+/// | the types of `chrono` and `time` | the numbers in which their keys are stored, such as `[719163, [0, 0]]` |
+/// | durations | seconds, `"PT1H30M"`, `"1h 30m"`, `"250ms"` |
+/// | IP addresses, UUIDs | their usual text |
+/// | bytes | a string in hex, or an array of numbers |
+/// | enums | the name of the variant in Rust |
+/// | structs with one field | the value of the field |
+///
+/// A key contains neither the offset of a time nor the trailing zeros of a `Decimal`, so it is returned in UTC and without them. A
+/// `Url` must be written in full, as in the record: `"https://example.org/"`.
+///
+/// If a record shows a time as a number, as with `#[serde(with = "chrono::serde::ts_seconds")]`, its key is returned in ISO 8601.
+/// In a call, the size of such a number decides whether it counts seconds, milliseconds, microseconds or nanoseconds. That is right
+/// for the years 1974 to 5137: write other times in ISO 8601. A duration that the record shows as a number needs a unit, as in
+/// `"250ms"`. If a field has any other serialization of its own, use the spellings of its type.
 ///
 /// A stored value that cannot be shown, for example because it is damaged, becomes an object with the fields
 /// `unreadable`, which says why, and `bytes`. You can store such an object again.

@@ -9,6 +9,7 @@ mod events;
 mod eventual;
 mod handover;
 mod joining;
+mod key_types;
 mod linearizable;
 mod membership;
 mod monitoring;

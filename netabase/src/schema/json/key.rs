@@ -1,11 +1,20 @@
-//! Keys as JSON: a value, or an array for several fields.
+//! Keys as JSON: each field as the record shows it, and an array for several fields.
+//!
+//! The input can also have every other spelling of its type, so that a query stays valid when a record changes its format.
+
+mod number;
+mod spelled;
+#[cfg(test)]
+mod tests;
+mod time;
 
 use data_encoding::HEXLOWER;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::read::integer as json_integer;
 use super::write::{WrongValue, expected, from_hex, integer};
-use crate::schema::key::{Key, KeyError, KeyForm};
+use crate::schema::key::spelling::is_same_word;
+use crate::schema::key::{Key, KeyError, KeyForm, Spelling};
 
 /// Returns the encoded key. An array may have fewer elements than the key has fields: it then selects all keys that begin with
 /// them.
@@ -15,12 +24,20 @@ pub(crate) fn key_from_json(form: &KeyForm, json: &Value) -> Result<Vec<u8>, Str
     Ok(out)
 }
 
-/// Returns the JSON of a key that a person has typed: a string needs no quotes.
+/// Returns the JSON of a key that a person has typed: a string needs no quotes. A whole key of a type with several spellings
+/// gets that of the record.
 pub(crate) fn key_from_text(form: &KeyForm, text: &str) -> Value {
-    // A wrong element of an array must cause an error about that element.
-    let is_several = matches!(form, KeyForm::Tuple(_) | KeyForm::Fields(_));
-    let fits = |json: &Value| (is_several && json.is_array()) || key_from_json(form, json).is_ok();
-    serde_json::from_str(text).ok().filter(fits).unwrap_or_else(|| text.into())
+    let key = |json: &Value| key_from_json(form, json).ok();
+    let string = Value::from(text);
+    let fits = |json: &Value| match json {
+        // A wrong element of an array must cause an error about that element.
+        Value::Array(_) if matches!(form, KeyForm::Tuple(_) | KeyForm::Fields(_)) => true,
+        // The parser of JSON rounds a number with many digits.
+        Value::Number(_) => key(json).is_some_and(|number| key(&string).is_none_or(|exact| exact == number)),
+        _ => key(json).is_some(),
+    };
+    let json = serde_json::from_str(text).ok().filter(fits).unwrap_or(string);
+    key(&json).filter(|_| form.bare() != *form).and_then(|key| key_to_json(form, &key).ok()).unwrap_or(json)
 }
 
 /// Returns the bytes with which all keys begin whose first field begins with this text.
@@ -61,11 +78,11 @@ fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongVa
             Ok(())
         }
         KeyForm::Bytes => {
-            from_hex(json)?.encode(out);
+            bytes(json)?.encode(out);
             Ok(())
         }
         KeyForm::Array(length) => {
-            let bytes = from_hex(json)?;
+            let bytes = bytes(json)?;
             if bytes.len() as u64 != *length {
                 return Err(expected(&format!("{length} bytes in hex"), json));
             }
@@ -80,16 +97,43 @@ fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongVa
             out.push(1);
             encode(inner, json, out)
         }
-        KeyForm::Variants(names) => {
-            let position = names.iter().position(|name| json == name.as_str());
-            let position = position.and_then(|position| u16::try_from(position).ok());
-            position.ok_or_else(|| expected(&format!("one of {}", names.join(", ")), json))?.encode(out);
-            Ok(())
-        }
-        KeyForm::Spelled(_, inner) => encode(inner, json, out),
+        KeyForm::Variants(names) => encode_variant(names, json, out).or_else(|error| {
+            // The shape lacks serde's names of this enum, as in a record with `flatten`.
+            let mut alike = names.iter().filter(|name| json.as_str().is_some_and(|text| is_same_word(name, text)));
+            match (alike.next(), alike.next()) {
+                (Some(name), None) => encode_variant(names, &name.as_str().into(), out),
+                _ => Err(error),
+            }
+        }),
+        KeyForm::Spelled(spelling, inner) => spelled::encode(spelling, inner, json, out),
         KeyForm::Tuple(forms) => encode_fields(&forms.iter().collect::<Vec<_>>(), json, out),
-        KeyForm::Fields(fields) => encode_fields(&fields.iter().map(|(_, form)| form).collect::<Vec<_>>(), json, out),
+        KeyForm::Fields(fields) => {
+            // The value of the only field needs no array around it, even if it is an array itself.
+            if let [(_, form)] = &fields[..]
+                && let Ok(key) = key_from_json(form, json)
+            {
+                out.extend(key);
+                return Ok(());
+            }
+            encode_fields(&fields.iter().map(|(_, form)| form).collect::<Vec<_>>(), json, out)
+        }
     }
+}
+
+/// Reads bytes in hex, or as an array of numbers.
+fn bytes(json: &Value) -> Result<Vec<u8>, WrongValue> {
+    // An array of strings can be the hex of a key's only field.
+    let Some(numbers) = json.as_array().filter(|numbers| numbers.iter().all(Value::is_number)) else {
+        return from_hex(json);
+    };
+    numbers.iter().enumerate().map(|(at, number)| integer(number).map_err(|error| error.within(at))).collect()
+}
+
+fn encode_variant(names: &[String], json: &Value, out: &mut Vec<u8>) -> Result<(), WrongValue> {
+    let position = names.iter().position(|name| json == name.as_str());
+    let position = position.and_then(|position| u16::try_from(position).ok());
+    position.ok_or_else(|| expected(&format!("one of {}", names.join(", ")), json))?.encode(out);
+    Ok(())
 }
 
 fn encode_fields(forms: &[&KeyForm], json: &Value, out: &mut Vec<u8>) -> Result<(), WrongValue> {
@@ -145,7 +189,8 @@ fn decode(form: &KeyForm, input: &mut &[u8]) -> Result<Value, KeyError> {
             let name = names.get(usize::from(u16::decode(input)?)).ok_or(KeyError::Malformed)?;
             name.as_str().into()
         }
-        KeyForm::Spelled(_, inner) => decode(inner, input)?,
+        KeyForm::Spelled(Spelling::Field(name), inner) => json!({ name: decode(inner, input)? }),
+        KeyForm::Spelled(spelling, inner) => spelling.read(inner, input).map_or_else(|| decode(inner, input), Ok)?,
         KeyForm::Tuple(forms) => forms.iter().map(|form| decode(form, input)).collect::<Result<_, _>>()?,
         KeyForm::Fields(fields) => fields.iter().map(|(_, form)| decode(form, input)).collect::<Result<_, _>>()?,
     })

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Layout, is_name, is_nullable, merged_type};
 use crate::schema::descriptor::{Descriptor, VersionDescriptor};
-use crate::schema::key::KeyForm;
+use crate::schema::key::moment::{Library, TimeKind, TimeStyle};
+use crate::schema::key::{KeyForm, Spelling};
 use crate::schema::merge;
 use crate::schema::shape::{Field, Form, Kind, TypeShape};
 use crate::schema::value::Encoding;
@@ -153,10 +154,28 @@ fn of_key(form: &KeyForm) -> String {
         KeyForm::Bool => "boolean".to_owned(),
         KeyForm::Char | KeyForm::Text | KeyForm::Bytes | KeyForm::Array(_) => "string".to_owned(),
         KeyForm::Option(inner) => format!("{} | null", of_key(inner)),
-        KeyForm::Spelled(_, inner) => of_key(inner),
+        KeyForm::Spelled(Spelling::Field(name), inner) => format!("{{ {}: {} }}", property(name), of_key(inner)),
+        KeyForm::Spelled(Spelling::Numbers, _) => "Array<number>".to_owned(),
+        KeyForm::Spelled(Spelling::Float | Spelling::Decimal { is_text: false }, _) => "number".to_owned(),
+        KeyForm::Spelled(Spelling::Address { is_text: false }, inner) if matches!(**inner, KeyForm::Tuple(_)) => {
+            "{ V4: string } | { V6: string }".to_owned()
+        }
+        KeyForm::Spelled(Spelling::Time(time), _) => match (time.style, time.library, time.kind) {
+            (TimeStyle::Parts, _, TimeKind::Duration) => "{ secs: Integer; nanos: number }",
+            (TimeStyle::Parts, Library::Std, _) => "{ secs_since_epoch: Integer; nanos_since_epoch: number }",
+            (TimeStyle::Parts, ..) => "Array<number>",
+            (TimeStyle::Number, ..) => "Integer",
+            (TimeStyle::Iso | TimeStyle::Spaced, ..) => "string",
+        }
+        .to_owned(),
+        KeyForm::Spelled(Spelling::Hex | Spelling::Uuid | Spelling::Decimal { .. } | Spelling::Address { .. }, _) => {
+            "string".to_owned()
+        }
         KeyForm::Tuple(forms) => tuple(forms.iter().map(of_key).collect()),
         KeyForm::Fields(fields) => tuple(fields.iter().map(|(_, form)| of_key(form)).collect()),
-        KeyForm::Variants(names) => names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(" | "),
+        KeyForm::Variants(names) | KeyForm::Spelled(Spelling::Names(names), _) => {
+            names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(" | ")
+        }
     }
 }
 
