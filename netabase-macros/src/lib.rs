@@ -59,10 +59,23 @@ use syn::{DeriveInput, parse_macro_input};
 ///
 /// # Keys and indexes
 ///
-/// Keys and indexes can contain integers of a fixed width, `bool`, `char`, `String`, `[u8; N]`, `Vec<u8>`, tuples and
-/// `Option`s of these, types with `#[derive(NetabaseKey)]`, the keys of other records (`AccountKey`), and the types of
-/// `uuid`, `time` and `chrono` with the netabase feature of the same name. In a tuple struct, refer to fields by
-/// position, `fields(1, 0)`, and give each index a name.
+/// Keys and indexes can contain the types below, tuples and `Option`s of them, types with `#[derive(NetabaseKey)]`, and
+/// the keys of other records (`AccountKey`). In a tuple struct, refer to fields by position, `fields(1, 0)`, and give
+/// each index a name.
+///
+/// | netabase feature | types |
+/// |---|---|
+/// | none | integers of a fixed width, `f32`, `f64`, `bool`, `char`, `String`, `[u8; N]`, `Vec<u8>`, `SystemTime`, `Duration`, `IpAddr`, `Ipv4Addr`, `Ipv6Addr` |
+/// | `chrono` | `DateTime<Utc>`, `NaiveDateTime`, `NaiveDate`, `NaiveTime` |
+/// | `jiff` | `Timestamp`, `SignedDuration`, and the civil `DateTime`, `Date` and `Time` |
+/// | `rust_decimal` | `Decimal`. Equal numbers are the same key: `1.0` and `1.00` |
+/// | `time` | `OffsetDateTime`, `UtcDateTime`, `PrimitiveDateTime`, `Date`, `Time` |
+/// | `url` | `Url`, which also supports `starts_with` |
+/// | `uuid` | `Uuid` |
+///
+/// Floats sort by value, and `-0.0` is the same key as `0.0`. All NaNs are one key, which sorts after infinity: the
+/// range `0.0..` includes it, and `0.0..=f64::INFINITY` does not. A `SystemTime` before 1970 works in queries, but a
+/// field needs `#[serde(with = "…")]` to store one, because serde's own implementation refuses it.
 ///
 /// The types in a key must be at least as visible as the record: a `pub` record cannot have a private enum in its key.
 /// The types in a key or an index must not have the name of a generated type: the key of `Account` can be an

@@ -147,7 +147,7 @@
 //! | `metrics` | no | `db.metrics(&mut registry)`, for prometheus-client |
 //! | `fjall` | no | `StoreKind::Fjall`: stores records with fjall instead of redb. Faster for writes with random keys |
 //! | `sled` | no | `StoreKind::Sled`: stores records with sled instead of redb |
-//! | `uuid`, `time`, `chrono` | no | keys and indexes with the types of these crates |
+//! | `uuid`, `time`, `chrono`, `jiff`, `rust_decimal`, `url` | no | keys and indexes with the types of these crates |
 //! | `testing` | no | `netabase::testing`: a cluster in one process, with crashes and partitions on demand |
 //!
 //! A program whose nodes only form private networks builds faster with `default-features = false, features =
