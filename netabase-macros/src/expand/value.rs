@@ -25,7 +25,7 @@ pub(super) fn format(record: &Record) -> TokenStream {
         record.merged.iter().filter_map(|merged| record.stored.iter().position(|it| it.member == merged.member));
     quote! {
         static __FORMATS: #private::Formats = #private::Formats::new();
-        __FORMATS.of::<#stored>(&#private::Declared {
+        __FORMATS.of::<Self, #stored>(&#private::Declared {
             version: #version,
             encoding: #encoding,
             merged: &[#(#merged),*],

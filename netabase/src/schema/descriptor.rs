@@ -82,7 +82,7 @@ impl VersionDescriptor {
         Fingerprint::of(purpose, &codec::encode(&hashed).expect("plain data always encodes"))
     }
 
-    fn bare_indexes(&self) -> Vec<IndexDescriptor> {
+    pub(super) fn bare_indexes(&self) -> Vec<IndexDescriptor> {
         self.indexes.iter().map(|index| IndexDescriptor { form: index.form.bare(), ..index.clone() }).collect()
     }
 
@@ -119,10 +119,10 @@ impl Descriptor {
         self.records.iter().find(|known| known.name == record)?.version(version)
     }
 
-    /// Whether this descriptor shows parts of a version that are untraced in `stored`.
+    /// Whether an earlier release has stored a shape of this version that shows less. The two must have passed `check`.
     pub(crate) fn shows_more(&self, stored: &Descriptor, record: &str, version: u8) -> bool {
         let both = self.version(record, version).zip(stored.version(record, version));
-        both.is_some_and(|(ours, stored)| stored.shape.untraced().is_some() && stored.shape != ours.shape)
+        both.is_some_and(|(ours, stored)| stored.exact_fingerprint() != ours.exact_fingerprint())
     }
 
     /// Keeps the record types that are in use, with their versions up to the active one.

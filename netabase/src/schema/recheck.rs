@@ -39,8 +39,11 @@ impl RecordVtable {
 
     /// Fails if this program does not read everything that a value of this version contains.
     pub(crate) fn check_is_read_whole(&self, value: &[u8]) -> Result<(), String> {
-        let (format, again) = ((self.format)()?, (self.convert)(value)?);
-        if format.encoding == Encoding::Bincode || again == value {
+        if (self.format)()?.encoding == Encoding::Bincode {
+            return (self.rows)(value).map(drop);
+        }
+        let again = (self.convert)(value)?;
+        if again == value {
             return Ok(());
         }
         let parse = |value| serde_json::from_slice::<Value>(self.payload(value)?).map_err(|error| error.to_string());
@@ -51,7 +54,8 @@ impl RecordVtable {
     /// Returns the field that differs if a value of an earlier version is converted twice.
     pub(crate) fn unrepeatable_field(&self, value: &[u8]) -> Option<String> {
         let format = (self.format)().ok()?;
-        let convert = || format.outline_of(self.payload(&(self.convert)(value).ok()?).ok()?).ok();
+        let convert =
+            || format.outline_of(self.payload(&(self.convert)(value).ok()?).ok()?).ok().map(|(outline, _)| outline);
         let first = convert()?;
         if cfg!(not(target_family = "wasm")) {
             // The value may come from a clock that counts milliseconds.

@@ -30,7 +30,7 @@ use crate::error::Error;
 /// Returns the stored value of a record, for the generated `__encode`. `T` is the type that serde sees.
 #[doc(hidden)]
 pub fn encode<R: Record, T: StoredAs<R> + RecordSerialize>(record: &R) -> Result<Vec<u8>, Error> {
-    let write = |value: &T| R::__format()?.write(value.__writable(), &|| RecordRows::of(record));
+    let write = |value: &T| R::__format()?.write(value.__writable());
     T::lend(record, write).map_err(|reason| codec_error(R::NAME, reason))
 }
 
@@ -65,16 +65,12 @@ impl ValueFormat {
         }
     }
 
-    fn write(&self, value: &dyn Writable, keys: &dyn Fn() -> RecordRows) -> Result<Vec<u8>, String> {
-        if self.encoding == Encoding::Json {
-            return Ok(json::join(self.version, Some(keys()), &self.write_checked(value)?));
+    fn write(&self, value: &dyn Writable) -> Result<Vec<u8>, String> {
+        if self.encoding == Encoding::Json || self.has_untraced_change || !value.fits(&self.shape) {
+            return self.write_checked(value);
         }
         let mut out = vec![self.version];
-        if value.fits(&self.shape) && !self.has_untraced_change {
-            value.bincode(&mut out).map_err(|error| error.to_string())?;
-        } else {
-            out.append(&mut self.write_checked(value)?);
-        }
+        value.bincode(&mut out).map_err(|error| error.to_string())?;
         Ok(out)
     }
 }

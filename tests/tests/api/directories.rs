@@ -9,7 +9,6 @@ mod clusters;
 mod eventual;
 mod formats;
 #[path = "../../fixtures/bin/json.rs"]
-#[expect(dead_code, reason = "only the writer has the first version")]
 mod json;
 mod migration;
 #[path = "../../fixtures/bin/records.rs"]

@@ -186,6 +186,13 @@ table! {
     );
     Jiff: (jiff::Timestamp, jiff::civil::Date, jiff::civil::Time) =
         (jiff::Timestamp::MIN, jiff::civil::date(2026, 1, 31), jiff::civil::time(1, 2, 3, 40));
+    Local: (chrono::NaiveDateTime, jiff::civil::DateTime, jiff::SignedDuration) =
+        (chrono_time().naive_utc(), jiff::civil::date(2026, 1, 31).at(1, 2, 3, 40), jiff::SignedDuration::from_secs(-90));
+    // A `Decimal` makes the whole record JSON.
+    InJson: (rust_decimal::Decimal, uuid::Uuid, IpAddr, Vec<u8>, u64, State) =
+        (rust_decimal::Decimal::new(-1995, 2), uuid::Uuid::max(), Ipv4Addr::LOCALHOST.into(), vec![0, 255], u64::MAX, State::Done);
+    TimesInJson: (rust_decimal::Decimal, SystemTime, DateTime<Utc>, time::OffsetDateTime, Rfc3339) =
+        (7.into(), UNIX_EPOCH, chrono_time(), time_time(), Rfc3339(time_time()));
 }
 
 #[tokio::test]
@@ -226,6 +233,6 @@ async fn find_as_shown(records: &JsonRecords) -> netabase::Result<Vec<(String, V
         }
         keys.push((name, entry.key));
     }
-    assert_eq!(keys.len(), 12);
+    assert_eq!(keys.len(), 15);
     Ok(keys)
 }

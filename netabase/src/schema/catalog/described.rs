@@ -40,7 +40,7 @@ fn vtable(record: &RecordDescriptor, eventual: bool) -> Option<&'static RecordVt
     let (newest, name): (_, &str) = (record.versions.last()?, record.name.clone().leak());
     let vtable = record.versions.iter().fold(None, |before, version| {
         // The forms below are all equal. So an index that has changed is left out, and counts as incomplete.
-        let unchanged = version.indexes.iter().filter(|index| newest.indexes.contains(index));
+        let unchanged = version.bare_indexes().into_iter().filter(|index| newest.bare_indexes().contains(index));
         let indexes = unchanged.map(|index| IndexVtable {
             name: index.name.clone().leak(),
             unique: index.unique,

@@ -4,9 +4,10 @@ use std::any::TypeId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 
-use super::{RecordDeserialize, RecordSerialize, Writable, json};
+use super::{RecordDeserialize, RecordSerialize, StoredAs, Writable};
 use crate::schema::codec::Gap;
 use crate::schema::outline::Outline;
+use crate::schema::record::{Record, RecordRows};
 use crate::schema::shape::{self, Added, Mode, Shape, Traced, Tracer};
 
 #[doc(hidden)]
@@ -45,27 +46,34 @@ pub struct ValueFormat {
     pub(in crate::schema) added_later: &'static [&'static str],
     /// Whether a later version has declared a change in a part that the shape does not show.
     pub(in crate::schema) has_untraced_change: bool,
-    /// A made-up value, if the types accept one. In JSON it is a draft.
+    /// A made-up value, if the types accept one.
     pub(in crate::schema) sample: Option<Vec<u8>>,
     pub(super) added: Vec<Added>,
     pub(super) gaps: Vec<Gap>,
-    read: fn(&ValueFormat, &[u8]) -> Result<Box<dyn Writable>, String>,
+    read: Read,
 }
+
+/// Decodes an encoded record, and returns it with its keys.
+type Read = fn(&ValueFormat, &[u8]) -> Result<(Box<dyn Writable>, RecordRows), String>;
 
 /// The user's `Deserialize` and `Serialize` of one record type.
 #[derive(Clone, Copy)]
 struct Serde {
     id: TypeId,
     sample: fn(Tracer<'_, '_>) -> Option<Box<dyn Writable>>,
-    read: fn(&ValueFormat, &[u8]) -> Result<Box<dyn Writable>, String>,
+    read: Read,
 }
 
 impl Serde {
-    fn of<T: RecordSerialize + RecordDeserialize + 'static>() -> Serde {
+    fn of<R: Record, T: StoredAs<R> + RecordSerialize + RecordDeserialize + 'static>() -> Serde {
         Serde {
             id: TypeId::of::<T>(),
             sample: |tracer| T::__sample(tracer).map(RecordSerialize::__boxed),
-            read: |format, payload| T::__read(format, payload).map(RecordSerialize::__boxed),
+            read: |format, payload| {
+                let value = T::__read(format, payload)?;
+                let keys = RecordRows::of(value.as_record());
+                Ok((value.__boxed(), keys))
+            },
         }
     }
 
@@ -117,19 +125,14 @@ impl ValueFormat {
             format.remove_added()?;
             format.check_added_fields_have_defaults(&samples)?;
         }
-        format.sample = samples.iter().find_map(|sample| attempt(|| format.round_trip(sample).ok())).map(|payload| {
-            match format.encoding {
-                Encoding::Bincode => [&[format.version], &payload[..]].concat(),
-                Encoding::Json => json::join(format.version, None, &payload),
-            }
-        });
+        format.sample = samples.iter().find_map(|sample| attempt(|| format.round_trip(sample).ok()));
         Ok(format)
     }
 
     fn skips(&self, shape: &Shape) -> bool {
         shape.skips_fields(&|payload| {
             let mut written = Vec::new();
-            attempt(|| (self.read)(self, payload).ok()?.bincode(&mut written).ok()).map(|()| written)
+            attempt(|| (self.read)(self, payload).ok()?.0.bincode(&mut written).ok()).map(|()| written)
         })
     }
 
@@ -152,9 +155,10 @@ impl ValueFormat {
         Ok(())
     }
 
-    /// Decodes an encoded record, and returns its outline.
-    pub(in crate::schema) fn outline_of(&self, payload: &[u8]) -> Result<Outline, String> {
-        (self.read)(self, payload)?.outline(self.encoding)
+    /// Decodes an encoded record, and returns its outline and its keys.
+    pub(in crate::schema) fn outline_of(&self, payload: &[u8]) -> Result<(Outline, RecordRows), String> {
+        let (value, keys) = (self.read)(self, payload)?;
+        Ok((value.outline(self.encoding)?, keys))
     }
 }
 
@@ -179,13 +183,13 @@ impl Formats {
 
     /// Returns the format of the values of `T`, or the reason why they cannot be stored.
     #[inline]
-    pub fn of<T: RecordSerialize + RecordDeserialize + 'static>(
+    pub fn of<R: Record, T: StoredAs<R> + RecordSerialize + RecordDeserialize + 'static>(
         &'static self,
         declared: &Declared,
     ) -> Result<&'static ValueFormat, String> {
         match self.0.get().filter(|first| first.id == TypeId::of::<T>()) {
             Some(first) => first.format.as_ref().map_err(String::clone),
-            None => self.find_or_add(declared, Serde::of::<T>()),
+            None => self.find_or_add(declared, Serde::of::<R, T>()),
         }
     }
 

@@ -10,12 +10,17 @@ use crate::schema::record::Record;
 #[doc(hidden)]
 pub trait StoredAs<R> {
     fn lend<T>(record: &R, borrow: impl FnOnce(&Self) -> T) -> T;
+    fn as_record(&self) -> &R;
     fn into_record(self) -> R;
 }
 
 impl<R> StoredAs<R> for R {
     fn lend<T>(record: &R, borrow: impl FnOnce(&Self) -> T) -> T {
         borrow(record)
+    }
+
+    fn as_record(&self) -> &R {
+        self
     }
 
     fn into_record(self) -> R {
@@ -37,6 +42,10 @@ pub struct Mirrored<R>(R);
 impl<R: Record> StoredAs<R> for Mirrored<R> {
     fn lend<T>(record: &R, borrow: impl FnOnce(&Self) -> T) -> T {
         borrow(&Mirrored(record.__clone()))
+    }
+
+    fn as_record(&self) -> &R {
+        &self.0
     }
 
     fn into_record(self) -> R {

@@ -4,7 +4,7 @@
 
 use super::adjust::{Deviation, Found, adjust};
 use super::format::attempt;
-use super::{Encoding, ValueFormat, Writable};
+use super::{Encoding, ValueFormat, Writable, json};
 use crate::schema::codec;
 use crate::schema::outline::{Outline, Path, place};
 
@@ -26,7 +26,7 @@ impl ValueFormat {
         self.round_trip(&outline).map_err(|failure| self.explain(outline, failure))
     }
 
-    /// Returns the encoded record.
+    /// Returns the stored value.
     pub(super) fn round_trip(&self, outline: &Outline) -> Result<Vec<u8>, Failure<'_>> {
         let mut adjusted = outline.clone();
         if let Some(found @ (Deviation::AddedLater | Deviation::NotWritten, _)) = self.adjust(&mut adjusted)
@@ -40,8 +40,13 @@ impl ValueFormat {
             Encoding::Json => serde_json::to_vec(&adjusted).map_err(|error| error.to_string()),
         };
         let payload = payload.map_err(Failure::Unwritable)?;
-        let read = self.outline_of(&payload).map_err(Failure::Unreadable)?;
-        outline.difference(read).map_or(Ok(payload), |path| Err(Failure::Differs(path)))
+        // A `Serialize` may round, so the keys are those of the record that is read.
+        let (read, keys) = self.outline_of(&payload).map_err(Failure::Unreadable)?;
+        match (outline.difference(read), self.encoding) {
+            (Some(path), _) => Err(Failure::Differs(path)),
+            (None, Encoding::Bincode) => Ok([&[self.version], &payload[..]].concat()),
+            (None, Encoding::Json) => Ok(json::join(self.version, Some(keys), &payload)),
+        }
     }
 
     fn adjust(&self, outline: &mut Outline) -> Option<Found<'_>> {
@@ -102,6 +107,11 @@ impl ValueFormat {
             Deviation::NotWritten => format!(
                 "{place} is read but not written, so its value would be lost: remove its `skip_serializing`, or move it \
                  into the record and add `#[netabase(store)]`"
+            ),
+            Deviation::NotRead if self.encoding == Encoding::Bincode => format!(
+                "{place} is written but not read under that name, so its value would be lost: remove its \
+                 `skip_deserializing`; if it is a constant such as a `tag`, {}",
+                self.use_json()
             ),
             Deviation::NotRead => format!(
                 "{place} is written but not read under that name, so its value would be lost: remove its \

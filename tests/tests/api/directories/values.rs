@@ -11,7 +11,7 @@ use super::types::{Sale, Sku, State, sales};
 
 #[derive(Clone, Serialize, Deserialize)]
 enum MoreStates {
-    #[serde(alias = "Created")]
+    #[serde(alias = "Pending")]
     Open,
     Paid(u32),
     Refunded,

@@ -78,19 +78,21 @@ fn random_part(random: &mut Random) -> Value {
     part
 }
 
-/// A field that the writer did not have may appear, if it is `None`.
-fn without_nulls(values: Vec<Value>) -> Vec<Value> {
+/// A field that the writer did not have may appear, if it is `None`. An alias declares that two names mean the same.
+fn meaning(values: &[Value], has_alias: bool) -> Vec<Value> {
     let part = |mut value: Value| {
+        if has_alias && value["part"] == "C" {
+            value["part"] = json!("B");
+        }
         value["part"].as_object_mut().into_iter().for_each(|part| part.retain(|_, value| !value.is_null()));
         value
     };
-    values.into_iter().map(part).collect()
+    values.iter().cloned().map(part).collect()
 }
 
 #[test]
 fn no_change_starts_and_then_reads_other_values() -> Result<()> {
-    let (seed, mut random) = Random::from_environment();
-    println!("seed {seed}");
+    let (_, mut random) = Random::from_environment();
     let families = [
         (json!("2026-01-02T03:04:05"), programs!(NaiveDateTime: Ab, Ba, AliasFirst, AliasLast, SkipFirst, Xy, Yx)),
         (json!("SKU-7"), programs!(Sku: Ab, Ba, AliasFirst, AliasLast, Xy, Yx, AliasedXy, SignedXy, WideXy)),
@@ -102,7 +104,7 @@ fn no_change_starts_and_then_reads_other_values() -> Result<()> {
             let values: Vec<Value> =
                 (0..60).map(|id| json!({"id": id, "first": first, "part": random_part(&mut random)})).collect();
             let file = StoreFile::new();
-            let written = without_nulls((writer.write)(&file, &values)?);
+            let written = (writer.write)(&file, &values)?;
             assert!(!written.is_empty(), "{} has accepted no value", writer.name);
             for reader in programs {
                 let Some(read) = (reader.read)(&file) else {
@@ -110,7 +112,14 @@ fn no_change_starts_and_then_reads_other_values() -> Result<()> {
                     refused += 1;
                     continue;
                 };
-                assert_eq!(without_nulls(read?), written, "written by {}, read by {}", writer.name, reader.name);
+                let has_alias = [writer, reader].iter().any(|program| program.name.contains("AliasLast"));
+                assert_eq!(
+                    meaning(&read?, has_alias),
+                    meaning(&written, has_alias),
+                    "written by {}, read by {}",
+                    writer.name,
+                    reader.name
+                );
                 accepted += usize::from(writer.name != reader.name);
             }
         }

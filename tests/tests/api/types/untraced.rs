@@ -7,6 +7,8 @@ use serde_json::json;
 
 use super::{StoreFile, assert_refused, plain, records};
 
+const LONG: std::time::Duration = std::time::Duration::from_secs(600);
+
 plain! {
     #[serde(tag = "type")]
     enum Payment { Cash, Card { digits: String } }
@@ -47,6 +49,21 @@ fn a_program_that_would_lose_a_part_of_a_record_is_refused() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_record_is_indexed_by_the_value_that_is_read() -> Result<()> {
+    records! {
+        #[netabase(json)]
+        struct Visit {
+            #[netabase(key)] id: u64,
+            #[netabase(index)] #[serde(with = "chrono::serde::ts_seconds")] at: chrono::DateTime<chrono::Utc>,
+        }
+    }
+    let visit = |ms| Visit { id: 1, at: chrono::DateTime::from_timestamp_millis(ms).expect("a time") };
+    let file = StoreFile::with([visit(1_500)])?;
+    assert_eq!(file.open::<Visit>()?.query(Visit::by_at(visit(1_000).at))?, [visit(1_000)]);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_agree_on_a_variant_that_only_one_of_them_knows() -> Result<()> {
     let mut cluster = Cluster::<Order<Payment>>::start(3).await?;
@@ -66,8 +83,7 @@ async fn nodes_agree_on_a_variant_that_only_one_of_them_knows() -> Result<()> {
 async fn a_tool_without_the_types_reads_and_writes_records_in_json() -> Result<()> {
     let directory = tempfile::tempdir().expect("a directory");
     let db = Netabase::<Order<Payment>>::start().data_dir(directory.path()).listen("/ip4/127.0.0.1/tcp/0").await?;
-    let tool =
-        netabase::tools::Inspector::connect(&db.invite(Role::Admin).await?, std::time::Duration::from_secs(30)).await?;
+    let tool = netabase::tools::Inspector::connect(&db.shared_invite(Role::Admin, LONG).await?, LONG).await?;
     let (records, id) = (tool.records(), u64::MAX.to_string());
     let card = json!({"id": id, "shop": 3, "payment": {"type": "Card", "digits": "0000"}});
     records.put_records("order", vec![card.clone()]).await?;
@@ -104,12 +120,9 @@ async fn merged_fields_work_in_json_and_are_checked() -> Result<()> {
     let db = Netabase::<Post>::start().data_dir(directory.path()).await?;
     db.json()?.put_record("post", &json!({"id": 1, "likes": 2, "body": [1]})).await?;
     db.update_record::<Post>(1, |post| post.likes.add(1)).await?;
-    db.update_record::<Post>(1, |post| drop(post.flags.insert(Flag::Spam))).await?;
+    db.update_record::<Post>(1, |post| _ = post.flags.insert(Flag::Spam)).await?;
     for flag in [Flag::Draft, Flag::Pinned] {
-        assert_refused(
-            db.update_record::<Post>(1, move |post| drop(post.flags.insert(flag.clone()))).await,
-            &["`post`"],
-        );
+        assert_refused(db.update_record::<Post>(1, move |post| _ = post.flags.insert(flag.clone())).await, &["`post`"]);
     }
     assert_eq!(
         db.json()?.get_record("post", &json!(1)).await?,

@@ -35,6 +35,8 @@ plain! {
     struct RangeMirror { start: u8, end: u8 }
     struct Price { cents: u8, #[serde(default = "euro", skip_serializing_if = "is_euro")] currency: String }
     struct Computed { #[serde(skip_deserializing)] total: u8, count: u8 }
+    #[serde(tag = "type")]
+    struct Event { number: u8 }
     struct Nothing;
     struct Pair(u8, #[serde(default)] u8);
 }
@@ -136,7 +138,8 @@ cells! { every_attribute_of_serde_is_stored_or_refused:
         { first_name: u8, #[serde(rename = "type")] kind: u8 } { first_name: 1, kind: 2 } => Same;
     RenamedEnum [] [] { step: Step }
         { step: Step::NotYet } { step: Step::InProgress { done_percent: 3 } } { step: Step::Done { by: 1 } } => Same;
-    TaggedStruct [] [] #[serde(tag = "type")] { number: u8 } { number: 1 } => Other;
+    NestedTaggedStruct [] [] { event: Event } { event: Event { number: 1 } } => Refused("event.type", "`tag`");
+    TaggedStruct [] [json] #[serde(tag = "type")] { number: u8 } { number: 1 } => Same;
     InternallyTagged [] [] { value: Internal } { value: Internal::Cash }
         { value: Internal::Card { digits: "0000".into(), id: ID } } { value: Internal::Wrapped(POINT) } => Same;
     AdjacentlyTagged [] [] { value: Adjacent } { value: Adjacent::Number(u64::MAX) } { value: Adjacent::Text(u64::MAX.to_string()) }

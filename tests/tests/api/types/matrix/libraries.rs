@@ -86,7 +86,7 @@ cells! { the_types_of_the_usual_crates_are_stored_or_refused:
         zoned: jiff::ZonedDateTime, at: jiff::Timestamp, date: jiff::civil::Date, time: jiff::civil::Time, local: jiff::civil::DateTime,
         took: jiff::SignedDuration,
     } {
-        zoned: parsed("2026-01-02T03:04:05+00:00[UTC]"), at: parsed("2026-01-02T03:04:05Z"), date: parsed("2026-01-02"),
+        zoned: parsed("2026-01-02T03:04:05+02:00[+02:00]"), at: parsed("2026-01-02T03:04:05Z"), date: parsed("2026-01-02"),
         time: parsed("03:04:05"), local: parsed("2026-01-02T03:04:05"), took: parsed("PT3S"),
     } => Same;
     Uuids [] [json] { one: uuid::Uuid, by_id: BTreeMap<uuid::Uuid, u8> } { one: uuid::Uuid::max(), by_id: [(uuid::Uuid::nil(), 1)].into() } => Binary;
