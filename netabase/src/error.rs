@@ -212,6 +212,21 @@ pub enum Error {
         index: String,
     },
 
+    /// The index is new and cannot be built, because some records cannot be converted to the new version of their type.
+    /// They can still be read, stored again and removed by their keys.
+    #[error(
+        "the new index of `{record}` cannot be built, because {records} of the records cannot be converted: {reason}. \
+         A cluster then continues by itself, and a `Store` when you open it again"
+    )]
+    ConversionStuck {
+        /// The stored name of the record type.
+        record: String,
+        /// The number of records that cannot be converted.
+        records: u64,
+        /// The key of the first of them, the cause, and the remedy.
+        reason: String,
+    },
+
     /// The record, with its key, is larger than the limit. Nothing was written.
     #[error(
         "the `{record}` takes {bytes} bytes, more than the limit of {bytes_max}: make it smaller, or raise \

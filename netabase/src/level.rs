@@ -26,7 +26,9 @@ pub(crate) struct Level(u8);
 
 impl Level {
     pub(crate) const FIRST: Level = Level(1);
-    const NEWEST: Level = Level::FIRST;
+    /// The leader converts rows for all nodes, and peers compare their record types before they exchange records.
+    pub(crate) const SECOND: Level = Level(2);
+    const NEWEST: Level = Level::SECOND;
 
     /// Returns the level with this number. There is no level 0: that gives the first one.
     pub(crate) fn new(number: u8) -> Level {

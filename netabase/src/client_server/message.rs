@@ -280,6 +280,12 @@ pub(crate) enum ServerError {
     Failed {
         reason: String,
     },
+    /// The index cannot be built. From protocol level 2 on.
+    ConversionStuck {
+        record: String,
+        records: u64,
+        reason: String,
+    },
 }
 
 impl ServerError {
@@ -298,6 +304,9 @@ impl From<Error> for ServerError {
             Error::InvalidCall { reason, .. } => ServerError::After { reason },
             Error::TransactionTooLarge { reason } => ServerError::TransactionTooLarge { reason },
             Error::IndexNotReady { record, index } => ServerError::IndexNotReady { record, index },
+            Error::ConversionStuck { record, records, reason } => {
+                ServerError::ConversionStuck { record, records, reason }
+            }
             Error::NotAuthorized { reason } => ServerError::NotAuthorized { reason },
             other => ServerError::Elsewhere { reason: other.to_string() },
         }

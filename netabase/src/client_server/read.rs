@@ -68,7 +68,7 @@ impl ClientRequestHandler {
     ) -> Result<Page, ServerError> {
         let newest = record_vtable(&self.catalog, plan.record)?;
         let view = self.view(client, seen, held, newest).await?;
-        let vtable = vtable(&self.catalog, &view, &plan)?;
+        let vtable = vtable(&self.catalog, &view, &plan, &client.access)?;
         let applied = applied(&view, vtable);
         if client.access.is_unlimited() {
             let mut pages = Pages::of(plan);
@@ -95,7 +95,7 @@ impl ClientRequestHandler {
         let _permit = self.long_reads.acquire().await;
         let newest = record_vtable(&self.catalog, plan.record)?;
         let view = self.view_of(newest, seen).await?;
-        let vtable = vtable(&self.catalog, &view, &plan)?;
+        let vtable = vtable(&self.catalog, &view, &plan, &client.access)?;
         let applied = applied(&view, vtable);
         let access = client.access.clone();
         let counted = tasks::spawn_blocking(move || count(&view, &plan, vtable, &access)).await;
@@ -170,11 +170,25 @@ pub(super) fn record_vtable(catalog: &Catalog, record: RecordId) -> Result<&'sta
 }
 
 /// Returns the vtable for a client's plan. The client's program may have another version of the schema.
-pub(super) fn vtable(catalog: &Catalog, rows: &dyn Rows, plan: &Plan) -> Result<&'static RecordVtable, ServerError> {
+pub(super) fn vtable(
+    catalog: &Catalog,
+    rows: &dyn Rows,
+    plan: &Plan,
+    access: &Access,
+) -> Result<&'static RecordVtable, ServerError> {
     let newest = record_vtable(catalog, plan.record)?;
     let is_inner = plan.index == Some(IndexId::expiry());
     let vtable = if is_inner { None } else { rows.vtable_for_plan(plan, newest)? };
-    vtable.ok_or_else(|| ServerError::malformed("a plan over an unknown index"))
+    let vtable = vtable.ok_or_else(|| ServerError::malformed("a plan over an unknown index"))?;
+    if let Some(index) = plan.index.filter(|_| !access.is_unlimited())
+        && let Err(Error::ConversionStuck { record, records, .. }) =
+            rows.check_index_complete(plan.record, index, vtable)
+    {
+        // The reason has the keys of records that this client may not be allowed to read.
+        let reason = "ask an operator to correct the records that `status()` names on a node".to_owned();
+        return Err(ServerError::ConversionStuck { record, records, reason });
+    }
+    Ok(vtable)
 }
 
 pub(super) fn stopping_error() -> ServerError {

@@ -27,6 +27,7 @@ use crate::consensus::{Addresses, LocalStatus, ReadQueue, Replica, invite_of, me
 use crate::error::Result;
 use crate::event::Hub;
 use crate::eventual::EventualRecords;
+use crate::level::Level;
 use crate::machine::WriteRules;
 use crate::network::{ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply};
 use crate::schema::{Catalog, RecordVtable, codec};
@@ -400,6 +401,13 @@ impl Drop for InProgress {
 }
 
 pub(super) fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {
+    let answer = answer.map_err(|error| match error {
+        // An earlier release cannot decode this error. With the one below, it also stops waiting and shows the reason.
+        ServerError::ConversionStuck { record, reason, .. } if reply.level() < Level::SECOND => {
+            ServerError::Codec { record, reason }
+        }
+        error => error,
+    });
     match codec::encode(&answer) {
         Ok(bytes) => reply.send(bytes.into()),
         Err(error) => tracing::warn!(%error, "an answer to a client cannot be encoded"),

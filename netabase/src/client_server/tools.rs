@@ -132,7 +132,7 @@ impl ClientRequestHandler {
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
         let _permit = self.long_reads.acquire().await;
         let view = self.view_of(record_vtable(&self.catalog, plan.record)?, seen).await?;
-        let vtable = vtable(&self.catalog, &view, &plan)?;
+        let vtable = vtable(&self.catalog, &view, &plan, &client.access)?;
         let (applied, access) = (applied(&view, vtable), client.access.clone());
         let (rows, has_more) = tasks::spawn_blocking(move || readable_rows(&view, &plan, vtable, &access)).await??;
         Ok(Entries { applied, rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(), has_more })

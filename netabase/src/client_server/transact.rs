@@ -119,7 +119,7 @@ impl ClientRequestHandler {
         plan: Plan,
     ) -> Result<StepResult<Page>, ServerError> {
         self.step(client, writes, |handler, run| {
-            let vtable = vtable(&handler.catalog, run.open_transaction.rows(), &plan)?;
+            let vtable = vtable(&handler.catalog, run.open_transaction.rows(), &plan, &client.access)?;
             let (record, limit) = (plan.record, plan.limit.unwrap_or(usize::MAX));
             if limit == 0 {
                 return Ok(Page { applied: 0, values: Vec::new(), next: None });

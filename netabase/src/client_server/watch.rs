@@ -47,7 +47,7 @@ impl ClientRequestHandler {
             Some(records) if newest.eventual => (records.hub(), records.copy(), records.durable_view()),
             _ => (&self.hub, self.cluster, self.view_since(seen.max(base)).await?),
         };
-        let (applied, vtable) = (view.applied(), vtable(&self.catalog, &view, &plan)?);
+        let (applied, vtable) = (view.applied(), vtable(&self.catalog, &view, &plan, &client.access)?);
         drop(view);
         let is_same_log = client_log.is_none_or(|client_log| client_log == log) && base <= applied;
         let start = match start {

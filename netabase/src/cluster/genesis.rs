@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::id::{Incarnation, Round};
 use crate::collections::SortedMap;
+use crate::level::Level;
+use crate::machine::announcement;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId};
 
@@ -15,7 +17,7 @@ pub(crate) struct Genesis {
     pub(crate) cluster: ClusterId,
     /// The voters of the first epoch.
     pub(crate) founders: Vec<Founder>,
-    /// The record types of the founders, each with its version.
+    /// The record types of the founders, each with its version, and the protocol level if it is above the first.
     pub(crate) records: SortedMap<RecordId, u8>,
 }
 
@@ -27,9 +29,14 @@ pub(crate) struct Founder {
 }
 
 impl Genesis {
-    /// Creates the configuration of a new cluster.
+    /// Creates the configuration of a new cluster whose founders all run this program.
     pub(crate) fn new(founders: Vec<Founder>, schema: &Catalog) -> Self {
-        Genesis { cluster: ClusterId::random(), founders, records: schema.newest() }
+        Genesis::at_level(founders, schema, Level::of_program())
+    }
+
+    /// Creates the configuration of a new cluster whose founders all support this protocol level.
+    pub(crate) fn at_level(founders: Vec<Founder>, schema: &Catalog, level: Level) -> Self {
+        Genesis { cluster: ClusterId::random(), founders, records: announcement(schema, level) }
     }
 
     /// Returns `false` for a cluster that was founded with metadata format 5 (see `node::format_5`).

@@ -26,6 +26,8 @@ pub(crate) mod message;
 #[cfg(feature = "client")]
 mod network_source;
 #[cfg(feature = "client")]
+mod outdated;
+#[cfg(feature = "client")]
 pub(crate) mod relay;
 #[cfg(feature = "client")]
 pub(crate) mod submit;

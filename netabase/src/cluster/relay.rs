@@ -44,7 +44,11 @@ impl CommandKey {
             // expired ones.
             Command::Execute {
                 action:
-                    Action::MembershipChange(_) | Action::Upgrade(_) | Action::UpgradeAt { .. } | Action::Expire { .. },
+                    Action::MembershipChange(_)
+                    | Action::Upgrade(_)
+                    | Action::UpgradeAt { .. }
+                    | Action::Convert(_)
+                    | Action::Expire { .. },
                 ..
             }
             | Command::Close { .. }

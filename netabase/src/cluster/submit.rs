@@ -22,8 +22,9 @@ use tracing::Instrument as _;
 // `std::time::Instant`, except in a web page, where that panics.
 use web_time::Instant;
 
+use super::outdated::convert_writes;
 use super::relay::{Relay, RelayId};
-use crate::command::{Action, Applied, Command, EncodedCommand, SessionId};
+use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, SessionId};
 use crate::error::{Error, Result};
 use crate::machine::{CommandAnswer, WriteReply};
 use crate::schema::Catalog;
@@ -90,7 +91,7 @@ struct Pending {
     sent: Option<Instant>,
     /// How often the command was sent without a definite refusal.
     uncertain_sends: u32,
-    answer: oneshot::Sender<Result<Applied>>,
+    answer: oneshot::Sender<Result<Outcome>>,
 }
 
 /// A command to send to the leader.
@@ -143,9 +144,19 @@ impl Submitter {
     /// Waits first if too many commands are in progress. Dropping the future stops the wait, but the write may still
     /// happen.
     pub(crate) async fn submit(self: Arc<Self>, action: impl Into<Action>) -> Result<Applied> {
+        self.submit_writes(action.into(), None).await
+    }
+
+    /// Like [`submit`](Self::submit). With the size limit of records, a write that is refused because a later version has become
+    /// active in the meantime is converted and submitted again.
+    pub(crate) async fn submit_writes(
+        self: Arc<Self>,
+        action: Action,
+        record_bytes_max: Option<usize>,
+    ) -> Result<Applied> {
         let _timer = self.writes.start();
         let span = tracing::debug_span!("write", round = tracing::field::Empty);
-        let outcome = self.wait_for_outcome(action.into()).instrument(span.clone()).await;
+        let outcome = self.wait_until_applied(action, record_bytes_max).instrument(span.clone()).await;
         if let Ok(applied) = &outcome {
             span.record("round", applied.round);
         } else {
@@ -154,7 +165,18 @@ impl Submitter {
         outcome
     }
 
-    async fn wait_for_outcome(&self, action: Action) -> Result<Applied> {
+    async fn wait_until_applied(&self, mut action: Action, record_bytes_max: Option<usize>) -> Result<Applied> {
+        loop {
+            let refusal = match self.wait_for_outcome(action.clone()).await? {
+                Ok(applied) => return Ok(applied),
+                Err(refusal) => refusal,
+            };
+            let converted = record_bytes_max.map(|max| convert_writes(&action, &refusal, &self.catalog, max));
+            action = converted.transpose()?.flatten().ok_or_else(|| refusal.into_error(&self.catalog))?;
+        }
+    }
+
+    async fn wait_for_outcome(&self, action: Action) -> Result<Outcome> {
         // A closed semaphore does not do this. A loop of writes to a stopped node would then block its whole runtime.
         coop::consume_budget().await;
         let _permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| self.end())?;
@@ -343,8 +365,7 @@ impl Submitter {
                     match reply {
                         WriteReply::Done(outcome) => {
                             if let Some(pending) = state.pending.remove(&number) {
-                                let outcome = outcome.map_err(|refusal| refusal.into_error(&self.catalog));
-                                let _ = pending.answer.send(outcome);
+                                let _ = pending.answer.send(Ok(outcome));
                             }
                         }
                         // `TooFarAhead`: the number was too far above the floor that was sent with it, so send it again

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::conversion::Conversion;
 use super::membership::{MembershipChange, Seal};
 use super::transaction::Transaction;
 use super::write::Write;
@@ -46,8 +47,8 @@ pub(crate) enum Action {
     Write(Write),
     Transact(Arc<Transaction>),
     MembershipChange(Arc<MembershipChange>),
-    /// Upgrades a record type: activates the newest version that every member can read, or converts more rows to the
-    /// active one.
+    /// Upgrades a record type: activates the newest version that every member can read, or removes rows of a retired
+    /// type. At protocol level 1, it also converts more rows to the active version.
     Upgrade(RecordId),
     /// The same for a record type that expires. Records that have expired by `now_ms` are removed and not converted,
     /// since they may not expire in the new version.
@@ -55,6 +56,8 @@ pub(crate) enum Action {
         record: RecordId,
         now_ms: u64,
     },
+    /// Replaces the next rows by the values that the leader has converted. From protocol level 2 on.
+    Convert(Arc<Conversion>),
     /// Removes records that have expired by `now_ms`, in milliseconds since 1970. One command removes a limited number.
     Expire {
         now_ms: u64,

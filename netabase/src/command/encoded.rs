@@ -21,6 +21,8 @@
 //! upgrade [9]      "         "         "          [RecordId BE4]
 //! expire  [10]     "         "         "          [milliseconds since 1970 BE8]
 //! upgrade [11]     "         "         "          [RecordId BE4][milliseconds since 1970 BE8]
+//! convert [12]     "         "         "          [RecordId BE4][version][milliseconds since 1970 BE8][value ...]
+//!   value [blake3 of the old value 32][0, bytes new value | 1, bytes reason]
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -30,6 +32,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::command::{Action, Command, SessionId};
+use super::conversion::Conversion;
 use super::membership;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::write::Write;
@@ -46,6 +49,7 @@ pub(super) const SEAL: u8 = 8;
 const UPGRADE: u8 = 9;
 const EXPIRE: u8 = 10;
 const UPGRADE_AT: u8 = 11;
+const CONVERT: u8 = 12;
 
 /// The size of the tag, session, number and floor.
 const HEAD_BYTES: usize = 1 + 12 + 8 + 8;
@@ -86,6 +90,13 @@ impl EncodedCommand {
     }
 }
 
+impl Action {
+    /// Returns the largest encoded size of an action that fits into an entry.
+    pub(crate) fn bytes_max(record_bytes_max: usize) -> usize {
+        super::entry_bytes_max(record_bytes_max) - super::single_command_body_bytes(HEAD_BYTES)
+    }
+}
+
 impl Command {
     pub(crate) fn encode(&self) -> EncodedCommand {
         let mut out;
@@ -112,6 +123,7 @@ impl Command {
                     Action::MembershipChange(_) => 0,
                     Action::Upgrade(_) => 4,
                     Action::UpgradeAt { .. } => 12,
+                    Action::Convert(conversion) => conversion.bytes(),
                     Action::Expire { .. } => 8,
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
@@ -121,6 +133,7 @@ impl Command {
                     Action::MembershipChange(_) => out.put_u8(REFORM),
                     Action::Upgrade(_) => out.put_u8(UPGRADE),
                     Action::UpgradeAt { .. } => out.put_u8(UPGRADE_AT),
+                    Action::Convert(_) => out.put_u8(CONVERT),
                     Action::Expire { .. } => out.put_u8(EXPIRE),
                 }
                 put_session(&mut out, *session);
@@ -138,6 +151,7 @@ impl Command {
                         out.put_u32(record.0);
                         out.put_u64(*now_ms);
                     }
+                    Action::Convert(conversion) => conversion.encode_into(&mut out),
                     Action::Expire { now_ms } => out.put_u64(*now_ms),
                 }
             }
@@ -158,12 +172,13 @@ impl Command {
                 expect_end(&bytes, command)
             }
             SEAL => Ok(Command::Seal(Arc::new(membership::decode(&bytes)?))),
-            PUT | INSERT | REMOVE | TRANSACT | REFORM | UPGRADE | EXPIRE | UPGRADE_AT => {
+            PUT | INSERT | REMOVE | TRANSACT | REFORM | UPGRADE | EXPIRE | UPGRADE_AT | CONVERT => {
                 let session = take_session(&mut bytes)?;
                 let number = u64::from_be_bytes(take(&mut bytes)?);
                 let floor = u64::from_be_bytes(take(&mut bytes)?);
                 let action = match tag {
                     TRANSACT => Action::Transact(Arc::new(Transaction::decode(bytes)?)),
+                    CONVERT => Action::Convert(Arc::new(Conversion::decode(bytes)?)),
                     REFORM => Action::MembershipChange(Arc::new(membership::decode(&bytes)?)),
                     UPGRADE => {
                         let record = RecordId(u32::from_be_bytes(take(&mut bytes)?));
@@ -235,7 +250,9 @@ mod tests {
     use std::ops::Bound;
 
     use super::*;
-    use crate::command::{Digest, MemberId, MemberRole, MembershipChange, RangeRead, Read, RequestId, Seal, VoteLogId};
+    use crate::command::{
+        ConvertedValue, Digest, MemberId, MemberRole, MembershipChange, RangeRead, Read, RequestId, Seal, VoteLogId,
+    };
     use crate::schema::IndexId;
 
     fn commands() -> impl Strategy<Value = Command> {
@@ -297,7 +314,14 @@ mod tests {
         let expire = any::<u64>().prop_map(|now_ms| Action::Expire { now_ms });
         let upgrade_at = (any::<u32>(), any::<u64>())
             .prop_map(|(record, now_ms)| Action::UpgradeAt { record: RecordId(record), now_ms });
-        let action = prop_oneof![write.prop_map(Action::Write), transaction, membership, upgrade, expire, upgrade_at];
+        let new = prop::result::maybe_ok(any::<[u8; 5]>().prop_map(|new| Bytes::copy_from_slice(&new)), ".{0,9}");
+        let values = prop::collection::vec(new.prop_map(|new| ConvertedValue::new(b"old", new)), 0..3);
+        let convert =
+            (any::<u32>(), any::<u8>(), any::<u64>(), values).prop_map(|(record, version, now_ms, values)| {
+                Action::Convert(Arc::new(Conversion { record: RecordId(record), version, now_ms, values }))
+            });
+        let action =
+            prop_oneof![write.prop_map(Action::Write), transaction, membership, upgrade, expire, upgrade_at, convert];
         prop_oneof![
             seal,
             any::<[u8; 16]>().prop_map(|nonce| Command::Open { nonce }),
@@ -322,7 +346,7 @@ mod tests {
 
         /// Everything that decodes is the encoding of its command: no command has two encodings.
         #[test]
-        fn decoding_is_total_and_strict(bytes in prop::collection::vec(any::<u8>(), 0..60), tag in 0..12_u8) {
+        fn decoding_is_total_and_strict(bytes in prop::collection::vec(any::<u8>(), 0..60), tag in 0..13_u8) {
             let mut bytes = bytes;
             if let Some(first) = bytes.first_mut() {
                 *first = tag;

@@ -15,6 +15,8 @@ mod batch;
 #[expect(clippy::module_inception, reason = "the module of the command type itself")]
 mod command;
 #[cfg(feature = "client")]
+mod conversion;
+#[cfg(feature = "client")]
 mod encoded;
 #[cfg(feature = "client")]
 mod entry;
@@ -30,6 +32,7 @@ pub(crate) use write::{RECORD_BYTES_CEILING, RequestId, Write};
 pub(crate) use self::{
     batch::{BATCH_BYTES, Batch, BatchBuilder, COMMANDS_MAX, entry_bytes_max, single_command_body_bytes},
     command::{Action, Command, SessionId},
+    conversion::{Conversion, ConvertedValue},
     encoded::EncodedCommand,
     entry::{Entry, EntryId, EntryIds},
     membership::{

@@ -227,12 +227,12 @@ impl Transaction {
     }
 }
 
-fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
+pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     out.put_slice(bytes);
 }
 
-fn take_bytes(bytes: &mut Bytes) -> Result<Bytes, Undecodable> {
+pub(super) fn take_bytes(bytes: &mut Bytes) -> Result<Bytes, Undecodable> {
     let length = u32::from_be_bytes(take(bytes)?) as usize;
     if length > bytes.len() {
         return Err(Undecodable("a field is longer than its command"));

@@ -10,7 +10,7 @@ use crate::schema::{RecordOf, RecordVtable, Schema};
 /// Submits a write. Makes it in a transaction if an expired record is in the way, which no read returns, or if the rules for
 /// clients have allowed it for a record that has changed meanwhile.
 pub(super) async fn submit<S: Schema>(origin: &Origin, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
-    match origin.submitter()?.submit(write.clone()).await {
+    match origin.submit(write.clone().into()).await {
         Err(Error::Conflict) => write_in_transaction::<S>(origin, None, write).await,
         Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. }) if vtable.expires() => {
             write_in_transaction::<S>(origin, None, write).await

@@ -181,7 +181,7 @@ pub(super) async fn submit<S: Schema>(
         }
     }
     let transaction = Transaction { name: Some(name.clone()), reads: Vec::new(), writes: vec![write.clone()] };
-    match origin.submitter()?.submit(Action::Transact(Arc::new(transaction))).await {
+    match origin.submit(Action::Transact(Arc::new(transaction))).await {
         // The rules for clients have allowed it for a record that has changed meanwhile.
         Err(Error::Conflict) => write_in_transaction::<S>(&origin, Some(&|()| Ok(name.clone())), write).await,
         outcome => outcome.map(Receipt::of),

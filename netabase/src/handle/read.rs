@@ -127,8 +127,9 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::IndexNotReady`](crate::Error::IndexNotReady) if the index is new and still being built, and otherwise
-    /// as for [`get_record`](Self::get_record).
+    /// [`Error::IndexNotReady`](crate::Error::IndexNotReady) if the index is new and still being built,
+    /// [`Error::ConversionStuck`](crate::Error::ConversionStuck) if it cannot be built, and otherwise as for
+    /// [`get_record`](Self::get_record).
     pub fn query<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Vec<R>> {
         let plan = query.plan::<S>();
         match self.origin.of(&R::__VTABLE) {
@@ -178,7 +179,8 @@ impl<S: Schema> Netabase<S> {
     /// Until then the query fails with [`Error::IndexNotReady`](crate::Error::IndexNotReady).
     ///
     /// # Errors
-    /// As [`Netabase::query`].
+    /// [`Error::ConversionStuck`](crate::Error::ConversionStuck) if the index cannot be built, such as a unique index over
+    /// duplicates. Correct the records that it names, then call this again. Otherwise as [`Netabase::query`].
     pub fn wait_for_index<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<()> {
         let (origin, plan) = (self.origin.clone(), query.limit(1).plan::<S>());
         Answer::pending(async move {

@@ -120,8 +120,9 @@ pub struct RecordStatus {
     pub oldest: Option<u8>,
     /// The members that cannot read the newest version. Empty on a client.
     pub missing: Vec<PeerId>,
-    /// The number of records that cannot be converted, and the reason for the first one. Store them again or remove
-    /// them; the cluster retries every 30 seconds. `None` if there are none, and on a client.
+    /// The number of records that cannot be converted, and for the first one its key, the cause and the remedy. The
+    /// cluster tries again as soon as that record is corrected, and every 30 seconds. `None` if there are none, while it
+    /// tries, and on a client.
     pub stuck: Option<(u64, String)>,
 }
 

@@ -126,7 +126,7 @@ where
                 return Ok((Receipt::nothing(), value));
             }
             tx::check_size(origin, transaction.bytes())?;
-            match origin.submitter()?.submit(Action::Transact(Arc::new(transaction))).await {
+            match origin.submit(Action::Transact(Arc::new(transaction))).await {
                 Ok(applied) => return Ok((Receipt::of(applied), value)),
                 Err(Error::Conflict) => {}
                 // The write was valid when the closure ran, so run it again: the write then returns this error there. A

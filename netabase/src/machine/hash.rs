@@ -98,9 +98,9 @@ mod tests {
     use crate::command::{Refusal, RequestId};
     use crate::machine::requests::Requests;
     use crate::machine::sessions::{LogPosition, Sessions};
-    use crate::machine::versions::{ConversionPass, StoredVersions};
+    use crate::machine::versions::StoredVersions;
     use crate::schema::RecordId;
-    use crate::storage::{MemoryEngine, Store, WriteSet};
+    use crate::storage::{ConversionPass, MemoryEngine, Store, WriteSet};
 
     const RECORD: RecordId = RecordId(1);
 

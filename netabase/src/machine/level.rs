@@ -22,7 +22,7 @@ impl MemberInfo {
 }
 
 /// Returns what a program announces in the log: the newest version of each record type, and its level.
-pub(super) fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
+pub(crate) fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
     let mut reads = catalog.newest();
     // Other nodes refuse a longer announcement. A cluster with that many record types stays at the first level.
     if program > Level::FIRST && reads.len() < RECORD_TYPES_MAX {

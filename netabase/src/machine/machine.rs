@@ -9,6 +9,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::convert;
 use super::expire::{RemovalLimits, expire, is_due};
 use super::hash::HashableState;
 #[cfg(test)]
@@ -19,18 +20,19 @@ use super::requests::{Requests, recorded};
 use super::roster::Roster;
 use super::schema::{RoundSource, bind_schema};
 use super::sessions::{self, Admission, CapturedSession, LogPosition, SessionLimits, Sessions, WriteReply};
-use super::upgrade::{retire, upgrade};
+use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{
-    Action, Applied, Batch, Command, Entry, MembershipChange, Outcome, Refusal, SessionId, Transaction, Write,
+    Action, Applied, Batch, Command, Conversion, Entry, MembershipChange, Outcome, Refusal, SessionId, Transaction,
+    Write,
 };
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::archive::DurableState;
-use crate::storage::{self, Draft, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
+use crate::storage::{self, ConversionPass, Draft, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
 
 /// The result of a command, for the client that sent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +58,7 @@ pub(crate) struct Machine {
     catalog: Catalog,
     /// The highest protocol level of this program.
     pub(super) level: Level,
-    write_rules: WriteRules,
+    write_rules: Arc<WriteRules>,
     versions: Versions,
     sessions: Sessions,
     requests: Requests,
@@ -83,7 +85,7 @@ impl Machine {
         let roster = Arc::new(Roster::load(&store.view())?.unwrap_or(founders));
         let sessions = Sessions::load(&store.view(), limits)?;
         let requests = Requests::load(&store.view(), limits.requests_max)?;
-        let write_rules = WriteRules::new(&catalog);
+        let write_rules = Arc::new(WriteRules::new(&catalog));
         Ok(Machine { store, catalog, level, write_rules, versions, sessions, requests, roster, failed: false })
     }
 
@@ -137,11 +139,29 @@ impl Machine {
         let waits = |(record, vtable): (RecordId, &RecordVtable)| {
             let is_retired = vtable.retired && self.roster.has_retired(record);
             let stored = self.versions.get(record).filter(|stored| is_retired || stored.is_converting())?;
-            Some((record, if stored.stuck().is_some() && !is_retired { DueUpgrade::Stuck } else { DueUpgrade::Rows }))
+            // A read error shows in the next step.
+            let is_stuck =
+                |pass: &ConversionPass| pass.is_stuck(&self.store.view(), record, stored.active).unwrap_or(true);
+            let is_stuck = !is_retired && stored.pass.as_ref().is_some_and(is_stuck);
+            Some((record, if is_stuck { DueUpgrade::Stuck } else { DueUpgrade::Rows }))
         };
         let mut due: Vec<_> = self.catalog.records().filter_map(waits).collect();
         due.retain(|(record, due)| may(*record, *due));
         due.iter().find(|(_, due)| *due == DueUpgrade::Rows).or(due.first()).copied()
+    }
+
+    /// Returns the work that converts the next rows of a record type, to be run on another thread. `None` if
+    /// [`Action::Upgrade`] does the next step.
+    pub(crate) fn next_conversion(
+        &self,
+        record: RecordId,
+        now_ms: u64,
+        record_bytes_max: usize,
+    ) -> Option<impl FnOnce() -> Result<Conversion, Error> + Send + use<>> {
+        let is_proposed = !self.versions.converts_locally() && !self.roster.has_retired(record);
+        let stored = self.versions.get(record).filter(|stored| is_proposed && stored.is_converting())?.clone();
+        let (view, write_rules) = (self.store.view(), Arc::clone(&self.write_rules));
+        Some(move || convert::prepare(&view, &write_rules, record, (&stored, now_ms), record_bytes_max))
     }
 
     /// Returns whether this program lacks versions that the cluster began with. It cannot apply the first round then
@@ -215,16 +235,20 @@ impl Machine {
                                     execute(&self.write_rules, &self.versions, &mut draft, write, round)
                                 }
                                 Action::Transact(transaction) => {
-                                    let rules = (&self.write_rules, &self.versions);
+                                    let rules = (&*self.write_rules, &self.versions);
                                     transact(rules, &mut self.requests, &mut draft, transaction, log_position)
                                 }
                                 Action::MembershipChange(change) => {
                                     change_membership(&mut self.roster, &mut draft, change, log_position)
                                 }
                                 Action::Expire { now_ms } => {
-                                    let rules = (&self.write_rules, &self.versions);
+                                    let rules = (&*self.write_rules, &self.versions);
                                     expire(rules, &mut draft, *now_ms, round, RemovalLimits::PER_ROUND)
                                         .map(|removed| Ok(Applied { round, existed: removed > 0 }))
+                                }
+                                Action::Convert(conversion) => {
+                                    apply_conversion(&self.write_rules, &mut self.versions, &mut draft, conversion)
+                                        .map(|()| Ok(Applied { round, existed: false }))
                                 }
                                 Action::Upgrade(RecordId::LEVEL)
                                 | Action::UpgradeAt { record: RecordId::LEVEL, .. } => {
@@ -241,7 +265,7 @@ impl Machine {
                                     let now_ms =
                                         if let Action::UpgradeAt { now_ms, .. } = &action { *now_ms } else { 0 };
                                     let readable = self.roster.readable(*record);
-                                    let known = (&self.catalog, &self.write_rules);
+                                    let known = (&self.catalog, &*self.write_rules);
                                     upgrade(known, &mut self.versions, &mut draft, *record, (readable, now_ms))
                                         .map(|()| Ok(Applied { round, existed: false }))
                                 }
@@ -388,7 +412,9 @@ fn transact(
     }
     // Not recorded either: the same request succeeds once its record type or version is active.
     let is_early = matches!(outcome, Err(Refusal::UnknownRecord { .. } | Refusal::NotActive { .. }));
-    if let Some(name) = transaction.name.as_ref().filter(|_| !is_early) {
+    // Or once its sender has converted the values.
+    let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !versions.converts_locally();
+    if let Some(name) = transaction.name.as_ref().filter(|_| !is_early && !is_late) {
         draft.write(requests.record(name, log_position, outcome.clone())?);
     }
     Ok(outcome)

@@ -75,7 +75,7 @@ pub(crate) fn bind_schema(
     let mut versions = Versions::load(&store.view())?;
     if versions.is_empty() && store.applied() == 0 {
         let founded = Versions::founded(founding);
-        let may_be_retired = founding.keys().any(|record| catalog.record(*record).is_none());
+        let may_be_retired = founded.stored().keys().any(|record| catalog.record(*record).is_none());
         if round_source == RoundSource::Node && (may_be_retired || founded.are_too_old_for(catalog)) {
             // This node cannot apply the log from the first round: it must start from a snapshot.
             return Ok(versions);

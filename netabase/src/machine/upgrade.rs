@@ -2,7 +2,7 @@
 //! converted.
 //!
 //! Invariants:
-//! - The same action activates a version and converts rows, so it does not matter who proposes it, or how often.
+//! - Each action does what is due when it is applied, so it does not matter who proposes it, when, or how often.
 //! - The descriptor in the store matches the versions that are written.
 
 use std::collections::HashSet;
@@ -12,11 +12,13 @@ use super::schema::descriptor_row;
 use super::versions::{self, StoredVersions, Versions};
 use super::write_rules::WriteRules;
 use crate::Error;
+#[cfg(feature = "client")]
+use crate::command::Conversion;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::{Draft, Rows, WriteSet, layout};
 
-/// Activates the newest version that all members can read. If it is active already, converts more rows, and removes
-/// those that have expired by `now_ms`.
+/// Activates the newest version that all members can read. If it is active already and nodes convert by
+/// themselves, converts more rows, and removes those that have expired by `now_ms`.
 pub(super) fn upgrade(
     (catalog, write_rules): (&Catalog, &WriteRules),
     versions: &mut Versions,
@@ -37,8 +39,8 @@ pub(super) fn upgrade(
             }
             before.map_or_else(|| StoredVersions::new(version), |before| before.with_active(version))
         }
-        (None, Some(before)) if before.is_converting() => {
-            let (changes, after) = convert::step(draft, write_rules, record, &before, now_ms)?;
+        (None, Some(before)) if before.is_converting() && versions.converts_locally() => {
+            let (changes, after) = convert::step(draft, write_rules, record, (&before, now_ms), None)?;
             changes.into_iter().for_each(|change| draft.write(change));
             after
         }
@@ -53,6 +55,30 @@ pub(super) fn upgrade(
         let stored = draft.get(&descriptor_key)?;
         rows.put(descriptor_key, descriptor_row(catalog, versions, stored.as_deref())?.into());
     }
+    draft.write(rows);
+    Ok(())
+}
+
+/// Converts more rows, with the values of the leader. Has no effect unless their version is the one to which rows are converted.
+#[cfg(feature = "client")]
+pub(super) fn apply_conversion(
+    write_rules: &WriteRules,
+    versions: &mut Versions,
+    draft: &mut Draft<'_>,
+    conversion: &Conversion,
+) -> Result<(), Error> {
+    let Conversion { record, version, now_ms, .. } = *conversion;
+    let is_due = |stored: &&StoredVersions| stored.active == version && stored.is_converting();
+    let Some(before) = versions.get(record).filter(is_due).filter(|_| !versions.converts_locally()) else {
+        return Ok(());
+    };
+    let proposed = |old: &[u8]| conversion.result_for(old).cloned();
+    let (changes, after) = convert::step(draft, write_rules, record, (before, now_ms), Some(&proposed))?;
+    changes.into_iter().for_each(|change| draft.write(change));
+    let (key, row) = after.row(record)?;
+    versions.set(record, after);
+    let mut rows = WriteSet::default();
+    rows.put(key, row);
     draft.write(rows);
     Ok(())
 }

@@ -11,14 +11,13 @@
 //! - A record type that is missing here is not written.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 use super::schema::RoundSource;
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::level::Level;
-use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, codec};
-use crate::storage::{Rows, StoreError, WriteSet, layout};
+use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable};
+use crate::storage::{ConversionPass, Rows, StoreError, WriteSet, layout};
 
 /// The versions of every record type that may be written, and the active protocol level once it is above the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,19 +34,6 @@ pub(crate) struct StoredVersions {
     pub(crate) floor: u8,
     /// The progress of the conversion to the active version. `None` if no rows remain to be converted.
     pub(super) pass: Option<ConversionPass>,
-}
-
-/// One pass over the rows of a record type, in key order.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ConversionPass {
-    /// The key of the last row that was tried. `None` at the start.
-    pub(super) after: Option<Bytes>,
-    /// The number of rows in this pass that could not be converted.
-    pub(super) stuck: u64,
-    /// The reason for the first of them.
-    pub(super) reason: Option<String>,
-    /// Whether all rows were tried and some could not be converted. The next step then starts a new pass.
-    pub(super) is_complete: bool,
 }
 
 impl StoredVersions {
@@ -77,7 +63,7 @@ impl StoredVersions {
     }
 
     fn encode(&self) -> Result<Bytes, Error> {
-        let pass = self.pass.as_ref().map_or(Ok(Vec::new()), codec::encode);
+        let pass = self.pass.as_ref().map_or(Ok(Vec::new()), ConversionPass::encode);
         let pass =
             pass.map_err(|error| StoreError::Failed(format!("the versions cannot be encoded: {error}")).into_error())?;
         Ok([&[self.active, self.floor], &pass[..]].concat().into())
@@ -87,7 +73,7 @@ impl StoredVersions {
         let (floor, active) = layout::split_versions(row)?;
         let pass = match &row[2..] {
             [] => None,
-            pass => Some(codec::decode(pass).ok()?),
+            pass => Some(ConversionPass::decode(pass)?),
         };
         Some(StoredVersions { active, floor, pass })
     }
@@ -175,6 +161,22 @@ impl Versions {
     /// Returns the protocol level that every voter and learner supports.
     pub(crate) fn level(&self) -> Level {
         self.active(RecordId::LEVEL).map_or(Level::FIRST, Level::new)
+    }
+
+    /// Returns whether `apply` runs the user's conversions. From protocol level 2 on, only the leader does, before it proposes.
+    pub(crate) fn converts_locally(&self) -> bool {
+        self.level() < Level::SECOND
+    }
+
+    /// Returns the oldest version in which a put may write a record of this type.
+    ///
+    /// This depends on the log, not on the versions in this program: programs may differ in versions below the floor, but
+    /// all nodes must decide the same.
+    pub(super) fn oldest_writable(&self, stored: &StoredVersions) -> u8 {
+        // If `apply` does not convert, it stores an old value as it is. A pass that has begun would miss that row, or never
+        // get past one that is written all the time.
+        let has_begun = || stored.pass.as_ref().is_none_or(|pass| *pass != ConversionPass::default());
+        if !self.converts_locally() && has_begun() { stored.active } else { stored.floor }
     }
 
     fn records(&self) -> impl Iterator<Item = (RecordId, &StoredVersions)> + Clone {

@@ -3,17 +3,18 @@
 //! Invariants:
 //! - A record and its index rows change together or not at all. A refused write changes nothing.
 //! - The result is the same on every node: no clock, no randomness, no iteration over unordered collections.
+//! - From protocol level 2 on, a write never runs the user's conversions, which may give other bytes on each node.
 //! - An error is returned only if the rows cannot be read.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use bytes::Bytes;
 
 use super::versions::{StoredVersions, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
-use crate::command::{Applied, Outcome, Refusal, Write};
-use crate::schema::{Catalog, IndexId, RecordId, RecordVtable, expiry_of_key};
+use crate::command::{Applied, Outcome, Refusal, Write, truncate_reason};
+use crate::schema::{Catalog, IndexId, KeyForm, RecordId, RecordVtable, expiry_of_key, shown};
 use crate::storage::{Change, Rows, RowsExt, WriteSet, layout};
 
 /// The write rules of one schema, with the ids of its record types and indexes precomputed.
@@ -25,6 +26,7 @@ pub(crate) struct WriteRules {
 #[derive(Debug)]
 struct RecordType {
     id: RecordId,
+    key_form: Option<KeyForm>,
     /// The newest version first.
     versions: Vec<Version>,
 }
@@ -50,6 +52,24 @@ struct RecordKeys {
     key: Vec<u8>,
     in_indexes: Vec<(Index, Vec<u8>)>,
 }
+
+/// Why a row cannot be converted.
+pub(super) enum Obstacle {
+    Unconvertible(String),
+    /// The record with the key `holder` has the same value in a unique index, in the row `index_row`.
+    Duplicate {
+        index: &'static str,
+        holder: Bytes,
+        index_row: Bytes,
+    },
+}
+
+/// The unique index keys that earlier rows of a step have taken, each with the key of its record. A step does not see its own
+/// changes.
+pub(super) type TakenKeys = HashMap<(IndexId, Vec<u8>), Bytes>;
+
+/// A stored row, with the key, the round and the value of its record.
+type OldRow<'a> = (&'a Bytes, &'a Bytes, u64, &'a Bytes);
 
 impl RecordKeys {
     /// Returns when the record expires, or `None` if it never does.
@@ -81,7 +101,9 @@ impl WriteRules {
             |vtable: &'static RecordVtable| Version { vtable, indexes: vtable.indexes.iter().map(index).collect() };
         let record = |(id, vtable): (RecordId, &'static RecordVtable)| {
             let versions = std::iter::successors(Some(vtable), |vtable| vtable.before).map(version).collect();
-            (id, RecordType { id, versions })
+            let described = catalog.descriptor().records().iter().find(|described| described.name == vtable.name);
+            let key_form = described.and_then(|described| described.versions.last()).map(|newest| newest.key.clone());
+            (id, RecordType { id, key_form, versions })
         };
         WriteRules { records: catalog.records().map(record).collect() }
     }
@@ -100,8 +122,10 @@ impl WriteRules {
         };
         let mut changes = WriteSet::default();
         let outcome = match write {
-            Write::Put { value, .. } => record_type.put(rows, stored, value, round, true, &mut changes)?,
-            Write::Insert { value, .. } => record_type.put(rows, stored, value, round, false, &mut changes)?,
+            Write::Put { value, .. } => record_type.put(rows, (versions, stored), value, round, true, &mut changes)?,
+            Write::Insert { value, .. } => {
+                record_type.put(rows, (versions, stored), value, round, false, &mut changes)?
+            }
             Write::Remove { key, .. } => record_type.remove(rows, stored, key, round, &mut changes)?,
         };
         let nothing = changes.rows.is_empty() && changes.change.is_none();
@@ -159,55 +183,61 @@ impl WriteRules {
             return Ok(Vec::new());
         };
         match write {
-            Write::Put { value, .. } => record_type.conflicting_keys(rows, stored, value, true),
-            Write::Insert { value, .. } => record_type.conflicting_keys(rows, stored, value, false),
+            Write::Put { value, .. } => record_type.conflicting_keys(rows, (versions, stored), value, true),
+            Write::Insert { value, .. } => record_type.conflicting_keys(rows, (versions, stored), value, false),
             Write::Remove { .. } => Ok(Vec::new()),
         }
     }
 
-    /// Returns the changes that convert a row to the active version, `None` if it has that version already, or the
-    /// reason why it cannot be converted.
+    /// Runs the user's conversion of a stored value to this version.
+    pub(crate) fn convert(&self, record: RecordId, version: u8, value: &[u8]) -> Result<Bytes, String> {
+        self.records.get(&record).ok_or(NOT_IN_SCHEMA)?.convert(version, value)
+    }
+
+    /// Returns the changes that replace a row by `new`, its value in the active version.
     ///
     /// A record that has expired by `now_ms` is removed instead: it may not expire in the active version, and would
-    /// reappear although reads no longer return it. `taken` collects the unique index keys that earlier rows of the
-    /// same step have taken.
+    /// reappear although reads no longer return it.
     pub(super) fn convert_row(
         &self,
         rows: &dyn Rows,
         record: RecordId,
         (stored, now_ms): (&StoredVersions, u64),
-        (row_key, row): (&Bytes, &Bytes),
-        taken: &mut HashSet<(IndexId, Vec<u8>)>,
-    ) -> Result<Result<Option<WriteSet>, String>, Error> {
-        let known = self.records.get(&record).ok_or("its record type is not in this schema");
-        let split =
-            layout::split_record_key(row_key).zip(layout::split_record_value(row)).ok_or("its row is too short");
-        match known.and_then(|record_type| Ok((record_type, split?))) {
-            Ok((record_type, (key, (round, value)))) => {
-                record_type.convert_row(rows, (stored, now_ms), (row_key, row), (&key, round, &value), taken)
-            }
-            Err(reason) => Ok(Err(reason.to_owned())),
+        old: OldRow<'_>,
+        new: Result<Bytes, String>,
+        taken: &mut TakenKeys,
+    ) -> Result<Result<WriteSet, Obstacle>, Error> {
+        match self.records.get(&record).ok_or_else(|| NOT_IN_SCHEMA.to_owned()).and_then(|known| Ok((known, new?))) {
+            Ok((record_type, new)) => record_type.convert_row(rows, (stored, now_ms), old, &new, taken),
+            Err(reason) => Ok(Err(Obstacle::Unconvertible(reason))),
         }
     }
+
+    /// Formats the key of a record for a message.
+    pub(super) fn show_key(&self, record: RecordId, key: &[u8]) -> String {
+        let form = self.records.get(&record).and_then(|record_type| record_type.key_form.as_ref());
+        truncate_reason(shown(form.unwrap_or(&KeyForm::Bytes), key))
+    }
 }
+
+const NOT_IN_SCHEMA: &str = "its record type is not in this schema";
 
 impl RecordType {
     fn put(
         &self,
         rows: &dyn Rows,
-        stored: &StoredVersions,
+        (versions, stored): (&Versions, &StoredVersions),
         value: &Bytes,
         round: u64,
         may_replace: bool,
         changes: &mut WriteSet,
     ) -> Result<Outcome, Error> {
         let record = self.id;
-        // Compare with the floor, not with the versions in this program: programs may differ in versions below the
-        // floor, but all nodes must decide the same.
-        if let Some(version) = value.first().copied().filter(|version| *version < stored.floor) {
+        let is_outdated = |version: &u8| *version < stored.active && *version < versions.oldest_writable(stored);
+        if let Some(version) = value.first().copied().filter(is_outdated) {
             return Ok(Err(Refusal::Outdated { record, version, active: stored.active }));
         }
-        let (value, new) = match self.to_version(stored.active, value) {
+        let (value, new) = match self.to_stored(versions, stored.active, value) {
             Ok(Some(new)) => new,
             Ok(None) => return Ok(Err(Refusal::NotActive { record, active: stored.active })),
             Err(reason) => return Ok(Err(Refusal::undecodable(record, reason))),
@@ -232,7 +262,7 @@ impl RecordType {
             new.in_indexes.iter().filter(|index_entry| index_entry.0.unique && !old.owns(index_entry))
         {
             // A unique key that the record already has needs no check.
-            if self.is_taken(rows, index.id, index_key, &new.key)? {
+            if self.other_holder(rows, index.id, index_key, &new.key)?.is_some() {
                 return Ok(Err(Refusal::UniqueViolation { record, index: index.id }));
             }
         }
@@ -271,43 +301,48 @@ impl RecordType {
         &self,
         rows: &dyn Rows,
         (stored, now_ms): (&StoredVersions, u64),
-        (row_key, row): (&Bytes, &Bytes),
-        (key, round, value): (&Bytes, u64, &Bytes),
-        taken: &mut HashSet<(IndexId, Vec<u8>)>,
-    ) -> Result<Result<Option<WriteSet>, String>, Error> {
-        let version = stored.active;
-        if value.first() == Some(&version) {
-            return Ok(Ok(None));
+        (row, key, round, old_value): OldRow<'_>,
+        value: &Bytes,
+        taken: &mut TakenKeys,
+    ) -> Result<Result<WriteSet, Obstacle>, Error> {
+        let unconvertible = |reason: String| Ok(Err(Obstacle::Unconvertible(reason)));
+        if value.first() != Some(&stored.active) {
+            return unconvertible("the new value has another version".to_owned());
         }
-        let record_keys = self.record_keys(value).and_then(|old| Ok((old, self.to_version(version, value)?)));
-        let (old, (value, new)) = match record_keys {
-            Ok((old, Some(new))) => (old, new),
-            Ok((_, None)) => return Ok(Err("it is in a later version".to_owned())),
-            Err(reason) => return Ok(Err(reason)),
+        let (old, new) = match self.record_keys(old_value).and_then(|old| Ok((old, self.record_keys(value)?))) {
+            Ok(record_keys) => record_keys,
+            Err(reason) => return unconvertible(reason),
         };
         if old.key != key[..] || new.key != key[..] {
-            return Ok(Err("its key differs from the key of its row in one of the versions".to_owned()));
+            return unconvertible("its key differs from the key of its row in one of the versions".to_owned());
         }
         let had_expired = old.expires_at_ms().is_some_and(|expires_at_ms| expires_at_ms <= now_ms);
         // A record may also have expired only in terms of the new version. The clock of the log decides that.
         if had_expired || self.has_expired(rows, &new)? {
             let mut changes = WriteSet::default();
             let removed = self.remove(rows, stored, key, round, &mut changes)?;
-            return Ok(removed.map(|_| Some(changes)).map_err(|refusal| format!("it cannot be removed: {refusal:?}")));
+            return match removed {
+                Ok(_) => Ok(Ok(changes)),
+                Err(refusal) => unconvertible(format!("it cannot be removed: {refusal:?}")),
+            };
         }
         let gained: Vec<_> =
             new.in_indexes.iter().filter(|index_entry| index_entry.0.unique && !old.owns(index_entry)).collect();
         for (index, index_key) in &gained {
-            if taken.contains(&(index.id, index_key.clone())) || self.is_taken(rows, index.id, index_key, key)? {
-                let name = self.index_name(index.id);
-                return Ok(Err(format!("another record has the same value in the unique index `{name}`")));
+            let holder = match taken.get(&(index.id, index_key.clone())) {
+                None => self.other_holder(rows, index.id, index_key, key)?,
+                holder => holder.cloned(),
+            };
+            if let Some(holder) = holder {
+                let index_row = layout::index_key(self.id, index.id, index_key, &holder);
+                return Ok(Err(Obstacle::Duplicate { index: self.index_name(index.id), holder, index_row }));
             }
         }
-        taken.extend(gained.into_iter().map(|(index, index_key)| (index.id, index_key.clone())));
+        taken.extend(gained.into_iter().map(|(index, index_key)| ((index.id, index_key.clone()), key.clone())));
         let mut changes = WriteSet::default();
-        let new_row = layout::record_value(round, &value);
-        self.replace(&mut changes, row_key.clone(), (&old, Some(row)), (&new, new_row));
-        Ok(Ok(Some(changes)))
+        let new_row = layout::record_value(round, value);
+        self.replace(&mut changes, layout::record_key(self.id, key), (&old, Some(row)), (&new, new_row));
+        Ok(Ok(changes))
     }
 
     /// Returns whether the clock of the log has passed the expiry of a record.
@@ -321,11 +356,11 @@ impl RecordType {
     fn conflicting_keys(
         &self,
         rows: &dyn Rows,
-        stored: &StoredVersions,
+        (versions, stored): (&Versions, &StoredVersions),
         value: &Bytes,
         may_replace: bool,
     ) -> Result<Vec<Bytes>, Error> {
-        let Ok(Some((_, new))) = self.to_version(stored.active, value) else { return Ok(Vec::new()) };
+        let Ok(Some((_, new))) = self.to_stored(versions, stored.active, value) else { return Ok(Vec::new()) };
         let mut keys = Vec::new();
         if !may_replace {
             keys.push(Bytes::copy_from_slice(&new.key));
@@ -392,27 +427,27 @@ impl RecordType {
         Ok(stored)
     }
 
-    /// Converts a value to this version and returns it with its keys. `None` if the value has a later version.
-    fn to_version(&self, version: u8, value: &Bytes) -> Result<Option<(Bytes, RecordKeys)>, String> {
-        let written = *value.first().ok_or("it is empty")?;
-        let value = match written.cmp(&version) {
+    /// Returns the value that a put stores, and its keys. `None` if the value has a later version than the active one.
+    fn to_stored(&self, versions: &Versions, active: u8, value: &Bytes) -> Result<Option<(Bytes, RecordKeys)>, String> {
+        let value = match value.first().ok_or("it is empty")?.cmp(&active) {
             std::cmp::Ordering::Greater => return Ok(None),
-            std::cmp::Ordering::Equal => value.clone(),
-            std::cmp::Ordering::Less => {
-                let (before, value) =
-                    (self.record_keys(value)?, Bytes::from((self.version(version)?.vtable.convert)(value)?));
-                let record_keys = self.record_keys(&value)?;
-                // With another key it would replace another record and leave its own row behind.
-                let same = record_keys.key == before.key;
-                return if same {
-                    Ok(Some((value, record_keys)))
-                } else {
-                    Err("its `From` changes the key".to_owned())
-                };
-            }
+            std::cmp::Ordering::Less if versions.converts_locally() => self.convert(active, value)?,
+            std::cmp::Ordering::Less | std::cmp::Ordering::Equal => value.clone(),
         };
         let record_keys = self.record_keys(&value)?;
         Ok(Some((value, record_keys)))
+    }
+
+    fn convert(&self, version: u8, value: &[u8]) -> Result<Bytes, String> {
+        if value.first() > Some(&version) {
+            return Err("it is in a later version".to_owned());
+        }
+        let (before, value) = (self.record_keys(value)?, (self.version(version)?.vtable.convert)(value)?);
+        if self.record_keys(&value)?.key != before.key {
+            // It would replace another record and leave its own row behind.
+            return Err("its `From` changes the key".to_owned());
+        }
+        Ok(value.into())
     }
 
     /// Returns the keys of the record that `value` encodes, in the version of the value.
@@ -436,15 +471,22 @@ impl RecordType {
         self.versions.iter().find_map(|version| version.vtable.index(id)).map_or("?", |index| index.name)
     }
 
-    /// Returns whether a record other than that of `key` has this index key.
-    fn is_taken(&self, rows: &dyn Rows, index: IndexId, index_key: &[u8], key: &[u8]) -> Result<bool, Error> {
+    /// Returns the key of a record other than that of `key` that has this index key.
+    fn other_holder(
+        &self,
+        rows: &dyn Rows,
+        index: IndexId,
+        index_key: &[u8],
+        key: &[u8],
+    ) -> Result<Option<Bytes>, Error> {
         let prefix = layout::index_key_prefix(self.id, index, index_key);
         for row in rows.scan_prefix(&prefix)? {
-            if row?.0[prefix.len()..] != *key {
-                return Ok(true);
+            let (row_key, _) = row?;
+            if row_key[prefix.len()..] != *key {
+                return Ok(Some(row_key.slice(prefix.len()..)));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 }
 

@@ -34,6 +34,7 @@ use crate::cluster::{
 use crate::collections::SortedMap;
 use crate::consensus::{HeartbeatAnswer, HeartbeatRequest, limits_that_differ};
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::network::{Access, Channel, ClusterId, Inbound, Network, NetworkEvent, RestrictedPeers};
 use crate::schema::{Catalog, codec};
 
@@ -325,7 +326,9 @@ impl ClusterSearch<'_> {
         let is_complete = founders.len() == self.inquiry.founders.len();
         if is_complete && elapsed >= self.bootstrap_options.recall_wait {
             if self.inquiry.founders.first() == Some(&self.me) {
-                let genesis = Genesis::new(founders, self.catalog);
+                // Other founders may run an earlier release. The level then rises through the log.
+                let level = if founders.len() == 1 { Level::of_program() } else { Level::FIRST };
+                let genesis = Genesis::at_level(founders, self.catalog, level);
                 tracing::info!(cluster = %genesis.cluster, founders = genesis.founders.len(), "founded a cluster");
                 return Ok(Some(Admission { genesis, peers: self.bootstrap_options.told.clone(), applied: 0 }));
             }

@@ -1,9 +1,11 @@
 //! Defines when a started node is ready, so that its first reads return what the caller may expect.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::thread::Node;
 use crate::cluster::Role;
+use crate::command::{Action, Conversion};
 use crate::consensus::{LocalStatus, member_id};
 use crate::error::{Error, Result};
 
@@ -46,6 +48,20 @@ impl Node {
         }
     }
 
+    /// Restarts the conversions that are stuck, since this program may have corrected the cause. Otherwise `wait_for_index` would
+    /// fail with the result of the previous program, and a program that then exits would never get to the next attempt.
+    pub(super) async fn restart_stuck_conversions(&self) -> Result<()> {
+        let versions = self.replica()?.versions();
+        for (record, _) in self.catalog.records().filter(|_| !versions.converts_locally()) {
+            let Some(stored) = versions.get(record).filter(|stored| stored.stuck().is_some()) else { continue };
+            let restart = Conversion { record, version: stored.active, now_ms: 0, values: Vec::new() };
+            if let Err(error) = Arc::clone(&self.submitter).submit(Action::Convert(Arc::new(restart))).await {
+                tracing::debug!(%error, "cannot restart a conversion");
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until an admitted node is a member, has applied what the cluster had decided when it admitted the node,
     /// and votes if its role is voter. If no majority is available to give it its vote, returns without one.
     pub(crate) async fn joined(&self, role: Role) -> Result<()> {
@@ -78,7 +94,8 @@ impl Node {
                 );
                 Ok(())
             }
-            current => current,
+            Ok(()) => self.restart_stuck_conversions().await,
+            Err(error) => Err(error),
         }
     }
 

@@ -151,6 +151,7 @@ impl Node {
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
             node.wait_until_upgraded().await?;
+            node.restart_stuck_conversions().await?;
         }
         Ok(node)
     }

@@ -8,7 +8,7 @@
 //! change   [0x05][round BE8][position of the first BE4]         -> [bytes written so far BE8][change]…
 //! floor    [0x05]                                               -> [oldest round BE8][bytes written before it BE8]
 //! roster   [0x06]                                               -> codec(Roster)
-//! version  [0x07][RecordId BE4]                                 -> [active][floor][codec(Pass), if there is one]
+//! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
 //! clock    [0x08]                                               -> [milliseconds since 1970 BE8]
 //! meta     [0x0f][name]                                         -> see the constants `META_…`
 //! ```

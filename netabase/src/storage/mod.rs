@@ -14,6 +14,7 @@ mod change;
 mod changes;
 #[cfg(feature = "handle")]
 mod compact;
+mod conversion_pass;
 mod disk_full;
 mod engine;
 #[cfg(feature = "fjall")]
@@ -48,6 +49,7 @@ pub(crate) use changes::Changes;
 pub(crate) use compact::CurrentEngine;
 #[cfg(feature = "handle")]
 pub(crate) use compact::{CompactingEngine, CompactionFiles, Limits as CompactLimits};
+pub(crate) use conversion_pass::{ConversionPass, ProposedPass, StuckRow};
 pub(crate) use disk_full::{DiskFullPolicy, OpenFileGuard, OverflowFile};
 pub(crate) use engine::{Engine, StoreError};
 #[cfg(test)]
@@ -63,7 +65,7 @@ pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database};
 pub(crate) use scan::Scan;
 #[cfg(test)]
 pub(crate) use select::PAGE_EXPIRED_MAX;
-pub(crate) use select::{PAGE_BYTES, PAGE_ROWS, Pages, Row, RowBounds, RowsExt, as_slice};
+pub(crate) use select::{PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, as_slice};
 #[cfg(feature = "sled")]
 pub(crate) use sled::SledEngine;
 pub(crate) use store::{Draft, ROUND_MAX, Store, WriteSet};

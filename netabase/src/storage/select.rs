@@ -11,6 +11,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 pub(crate) use self::pages::{PAGE_BYTES, PAGE_EXPIRED_MAX, PAGE_ROWS, Pages};
+use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
 use super::layout;
 use super::scan::Scan;
@@ -160,7 +161,18 @@ pub(crate) trait RowsExt: Rows {
             return Ok(());
         }
         let Some((floor, active)) = self.versions_of(record)? else { return Ok(()) };
-        if vtable.is_index_complete(index, floor, active) { Ok(()) } else { Err(not_ready(vtable, index)) }
+        if vtable.is_index_complete(index, floor, active) {
+            return Ok(());
+        }
+        let pass = self.get(&layout::version_key(record))?.and_then(|row| ConversionPass::decode(row.get(2..)?));
+        match pass {
+            Some(pass) if pass.is_stuck(self, record, active)? => Err(Error::ConversionStuck {
+                record: vtable.name.to_owned(),
+                records: pass.stuck,
+                reason: pass.reason.unwrap_or_default(),
+            }),
+            _ => Err(not_ready(vtable, index)),
+        }
     }
 
     /// Chooses the version of the record type with which to run a plan from another program. Its index is that of the

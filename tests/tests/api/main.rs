@@ -4,6 +4,7 @@ mod bad_input;
 mod clients;
 mod cluster;
 mod connecting;
+mod converting;
 mod directories;
 mod events;
 mod eventual;

@@ -4,6 +4,7 @@
 //! Invariants:
 //! - An upgrade is a command like any other. Repeating it has no further effect, whichever node sends it.
 //! - Only one step runs at a time, so that writes wait for one step at most.
+//! - From protocol level 2 on, the leader converts the values on another thread, and the command carries them.
 //! - Rows that could not be converted are tried again after a pause, because a write may have fixed the reason.
 
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::tasks;
 /// Pause after a failed step.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Pause between activating a version and converting the rows. Nodes that have not applied the activation yet still
-/// write the old version, which is accepted only until the last row is converted.
+/// write the old version, which is accepted only until the conversion begins (at protocol level 1: until it ends).
 const ACTIVATED_PAUSE: Duration = Duration::from_secs(5);
 /// Pause before the conversion of failed rows is tried again.
 const STUCK_PAUSE: Duration = Duration::from_secs(30);
@@ -56,6 +57,10 @@ impl ConsensusTask {
         let machine = self.context.replica.machine();
         let Some((record, due)) = machine.due_upgrade(may) else { return };
         let Some(action) = action_of(record, due, machine.expires(record), agreed_ms) else { return };
+        let now_ms = if let Action::UpgradeAt { now_ms, .. } = action { now_ms } else { 0 };
+        let conversion = machine
+            .next_conversion(record, now_ms, self.context.config.record_bytes_max)
+            .filter(|_| due != DueUpgrade::Activate);
         drop(machine);
         match due {
             DueUpgrade::Activate => drop(convert_after.remove(&record)),
@@ -66,7 +71,14 @@ impl ConsensusTask {
         self.upgrading.asking = true;
         let (submitter, reports) = (Arc::clone(&self.submitter), self.reports.clone());
         tasks::spawn_local(async move {
-            let upgraded = submitter.submit(action).await;
+            let upgraded = async {
+                let action = match conversion {
+                    Some(convert) => Action::Convert(Arc::new(tasks::spawn_blocking(convert).await??)),
+                    None => action,
+                };
+                submitter.submit(action).await
+            };
+            let upgraded = upgraded.await;
             if let Err(error) = &upgraded {
                 tracing::debug!(%error, "a step of a schema upgrade failed");
             }

@@ -3,7 +3,8 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 use super::*;
-use crate::machine::{Machine, Roster};
+use crate::level::Level;
+use crate::machine::{Machine, Roster, announcement};
 use crate::node::{Directory, StoredMetadata, Volume};
 use crate::storage::archive::ArchiveReader;
 use crate::storage::{Engine, MemoryEngine, Store, StoreKind, file_backend};
@@ -35,7 +36,7 @@ fn hash_of(path: &Path) -> crate::machine::StateHash {
 
 fn machine(engine: Arc<dyn Engine>) -> Machine {
     let catalog = Catalog::of::<Item>().expect("a valid schema");
-    let founders = Roster::founded([], catalog.newest());
+    let founders = Roster::founded([], announcement(&catalog, Level::of_program()));
     Machine::open(Store::open(engine).expect("a valid store"), catalog, founders).expect("a valid machine")
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Origin;
 use crate::client::{Client, Shared};
 use crate::cluster::Submitter;
-use crate::command::RequestId;
+use crate::command::{Action, Applied, RequestId};
 use crate::error::{Error, Result};
 use crate::handle::local_node::{ClusterMember, LocalNode};
 use crate::machine::{Recorded, recorded};
@@ -20,6 +20,11 @@ impl Origin {
             Origin::Node(node) => Arc::clone(member(node, "write")?.submitter()),
             Origin::Client { client, .. } => Arc::clone(&client.shared.submitter),
         })
+    }
+
+    /// Submits a write or a transaction, and waits until it is applied.
+    pub(in crate::handle) async fn submit(&self, action: Action) -> Result<Applied> {
+        self.submitter()?.submit_writes(action, Some(self.record_bytes_max())).await
     }
 
     pub(in crate::handle) fn catalog(&self) -> Result<Catalog> {

@@ -275,8 +275,8 @@ fn rows_that_cannot_be_converted_remain_and_are_counted() {
     };
     let (rows, reason) = stuck(&node).expect("some are stuck");
     assert_eq!((rows, node.versions()), (2, (1, 2)));
-    assert!(reason.contains("another record has the same value in the unique index `name`"), "{reason}");
-    assert!(matches!(node.found(two::Account::by_name("fine")), Err(Error::IndexNotReady { .. })));
+    assert!(reason.contains("keys 1 and 2 have the same value in the unique index `name`"), "{reason}");
+    assert!(matches!(node.found(two::Account::by_name("fine")), Err(Error::ConversionStuck { records: 2, .. })));
     node.is_in_order::<two::Account>();
     assert_eq!(node.machine.due_upgrade(|_, due| due != DueUpgrade::Stuck), None, "retries are excluded here");
     // After a write and a removal have solved the conflicts, the remaining rows can be converted.
@@ -433,3 +433,4 @@ fn no_record_type_waits_for_the_rows_of_another() {
 
 mod indexes;
 mod levels;
+mod proposed;

@@ -158,7 +158,7 @@ fn a_record_keeps_its_key_from_one_version_to_the_next() {
     node.reads(2, 2);
     node.upgrade_all();
     let stored = node.machine.versions().get(record()).cloned().expect("the record type is in use");
-    assert_eq!(stored.stuck(), Some((2, "its `From` changes the key")));
+    assert!(matches!(stored.stuck(), Some((2, reason)) if reason.contains("its `From` changes the key")), "{stored:?}");
     let late = node.put(&account(7, "under way"));
     assert_eq!(late, Err(Refusal::undecodable(record(), "its `From` changes the key".to_owned())));
     node.is_in_order::<Account>();
