@@ -21,9 +21,10 @@ use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::eventual::{EventualParts, EventualThreads, ExchangedRecords, Peers};
+use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
 use crate::network::{ClusterId, Identity};
-use crate::schema::{RecordId, codec};
-use crate::storage::{Engine, Store};
+use crate::schema::{Catalog, RecordId, codec};
+use crate::storage::{Engine, Store, layout};
 
 /// The name of the meta row with [`KnownCluster`].
 const META_CLUSTER: &str = "cluster";
@@ -47,6 +48,9 @@ pub(super) struct KnownCluster {
     pub(super) record_bytes_max: u64,
     /// The version in which each record type is written.
     pub(super) active: SortedMap<RecordId, u8>,
+    /// Has a row of its own, since earlier releases read this one.
+    #[serde(skip)]
+    consistencies: Consistencies,
 }
 
 impl CopyFiles {
@@ -89,9 +93,26 @@ impl CopyFiles {
         self.known.as_ref()
     }
 
+    /// Returns an error if the program has changed the consistency of a record type. This needs no connection.
+    pub(super) fn check_consistencies(&self, catalog: &Catalog) -> Result<()> {
+        let Some(known) = &self.known else { return Ok(()) };
+        if let Some(vtable) = with_other_consistency(catalog, &known.consistencies) {
+            return Err(other_consistency(vtable));
+        }
+        // An earlier release has stored no consistencies.
+        let store = Store::open(Arc::clone(&self.engine))?;
+        for (record, vtable) in catalog.records().filter(|(record, _)| !known.consistencies.contains_key(record)) {
+            if !vtable.eventual && has_records(&store.view(), record)? {
+                return Err(other_consistency(vtable));
+            }
+        }
+        Ok(())
+    }
+
     /// Stores what a later start needs.
     pub(super) fn remember(&mut self, cluster: KnownCluster) -> Result<()> {
-        Store::open(Arc::clone(&self.engine))?.set_meta(META_CLUSTER, cluster.to_row()?)?;
+        let mut store = Store::open(Arc::clone(&self.engine))?;
+        cluster.to_rows()?.into_iter().try_for_each(|(name, row)| store.set_meta(name, row))?;
         self.known = Some(cluster);
         Ok(())
     }
@@ -100,20 +121,25 @@ impl CopyFiles {
 impl KnownCluster {
     pub(super) fn of(id: ClusterId, welcome: &Welcome) -> Self {
         let Welcome { members, record_bytes_max, active, .. } = welcome.clone();
-        KnownCluster { id, members, record_bytes_max, active }
+        KnownCluster { id, members, record_bytes_max, active, consistencies: welcome.consistencies() }
     }
 
-    fn to_row(&self) -> Result<Bytes> {
-        let row = codec::encode(self).map_err(|error| Error::Storage { reason: error.to_string(), source: None })?;
-        Ok(row.into())
+    /// Returns the meta rows by their names.
+    fn to_rows(&self) -> Result<[(&'static str, Bytes); 2]> {
+        let failed = |error: codec::CodecError| Error::Storage { reason: error.to_string(), source: None };
+        Ok([
+            (layout::META_CONSISTENCY, codec::encode(&self.consistencies).map_err(failed)?.into()),
+            (META_CLUSTER, codec::encode(self).map_err(failed)?.into()),
+        ])
     }
 
     fn load(engine: &Arc<dyn Engine>) -> Result<Option<Self>> {
-        let row = Store::open(Arc::clone(engine))?.meta(META_CLUSTER)?;
+        let store = Store::open(Arc::clone(engine))?;
+        let (row, consistencies) = (store.meta(META_CLUSTER)?, stored_consistencies(&store)?);
         let damaged = |_| Error::DataDirectory {
             reason: "the members of the cluster cannot be read from it: use another directory, and a new invite".into(),
         };
-        row.map(|row| codec::decode(&row).map_err(damaged)).transpose()
+        row.map(|row| Ok(KnownCluster { consistencies, ..codec::decode(&row).map_err(damaged)? })).transpose()
     }
 }
 
@@ -192,8 +218,13 @@ impl ClientCopy {
 
     /// Stores the current members for the next start.
     pub(super) async fn remember(&self, cluster: &KnownCluster) {
-        let row = async { self.exchanged()?.records.put_meta(META_CLUSTER, cluster.to_row()?).await };
-        if let Err(error) = row.await {
+        let stored = async {
+            for (name, row) in cluster.to_rows()? {
+                self.exchanged()?.records.put_meta(name, row).await?;
+            }
+            Ok::<_, Error>(())
+        };
+        if let Err(error) = stored.await {
             tracing::debug!(%error, "the members of the cluster could not be stored");
         }
     }

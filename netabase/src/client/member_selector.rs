@@ -18,6 +18,7 @@ use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::client_server::message::{ServerError, Welcome};
 use crate::cluster::Event;
 use crate::entropy;
+use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
 use crate::tasks::{self, time};
 
@@ -87,7 +88,13 @@ impl MemberSelector {
                 continue;
             }
             match self.shared.ask_peer::<Welcome>(peer, &self.shared.hello(), HELLO_TIMEOUT).await {
-                Ok(welcome) => return Some((peer, welcome)),
+                Ok(welcome) => {
+                    let Some(vtable) = with_other_consistency(&self.shared.catalog, &welcome.consistencies()) else {
+                        return Some((peer, welcome));
+                    };
+                    tracing::warn!(%peer, error = %other_consistency(vtable), "a member is incompatible with this client");
+                    self.shared.set_unavailable_error(Some(Arc::new(|| other_consistency(vtable))));
+                }
                 Err(
                     RequestFailure::NotSent
                     | RequestFailure::Lost

@@ -66,6 +66,7 @@ impl Client {
     }
 
     async fn open_copy(&self, mut files: CopyFiles, deadline: Instant) -> Result<()> {
+        files.check_consistencies(&self.shared.catalog)?;
         match files.known_cluster() {
             Some(known) => self.shared.assume(known),
             None => {

@@ -14,7 +14,7 @@ use crate::collections::SortedMap;
 use crate::command::{Outcome, Refusal, RequestId, SessionId, Write};
 use crate::error::Error;
 use crate::event::Start;
-use crate::machine::{CommandAnswer, Recorded, WriteReply};
+use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
 use crate::schema::{After, Plan, RecordId, Summary};
 use crate::storage::ChangePosition;
@@ -127,6 +127,17 @@ pub(crate) struct Welcome {
     pub(crate) eventual: SortedMap<RecordId, u8>,
     /// How many requests of this client had to wait for its rate limit so far.
     pub(crate) delayed_requests: u64,
+}
+
+impl Welcome {
+    /// Returns the consistency of each record type that the cluster uses.
+    pub(crate) fn consistencies(&self) -> Consistencies {
+        self.active
+            .keys()
+            .chain(self.eventual.keys())
+            .map(|record| (*record, self.eventual.contains_key(record)))
+            .collect()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -81,6 +81,7 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
     let disk = Directory::open(&options.data_dir, options.tuning.cache_bytes)?;
     #[cfg(feature = "paxos")]
     crate::node::check_restored(&disk)?;
+    crate::node::check_private_node(&disk, &catalog)?;
     let identity = options.load_identity()?;
     let parts = PrivateNodeParts {
         catalog,

@@ -11,6 +11,7 @@
 mod convert;
 mod expire;
 mod recheck;
+mod identity;
 mod schema;
 mod upgrade;
 mod verify;
@@ -41,6 +42,12 @@ mod fixture;
 mod replay;
 
 pub(crate) use expire::{CLOCK_AHEAD_MS, RemovalLimits, expire};
+#[cfg(feature = "paxos")]
+pub(crate) use identity::consistencies;
+#[cfg(feature = "client")]
+pub(crate) use identity::{Consistencies, stored_consistencies, with_other_consistency};
+#[cfg(feature = "handle")]
+pub(crate) use identity::{has_records, other_consistency};
 pub(crate) use schema::{RoundSource, bind_schema};
 pub(crate) use upgrade::{next_standalone_upgrade, upgrade_standalone};
 pub use verify::Verified;

@@ -5,6 +5,7 @@
 //! - A store whose rounds come from consensus is only written by a node, and any other store never is.
 
 use super::recheck::check_records;
+use super::identity::{check_names, consistencies, other_consistency, stored_consistencies, with_other_consistency};
 use super::versions::Versions;
 use crate::Error;
 use crate::collections::SortedMap;
@@ -73,6 +74,14 @@ pub(crate) fn bind_schema(
         None => None,
     };
     let mut versions = Versions::load(&store.view())?;
+    // A tool has only the schema that it found in the data.
+    let has_consistencies = round_source == RoundSource::Node && catalog.has_types();
+    if has_consistencies && let Some(vtable) = with_other_consistency(catalog, &stored_consistencies(store)?) {
+        return Err(other_consistency(vtable));
+    }
+    if let Some(stored) = &stored {
+        check_names(&store.view(), catalog, (stored, &versions), round_source)?;
+    }
     if versions.is_empty() && store.applied() == 0 {
         let founded = Versions::founded(founding);
         let may_be_retired = founded.stored().keys().any(|record| catalog.record(*record).is_none());
@@ -93,6 +102,9 @@ pub(crate) fn bind_schema(
     if stored.as_ref() != Some(&in_use) {
         store.set_meta(layout::META_DESCRIPTOR, encoded(&in_use)?.into())?;
     }
+    if has_consistencies && stored_consistencies(store)? != consistencies(catalog) {
+        store.set_meta(layout::META_CONSISTENCY, encoded(&consistencies(catalog))?.into())?;
+    }
     Ok(versions)
 }
 
@@ -110,7 +122,7 @@ fn in_use(catalog: &Catalog, versions: &Versions, stored: Option<&Descriptor>) -
     catalog.descriptor().only_active(active).merged(stored)
 }
 
-fn encoded(descriptor: &Descriptor) -> Result<Vec<u8>, Error> {
-    let encoded = codec::encode(descriptor);
+fn encoded(schema: &impl serde::Serialize) -> Result<Vec<u8>, Error> {
+    let encoded = codec::encode(schema);
     encoded.map_err(|error| StoreError::Failed(format!("the schema cannot be encoded: {error}")).into_error())
 }

@@ -11,7 +11,6 @@ use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
 use super::bootstrap::{BootstrapOptions, BootstrapResult};
-use super::format_5;
 use super::lost_votes::start_log_at_store;
 use super::metadata::NodeMetadata;
 use super::options::{Limits, Tuning};
@@ -19,6 +18,7 @@ use super::recover_alone::Recovery;
 use super::snapshot_files;
 use super::space::FULL_BYTES;
 use super::volume::Volume;
+use super::{consistency, format_5};
 use crate::client_server::Rules;
 use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
@@ -101,6 +101,7 @@ impl NodeParts {
         };
         let installing = snapshot_files::resume(&*self.volume, self.store)?;
         let store = Store::open(self.volume.open_store(self.store)?)?;
+        consistency::check_member(&*self.volume, &store, &self.catalog)?;
         let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
         let metadata = match self.rebuild {
             // A new directory fetches all records anyway.

@@ -26,6 +26,7 @@ mod lock;
 pub(crate) trait Disk: Debug + Send + Sync {
     /// Opens the file of the eventually consistent records, or creates it.
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>>;
+    fn has_eventual_store(&self) -> bool;
     /// Sets whether a flush waits for free space when the disk is full, or fails.
     fn wait_for_room(&self, waits: bool);
     /// Returns the policy of the store's files, which also reports when they are closed.
@@ -121,6 +122,10 @@ impl Disk for Directory {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
         let engine = self.open_redb_file([EVENTUAL, EVENTUAL_COMPACT]);
         Ok(engine.map_err(|error| self.with_path(error.into_error()))?)
+    }
+
+    fn has_eventual_store(&self) -> bool {
+        self.file(EVENTUAL).exists()
     }
 
     fn wait_for_room(&self, waits: bool) {

@@ -9,6 +9,7 @@
 //! - A node sends nothing to a member before its metadata file is durable and the chosen rounds are replayed.
 //! - A node that fails returns the reason to every waiting caller, and its records stay readable.
 
+mod consistency;
 mod directory;
 mod eventual;
 mod memory;
@@ -59,6 +60,7 @@ mod thread;
 #[cfg(feature = "paxos")]
 mod volume;
 
+pub(crate) use self::consistency::check_private_node;
 pub(crate) use self::directory::{Directory, Disk, wait_until_closed, wait_until_unlocked};
 pub(crate) use self::options::Options;
 pub use self::options::{Limits, Tuning};

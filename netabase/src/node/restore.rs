@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::backup::BackupParts;
+use super::consistency;
 use super::directory::{Directory, LOCK};
 use super::metadata::{NodeMetadata, StoredMetadata};
 use super::volume::{ReplacedStore, Volume};
@@ -88,19 +89,26 @@ fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog) -> Result<Option<u
         let rows = begin(&archive, backup, &catalog)?;
         let engine = volume.open_eventual_store()?;
         rows.into_engine(&*engine, RoundSource::Eventual.name().as_bytes(), &|| true).map_err(unusable)?;
-        // Open both stores now, so that an error shows before the first start.
-        if let Some(catalog) = catalog.only_eventual()?.filter(Catalog::has_types) {
-            EventualRecords::check(engine, &catalog)?;
+    }
+    let store = replicated.map(|archive| fill_replicated(&archive, backup, volume, &catalog)).transpose()?;
+    // Open both stores now, so that an error shows before the first start.
+    if catalog.has_types() {
+        consistency::check(volume, store.as_ref(), catalog.records().collect())?;
+        if let Some(catalog) = catalog.only_eventual()?.filter(|_| volume.has_eventual_store()) {
+            EventualRecords::check(volume.open_eventual_store()?, &catalog)?;
         }
     }
-    let Some(archive) = replicated else { return Ok(None) };
-    let rows = begin(&archive, backup, &catalog)?.skipping_spaces(LEFT_OUT);
+    store.map(|store| Ok(Machine::open(store, catalog, Roster::default())?.applied())).transpose()
+}
+
+fn fill_replicated(archive: &FilePart, backup: &Path, volume: &dyn Volume, catalog: &Catalog) -> Result<Store> {
+    let unusable = |error: ArchiveError| unusable(backup, error);
+    let rows = begin(archive, backup, catalog)?.skipping_spaces(LEFT_OUT);
     let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
     let header = rows.into_engine(&*engine, RoundSource::Node.name().as_bytes(), &|| true).map_err(unusable)?;
     drop(engine);
     volume.install_new_store(KIND, header.round, ReplacedStore::Gone)?;
-    let machine = Machine::open(Store::open(volume.open_store(KIND)?)?, catalog, Roster::default())?;
-    Ok(Some(machine.applied()))
+    Store::open(volume.open_store(KIND)?)
 }
 
 /// Begins to read an archive, and checks its schema.

@@ -446,6 +446,10 @@ impl Disk for MountedDisks {
         Ok(self.open_redb_file(EVENTUAL, EVENTUAL_COMPACT).map_err(StoreError::into_error)?)
     }
 
+    fn has_eventual_store(&self) -> bool {
+        self.powered().is_ok_and(|files| files.folder.names.contains_key(EVENTUAL))
+    }
+
     fn wait_for_room(&self, waits: bool) {
         self.disk_full_policy.set(waits);
     }

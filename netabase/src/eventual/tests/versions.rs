@@ -68,6 +68,8 @@ impl Program {
 impl Node {
     fn of(program: Program) -> Result<Node> {
         let mut node = Node::new(0);
+        // Otherwise the first start of this program would look like a renamed struct.
+        node.start(Program::Other)?;
         node.start(program)?;
         Ok(node)
     }
@@ -353,6 +355,7 @@ fn interrupt_conversions(to: Program) -> Result<()> {
             let copy = LocalCopy::open(Arc::clone(&engine), &program.catalog()?, RECORD_BYTES_MAX)?;
             Ok::<_, Error>(Node { disk: engine, copy, skew_s: 0 })
         };
+        drop(open(&disk, Program::Other)?);
         let mut node = open(&disk, Program::V1)?;
         for id in 0..4 {
             node.write(&put(id, "old"))?;
