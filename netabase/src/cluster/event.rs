@@ -62,7 +62,8 @@ pub enum Event {
         round: u64,
     },
     /// This node cannot store a record of another node. It asks for it again until it can, and stores all other records.
-    /// Reported once per minute at most.
+    /// If the other program has changed a struct without a new version, this node takes none of its records. Reported once per
+    /// minute at most.
     RecordsRefused {
         /// The node that sent the record.
         peer: PeerId,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::genesis::Admission;
 use super::id::{Ballot, Epoch, Incarnation, Round};
+use crate::machine::Consistencies;
 use crate::network::ClusterId;
 use crate::schema::Summary;
 use crate::schema::codec::{self, CodecError};
@@ -82,6 +83,16 @@ pub(crate) enum HeartbeatMessage<T> {
     /// From a member, to a node that does not answer as a member.
     Recall(Box<Recall>),
     Recalled,
+    /// From a node after the greetings, and the answer. From protocol level 2 on.
+    Consistencies(Box<ProgramConsistencies>),
+}
+
+/// The consistency of each record type in the program of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ProgramConsistencies {
+    /// The random number that identifies the sender's process.
+    pub(crate) start: u64,
+    pub(crate) is_eventual: Consistencies,
 }
 
 /// A node whose data directory belongs to no cluster asks whether it is a member of the receiver's cluster.

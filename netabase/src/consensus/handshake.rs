@@ -6,7 +6,7 @@
 //!   under a greater ballot than the log of this node holds (D9, D14). The report of one peer is enough, if the guard
 //!   accepts the ballot. Reports of removed members do not count.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use libp2p::PeerId;
@@ -35,9 +35,11 @@ pub(crate) enum HandshakeOutcome {
 }
 
 /// The peers that have greeted over their current connection.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Handshakes {
     greeted: HashSet<PeerId>,
+    /// The peers that turned out to be incompatible after their greeting, each with the number of that start.
+    refused: HashMap<PeerId, (u64, ErrorFactory)>,
 }
 
 impl Handshakes {
@@ -54,6 +56,12 @@ impl Handshakes {
         self.greeted.remove(peer);
     }
 
+    /// Refuses this start of a peer from now on.
+    pub(crate) fn refuse(&mut self, peer: PeerId, start: u64, unavailable_error: ErrorFactory) {
+        self.greeted.remove(&peer);
+        self.refused.insert(peer, (start, unavailable_error));
+    }
+
     /// Handles a greeting of a peer, or its answer to the greeting of this node.
     pub(crate) fn on_greeting(
         &mut self,
@@ -62,7 +70,9 @@ impl Handshakes {
         from: PeerId,
         theirs: &Greeting,
     ) -> HandshakeOutcome {
-        if let Some(unavailable_error) = difference(from, mine, theirs) {
+        let refused = self.refused.get(&from).filter(|(start, _)| *start == theirs.start);
+        if let Some(unavailable_error) = difference(from, mine, theirs).or(refused.map(|(_, error)| Arc::clone(error)))
+        {
             self.greeted.remove(&from);
             return HandshakeOutcome::Incompatible(unavailable_error);
         }

@@ -18,6 +18,7 @@ mod announce;
 mod answer;
 mod check_leave;
 mod confirm;
+mod consistency;
 mod copies;
 mod epoch;
 mod expire;

@@ -30,6 +30,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub(super) use self::run::AuditInbound;
 pub(super) use self::sessions::Sessions;
+use super::exchange::FetchError;
 use super::layout;
 use super::local_copy::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
 use super::message::{AuditAnswer, AuditRequest, KeyRange, RowKey};
@@ -68,6 +69,8 @@ pub(super) enum AuditError {
     NotReady,
     #[error("it took too long")]
     Timeout,
+    #[error("{0}")]
+    Schemas(#[from] FetchError),
     #[error("{0}")]
     Disk(#[from] Error),
 }

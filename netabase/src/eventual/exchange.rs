@@ -8,6 +8,7 @@
 //! ```
 //! Invariants:
 //! - Only the nodes and clients of [`Peers`] can send or fetch records.
+//! - This node takes no records from a peer whose record types conflict with its own (`schemas.rs`).
 //! - All pages of a fetch come from one view of the sender. Its vector is adopted together with the last page.
 //! - There is one fetch at a time, so memory use is bounded.
 //! - A node that lacks old removals fetches them before it sends its records. If both nodes lack some, one has to begin.
@@ -29,6 +30,7 @@ use super::local_copy::{RefusedRow, load_vector, load_vector_and_rest, page, sta
 use super::message::{Answer, Message, Request, SessionStart, Then, WritePosition};
 use super::peers::Peers;
 use super::row::{Row, Vector, WriterId};
+use super::schemas::Pushers;
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply, RequestError};
@@ -40,7 +42,7 @@ use crate::tasks::{self, Thread};
 /// How often this node asks a peer for missing writes, in case a push was lost.
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Short, since this node asks no other peer in the meantime.
-const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Enough for a message of `PAGE_BYTES` over a slow link.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of a message. The last row may exceed it.
@@ -69,6 +71,7 @@ pub(super) struct ExchangeParts {
     pub(super) network: Network,
     pub(super) peers: Arc<Peers>,
     pub(super) records: EventualRecords,
+    pub(super) pushers: Pushers,
     /// Locked by each audit that reads on another thread.
     pub(super) reads: Arc<RwLock<()>>,
     pub(super) report_refused: ReportRefused,
@@ -143,6 +146,11 @@ pub(super) enum FetchError {
     Behind,
     #[error("a row was refused: {0}")]
     Refused(RefusedRow),
+    #[error(
+        "this program has {ours} and the peer has {theirs}, so this node takes no records from it: a struct was changed \
+         without a new version; undo that change, or declare it with `since`, or with `version` and `from`"
+    )]
+    OtherSchema { ours: String, theirs: String },
     /// No peer has everything of a writer whose disk was lost, so they send each other its rows again and again.
     #[error("all rows are known")]
     Known,
@@ -199,6 +207,11 @@ impl ExchangeParts {
             };
             self.peers.note_request(from);
             match request {
+                Request::Push { rows } if !self.pushers.admit(from, reply.level(), &rows) => {
+                    let _ = behind.try_send(from);
+                    send(reply, &Answer::Received);
+                }
+                Request::Schema => send(reply, &Answer::Schema(self.records.catalog().summary())),
                 Request::Push { rows } => {
                     // Queue the pushes in the order in which they arrived.
                     let Ok(stored) = self.records.push(rows).await else { return };
@@ -268,17 +281,24 @@ impl ExchangeParts {
             let Some(peer) = peer.filter(|peer| !paused.contains_key(peer)) else { continue };
             let fetched = self.fetch_from(peer, is_behind).await;
             let is_slow = matches!(fetched, Err(FetchError::Network(_))) && self.peers.is_client(peer);
-            if is_slow || matches!(fetched, Err(FetchError::Refused(_) | FetchError::Known)) {
+            if is_slow
+                || matches!(fetched, Err(FetchError::Refused(_) | FetchError::OtherSchema { .. } | FetchError::Known))
+            {
                 paused.insert(peer, Instant::now());
             }
-            match fetched {
-                Err(FetchError::Refused(refused)) if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) => {
-                    reported_at = Some(Instant::now());
-                    tracing::warn!(%peer, %refused, "this node cannot store a record of another node");
-                    (self.report_refused)(peer, refused.to_string());
+            let refused = match fetched {
+                Ok(()) => continue,
+                Err(FetchError::Refused(refused)) => refused.to_string(),
+                Err(error @ FetchError::OtherSchema { .. }) => error.to_string(),
+                Err(error) => {
+                    tracing::debug!(%peer, %error, "a fetch of records ended early");
+                    continue;
                 }
-                Err(error) => tracing::debug!(%peer, %error, "a fetch of records ended early"),
-                Ok(()) => {}
+            };
+            if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) {
+                reported_at = Some(Instant::now());
+                tracing::warn!(%peer, %refused, "this node cannot store a record of another node");
+                (self.report_refused)(peer, refused);
             }
         }
     }
@@ -288,6 +308,7 @@ impl ExchangeParts {
         if !is_behind && self.are_same(peer, &load_vector(&self.records.durable_view())?).await? {
             return Ok(());
         }
+        self.compare_schemas(peer).await?;
         let (above, dropped) = self.records.begin_fetch().await?;
         let fetched = self.fetch_pages(peer, above, dropped).await;
         self.records.end_fetch().await?;
@@ -334,7 +355,7 @@ impl ExchangeParts {
         }
     }
 
-    async fn are_same(&self, peer: PeerId, own: &Vector) -> Result<bool, FetchError> {
+    pub(super) async fn are_same(&self, peer: PeerId, own: &Vector) -> Result<bool, FetchError> {
         let payload = self.encode(Request::Compare { vector: own.hash() })?;
         match self.request(peer, &payload, COMPARE_TIMEOUT).await? {
             Answer::Compared { are_same } => Ok(are_same),
@@ -359,7 +380,7 @@ impl ExchangeParts {
         }
     }
 
-    async fn request(&self, peer: PeerId, payload: &Bytes, timeout: Duration) -> Result<Answer, FetchError> {
+    pub(super) async fn request(&self, peer: PeerId, payload: &Bytes, timeout: Duration) -> Result<Answer, FetchError> {
         let answer = self.network.request(peer, Channel::Records, payload.clone(), timeout).await?;
         codec::decode(&answer).map_err(|_| FetchError::Invalid)
     }

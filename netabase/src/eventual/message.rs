@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
 use crate::network::ClusterId;
+use crate::schema::Summary;
 
 /// A request, with the cluster or the private network of its sender. A restored cluster has another id.
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,6 +27,8 @@ pub(super) enum Request {
     Continue { id: u64, from: WritePosition },
     /// A step of an audit (`audit.rs`).
     Audit(AuditRequest),
+    /// Asks for the record types of the receiver (`schemas.rs`). From protocol level 2 on.
+    Schema,
 }
 
 /// The number of a write: its writer and its sequence.
@@ -45,6 +48,8 @@ pub(super) enum Answer {
     /// The sender no longer keeps the view that the pages come from: fetch from the beginning.
     Expired,
     Audit(AuditAnswer),
+    /// The eventually consistent record types of the sender.
+    Schema(Summary),
 }
 
 /// Rows from one view of the sender.

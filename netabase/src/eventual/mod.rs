@@ -35,6 +35,7 @@ mod local_copy;
 mod message;
 mod peers;
 mod row;
+mod schemas;
 #[cfg(test)]
 mod tests;
 mod threads;

@@ -72,8 +72,16 @@ impl EventualThreads {
         let records = committer.records().clone();
         let exchanged = ExchangedRecords { records: records.clone(), peers: Arc::clone(&peers), audits };
         let (report_refused, report_repaired) = (parts.report_refused, parts.report_repaired);
-        let parts =
-            ExchangeParts { cluster, network, peers, records, reads: Arc::default(), report_refused, report_repaired };
+        let parts = ExchangeParts {
+            cluster,
+            network,
+            peers,
+            records,
+            pushers: Default::default(),
+            reads: Arc::default(),
+            report_refused,
+            report_repaired,
+        };
         let exchange = Exchange::open(parts, own_rows, audit_requests)?;
         Ok(EventualThreads { exchange, committer, records: exchanged })
     }

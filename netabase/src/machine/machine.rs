@@ -104,6 +104,11 @@ impl Machine {
         self.store.overlay_bytes()
     }
 
+    #[cfg(feature = "paxos")]
+    pub(crate) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
     /// Returns the members as of the last applied round.
     pub(crate) fn roster(&self) -> &Arc<Roster> {
         &self.roster

@@ -78,6 +78,8 @@ impl Node {
                 );
                 Ok(())
             }
+            // The reason is known if the other nodes refuse this one.
+            Err(Error::NoQuorum) => Err(self.submitter.no_quorum()),
             joined => joined,
         }
     }

@@ -28,7 +28,7 @@ use crate::schema::codec;
 use crate::tasks;
 
 /// Timeout of a greeting.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of the chosen rows in one answer.
 pub(super) const SYNC_BYTES_MAX: u64 = 1 << 20;
 
@@ -171,6 +171,10 @@ impl ConsensusTask {
                     self.report_bad_message(&from, RefusalReason::Foreign);
                 }
                 self.on_other_epoch(from, &envelope);
+                return Ok(());
+            }
+            Ok(HeartbeatMessage::Consistencies(theirs)) => {
+                self.answer_consistencies(from, &theirs, reply);
                 return Ok(());
             }
             Ok(HeartbeatMessage::Inquiry(_)) => {

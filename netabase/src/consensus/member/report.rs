@@ -9,6 +9,7 @@ use super::ConsensusTask;
 use super::fetch::FetchResult;
 use super::receive::{BuiltSnapshot, NoSnapshotAvailable};
 use super::seal::NodeProgress;
+use crate::cluster::message::ProgramConsistencies;
 use crate::consensus::checkpoint::Checkpoint;
 use crate::consensus::election::Elected;
 use crate::consensus::handshake::HandshakeOutcome;
@@ -16,6 +17,7 @@ use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
 use crate::consensus::instance::AppendOutcome;
 use crate::consensus::message::{ForwardAnswer, Greeting};
 use crate::consensus::snapshot_files::ExportedSnapshot;
+use crate::consensus::submit::ErrorFactory;
 use crate::consensus::submit::OutgoingCommand;
 use crate::error::Result;
 use crate::machine::{Machine, SnapshotId};
@@ -54,6 +56,8 @@ pub(crate) enum Report {
     Indexed { number: u64, answer: Result<ForwardAnswer, RequestError> },
     /// A peer answered a greeting or a heartbeat with its own greeting.
     Greeted { peer: PeerId, greeting: Box<Greeting> },
+    /// A peer answered with the consistency of its record types.
+    Consistencies { peer: PeerId, theirs: Box<ProgramConsistencies> },
     /// A peer answered a request for chosen rows, and these rows are applied.
     FetchResult(FetchResult),
     /// The command that announces this node's address, vote log and schema has returned.
@@ -145,6 +149,7 @@ impl ConsensusTask {
                 // The peer answered a greeting of this process, so it has recorded the current start number.
                 self.start_known_by.insert(peer);
             }
+            Report::Consistencies { peer, theirs } => self.on_consistencies(peer, &theirs),
             Report::FetchResult(fetched) => self.on_fetched(now, fetched)?,
             Report::Exported { peer, export } => self.on_exported(now, peer, export),
             Report::Withdrawn => self.on_withdrawn(),
@@ -170,18 +175,24 @@ impl ConsensusTask {
                     self.on_voter_entered(peer);
                 }
             }
-            HandshakeOutcome::Incompatible(unavailable_error) => {
-                if self.peer_errors.insert(peer, Arc::clone(&unavailable_error)).is_none() {
-                    tracing::error!(%peer, error = %unavailable_error(), "a peer is incompatible with this node");
-                }
-            }
+            HandshakeOutcome::Incompatible(unavailable_error) => self.on_incompatible(peer, unavailable_error),
             HandshakeOutcome::LostVotes(reason) if self.votes => self.give_up_vote(&reason)?,
             HandshakeOutcome::LostVotes(_) | HandshakeOutcome::Retry => {}
+        }
+        if self.handshakes.has_greeted(&peer) {
+            self.compare_consistencies(peer);
         }
         if let Some(seen) = theirs.seen.filter(|_| self.handshakes.has_greeted(&peer) && !context.has_left(&peer)) {
             self.on_seen(peer, seen)?;
         }
         self.submitter.set_unavailable_error(self.peer_errors.values().next().cloned());
         Ok(())
+    }
+
+    pub(super) fn on_incompatible(&mut self, peer: PeerId, unavailable_error: ErrorFactory) {
+        if self.peer_errors.insert(peer, Arc::clone(&unavailable_error)).is_none() {
+            tracing::error!(%peer, error = %unavailable_error(), "a peer is incompatible with this node");
+        }
+        self.submitter.set_unavailable_error(Some(unavailable_error));
     }
 }

@@ -85,6 +85,7 @@ impl ExchangeParts {
     }
 
     async fn compare_with(&self, peer: PeerId, repaired: &mut Repaired) -> Result<(), AuditError> {
+        self.compare_schemas(peer).await?;
         let nodes = Audited { parts: self, peer };
         let theirs = until_ready(async || {
             let vector = load_vector(&self.records.durable_view())?;
