@@ -9,6 +9,7 @@ mod directories;
 mod events;
 mod eventual;
 mod handover;
+mod identity;
 mod joining;
 mod key_types;
 mod linearizable;
