@@ -1,6 +1,6 @@
 //! Checks the serde attributes of a record, and builds the mirror for fields with `store`.
 
-use proc_macro2::Ident;
+use proc_macro2::{Ident, TokenTree};
 use syn::ext::IdentExt;
 use syn::{Data, DeriveInput, parse_quote};
 
@@ -69,7 +69,12 @@ pub(super) fn mirror(input: &DeriveInput, mistakes: &mut Mistakes) -> Option<Der
         return None;
     }
     let name = input.ident.to_string();
-    let mut attrs = filtered(&input.attrs, SERDE, |word, _| word != "crate");
+    let is_plain_default = |word: &str, value: &[TokenTree]| word == "default" && value.is_empty();
+    let mut attrs = filtered(&input.attrs, SERDE, |word, value| word != "crate" && !is_plain_default(word, value));
+    if !filtered(&input.attrs, SERDE, is_plain_default).is_empty() {
+        // Without the path, serde would require `Default` of a generic mirror.
+        attrs.push(parse_quote!(#[serde(default = "::core::default::Default::default")]));
+    }
     attrs.push(parse_quote!(#[serde(remote = #name)]));
     attrs.extend(same_name(input));
     let mut data = input.data.clone();

@@ -22,11 +22,12 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let key_fields = record.key.fields().iter().map(Field::name);
     let stored_fields = record.stored.iter().map(Field::name);
     // For an unusable record, these are placeholders. They never run, because the reported error stops the build.
-    let [clone, format, encode, decode] = if record.is_usable {
+    let [clone, writer, reader, format, encode, decode] = if record.is_usable {
         let clone = quote!(<#ident #arguments as #private::RecordClone>::__clone_record(self));
-        [clone, value::format(record), value::encode(record), version::decode(record)]
+        let [writer, reader] = value::serde_code(record);
+        [clone, writer, reader, value::format(record), value::encode(record), version::decode(record)]
     } else {
-        [(); 4].map(|()| quote!(loop {}))
+        [(); 6].map(|()| quote!(loop {}))
     };
     let vtable = quote! {
         #private::vtable::<Self>(
@@ -71,6 +72,12 @@ pub(super) fn record(record: &Record) -> TokenStream {
             }
             fn __clone(&self) -> Self {
                 #clone
+            }
+            fn __writer() -> #private::Writer<Self> {
+                #writer
+            }
+            fn __reader() -> #private::Reader<Self> {
+                #reader
             }
             fn __format() -> #private::Result<&'static #private::ValueFormat, #private::String> {
                 #format

@@ -5,16 +5,23 @@ use quote::quote;
 
 use crate::model::{Encoding, Record};
 
-/// Returns the type that serde sees.
-fn stored_type(record: &Record) -> TokenStream {
+/// Returns the bodies of `__writer` and `__reader`.
+pub(super) fn serde_code(record: &Record) -> [TokenStream; 2] {
     let (private, ident) = (record.runtime.private(), &record.ident);
     let (_, arguments, _) = record.generics.split_for_impl();
-    if record.mirror.is_some() { quote!(#private::Mirrored<#ident #arguments>) } else { quote!(#ident #arguments) }
+    let [writes, reads] = match record.mirror {
+        Some(_) => [quote!(Mirror), quote!(Mirror)],
+        None => [quote!(RecordSerialize), quote!(RecordDeserialize)],
+    };
+    [
+        quote!(<#ident #arguments as #private::#writes>::__writer()),
+        quote!(<#ident #arguments as #private::#reads>::__reader()),
+    ]
 }
 
 /// Returns the body of `__format`.
 pub(super) fn format(record: &Record) -> TokenStream {
-    let (private, stored) = (record.runtime.private(), stored_type(record));
+    let private = record.runtime.private();
     let (version, added_later) = (record.version.number, &record.added_later);
     let encoding = match record.encoding {
         None => quote!(#private::None),
@@ -25,7 +32,7 @@ pub(super) fn format(record: &Record) -> TokenStream {
         record.merged.iter().filter_map(|merged| record.stored.iter().position(|it| it.member == merged.member));
     quote! {
         static __FORMATS: #private::Formats = #private::Formats::new();
-        __FORMATS.of::<Self, #stored>(&#private::Declared {
+        __FORMATS.of::<Self>(&#private::Declared {
             version: #version,
             encoding: #encoding,
             merged: &[#(#merged),*],
@@ -36,16 +43,16 @@ pub(super) fn format(record: &Record) -> TokenStream {
 
 /// Returns the body of `__encode`.
 pub(super) fn encode(record: &Record) -> TokenStream {
-    let (private, stored) = (record.runtime.private(), stored_type(record));
+    let private = record.runtime.private();
     let function = if record.merged.is_empty() { quote!(encode) } else { quote!(encode_merged) };
-    quote!(#private::#function::<Self, #stored>(self))
+    quote!(#private::#function(self))
 }
 
 /// Returns an expression that decodes `__bytes` in the version of this struct.
 pub(super) fn decode(record: &Record) -> TokenStream {
-    let (private, stored) = (record.runtime.private(), stored_type(record));
+    let private = record.runtime.private();
     let function = if record.merged.is_empty() { quote!(decode) } else { quote!(decode_merged) };
-    quote!(#private::#function::<Self, #stored>(__bytes))
+    quote!(#private::#function(__bytes))
 }
 
 pub(super) fn mirror(record: &Record) -> Option<TokenStream> {
@@ -60,10 +67,10 @@ pub(super) fn mirror(record: &Record) -> Option<TokenStream> {
 
         #[automatically_derived]
         impl #parameters #private::Mirror for #ident #arguments #clause {
-            fn write<__S: #private::Serializer>(&self, __serializer: __S) -> #private::Result<__S::Ok, __S::Error> {
+            fn __serialize<__S: #private::Serializer>(&self, __serializer: __S) -> #private::Result<__S::Ok, __S::Error> {
                 #name::serialize(self, __serializer)
             }
-            fn read<'de, __D: #private::Deserializer<'de>>(__deserializer: __D) -> #private::Result<Self, __D::Error> {
+            fn __deserialize<'de, __D: #private::Deserializer<'de>>(__deserializer: __D) -> #private::Result<Self, __D::Error> {
                 #name::deserialize(__deserializer)
             }
         }

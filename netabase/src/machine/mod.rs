@@ -10,8 +10,8 @@
 
 mod convert;
 mod expire;
-mod recheck;
 mod identity;
+mod recheck;
 mod schema;
 mod upgrade;
 mod verify;

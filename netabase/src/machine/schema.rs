@@ -4,8 +4,8 @@
 //! - Records are never read under a schema that is incompatible with the one they were written with.
 //! - A store whose rounds come from consensus is only written by a node, and any other store never is.
 
-use super::recheck::check_records;
 use super::identity::{check_names, consistencies, other_consistency, stored_consistencies, with_other_consistency};
+use super::recheck::check_records;
 use super::versions::Versions;
 use crate::Error;
 use crate::collections::SortedMap;

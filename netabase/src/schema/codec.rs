@@ -18,9 +18,8 @@ use self::gaps::Gaps;
 const CONFIGURATION: Configuration = standard();
 
 /// Why a value cannot be encoded or decoded.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
-pub enum CodecError {
+pub(crate) enum CodecError {
     #[error("{0}")]
     Encode(#[from] bincode::error::EncodeError),
     #[error("{0}")]

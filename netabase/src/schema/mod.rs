@@ -69,7 +69,8 @@ pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
 pub(crate) use self::selection::Bounds;
 pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
 pub use self::value::{
-    Declared, Encoding, Formats, Mirror, Mirrored, RecordDeserialize, RecordSerialize, ValueFormat, decode, encode,
+    Declared, Encoding, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode,
+    encode,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
 

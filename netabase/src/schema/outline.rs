@@ -9,9 +9,8 @@ use serde::{Serialize, Serializer};
 
 use self::serializer::Outliner;
 
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outline {
+pub(crate) enum Outline {
     Bool(bool),
     I8(i8),
     I16(i16),
@@ -43,9 +42,8 @@ pub enum Outline {
 /// The name and the value of a field. It has no value if `skip_serializing_if` has left it out.
 pub(super) type WrittenField = (&'static str, Option<Outline>);
 
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WrittenVariant {
+pub(crate) struct WrittenVariant {
     /// The name of the enum.
     pub(super) owner: &'static str,
     pub(super) name: &'static str,

@@ -12,7 +12,7 @@ use super::key::{Key, KeyForm};
 use super::merge::{MergedField, NewMergedFields};
 use super::query::Query;
 use super::selection::{IntoPrefix, IntoRange};
-use super::value::{Encoding, ValueFormat};
+use super::value::{AnyRecord, Encoding, Reader, ValueFormat, Writer};
 use crate::error::Error;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.
@@ -49,6 +49,12 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
 
     #[doc(hidden)]
     fn __clone(&self) -> Self;
+
+    #[doc(hidden)]
+    fn __writer() -> Writer<Self>;
+
+    #[doc(hidden)]
+    fn __reader() -> Reader<Self>;
 
     /// Returns how this version is encoded, or why it cannot be stored.
     #[doc(hidden)]
@@ -210,12 +216,6 @@ pub struct RecordRows {
     pub index_keys: Vec<Option<Vec<u8>>>,
 }
 
-impl RecordRows {
-    pub(super) fn of<R: Record>(record: &R) -> RecordRows {
-        RecordRows { key: record.key().to_bytes(), index_keys: record.__index_keys() }
-    }
-}
-
 /// Builds the vtable of a record type, for the generated `__VTABLE`.
 #[doc(hidden)]
 #[must_use]
@@ -272,7 +272,7 @@ fn rows<R: Record>(value: &[u8]) -> Result<RecordRows, String> {
             return Ok(keys);
         }
     }
-    catch_panic(value, |value| Ok(RecordRows::of(&R::__decode(value)?)))
+    catch_panic(value, |value| Ok(R::__decode(value)?.rows()))
 }
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {

@@ -38,9 +38,8 @@ const UNTRACED: &str = "any";
 const IDENTIFIER: &str = "identifier";
 
 /// The shape of a value type.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shape {
+pub(crate) struct Shape {
     pub(crate) root: Form,
     pub(crate) types: Vec<TypeShape>,
 }

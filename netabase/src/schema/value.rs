@@ -12,36 +12,29 @@ mod adjust;
 mod fits;
 mod format;
 pub(super) mod json;
-mod mirror;
 mod refusal;
-
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+mod serde_code;
 
 pub use self::format::{Declared, Encoding, Formats, ValueFormat};
-pub(super) use self::mirror::StoredAs;
-pub use self::mirror::{Mirror, Mirrored};
-use super::codec::{self, CodecError};
-use super::outline::Outline;
+pub(super) use self::serde_code::AnyRecord;
+pub use self::serde_code::{Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
 use super::record::{Record, RecordRows, unknown_version};
-use super::shape::{Shape, Tracer};
 use crate::error::Error;
 
-/// Returns the stored value of a record, for the generated `__encode`. `T` is the type that serde sees.
+/// Returns the stored value of a record, for the generated `__encode`.
 #[doc(hidden)]
-pub fn encode<R: Record, T: StoredAs<R> + RecordSerialize>(record: &R) -> Result<Vec<u8>, Error> {
-    let write = |value: &T| R::__format()?.write(value.__writable());
-    T::lend(record, write).map_err(|reason| codec_error(R::NAME, reason))
+pub fn encode<R: Record>(record: &R) -> Result<Vec<u8>, Error> {
+    R::__format().and_then(|format| format.write(record)).map_err(|reason| codec_error(R::NAME, reason))
 }
 
 /// Decodes a stored value of the version of `R`, for the generated `__decode`.
 #[doc(hidden)]
-pub fn decode<R: Record, T: StoredAs<R> + RecordDeserialize>(value: &[u8]) -> Result<R, Error> {
+pub fn decode<R: Record>(value: &[u8]) -> Result<R, Error> {
     let read = || {
         let format = R::__format()?;
         let (keys, payload) = format.split(value)?;
-        let record = T::__read(format, payload)?.into_record();
-        if keys.is_some_and(|keys| keys != RecordRows::of(&record)) {
+        let record = (R::__reader().read)(format, payload)?;
+        if keys.is_some_and(|keys| keys != record.rows()) {
             return Err("its key or an indexed field differs from what it was stored under".to_owned());
         }
         Ok(record)
@@ -65,90 +58,12 @@ impl ValueFormat {
         }
     }
 
-    fn write(&self, value: &dyn Writable) -> Result<Vec<u8>, String> {
+    fn write(&self, value: &dyn AnyRecord) -> Result<Vec<u8>, String> {
         if self.encoding == Encoding::Json || self.has_untraced_change || !value.fits(&self.shape) {
             return self.write_checked(value);
         }
         let mut out = vec![self.version];
         value.bincode(&mut out).map_err(|error| error.to_string())?;
         Ok(out)
-    }
-}
-
-/// A record with `Serialize`, as a trait object. The code that uses it is compiled once, and not for each record type.
-#[doc(hidden)]
-pub trait Writable {
-    fn fits(&self, shape: &Shape) -> bool;
-    fn bincode(&self, out: &mut Vec<u8>) -> Result<(), CodecError>;
-    fn outline(&self, encoding: Encoding) -> Result<Outline, String>;
-}
-
-impl<T: Serialize> Writable for T {
-    fn fits(&self, shape: &Shape) -> bool {
-        fits::fits(self, shape)
-    }
-
-    fn bincode(&self, out: &mut Vec<u8>) -> Result<(), CodecError> {
-        codec::encode_into(self, out)
-    }
-
-    fn outline(&self, encoding: Encoding) -> Result<Outline, String> {
-        Outline::of(self, encoding == Encoding::Json)
-    }
-}
-
-/// Requires `serde::Serialize`, to encode the record.
-#[diagnostic::on_unimplemented(
-    message = "the record `{Self}` does not implement `serde::Serialize`",
-    label = "add `#[derive(serde::Serialize)]` to this struct",
-    note = "`serde` must be a dependency with the feature `derive`"
-)]
-pub trait RecordSerialize: Sized {
-    #[doc(hidden)]
-    fn __writable(&self) -> &dyn Writable;
-    #[doc(hidden)]
-    fn __boxed(self) -> Box<dyn Writable>
-    where
-        Self: 'static;
-}
-
-#[diagnostic::do_not_recommend]
-impl<T: Serialize> RecordSerialize for T {
-    fn __writable(&self) -> &dyn Writable {
-        self
-    }
-
-    fn __boxed(self) -> Box<dyn Writable>
-    where
-        Self: 'static,
-    {
-        Box::new(self)
-    }
-}
-
-/// Requires `serde::Deserialize`, to decode the record.
-#[diagnostic::on_unimplemented(
-    message = "the record `{Self}` does not implement `serde::Deserialize`",
-    label = "add `#[derive(serde::Deserialize)]` to this struct",
-    note = "`serde` must be a dependency with the feature `derive`"
-)]
-pub trait RecordDeserialize: Sized {
-    #[doc(hidden)]
-    fn __read(format: &ValueFormat, payload: &[u8]) -> Result<Self, String>;
-    #[doc(hidden)]
-    fn __sample(tracer: Tracer<'_, '_>) -> Option<Self>;
-}
-
-#[diagnostic::do_not_recommend]
-impl<T: DeserializeOwned> RecordDeserialize for T {
-    fn __read(format: &ValueFormat, payload: &[u8]) -> Result<Self, String> {
-        match format.encoding {
-            Encoding::Bincode => codec::decode_with_gaps(payload, &format.gaps).map_err(|error| error.to_string()),
-            Encoding::Json => serde_json::from_slice(payload).map_err(|error| json::reason(payload, &error)),
-        }
-    }
-
-    fn __sample(tracer: Tracer<'_, '_>) -> Option<Self> {
-        T::deserialize(tracer).ok()
     }
 }

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::schema::outline::place;
 use crate::schema::record::Record;
 use crate::schema::shape::{Form, Shape};
-use crate::schema::value::{self, Encoding, RecordDeserialize, RecordSerialize, StoredAs, codec_error};
+use crate::schema::value::{self, AnyRecord, Encoding, codec_error};
 
 /// Splits a stored value into the value of the plain fields and the encoded merged fields.
 pub(in crate::schema) fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -51,16 +51,16 @@ pub(super) fn decode_fields(value: &[u8], fields: Vec<&mut dyn MergedField>) -> 
 
 /// Returns the stored value of a record with merged fields, for the generated `__encode`.
 #[doc(hidden)]
-pub fn encode_merged<R: Record, T: StoredAs<R> + RecordSerialize + RecordDeserialize>(record: &R) -> Result<Vec<u8>> {
+pub fn encode_merged<R: Record>(record: &R) -> Result<Vec<u8>> {
     let codec_error = |reason| codec_error(R::NAME, reason);
     let mut plain = record.__clone();
     let fields: Result<Vec<Bytes>, String> = plain.__merged_fields().into_iter().map(|field| field.take()).collect();
-    let value = joined(&value::encode::<R, T>(&plain)?, &fields.map_err(codec_error)?).map_err(codec_error)?;
+    let value = joined(&value::encode::<R>(&plain)?, &fields.map_err(codec_error)?).map_err(codec_error)?;
     // The elements of a `Set` have the user's types, and are written without an adjustment.
     let format = R::__format().map_err(codec_error)?;
-    if format.encoding == Encoding::Json || !T::lend(record, |whole| whole.__writable().fits(&format.shape)) {
-        let outline = |record| T::lend(record, |whole| whole.__writable().outline(Encoding::Json)).map_err(codec_error);
-        let read = decode_merged::<R, T>(&value)?;
+    if format.encoding == Encoding::Json || !record.fits(&format.shape) {
+        let outline = |record: &R| record.outline(Encoding::Json).map_err(codec_error);
+        let read = decode_merged::<R>(&value)?;
         if let Some(path) = outline(record)?.difference(outline(&read)?) {
             return Err(codec_error(format!(
                 "{} is not read from bincode as it is written: give its elements a type without skipped fields or variants",
@@ -73,9 +73,9 @@ pub fn encode_merged<R: Record, T: StoredAs<R> + RecordSerialize + RecordDeseria
 
 /// Decodes a record with merged fields, for the generated `__decode`.
 #[doc(hidden)]
-pub fn decode_merged<R: Record, T: StoredAs<R> + RecordDeserialize>(value: &[u8]) -> Result<R> {
+pub fn decode_merged<R: Record>(value: &[u8]) -> Result<R> {
     let (plain, _) = split(value).unwrap_or_default();
-    let mut record = value::decode::<R, T>(plain)?;
+    let mut record = value::decode::<R>(plain)?;
     decode_fields(value, record.__merged_fields()).map_err(|reason| codec_error(R::NAME, reason))?;
     Ok(record)
 }

@@ -19,9 +19,8 @@ use super::{Form, IDENTIFIER, JSON_VALUE, UNTRACED, sample};
 const DEPTH_MAX: u32 = 64;
 
 /// Aborts a pass. The reason is in `TypeWalk::signal`.
-#[doc(hidden)]
 #[derive(Debug, Default)]
-pub struct PassAborted {
+pub(crate) struct PassAborted {
     /// The own name of a field that the visitor has got twice.
     pub(super) repeated_field: Option<&'static str>,
 }
@@ -46,8 +45,7 @@ impl serde::de::Error for PassAborted {
 
 /// The deserializer for one value. `form` receives its shape; `None` if the type is already traced and any value will
 /// do.
-#[doc(hidden)]
-pub struct Tracer<'w, 'f> {
+pub(crate) struct Tracer<'w, 'f> {
     pub(super) walk: &'w RefCell<TypeWalk>,
     pub(super) path: ValuePath,
     pub(super) attempt: usize,

@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 
-use super::{RecordDeserialize, RecordSerialize, StoredAs, Writable};
+use super::AnyRecord;
 use crate::schema::codec::Gap;
 use crate::schema::outline::Outline;
 use crate::schema::record::{Record, RecordRows};
@@ -53,27 +53,22 @@ pub struct ValueFormat {
     read: Read,
 }
 
-/// Decodes an encoded record, and returns it with its keys.
-type Read = fn(&ValueFormat, &[u8]) -> Result<(Box<dyn Writable>, RecordRows), String>;
+type Read = fn(&ValueFormat, &[u8]) -> Result<Box<dyn AnyRecord>, String>;
 
 /// The user's `Deserialize` and `Serialize` of one record type.
 #[derive(Clone, Copy)]
 struct Serde {
     id: TypeId,
-    sample: fn(Tracer<'_, '_>) -> Option<Box<dyn Writable>>,
+    sample: fn(Tracer<'_, '_>) -> Option<Box<dyn AnyRecord>>,
     read: Read,
 }
 
 impl Serde {
-    fn of<R: Record, T: StoredAs<R> + RecordSerialize + RecordDeserialize + 'static>() -> Serde {
+    fn of<R: Record>() -> Serde {
         Serde {
-            id: TypeId::of::<T>(),
-            sample: |tracer| T::__sample(tracer).map(RecordSerialize::__boxed),
-            read: |format, payload| {
-                let value = T::__read(format, payload)?;
-                let keys = RecordRows::of(value.as_record());
-                Ok((value.__boxed(), keys))
-            },
+            id: TypeId::of::<R>(),
+            sample: |tracer| Some(Box::new((R::__reader().sample)(tracer)?)),
+            read: |format, payload| Ok(Box::new((R::__reader().read)(format, payload)?)),
         }
     }
 
@@ -132,7 +127,7 @@ impl ValueFormat {
     fn skips(&self, shape: &Shape) -> bool {
         shape.skips_fields(&|payload| {
             let mut written = Vec::new();
-            attempt(|| (self.read)(self, payload).ok()?.0.bincode(&mut written).ok()).map(|()| written)
+            attempt(|| (self.read)(self, payload).ok()?.bincode(&mut written).ok()).map(|()| written)
         })
     }
 
@@ -157,8 +152,8 @@ impl ValueFormat {
 
     /// Decodes an encoded record, and returns its outline and its keys.
     pub(in crate::schema) fn outline_of(&self, payload: &[u8]) -> Result<(Outline, RecordRows), String> {
-        let (value, keys) = (self.read)(self, payload)?;
-        Ok((value.outline(self.encoding)?, keys))
+        let value = (self.read)(self, payload)?;
+        Ok((value.outline(self.encoding)?, value.rows()))
     }
 }
 
@@ -181,15 +176,12 @@ impl Formats {
         Formats(OnceLock::new())
     }
 
-    /// Returns the format of the values of `T`, or the reason why they cannot be stored.
+    /// Returns the format of the values of `R`, or the reason why they cannot be stored.
     #[inline]
-    pub fn of<R: Record, T: StoredAs<R> + RecordSerialize + RecordDeserialize + 'static>(
-        &'static self,
-        declared: &Declared,
-    ) -> Result<&'static ValueFormat, String> {
-        match self.0.get().filter(|first| first.id == TypeId::of::<T>()) {
+    pub fn of<R: Record>(&'static self, declared: &Declared) -> Result<&'static ValueFormat, String> {
+        match self.0.get().filter(|first| first.id == TypeId::of::<R>()) {
             Some(first) => first.format.as_ref().map_err(String::clone),
-            None => self.find_or_add(declared, Serde::of::<R, T>()),
+            None => self.find_or_add(declared, Serde::of::<R>()),
         }
     }
 

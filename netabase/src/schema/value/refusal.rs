@@ -4,7 +4,7 @@
 
 use super::adjust::{Deviation, Found, adjust};
 use super::format::attempt;
-use super::{Encoding, ValueFormat, Writable, json};
+use super::{AnyRecord, Encoding, ValueFormat, json};
 use crate::schema::codec;
 use crate::schema::outline::{Outline, Path, place};
 
@@ -18,7 +18,7 @@ pub(super) enum Failure<'f> {
 }
 
 impl ValueFormat {
-    pub(super) fn write_checked(&self, value: &dyn Writable) -> Result<Vec<u8>, String> {
+    pub(super) fn write_checked(&self, value: &dyn AnyRecord) -> Result<Vec<u8>, String> {
         if self.has_untraced_change {
             return Err(format!("it may have a variant or a field that version {} lacks", self.version));
         }

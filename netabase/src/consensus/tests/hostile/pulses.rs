@@ -174,7 +174,9 @@ fn a_voter_that_always_objects_rarely_deposes_the_leader() {
         cluster.assert_works_after("heartbeats that are always answered with a greater promise").await;
         // The leader believes the first of these answers, and then believes them less and less often.
         cluster.leaders_lost().await;
-        assert!(cluster.leaders_lost().await <= 4);
+        // A node that first leads during the observation steps down at once and after one second. Both nodes may do that, and
+        // both see each change.
+        assert!(cluster.leaders_lost().await <= 2 * 2 * 2);
         cluster.assert_works_after("several seconds of such answers").await;
         cluster.end().await;
     });
