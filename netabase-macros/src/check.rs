@@ -38,7 +38,7 @@ const RECORDS_MAX: usize = 1_024;
 /// Returns the model. `None` if no useful code can be generated.
 pub(crate) fn check(input: &DeriveInput, mistakes: &mut Mistakes) -> Option<Model> {
     match &input.data {
-        Data::Struct(data) => Some(Model::Record(Box::new(record(input, data, mistakes)))),
+        Data::Struct(data) => Some(Model::Record(Box::new(record(input, data, false, mistakes)))),
         Data::Enum(data) => schema(input, data, mistakes).map(Model::Schema),
         Data::Union(data) => {
             mistakes.at(data.union_token, "a union cannot be a record: use a struct");
@@ -48,8 +48,15 @@ pub(crate) fn check(input: &DeriveInput, mistakes: &mut Mistakes) -> Option<Mode
     }
 }
 
-fn record(input: &DeriveInput, data: &DataStruct, mistakes: &mut Mistakes) -> Record {
+/// `follows_generated`: whether the derive has generated the struct that `from` names.
+pub(crate) fn record(
+    input: &DeriveInput,
+    data: &DataStruct,
+    follows_generated: bool,
+    mistakes: &mut Mistakes,
+) -> Record {
     let mut attributes = attr::container(&input.attrs, Position::Record, mistakes);
+    attributes.from.iter_mut().for_each(|from| from.is_generated = follows_generated);
     let runtime = Runtime::new(attributes.runtime.as_ref());
     let version = version::version(&input.ident, &attributes, mistakes);
     let consistency = attributes.consistency.unwrap_or_default();

@@ -100,10 +100,8 @@ impl<'a> History<'a> {
             // Earlier versions would repeat the mistakes of later ones.
             let mut repeated = Mistakes::default();
             let mistakes = if mistakes.count() == 0 { &mut *mistakes } else { &mut repeated };
-            let Some(Model::Record(mut record)) = check::check(&input, mistakes) else { continue };
-            if let Some(previous) = &mut record.version.previous {
-                previous.is_generated = version > self.first;
-            }
+            let Data::Struct(data) = &input.data else { continue };
+            let mut record = Box::new(check::record(&input, data, version > self.first, mistakes));
             let added = self.container.added.iter().filter(|added| added.version.value > version);
             record.added_later = added.flat_map(|added| added.members.clone()).collect();
             if self.is_before_json(version) {

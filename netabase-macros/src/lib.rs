@@ -171,7 +171,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// ```
 ///
 /// In this version, nodes do not support these records together with `ttl`. A `netabase::store::Store` supports them without
-/// merged fields, which also do not work with `from`.
+/// merged fields. A record with merged fields changes with `since` and its kin, not with `from`, and keeps its merged fields.
 ///
 /// # Published records
 ///

@@ -17,6 +17,8 @@ pub(crate) struct VersionNumber {
 pub(crate) struct PreviousStruct {
     pub(crate) word: Ident,
     pub(crate) path: Path,
+    /// Whether the derive has generated that struct.
+    pub(crate) is_generated: bool,
 }
 
 pub(super) fn number(item: &Item, mistakes: &mut Mistakes) -> Option<VersionNumber> {
@@ -50,7 +52,7 @@ pub(super) fn other(item: &Item, mistakes: &mut Mistakes) -> Option<PreviousStru
                     arguments.colon2_token = None;
                 }
             }
-            return Some(PreviousStruct { word, path });
+            return Some(PreviousStruct { word, path, is_generated: false });
         }
         Value::Assigned(other) => {
             let message = format!(

@@ -73,5 +73,5 @@ pub(super) fn version(record: &Ident, attributes: &attr::Container, mistakes: &m
         let previous = from.path.to_token_stream();
         mistakes.at(&into.path, format!("`into` and `from` must name the same struct: write `into = {previous}`"));
     }
-    Version { number, previous: Some(Previous { path: from.path.clone(), written, is_generated: false }) }
+    Version { number, previous: Some(Previous { path: from.path.clone(), written, is_generated: from.is_generated }) }
 }

@@ -39,6 +39,7 @@ pub(super) const VTABLE: RecordVtable = RecordVtable {
         Ok(RecordRows { key: Vec::new(), index_keys: vec![first, second] })
     },
     convert: |_| Err("there is one version".to_owned()),
+    format: || Err("it has no Rust type".to_owned()),
     describe: || Err("not asked for".to_owned()),
     before: None,
     eventual: false,

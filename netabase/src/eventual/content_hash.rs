@@ -1,11 +1,13 @@
 //! A hash of the records alone. Nodes with the same records have the same hash, whatever writes led to them.
 //!
-//! It covers the values as they were written, so it is also the same if the nodes run programs with different versions.
+//! It covers the values as they were written, so it is also the same if the nodes run programs with different versions. Only
+//! the merged fields of a record that a program cannot read are left out.
 
 use bytes::Bytes;
 
 use super::layout;
 use crate::error::{Error, Result};
+use crate::schema::merge;
 use crate::storage::layout::{SPACE_RECORD, split_record_value};
 use crate::storage::{Rows, StoreError, View};
 
@@ -24,6 +26,11 @@ pub(super) fn of(view: &View) -> Result<[u8; 32]> {
         let is_other = |(record_key, _): &(Bytes, Bytes)| record_key[1..] != row_key[1..];
         let record = records.next_if(|record| !record.as_ref().is_ok_and(is_other)).transpose()?;
         let value = match (write.original, record) {
+            (Some(plain), Some((_, record))) if write.generation.is_some() => {
+                let (_, joined) = split_record_value(&record).ok_or_else(damaged)?;
+                let converted = merge::plain(&joined).ok_or_else(damaged)?;
+                [&plain[..], &joined[converted.len()..]].concat().into()
+            }
             (Some(original), _) => original,
             // The round differs between the nodes.
             (None, Some((_, record))) => split_record_value(&record).ok_or_else(damaged)?.1,

@@ -17,8 +17,8 @@ use crate::client_server::message::{
 };
 use crate::client_server::tool_message::ToolRequest;
 use crate::command::{
-    Action, Applied, Batch, Command, Digest, MemberId, Outcome, RangeRead, Read, Refusal, RequestId, Seal, Transaction,
-    Write,
+    Action, Applied, Batch, Command, Conversion, ConvertedValue, Digest, MemberId, Outcome, RangeRead, Read, Refusal,
+    RequestId, Seal, Transaction, Write,
 };
 use crate::consensus::fuzz::log;
 use crate::event::Start;
@@ -178,6 +178,9 @@ fn peer_bytes() -> Vec<Vec<u8>> {
 fn all_commands() -> Vec<Command> {
     let mut commands: Vec<Command> = rounds().concat();
     commands.push(execute(20, 20, Action::Transact(Arc::new(transaction()))));
+    let values = [Ok(value(&note(1, "u", b"y"))), Err("no".to_owned())].map(|new| ConvertedValue::new(b"old", new));
+    let conversion = Conversion { record: record_id::<Note>(), version: 1, now_ms: 7, values: values.into() };
+    commands.push(execute(21, 21, Action::Convert(Arc::new(conversion))));
     commands
 }
 
@@ -234,6 +237,7 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         read(Ask::Recorded { id: RequestId([4; 16]) }),
         Request::Confirm,
         Request::Tool(ToolRequest::History { seen: 1, record: record_id::<Person>(), key: None, limit: 3 }),
+        Request::Tool(ToolRequest::Complete { record: page, values: vec![page_value()] }),
         Request::Submit { commands: commands[..4].to_vec() },
         watch(None, Start::Now),
         watch(Some("city"), Start::Current),

@@ -145,9 +145,9 @@ impl Catalog {
             } else if vtable.retired {
                 "has `consistency = \"eventual\"`, so the nodes cannot agree to retire it: remove its records, then \
                  delete its variant"
-            } else if vtable.versions().skip(1).any(|vtable| vtable.merged.is_some()) {
-                "has an earlier version with `merge`, which cannot be converted: give the new record type another \
-                 `name`, and copy the records"
+            } else if !self.keeps_merged_fields(vtable) {
+                "has other fields with `merge` than an earlier version, or other types in them, which cannot be converted: \
+                 give the new record type another `name`, and copy the records"
             } else {
                 continue;
             };
@@ -161,6 +161,14 @@ impl Catalog {
         Ok((!is_empty).then(|| Catalog {
             inner: Arc::new(Inner { records, descriptor, fingerprint, has_types: self.has_types() }),
         }))
+    }
+
+    /// Contributions have no version, so all versions of a record type must read them alike.
+    #[cfg(feature = "handle")]
+    fn keeps_merged_fields(&self, vtable: &RecordVtable) -> bool {
+        let merged =
+            |known: &RecordVtable| Some(self.descriptor().version(vtable.name, known.version)?.shape.merged_part());
+        vtable.versions().skip(1).all(|known| merged(known) == merged(vtable))
     }
 
     #[cfg(test)]

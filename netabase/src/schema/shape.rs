@@ -99,6 +99,17 @@ impl Shape {
         shape
     }
 
+    /// Returns the shape of the merged fields alone, without their names.
+    #[cfg(feature = "handle")]
+    pub(crate) fn merged_part(&self) -> Shape {
+        let is_merged = |form: &&Form| match form {
+            Form::Type(id) => self.types.get(*id as usize).is_some_and(|it| merge::TYPE_NAMES.contains(&&*it.name)),
+            _ => false,
+        };
+        let merged = self.types.iter().flat_map(|known| known.kind.forms()).filter(is_merged).cloned().collect();
+        Shape { root: Form::Tuple(merged), types: self.types.clone() }.numbered().canonical()
+    }
+
     /// Numbers the types in the order of a walk from the root, and drops those that it does not reach.
     fn numbered(mut self) -> Shape {
         let mut order = Vec::new();

@@ -192,3 +192,50 @@ async fn a_cluster_is_upgraded_node_by_node() -> netabase::Result<()> {
     wait_for_same_records(&db, &after).await;
     cluster.shutdown().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_with_merged_fields_gets_a_new_field() -> netabase::Result<()> {
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(consistency = "eventual")]
+    struct Post {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(merge)]
+        likes: netabase::Counter,
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "post", consistency = "eventual")]
+    struct NewPost {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(since = 2, index)]
+        is_pinned: bool,
+        #[netabase(merge)]
+        likes: netabase::Counter,
+    }
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (dir, key) = (|name: &str| directory.path().join(name), NetworkKey::generate()?);
+    let upgraded = start::<Post>(&dir("upgraded"), &key, None).await?;
+    upgraded.put_record(Post { id: 1, likes: 1.into() }).await?;
+    upgraded.shutdown().await?;
+    let upgraded = start::<NewPost>(&dir("upgraded"), &key, None).await?;
+    upgraded.update_record::<NewPost>(1, |post| post.likes.add(10)).await?;
+
+    // No plain field has changed, so the old program still reads the record, and adds to it.
+    let old = start::<Post>(&dir("old"), &key, Some(&address(&upgraded)?)).await?;
+    wait_for_same_records(&upgraded, &old).await;
+    old.update_record::<Post>(1, |post| post.likes.add(100)).await?;
+    wait_for_same_records(&upgraded, &old).await;
+    let post = |is_pinned| NewPost { id: 1, is_pinned, likes: 111.into() };
+    assert_eq!(upgraded.query(NewPost::by_is_pinned(false)).await?, [post(false)]);
+
+    upgraded.update_record::<NewPost>(1, |post| post.is_pinned = true).await?;
+    wait_until(|| async { old.status().await.is_ok_and(|status| status.unread_records == 1) }).await;
+    old.shutdown().await?;
+    let old = start::<NewPost>(&dir("old"), &key, None).await?;
+    assert_eq!(old.query(NewPost::by_is_pinned(true)).await?, [post(true)]);
+    old.shutdown().await?;
+    upgraded.shutdown().await
+}

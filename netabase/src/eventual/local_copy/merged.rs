@@ -96,11 +96,14 @@ impl Batch<'_> {
         if outcome.is_err() {
             return Ok(outcome);
         }
-        let mut effect = Effect { changes, original: None };
+        // Other nodes get the plain fields in the version in which they were written.
+        let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
+        let mut effect = Effect::of_plain(changes, &plain);
         // First the contribution: other nodes then show a new record with its merged fields.
         if let Some(own) = own {
             let content = Content::Contribution(Contribution { generation, changes: own });
-            self.store_own(record, key.clone(), HybridTime::default(), content, std::mem::take(&mut effect))?;
+            let effect = Effect { changes: std::mem::take(&mut effect.changes), original: None };
+            self.store_own(record, key.clone(), HybridTime::default(), content, effect)?;
         }
         if !keeps_plain {
             self.store_own(record, key, time, Content::PlainFields { generation, value: plain }, effect)?;

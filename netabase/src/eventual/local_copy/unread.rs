@@ -19,7 +19,7 @@ use crate::command::{Refusal, Write};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, CurrentWrite, Row};
-use crate::schema::RecordId;
+use crate::schema::{RecordId, merge};
 use crate::storage::{Rows, Scan, View, WriteSet, layout as store_layout};
 
 /// The changes that a write causes in the records that this program shows.
@@ -35,6 +35,13 @@ impl Effect {
     pub(super) fn new(changes: WriteSet, value: Option<&Bytes>) -> Self {
         let stored = changes.change.as_ref().and_then(|change| change.after.as_ref());
         let original = value.filter(|value| stored != Some(value)).cloned();
+        Effect { changes, original }
+    }
+
+    /// The same for the plain fields of a record with merged fields.
+    pub(super) fn of_plain(changes: WriteSet, plain: &Bytes) -> Self {
+        let stored = changes.change.as_ref().and_then(|change| merge::plain(change.after.as_ref()?));
+        let original = (stored.as_ref() != Some(plain)).then(|| plain.clone());
         Effect { changes, original }
     }
 }
@@ -115,9 +122,8 @@ impl Batch<'_> {
             let (changes, outcome) = self.write_rules.apply(rows, self.versions, &write, self.next_round())?;
             let is_stored = outcome.is_ok() && changes.change.as_ref().is_some_and(|change| change.key == *key);
             match content {
-                Content::Record(value) if is_stored => return Ok(Effect::new(changes, Some(value))),
-                // The stored record contains the plain fields as they were written.
-                _ if is_stored => return Ok(Effect { changes, original: None }),
+                Content::PlainFields { value, .. } if is_stored => return Ok(Effect::of_plain(changes, value)),
+                _ if is_stored => return Ok(Effect::new(changes, content.value())),
                 _ => {}
             }
         }

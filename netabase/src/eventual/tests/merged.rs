@@ -243,7 +243,7 @@ fn rows_for_other_merged_fields_are_passed_on_and_can_be_replaced() -> Result<()
 
 /// Contributions have no version, so a new program could not read those of an old one.
 #[test]
-fn a_record_with_merged_fields_has_no_later_version() -> Result<()> {
+fn a_later_version_has_the_same_merged_fields() -> Result<()> {
     #[derive(Clone, Debug, Serialize, Deserialize, crate::NetabaseSchema)]
     #[netabase(crate = "crate", name = "post", version = 2, from = Post, consistency = "eventual")]
     struct PlainPost {
