@@ -38,9 +38,10 @@ impl ClientRequestHandler {
             let is_eventual = |write: &Write| self.catalog.record(write.record()).is_some_and(|known| known.eventual);
             let name = CommandKey::of(&command).filter(|_| !command.writes().iter().any(is_eventual));
             let name = name.ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
-            let authorized = match &client.access {
-                Access::Unlimited => Ok(encoded),
-                limited => self.authorize(limited, command)?.map(|command| command.encode()),
+            let authorized = match (command.writes().iter().find_map(|write| self.unread(write)), &client.access) {
+                (Some(refusal), _) => Err(refusal),
+                (None, Access::Unlimited) => Ok(encoded),
+                (None, limited) => self.authorize(limited, command)?.map(|command| command.encode()),
             };
             if authorized.as_ref().is_ok_and(|command| single_command_body_bytes(command.as_bytes().len()) > bytes_max)
             {

@@ -87,6 +87,10 @@ impl ClientRequestHandler {
         };
         for write in transaction.writes.iter().skip(known) {
             run.add_bytes(write.payload_bytes(), entry_bytes_max(self.record_bytes_max))?;
+            if let Some(refusal) = self.unread(write) {
+                run.refusals.push(Some(refusal));
+                continue;
+            }
             let written = run.open_transaction.write(&self.write_rules, &self.catalog, write)?;
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));

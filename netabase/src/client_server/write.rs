@@ -114,6 +114,14 @@ impl ClientRequestHandler {
         Ok(records)
     }
 
+    /// Refuses a value in JSON whose keys are forged, or of which the program of this member would lose a part.
+    pub(super) fn unread(&self, write: &Write) -> Option<Refusal> {
+        let (Write::Put { record, value } | Write::Insert { record, value }) = write else { return None };
+        let vtable = self.catalog.record(*record)?;
+        let reason = vtable.check_foreign(vtable.plain(value)).err()?;
+        Some(Refusal::undecodable(*record, format!("update the nodes first, which do not read it whole: {reason}")))
+    }
+
     async fn make_write(
         &self,
         access: &Access,
@@ -121,6 +129,9 @@ impl ClientRequestHandler {
         replaces: Option<ValueHash>,
         write: Write,
     ) -> WriteResult {
+        if let Some(refusal) = self.unread(&write) {
+            return Err(refusal.into_error(&self.catalog).into());
+        }
         if !access.is_unlimited() {
             let before = self.current_value(records, &write)?;
             if !access.may_write(write.record(), before.as_deref(), write.value()) {

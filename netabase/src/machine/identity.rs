@@ -17,7 +17,7 @@ pub(crate) type Consistencies = SortedMap<RecordId, bool>;
 pub(super) fn check_names(
     rows: &dyn Rows,
     catalog: &Catalog,
-    (stored, versions): (&Descriptor, &Versions),
+    (stored, versions, last_program): (&Descriptor, &Versions, &Consistencies),
     round_source: RoundSource,
 ) -> Result<(), Error> {
     let is_known = |name: &str| stored.records().iter().any(|known| known.name == name);
@@ -31,7 +31,10 @@ pub(super) fn check_names(
         // The records of a node may also be in its log, or on other nodes.
         let is_used =
             versions.get(record).is_some() && (round_source == RoundSource::Node || has_records(rows, record)?);
-        if !is_used || catalog.record(record).is_some() {
+        // A `Store` keeps the versions of a type that its programs have dropped long ago.
+        let was_dropped =
+            round_source == RoundSource::Standalone && !last_program.is_empty() && !last_program.contains_key(&record);
+        if !is_used || was_dropped || catalog.record(record).is_some() {
             continue;
         }
         let otherwise = match round_source {
@@ -56,7 +59,7 @@ pub(crate) fn has_records(rows: &dyn Rows, record: RecordId) -> Result<bool, Err
     Ok(rows.scan_prefix(&layout::record_prefix(record))?.next().transpose()?.is_some())
 }
 
-/// Returns the consistencies of the last program that opened this store of a node, or those of the cluster of a client's copy.
+/// Returns the consistencies of the last program that opened this store, or those of the cluster of a client's copy.
 /// Empty if an earlier release wrote the store, and after a restore.
 pub(crate) fn stored_consistencies(store: &Store) -> Result<Consistencies, Error> {
     let Some(row) = store.meta(layout::META_CONSISTENCY)? else { return Ok(Consistencies::new()) };

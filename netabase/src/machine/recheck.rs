@@ -51,10 +51,10 @@ pub(super) fn check_records(
 /// Identifies this build of the program and its types. `None` if there is no file to tell builds apart, as in a browser.
 fn build_id(catalog: &Catalog) -> Option<Bytes> {
     let file = std::env::current_exe().and_then(std::fs::metadata).ok()?;
-    let times = [file.modified(), file.created()].map(|time| time.ok()?.duration_since(UNIX_EPOCH).ok());
+    let modified = file.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
     let versions = catalog.records().flat_map(|(_, vtable)| vtable.versions());
     let types: Vec<_> = versions.filter_map(RecordVtable::untraced_type).collect();
-    Some(Bytes::copy_from_slice(blake3::hash(format!("{} {times:?} {types:?}", file.len()).as_bytes()).as_bytes()))
+    Some(Bytes::copy_from_slice(blake3::hash(format!("{} {modified:?} {types:?}", file.len()).as_bytes()).as_bytes()))
 }
 
 /// Iterates over the keys and values of a record type. Leaves damaged rows to `verify`.

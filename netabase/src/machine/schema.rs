@@ -75,12 +75,16 @@ pub(crate) fn bind_schema(
     };
     let mut versions = Versions::load(&store.view())?;
     // A tool has only the schema that it found in the data.
-    let has_consistencies = round_source == RoundSource::Node && catalog.has_types();
-    if has_consistencies && let Some(vtable) = with_other_consistency(catalog, &stored_consistencies(store)?) {
+    let has_consistencies = round_source != RoundSource::Eventual && catalog.has_types();
+    let last_program = stored_consistencies(store)?;
+    if has_consistencies
+        && round_source == RoundSource::Node
+        && let Some(vtable) = with_other_consistency(catalog, &last_program)
+    {
         return Err(other_consistency(vtable));
     }
     if let Some(stored) = &stored {
-        check_names(&store.view(), catalog, (stored, &versions), round_source)?;
+        check_names(&store.view(), catalog, (stored, &versions, &last_program), round_source)?;
     }
     if versions.is_empty() && store.applied() == 0 {
         let founded = Versions::founded(founding);
@@ -102,7 +106,7 @@ pub(crate) fn bind_schema(
     if stored.as_ref() != Some(&in_use) {
         store.set_meta(layout::META_DESCRIPTOR, encoded(&in_use)?.into())?;
     }
-    if has_consistencies && stored_consistencies(store)? != consistencies(catalog) {
+    if has_consistencies && last_program != consistencies(catalog) {
         store.set_meta(layout::META_CONSISTENCY, encoded(&consistencies(catalog))?.into())?;
     }
     Ok(versions)

@@ -146,7 +146,8 @@ impl NodeParts {
             inquiry: Inquiry {
                 incarnation,
                 founders: self.bootstrap_options.founders.clone(),
-                schema: self.catalog.summary(),
+                // The greetings compare the exact hashes.
+                schema: self.catalog.summary().without_exact(),
                 record_bytes_max: self.limits.record_bytes() as u64,
             },
             answers: SortedMap::new(),

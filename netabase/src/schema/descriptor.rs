@@ -43,6 +43,8 @@ pub(crate) struct VersionDescriptor {
     /// The hash by which all releases know this version. For a few types it covers less than
     /// [`exact_fingerprint`](Self::exact_fingerprint): see `shape::Mode::Released`.
     pub(crate) fingerprint: Fingerprint,
+    /// `false` if one of those releases has written this descriptor, so that its shape may be incomplete.
+    pub(super) is_exact: bool,
     pub(crate) encoding: Encoding,
     pub(crate) key_fields: Vec<String>,
     pub(crate) key: KeyForm,
@@ -67,7 +69,8 @@ impl VersionDescriptor {
         indexes: Vec<IndexDescriptor>,
     ) -> Self {
         let (fingerprint, encoding) = (Fingerprint([0; 32]), Encoding::Bincode);
-        let version = VersionDescriptor { version, fingerprint, encoding, key_fields, key, shape, indexes };
+        let version =
+            VersionDescriptor { version, fingerprint, is_exact: true, encoding, key_fields, key, shape, indexes };
         VersionDescriptor { fingerprint: version.exact_fingerprint(), ..version }
     }
 
@@ -87,14 +90,20 @@ impl VersionDescriptor {
     }
 
     fn is_same(&self, other: &VersionDescriptor) -> bool {
-        let both = |version: &VersionDescriptor| (version.fingerprint, version.exact_fingerprint());
+        let both =
+            |version: &VersionDescriptor| (version.fingerprint, version.is_exact.then(|| version.exact_fingerprint()));
         are_same(both(self), both(other))
     }
 }
 
 /// Compares two versions, each with its fingerprint and its exact one. An earlier release has only the first of them.
-pub(super) fn are_same<H: PartialEq>((ours, our_exact): (H, H), (theirs, their_exact): (H, H)) -> bool {
-    our_exact == their_exact || (ours == theirs && (ours == our_exact || theirs == their_exact))
+pub(super) fn are_same<H: PartialEq>(ours: (H, Option<H>), theirs: (H, Option<H>)) -> bool {
+    match (ours, theirs) {
+        ((_, Some(ours)), (_, Some(theirs))) => ours == theirs,
+        ((released, None), (other, exact)) | ((other, exact), (released, None)) => {
+            released == other || Some(released) == exact
+        }
+    }
 }
 
 impl RecordDescriptor {
@@ -122,7 +131,7 @@ impl Descriptor {
     /// Whether an earlier release has stored a shape of this version that shows less. The two must have passed `check`.
     pub(crate) fn shows_more(&self, stored: &Descriptor, record: &str, version: u8) -> bool {
         let both = self.version(record, version).zip(stored.version(record, version));
-        both.is_some_and(|(ours, stored)| stored.exact_fingerprint() != ours.exact_fingerprint())
+        both.is_some_and(|(ours, stored)| !stored.is_exact && stored.exact_fingerprint() != ours.exact_fingerprint())
     }
 
     /// Keeps the record types that are in use, with their versions up to the active one.

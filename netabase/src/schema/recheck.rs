@@ -4,18 +4,16 @@ use std::any::TypeId;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::Value;
 
 use super::merge;
 use super::outline::place;
 use super::record::RecordVtable;
-use super::value::{Encoding, json};
+use super::value::Encoding;
 
 impl RecordVtable {
-    /// Returns the Rust type of this version if a part of it may change without a change of the shape, and no later version
-    /// declares such a change.
+    /// Returns the Rust type of this version if a part of it may change without a change of the shape.
     pub(crate) fn untraced_type(&self) -> Option<TypeId> {
-        let format = (self.format)().ok().filter(|format| !format.has_untraced_change)?;
+        let format = (self.format)().ok()?;
         format.shape.untraced().map(|_| format.id)
     }
 
@@ -37,25 +35,26 @@ impl RecordVtable {
         (self.format)().ok().filter(|_| self.merged.is_none())?.sample.clone().map(Bytes::from)
     }
 
-    /// Fails if this program does not read everything that a value of this version contains.
+    /// Fails if this program does not read everything that a stored value of this version contains.
     pub(crate) fn check_is_read_whole(&self, value: &[u8]) -> Result<(), String> {
-        if (self.format)()?.encoding == Encoding::Bincode {
-            return (self.rows)(value).map(drop);
-        }
-        let again = (self.convert)(value)?;
-        if again == value {
-            return Ok(());
-        }
-        let parse = |value| serde_json::from_slice::<Value>(self.payload(value)?).map_err(|error| error.to_string());
-        let (before, after) = (parse(value)?, parse(&again)?);
-        json::first_loss(&before, &after).map_or(Ok(()), |path| Err(format!("{} is lost or changed", place(&path))))
+        (self.format)()?.check_is_read_whole(self.plain(value))
+    }
+
+    /// The same for the plain fields of a value of any version, if another program has written them in JSON. The write rules
+    /// take the keys of such a value without a look at its text.
+    #[cfg(feature = "handle")]
+    pub(crate) fn check_foreign(&self, plain: &[u8]) -> Result<(), String> {
+        let format = plain.first().and_then(|version| (self.at(*version)?.format)().ok());
+        format.filter(|format| format.encoding == Encoding::Json).map_or(Ok(()), |it| it.check_is_read_whole(plain))
     }
 
     /// Returns the field that differs if a value of an earlier version is converted twice.
     pub(crate) fn unrepeatable_field(&self, value: &[u8]) -> Option<String> {
         let format = (self.format)().ok()?;
-        let convert =
-            || format.outline_of(self.payload(&(self.convert)(value).ok()?).ok()?).ok().map(|(outline, _)| outline);
+        let convert = || {
+            let converted = (self.convert)(value).ok()?;
+            Some(format.outline_of(format.split(self.plain(&converted)).ok()?.1).ok()?.0)
+        };
         let first = convert()?;
         if cfg!(not(target_family = "wasm")) {
             // The value may come from a clock that counts milliseconds.
@@ -64,9 +63,8 @@ impl RecordVtable {
         Some(place(&first.difference(convert()?)?))
     }
 
-    /// Returns the encoded record without its keys and its merged fields.
-    fn payload<'v>(&self, value: &'v [u8]) -> Result<&'v [u8], String> {
-        let plain = self.merged.and_then(|_| merge::split(value)).map_or(value, |(plain, _)| plain);
-        Ok((self.format)()?.split(plain)?.1)
+    /// Returns a stored value without its merged fields.
+    pub(crate) fn plain<'v>(&self, value: &'v [u8]) -> &'v [u8] {
+        self.merged.and_then(|_| merge::split(value)).map_or(value, |(plain, _)| plain)
     }
 }

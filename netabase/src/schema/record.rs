@@ -266,11 +266,7 @@ pub const fn retired(vtable: RecordVtable) -> RecordVtable {
 fn rows<R: Record>(value: &[u8]) -> Result<RecordRows, String> {
     let format = R::__format()?;
     if format.encoding == Encoding::Json && is_version(value, format.version) {
-        let keys = format.split(value)?.0.ok_or("the value has no keys")?;
-        // Each device decides for itself which eventual records it can show.
-        if !R::__VTABLE.eventual {
-            return Ok(keys);
-        }
+        return format.split(value)?.0.ok_or_else(|| "the value has no keys".to_owned());
     }
     catch_panic(value, |value| Ok(R::__decode(value)?.rows()))
 }

@@ -11,7 +11,7 @@ use super::descriptor::{Descriptor, RecordDescriptor, are_same};
 use crate::collections::SortedMap;
 
 /// In the place of this version, which no record type has, stand the exact hashes that differ from the others, such as
-/// `1:0123456789ab 2:…`. The releases up to ad177f5b ignore a version that they lack.
+/// `1:0123456789ab 2:…`. The releases up to ad177f5b send no such entry, and ignore it except while they found a cluster.
 const EXACT: u8 = 0;
 
 /// The versions of each record type, by name, with a short hash of each version.
@@ -36,7 +36,8 @@ impl Summary {
                 let exact = known.exact_fingerprint();
                 (exact != known.fingerprint).then(|| format!("{}:{}", known.version, exact.short()))
             });
-            let exact = Some((EXACT, exact.collect::<Vec<_>>().join(" "))).filter(|(_, exact)| !exact.is_empty());
+            let exact = Some((EXACT, exact.collect::<Vec<_>>().join(" ")))
+                .filter(|_| record.versions.iter().all(|known| known.is_exact));
             (record.name.clone(), hashes.chain(exact).collect())
         };
         Summary(descriptor.records().iter().map(record).collect())
@@ -48,8 +49,9 @@ impl Summary {
             let theirs = theirs.0.get(name)?;
             versions(ours).find_map(|version| {
                 let (ours, theirs) = (hashes(ours, version)?, hashes(theirs, version)?);
-                let show = |hash: &str| format!("`{name}` version {version} ({hash})");
-                (!are_same(ours, theirs)).then(|| (show(ours.1), show(theirs.1)))
+                let show =
+                    |(hash, exact): Hashes<'_>| format!("`{name}` version {version} ({})", exact.unwrap_or(hash));
+                (!are_same(ours, theirs)).then(|| (show(ours), show(theirs)))
             })
         })
     }
@@ -60,14 +62,28 @@ impl Summary {
         let show = |name: &str, known: Option<&SortedMap<u8, String>>| match known {
             None => format!("no `{name}`"),
             Some(known) => {
-                let show = |version| Some(format!("{version} ({})", hashes(known, version)?.1));
+                let show = |version| Some(format!("{version} ({})", known.get(&version)?));
                 let versions: Vec<_> = versions(known).filter_map(show).collect();
                 format!("`{name}` version {}", versions.join(", "))
             }
         };
+        let both = |name: &String| (show(name, self.0.get(name)), show(name, theirs.0.get(name)));
         let names = self.0.keys().chain(theirs.0.keys());
-        let name = names.filter(|name| self.0.get(*name) != theirs.0.get(*name)).min()?;
-        Some((show(name, self.0.get(name)), show(name, theirs.0.get(name))))
+        let name = names.filter(|name| matches!(both(name), (ours, theirs) if ours != theirs)).min();
+        name.map(both).or_else(|| self.difference(theirs))
+    }
+
+    /// Returns the summary that a release up to ad177f5b has for the same record types.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn without_exact(&self) -> Summary {
+        let hashes = |known: &SortedMap<u8, String>| {
+            known
+                .iter()
+                .filter(|(version, _)| **version != EXACT)
+                .map(|(version, hash)| (*version, hash.clone()))
+                .collect()
+        };
+        Summary(self.0.iter().map(|(name, known)| (name.clone(), hashes(known))).collect())
     }
 
     /// Returns the first stored version that `theirs` does not support, and the versions that it does support. `stored`
@@ -107,9 +123,31 @@ fn versions(known: &SortedMap<u8, String>) -> impl Iterator<Item = u8> + '_ {
     known.keys().copied().filter(|version| *version != EXACT)
 }
 
-/// Returns the hash of a version, and its exact one.
-fn hashes(known: &SortedMap<u8, String>, version: u8) -> Option<(&str, &str)> {
-    let (hash, label) = (known.get(&version)?, format!("{version}:"));
-    let exact = known.get(&EXACT).and_then(|all| all.split(' ').find_map(|entry| entry.strip_prefix(&label)));
-    Some((hash, exact.unwrap_or(hash)))
+/// The hash of a version, and its exact one if the program has sent that.
+type Hashes<'s> = (&'s str, Option<&'s str>);
+
+fn hashes(known: &SortedMap<u8, String>, version: u8) -> Option<Hashes<'_>> {
+    let (hash, label) = (known.get(&version)?.as_str(), format!("{version}:"));
+    let exact =
+        known.get(&EXACT).map(|all| all.split(' ').find_map(|entry| entry.strip_prefix(&label)).unwrap_or(hash));
+    Some((hash, exact))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Summary;
+
+    #[test]
+    fn exact_hashes_are_compared_if_both_programs_have_them() {
+        let released = Summary::from_versions(&[("sale", 1, "aa")]);
+        let [one, other] =
+            ["1:bb", "1:cc"].map(|exact| Summary::from_versions(&[("sale", 0, exact), ("sale", 1, "aa")]));
+        let later = Summary::from_versions(&[("sale", 0, "1:bb 2:ee"), ("sale", 1, "aa"), ("sale", 2, "dd")]);
+        for theirs in [&released, &one, &later] {
+            assert_eq!((one.difference(theirs), theirs.difference(&one)), (None, None));
+        }
+        let shown = ("`sale` version 1 (bb)".to_owned(), "`sale` version 1 (cc)".to_owned());
+        assert_eq!(one.difference(&other), Some(shown));
+        assert!(one.difference(&Summary::from_versions(&[("sale", 0, ""), ("sale", 1, "aa")])).is_some());
+    }
 }

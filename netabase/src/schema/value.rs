@@ -12,6 +12,7 @@ mod adjust;
 mod fits;
 mod format;
 pub(super) mod json;
+mod loss;
 mod refusal;
 mod serde_code;
 
@@ -20,6 +21,8 @@ pub(super) use self::serde_code::AnyRecord;
 pub use self::serde_code::{Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
 use super::record::{Record, RecordRows, unknown_version};
 use crate::error::Error;
+
+const OTHER_KEYS: &str = "its key or an indexed field differs from what it is stored under";
 
 /// Returns the stored value of a record, for the generated `__encode`.
 #[doc(hidden)]
@@ -35,7 +38,7 @@ pub fn decode<R: Record>(value: &[u8]) -> Result<R, Error> {
         let (keys, payload) = format.split(value)?;
         let record = (R::__reader().read)(format, payload)?;
         if keys.is_some_and(|keys| keys != record.rows()) {
-            return Err("its key or an indexed field differs from what it was stored under".to_owned());
+            return Err(OTHER_KEYS.to_owned());
         }
         Ok(record)
     };

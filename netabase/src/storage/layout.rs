@@ -53,7 +53,7 @@ pub(crate) const META_ROUND_SOURCE: &str = "keeper";
 pub(crate) const META_DESCRIPTOR: &str = "descriptor";
 /// A hash of the last build of the program that has read all records whose shape has untraced parts.
 pub(crate) const META_CHECKED_BUILD: &str = "checked build";
-/// codec(whether each record type is eventually consistent), in the replicated store of a node and the copy of a client.
+/// codec(whether each record type is eventually consistent), in the replicated store of a node, a `Store`, and the copy of a client.
 pub(crate) const META_CONSISTENCY: &str = "consistency";
 
 const ROUND_BYTES: usize = 8;

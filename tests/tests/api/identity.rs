@@ -230,7 +230,7 @@ async fn a_device_takes_no_records_from_one_with_a_changed_struct() -> netabase:
     second.shutdown().await?;
 
     // The same peer returns with another program, pushes a write, and is asked for it.
-    let identity = netabase::Identity::load_or_create(&dir("second"))?;
+    let identity = netabase::Identity::load_or_create(dir("second"))?;
     let start = Netabase::<Swapped>::start().data_dir(dir("changed")).identity(identity);
     let changed = start.private_network(key.clone()).peers(address.clone()).await?;
     let mut changed_events = changed.events();

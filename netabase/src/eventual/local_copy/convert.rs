@@ -32,6 +32,14 @@ impl LocalCopy {
             self.catalog.newest().into_iter().map(|(record, version)| (record, (version, version))).collect();
         let mut changed: HashSet<RecordId> = before.keys().chain(newest.keys()).copied().collect();
         changed.retain(|record| before.get(record) != newest.get(record));
+        // The program may have got the variant or the field that it lacked, without a new version.
+        for (record, vtable) in self.catalog.records() {
+            let has_untraced = vtable.versions().any(|known| known.untraced_type().is_some());
+            let unread = self.store.view().get(&layout::unread_key(record))?;
+            if has_untraced && unread.is_some_and(|row| layout::split_number_value(&row) != Some(0)) {
+                changed.insert(record);
+            }
+        }
         let version = |of: Option<&(u8, u8)>| of.map(|(_, newest)| *newest);
         if changed.iter().any(|record| version(newest.get(record)) < version(before.get(record))) {
             // The stored changes have values that this program cannot read, so no watch may continue there.

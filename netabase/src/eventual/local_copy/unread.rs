@@ -111,6 +111,7 @@ impl Batch<'_> {
         content: &Content,
     ) -> Result<Effect> {
         let value = match (content, self.merged_fields(record)) {
+            _ if self.needs_other_program(record, content.value()) => None,
             (Content::Record(value), None) => Some(value.clone()),
             (Content::PlainFields { generation, value }, Some(fields)) => {
                 join(fields, value, &mut self.contributions(record, key, *generation)?).ok()
@@ -147,17 +148,22 @@ impl Batch<'_> {
                 "a newer program stored this record in version {theirs}, and this one reads version {ours}: update \
                  this program first"
             )
+        } else if self.catalog.record(record)?.at(*theirs).is_some() {
+            "another program stored this record with a variant or a field that this one lacks: update this program first".to_owned()
         } else {
             format!("an old program stored this record in version {theirs}, which this program can no longer read")
         };
         Some(Refusal::undecodable(record, reason))
     }
 
-    /// Whether this program does not know the record type or the version of a value.
+    /// Whether this program does not know the record type or the version of a value, or would lose a part of it.
     pub(super) fn needs_other_program(&self, record: RecordId, value: Option<&Bytes>) -> bool {
         let known = self.catalog.record(record);
-        let is_unknown =
-            |value: &Bytes| known.is_none_or(|known| value.first().is_some_and(|version| known.at(*version).is_none()));
+        let is_unknown = |value: &Bytes| {
+            known.is_none_or(|known| {
+                value.first().is_some_and(|version| known.at(*version).is_none()) || known.check_foreign(value).is_err()
+            })
+        };
         value.is_some_and(is_unknown)
     }
 

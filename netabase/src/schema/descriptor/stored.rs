@@ -28,6 +28,7 @@ pub(super) struct StoredVersion {
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Extension {
+    is_exact: bool,
     /// The forms of the key and of each index, if any of them has a spelling.
     spelled: Vec<KeyForm>,
     /// The root of a version in JSON. The shape has an unknown leaf instead, so that no earlier release reads it as bincode.
@@ -61,27 +62,28 @@ impl StoredVersion {
 
 impl From<VersionDescriptor> for StoredVersion {
     fn from(descriptor: VersionDescriptor) -> Self {
-        let VersionDescriptor { version, fingerprint, encoding, key_fields, key, mut shape, indexes } = descriptor;
+        let VersionDescriptor { version, fingerprint, is_exact, encoding, key_fields, key, mut shape, indexes } =
+            descriptor;
         let json_root = (encoding == Encoding::Json).then(|| replace(&mut shape.root, Form::Leaf("JSON".to_owned())));
         let mut stored = StoredVersion { version, fingerprint, key_fields, key, shape, indexes };
         let mut spelled: Vec<_> = stored.key_forms().map(|form| replace(form, form.bare())).collect();
         if stored.key_forms().zip(&spelled).all(|(bare, spelled)| bare == spelled) {
             spelled.clear();
         }
-        Extension { spelled, json_root }.add_to(&mut stored.shape);
+        Extension { is_exact, spelled, json_root }.add_to(&mut stored.shape);
         stored
     }
 }
 
 impl From<StoredVersion> for VersionDescriptor {
     fn from(mut stored: StoredVersion) -> Self {
-        let Extension { spelled, json_root } = Extension::take_from(&mut stored.shape);
+        let Extension { is_exact, spelled, json_root } = Extension::take_from(&mut stored.shape);
         for (form, spelled) in stored.key_forms().zip(spelled) {
             *form = spelled;
         }
         let StoredVersion { version, fingerprint, key_fields, key, mut shape, indexes } = stored;
         let encoding = if json_root.is_some() { Encoding::Json } else { Encoding::Bincode };
         shape.root = json_root.unwrap_or(shape.root);
-        VersionDescriptor { version, fingerprint, encoding, key_fields, key, shape, indexes }
+        VersionDescriptor { version, fingerprint, is_exact, encoding, key_fields, key, shape, indexes }
     }
 }

@@ -71,7 +71,7 @@ fn everything() -> impl Strategy<Value = Everything> {
         })
 }
 
-fn shape_of<T: DeserializeOwned>() -> Shape {
+pub(super) fn shape_of<T: DeserializeOwned>() -> Shape {
     shape::trace(shape::Mode::Bincode, &|tracer, _| T::deserialize(tracer).is_ok()).expect("it is traced").shape
 }
 
@@ -109,6 +109,18 @@ proptest! {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_record_in_json_is_shown_and_written_again(value in everything(), damage: (usize, u8)) {
+        let value = Everything { floats: (0.5, -0.25), by_pair: BTreeMap::new(), ..value };
+        let shape = shape::trace(shape::Mode::Json(&[]), &|tracer, _| Everything::deserialize(tracer).is_ok());
+        let (shape, mut stored) = (shape.expect("it is traced").shape, serde_json::to_vec(&value).expect("it is JSON"));
+        let written = text::write(&shape, &text::read(&shape, &stored).expect("it is readable")).expect("it is valid");
+        prop_assert_eq!(serde_json::from_str::<Everything>(&written).ok(), serde_json::from_slice(&stored).ok());
+        let at = damage.0 % stored.len();
+        stored[at] = damage.1;
+        let _ = text::read(&shape, &stored);
     }
 
     #[test]

@@ -42,16 +42,19 @@ impl Names {
         self.answers.push((member, own_name));
     }
 
+    /// Returns the names of each member, and its own one if the visitor has told it.
+    pub(super) fn groups(&self) -> impl Iterator<Item = (&'static [&'static str], Option<&'static str>)> {
+        let mut rest = self.listed;
+        self.answers.chunk_by(|(one, _), (next, _)| one.is_some() && one == next).map(move |answers| {
+            let names = rest.split_off(..answers.len()).expect("each answer has a name");
+            (names, answers.iter().find_map(|(_, own_name)| *own_name))
+        })
+    }
+
     /// Returns one name for each member. Among aliases, prefers the one for which `is_written` holds.
     pub(super) fn members(&self, is_written: &dyn Fn(&str) -> bool) -> Vec<&'static str> {
-        let answers: Vec<_> = self.listed.iter().zip(&self.answers).collect();
-        let members = answers.chunk_by(|(_, (one, _)), (_, (next, _))| one.is_some() && one == next);
-        let name = |aliases: &[(&&'static str, &(Member, Option<&'static str>))]| {
-            let told = aliases.iter().find_map(|(_, (_, own_name))| *own_name);
-            let written = || aliases.iter().map(|(name, _)| **name).find(|name| aliases.len() > 1 && is_written(name));
-            told.or_else(written).unwrap_or(aliases[0].0)
-        };
-        members.map(name).collect()
+        let written = |names: &[&'static str]| names.iter().copied().find(|name| names.len() > 1 && is_written(name));
+        self.groups().map(|(names, own_name)| own_name.or_else(|| written(names)).unwrap_or(names[0])).collect()
     }
 }
 

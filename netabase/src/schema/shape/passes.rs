@@ -1,7 +1,9 @@
 //! Runs the passes of a trace until they have reached every part of the type.
 
 use std::cell::RefCell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::names::Names;
 use super::tracer::Tracer;
 use super::walk::{Mode, PassResult, TypeWalk, ValuePath};
 use super::{Form, IDENTIFIER, Kind, Shape, UNTRACED};
@@ -14,6 +16,8 @@ pub(crate) struct Traced {
     pub(crate) shape: Shape,
     /// Values that together have every variant. There are none if a field rejects every sample, and in `Mode::Released`.
     pub(crate) samples: Vec<Outline>,
+    /// All names of each field that has aliases.
+    pub(crate) field_aliases: Vec<&'static [&'static str]>,
 }
 
 /// Traces the type that `sample` reads. Returns `None` if `Mode::Released` refuses the type, or if it is too large.
@@ -33,7 +37,10 @@ pub(crate) fn trace(mode: Mode, sample: &Sample<'_>) -> Option<Traced> {
             samples.iter().any(|sample| sample.find(&is_it).is_some())
         });
     }
-    Some(Traced { shape: without_identifiers(walk.into_inner().finish(root)).numbered(), samples })
+    let walk = walk.into_inner();
+    let names = walk.field_names.values().flat_map(Names::groups).map(|(names, _)| names);
+    let field_aliases = names.filter(|names| names.len() > 1).collect();
+    Some(Traced { shape: without_identifiers(walk.finish(root)).numbered(), samples, field_aliases })
 }
 
 /// Reads a value from the tracer, adds its outline to the list, and returns whether there was a value.
@@ -45,7 +52,11 @@ fn run(walk: &RefCell<TypeWalk>, root: &mut Form, read: &mut dyn FnMut(Tracer<'_
         walk.borrow_mut().begin_pass();
         let (path, mut seen) = (ValuePath::root(), Form::Unseen);
         let attempt = walk.borrow().attempt(&path, 0);
-        let has_value = read(Tracer { walk, path: path.clone(), attempt, depth: 0, is_json, form: Some(&mut seen) });
+        let tracer = Tracer { walk, path: path.clone(), attempt, depth: 0, is_json, form: Some(&mut seen) };
+        let Ok(has_value) = catch_unwind(AssertUnwindSafe(|| read(tracer))) else {
+            walk.borrow_mut().avoid_last_leaf()?;
+            continue;
+        };
         root.merge(seen);
         let mut walk = walk.borrow_mut();
         if !has_value {

@@ -99,6 +99,9 @@ pub(super) struct TypeWalk {
     pub(super) traced_by_name: HashMap<Owner, usize>,
     /// The variant for which the visitor has taken the name that this pass offers.
     pub(super) offered_variant: Member,
+    /// The last primitive that has got a sample, and those whose sample has caused a panic.
+    last_leaf: Option<ValuePath>,
+    panicked: HashSet<ValuePath>,
 }
 
 impl TypeWalk {
@@ -117,6 +120,8 @@ impl TypeWalk {
             field_names: HashMap::new(),
             traced_by_name: HashMap::new(),
             offered_variant: None,
+            last_leaf: None,
+            panicked: HashSet::new(),
         }
     }
 
@@ -126,6 +131,20 @@ impl TypeWalk {
         self.tracing.clear();
         self.sampling.clear();
         self.progress = false;
+    }
+
+    /// Fails if a sample for this primitive has caused a panic.
+    pub(super) fn begin_leaf(&mut self, path: &ValuePath) -> Result<(), PassAborted> {
+        if self.panicked.contains(path) {
+            return self.abort(PassResult::DeadEnd);
+        }
+        self.last_leaf = Some(path.clone());
+        Ok(())
+    }
+
+    /// After a panic of a `Deserialize` that trusts its input. Returns `None` if no sample was the cause.
+    pub(super) fn avoid_last_leaf(&mut self) -> Option<()> {
+        self.panicked.insert(self.last_leaf.take()?).then_some(())
     }
 
     /// Ends the pass.

@@ -3,8 +3,9 @@
 //! A variant gets the number under which it is read: serde counts skipped variants when it writes, but not when it reads. The
 //! fields that a later version has added are removed.
 
+use super::{Encoding, ValueFormat};
 use crate::schema::outline::{Outline, WrittenField, WrittenVariant};
-use crate::schema::shape::{Added, Field, Form, Kind, Shape, TypeShape};
+use crate::schema::shape::{Field, Form, Kind, TypeShape};
 
 /// How `Serialize` deviates from the shape, the most telling way first. Some deviations are harmless, such as a field with one
 /// name for writing and another for reading: only reading the value again decides.
@@ -28,15 +29,14 @@ pub(super) enum Deviation {
 pub(super) type Found<'w> = (Deviation, Vec<&'w str>);
 
 /// Adjusts `outline`, and returns its most telling deviation.
-pub(super) fn adjust<'w>(outline: &mut Outline, shape: &'w Shape, added: &'w [Added]) -> Option<Found<'w>> {
-    let mut walk = Walk { types: &shape.types, added, path: Vec::new(), found: None };
-    walk.value(outline, &shape.root);
+pub(super) fn adjust<'w>(outline: &mut Outline, format: &'w ValueFormat) -> Option<Found<'w>> {
+    let mut walk = Walk { format, path: Vec::new(), found: None };
+    walk.value(outline, &format.shape.root);
     walk.found
 }
 
 struct Walk<'w> {
-    types: &'w [TypeShape],
-    added: &'w [Added],
+    format: &'w ValueFormat,
     path: Vec<&'w str>,
     found: Option<Found<'w>>,
 }
@@ -49,7 +49,7 @@ impl<'w> Walk<'w> {
     }
 
     fn value(&mut self, outline: &mut Outline, form: &'w Form) {
-        let known = if let Form::Type(id) = form { self.types.get(*id as usize) } else { None };
+        let known = if let Form::Type(id) = form { self.format.shape.types.get(*id as usize) } else { None };
         match (outline, form, known) {
             (_, form, _) if form.is_self_describing() => self.note(Deviation::NeedsTypes, None),
             (outline, Form::Leaf(name), _) if leaf_name(outline) == Some(name.as_str()) => {}
@@ -112,8 +112,12 @@ impl<'w> Walk<'w> {
     }
 
     fn named_fields(&mut self, written: &mut [WrittenField], fields: &'w [Field]) {
-        let is_written = |field: &Field| written.iter().any(|(name, _)| *name == field.name);
-        if written.len() < fields.len()
+        let are_aliases =
+            |one, other| self.format.field_aliases.iter().any(|all| all.contains(&one) && all.contains(&other));
+        let is_written =
+            |field: &'w Field| written.iter().any(|(name, _)| *name == field.name || are_aliases(*name, &*field.name));
+        // bincode reads by position, so there a field may have one name for writing and another for reading.
+        if (written.len() < fields.len() || self.format.encoding == Encoding::Json)
             && let Some(missing) = fields.iter().find(|field| !is_written(field) && field.form != Form::Unseen)
         {
             self.note(Deviation::NotWritten, Some(&missing.name));
@@ -137,7 +141,7 @@ impl<'w> Walk<'w> {
     }
 
     fn is_added(&self, owner: (&str, Option<&str>), name: &str) -> bool {
-        self.added.iter().any(|added| added.is(owner, name))
+        self.format.added.iter().any(|added| added.is(owner, name))
     }
 }
 

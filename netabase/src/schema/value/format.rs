@@ -45,11 +45,12 @@ pub struct ValueFormat {
     pub(in crate::schema) shape_of_types: Shape,
     pub(in crate::schema) added_later: &'static [&'static str],
     /// Whether a later version has declared a change in a part that the shape does not show.
-    pub(in crate::schema) has_untraced_change: bool,
+    pub(super) has_untraced_change: bool,
     /// A made-up value, if the types accept one.
     pub(in crate::schema) sample: Option<Vec<u8>>,
     pub(super) added: Vec<Added>,
     pub(super) gaps: Vec<Gap>,
+    pub(super) field_aliases: Vec<&'static [&'static str]>,
     read: Read,
 }
 
@@ -104,6 +105,7 @@ impl ValueFormat {
             sample: None,
             added: Vec::new(),
             gaps: Vec::new(),
+            field_aliases: Vec::new(),
             read: serde.read,
         };
         // A type that those releases accept may have stored records, so it stays in bincode.
@@ -111,8 +113,10 @@ impl ValueFormat {
         let is_released = released.as_ref().is_some_and(|shape| !declared.merged.is_empty() || !format.skips(shape));
         format.encoding = declared.encoding.unwrap_or(if is_released { Encoding::Bincode } else { Encoding::Json });
         let mode = if format.encoding == Encoding::Json { Mode::Json(declared.merged) } else { Mode::Bincode };
-        let Traced { shape, mut samples } = serde.trace(mode).ok_or("its types are too many to trace: split it up")?;
-        (format.shape, format.shape_of_types) = (shape.clone(), shape);
+        let Traced { shape, mut samples, field_aliases } = serde
+            .trace(mode)
+            .ok_or("it cannot be traced, since it has too many types or a `Deserialize` panics: split it up")?;
+        (format.shape, format.shape_of_types, format.field_aliases) = (shape.clone(), shape, field_aliases);
         format.released_shape = released.filter(|_| mode == Mode::Bincode);
         format.check_all_fields_are_written(&samples)?;
         if !declared.added_later.is_empty() {
@@ -139,6 +143,12 @@ impl ValueFormat {
                 return Err(format!(
                     "`since` names `{path}`, but the record contains no such variant or field: write serde's names, as \
                      in `State::Refunded`, `Address::zip` or `Payment::Card::code`"
+                ));
+            }
+            if members.iter().any(|member| member.gap.position != members[0].gap.position) {
+                return Err(format!(
+                    "`since` names `{path}`, which two types with that name have in different places: give one of the types \
+                     another name with `#[serde(rename = \"…\")]`"
                 ));
             }
             self.has_untraced_change |= members.is_empty();

@@ -4,8 +4,6 @@
 //! in what that accepts, since the shape does not show the inside of a tagged enum. A *draft* has no keys yet: a tool has
 //! written it, and a program with the Rust type must complete it.
 
-use serde_json::Value;
-
 use crate::schema::codec;
 use crate::schema::outline::place;
 use crate::schema::record::RecordRows;
@@ -51,22 +49,4 @@ fn open_members(text: &[u8]) -> Vec<String> {
         }
     }
     open.into_iter().flatten().collect()
-}
-
-/// Returns the path of the first value in `before` that `after` lacks or has changed. `after` may have more fields.
-pub(in crate::schema) fn first_loss<'v>(before: &'v Value, after: &Value) -> Option<Vec<&'v str>> {
-    match (before, after) {
-        (Value::Object(before), Value::Object(after)) => before.iter().find_map(|(name, value)| {
-            let rest = first_loss(value, after.get(name).unwrap_or(&Value::Null))?;
-            Some([vec![name.as_str()], rest].concat())
-        }),
-        (Value::Array(before), Value::Array(after)) if before.len() == after.len() => {
-            // The elements of a `HashSet` have another order each time.
-            let is_kept = |element| after.iter().any(|other| first_loss(element, other).is_none());
-            before.iter().zip(after).find_map(|(one, other)| first_loss(one, other).filter(|_| !is_kept(one)))
-        }
-        (Value::Array(before), Value::Null) if before.is_empty() => None,
-        (Value::Number(before), Value::Number(after)) if after.is_f64() && before.as_f64() == after.as_f64() => None,
-        _ => (before != after).then(Vec::new),
-    }
 }

@@ -29,7 +29,7 @@ impl ValueFormat {
     /// Returns the stored value.
     pub(super) fn round_trip(&self, outline: &Outline) -> Result<Vec<u8>, Failure<'_>> {
         let mut adjusted = outline.clone();
-        if let Some(found @ (Deviation::AddedLater | Deviation::NotWritten, _)) = self.adjust(&mut adjusted)
+        if let Some(found @ (Deviation::AddedLater | Deviation::NotWritten, _)) = adjust(&mut adjusted, self)
             // In bincode, a field that takes no bytes may be left out. The round trip finds all others.
             && (found.0, self.encoding) != (Deviation::NotWritten, Encoding::Bincode)
         {
@@ -49,14 +49,10 @@ impl ValueFormat {
         }
     }
 
-    fn adjust(&self, outline: &mut Outline) -> Option<Found<'_>> {
-        adjust(outline, &self.shape, &self.added)
-    }
-
     /// Refuses a type in JSON with a field that is never written. In bincode such a type may have records without that field.
     pub(super) fn check_all_fields_are_written(&self, samples: &[Outline]) -> Result<(), String> {
         let samples = samples.iter().filter(|_| self.encoding == Encoding::Json);
-        let mut found = samples.filter_map(|sample| self.adjust(&mut sample.clone()));
+        let mut found = samples.filter_map(|sample| adjust(&mut sample.clone(), self));
         found.find(|(deviation, _)| *deviation == Deviation::NotWritten).map_or(Ok(()), |found| Err(self.cause(&found)))
     }
 
@@ -82,7 +78,7 @@ impl ValueFormat {
             return reason;
         }
         let is_telling = |(deviation, _): &Found<'_>| !is_json || *deviation == Deviation::NotRead;
-        let (place, what) = match (failure, self.adjust(&mut outline).filter(is_telling)) {
+        let (place, what) = match (failure, adjust(&mut outline, self).filter(is_telling)) {
             (Failure::Deviates(found), _) => return self.cause(&found),
             (_, Some(found)) if found.0 != Deviation::OtherType => return self.cause(&found),
             (Failure::Differs(path), _) => (place(&path), "it has another value then".to_owned()),
@@ -105,8 +101,8 @@ impl ValueFormat {
         match deviation {
             Deviation::AddedLater => format!("{place} is a variant that version {} lacks", self.version),
             Deviation::NotWritten => format!(
-                "{place} is read but not written, so its value would be lost: remove its `skip_serializing`, or move it \
-                 into the record and add `#[netabase(store)]`"
+                "{place} is read but not written, so its value would be lost: give it one name in both directions, or remove \
+                 its `skip_serializing`, or move it into the record and add `#[netabase(store)]`"
             ),
             Deviation::NotRead if self.encoding == Encoding::Bincode => format!(
                 "{place} is written but not read under that name, so its value would be lost: remove its \

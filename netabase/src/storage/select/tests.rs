@@ -16,6 +16,7 @@ static VTABLE: RecordVtable = RecordVtable {
         _ => Err("too short".to_owned()),
     },
     convert: |_| Err("there is one version".to_owned()),
+    format: || Err("not asked for".to_owned()),
     describe: || Err("not asked for".to_owned()),
     before: None,
     eventual: false,

@@ -143,17 +143,24 @@ fn a_change_that_cannot_keep_the_records_is_refused_at_the_start() {
         Medium,
         Large,
     }
-    plain! { struct Parcel { grams: u32, size: Size } }
+    plain! {
+        struct Parcel { grams: u32, size: Size }
+        #[serde(rename = "Size")]
+        enum OtherSize { Small, Large }
+    }
     records! {
         #[netabase(since(2, "Size::Medium"))]
         struct Reordered { #[netabase(key)] size: Size }
         #[netabase(since(2, "Parcel::size"))]
         struct NoDefault { #[netabase(key)] id: u64, parcel: Parcel }
+        #[netabase(since(2, "Size::Large"))]
+        struct Ambiguous { #[netabase(key)] id: u64, one: Size, other: OtherSize }
         #[netabase(since(2, "Parcel::weight"))]
         struct Misspelled { #[netabase(key)] id: u64, parcel: Parcel }
     }
     assert_refused(StoreFile::new().open::<Reordered>(), &["`reordered`", "`size`", "`Size::Medium`", "to the end"]);
     assert_refused(StoreFile::new().open::<NoDefault>(), &["`no_default`", "`Parcel::size`", "#[serde(default)]"]);
+    assert_refused(StoreFile::new().open::<Ambiguous>(), &["`ambiguous`", "two types"]);
     assert_refused(StoreFile::new().open::<Misspelled>(), &["`misspelled`", "`Parcel::weight`", "no such"]);
 }
 
@@ -169,7 +176,7 @@ fn fields_are_renamed_and_indexes_added_and_removed() -> Result<()> {
             until: Option<u64>,
         }
         #[netabase(name = "user", ttl = "expires", index(name = "by_place", fields(city, age)))]
-        #[netabase(index(name = "by_age_id", fields(age, id), since = 3))]
+        #[netabase(index(name = "by_email_id", fields(email, id), since = 3))]
         struct After {
             #[netabase(key, renamed(2, from = "number"))] id: u64,
             #[netabase(index, renamed(2, from = "town"))] city: String,
@@ -182,7 +189,7 @@ fn fields_are_renamed_and_indexes_added_and_removed() -> Result<()> {
     let after = After { id: 1, city: "Ulm".into(), age: 30, email: "a@example.org".into(), expires: None };
     let file = StoreFile::with([before])?;
     let store = file.open::<After>()?;
-    for query in [After::by_city("Ulm"), After::by_place(("Ulm", 30)), After::by_age_id((30, 1))] {
+    for query in [After::by_city("Ulm"), After::by_place(("Ulm", 30)), After::by_email_id(("a@example.org", 1))] {
         assert_eq!(store.query(query)?, std::slice::from_ref(&after));
     }
     assert!(matches!(store.put_record(After { id: 2, ..after }), Err(Error::UniqueViolation { .. })));
@@ -246,4 +253,28 @@ async fn a_default_that_differs_between_two_calls_is_refused() -> Result<()> {
     let file = StoreFile::with([Before { id: 1 }])?;
     assert_eq!(file.read::<After>()?, file.read::<After>()?);
     Ok(())
+}
+
+#[test]
+fn a_type_that_was_dropped_earlier_does_not_look_renamed() -> Result<()> {
+    records! {
+        struct Kept { #[netabase(key)] id: u64 }
+        struct Dropped { #[netabase(key)] id: u64 }
+        struct Added { #[netabase(key)] id: u64 }
+    }
+    #[derive(NetabaseSchema)]
+    enum First {
+        Kept(Kept),
+        Dropped(Dropped),
+    }
+    #[derive(NetabaseSchema)]
+    enum Third {
+        Kept(Kept),
+        Added(Added),
+    }
+    let file = StoreFile::new();
+    file.open::<First>()?.put_record(Dropped { id: 1 })?;
+    assert_refused(file.open::<Third>(), &["name = \"dropped\""]);
+    file.open::<Kept>()?;
+    file.open::<Third>().map(drop)
 }

@@ -55,11 +55,12 @@ fn a_field_with_store_is_stored_and_stays_hidden() -> Result<()> {
 #[test]
 fn a_nested_field_that_is_never_written_is_refused() -> Result<()> {
     plain! {
-        struct Login { name: String, #[serde(default, skip_serializing)] password: String }
+        struct Login { name: String, #[serde(default, skip_serializing)] password: String, #[serde(skip_deserializing)] link: Option<u8> }
         #[serde(tag = "type")]
         enum Plan { Free }
     }
     records! {
+        #[netabase(json)]
         struct Account { #[netabase(key)] id: u64, logins: Vec<Login> }
         /// No sample of this type exists, so only a write shows the loss.
         struct Customer { #[netabase(key)] id: u64, plan: Plan, login: Login }
@@ -68,7 +69,7 @@ fn a_nested_field_that_is_never_written_is_refused() -> Result<()> {
         StoreFile::new().open::<Account>(),
         &["`account`", "`logins.password`", "skip_serializing", "store"],
     );
-    let login = Login { name: "ada".into(), password: "secret".into() };
+    let login = Login { name: "ada".into(), password: "secret".into(), link: None };
     let written = StoreFile::new().open::<Customer>()?.put_record(Customer { id: 1, plan: Plan::Free, login });
     assert_refused(written, &["`customer`", "`login.password`", "skip_serializing"]);
     Ok(())

@@ -15,6 +15,8 @@ use super::{Sku, StoreFile, plain, records};
 plain! {
     enum Ab { A, B }
     enum Ba { B, A }
+    enum Abc { A, B, C }
+    enum Merged { #[serde(alias = "A")] B, C }
     enum AliasFirst { #[serde(alias = "B")] A, C }
     enum AliasLast { A, #[serde(alias = "B")] C }
     enum SkipFirst { #[serde(skip)] _C, A, B }
@@ -59,7 +61,7 @@ fn program<R: Schema + netabase::RecordOf<R> + Serialize + DeserializeOwned>() -
     Program { name: std::any::type_name::<R>(), write, read }
 }
 
-/// The first field is one that accepts few samples or none, or one that needs JSON.
+/// The first field is plain, or accepts few samples or none, or needs JSON.
 macro_rules! programs {
     ($first:ty: $($part:ty),*) => { vec![$(program::<Pair<$first, $part>>()),*] };
 }
@@ -94,6 +96,7 @@ fn meaning(values: &[Value], has_alias: bool) -> Vec<Value> {
 fn no_change_starts_and_then_reads_other_values() -> Result<()> {
     let (_, mut random) = Random::from_environment();
     let families = [
+        (json!(7), programs!(u8: Ab, AliasFirst, AliasLast, Abc, Merged)),
         (json!("2026-01-02T03:04:05"), programs!(NaiveDateTime: Ab, Ba, AliasFirst, AliasLast, SkipFirst, Xy, Yx)),
         (json!("SKU-7"), programs!(Sku: Ab, Ba, AliasFirst, AliasLast, Xy, Yx, AliasedXy, SignedXy, WideXy)),
         (json!([1]), programs!(Value: Ab, AliasLast, Xy, Tagged, TaggedOther, TaggedRenamed, Short, Long, Flat)),

@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::{key_from_json, key_from_text, key_to_json, text_prefix};
 use crate::NetabaseKey;
+use crate::schema::json::tests::shape_of;
 use crate::schema::key::moment::{Library, TimeKind, TimeSpelling, TimeStyle};
 use crate::schema::key::{Key, KeyForm, Spelling, shown};
-use crate::schema::shape::{self, Form, Shape};
+use crate::schema::shape::{Form, Shape};
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseKey)]
 #[netabase(crate = "crate")]
@@ -30,7 +31,7 @@ struct Named {
 
 /// Returns the form of `K` in a record that shows it as `S`.
 fn form_as<K: Key, S: DeserializeOwned>(is_json: bool) -> KeyForm {
-    let shape = shape::trace::<S>().unwrap();
+    let shape = shape_of::<S>();
     K::form().shown_as(&shape.root, &shape, is_json)
 }
 
@@ -96,7 +97,7 @@ fn a_skipped_variant_does_not_shift_the_names() {
         InProgress,
         Done,
     }
-    let shape = shape::trace::<Shown>().unwrap();
+    let shape = shape_of::<Shown>();
     let form = KeyForm::Variants(["InProgress", "Skipped", "Done"].map(str::to_owned).to_vec());
     let form = form.shown_as(&shape.root, &shape, false);
     assert_eq!([0_u16, 1, 2].map(|at| shown(&form, &at.to_bytes())), ["in-progress", "Skipped", "done"]);

@@ -37,6 +37,8 @@ plain! {
     struct Computed { #[serde(skip_deserializing)] total: u8, count: u8 }
     #[serde(tag = "type")]
     struct Event { number: u8 }
+    #[serde(from = "String")]
+    struct Code(String);
     struct Nothing;
     struct Pair(u8, #[serde(default)] u8);
 }
@@ -74,6 +76,13 @@ impl Serialize for Unit {
 impl From<(i32, i32)> for Corner {
     fn from((x, y): (i32, i32)) -> Corner {
         Corner { point: Point { x, y } }
+    }
+}
+
+/// Panics for most samples.
+impl From<String> for Code {
+    fn from(text: String) -> Code {
+        Code(text[..3].to_owned())
     }
 }
 
@@ -168,6 +177,8 @@ cells! { every_attribute_of_serde_is_stored_or_refused:
 
     // Fields
     FieldAlias [] [] { #[serde(alias = "a", alias = "z")] middle: u8, last: String } { middle: 1, last: "a".into() } => Same;
+    AliasOfTagged [] [] { #[serde(alias = "a")] payment: Internal } { payment: Internal::Cash } => Same;
+    Trusting [] [] { sku: Sku, code: Code, after: Step } { sku: sku(), code: Code("abc".into()), after: Step::NotYet } => Same;
     FieldWithTwoNames [] [] { #[serde(rename(serialize = "out", deserialize = "in"))] value: u8 } { value: 1 } => Other;
     FieldDefault [] [] { #[serde(default)] one: u8, #[serde(default = "euro")] other: String } { one: 1, other: "USD".into() } => Same;
     Flattened [] [] { #[serde(flatten)] point: Point, #[serde(flatten)] rest: BTreeMap<String, uuid::Uuid> }

@@ -46,8 +46,8 @@ cells! { the_types_of_the_usual_crates_are_stored_or_refused:
         { all: (u64::MAX, i64::MIN, u128::MAX, i128::MIN), by_name: [("a".to_owned(), vec![Some(u64::MAX)])].into() } => Other;
     Pointers [] [json] { all: (Box<u8>, Box<str>, Cow<'static, str>, PhantomData<u8>) } { all: (1.into(), "a".into(), "b".into(), PhantomData) } => Same;
     Numbers [] [json] { all: (NonZeroU8, Wrapping<u8>, Saturating<u8>, Reverse<u8>) } { all: (NonZeroU8::MAX, Wrapping(1), Saturating(2), Reverse(3)) } => Same;
-    Sequences [] [json] { all: (Vec<u16>, VecDeque<u16>, LinkedList<u16>, BTreeSet<u16>, [u16; 2]) }
-        { all: (vec![2, 1], [3].into(), [4].into(), [5, 6].into(), [7, 8]) } => Same;
+    Sequences [] [json] { lists: (Vec<u16>, VecDeque<u16>, LinkedList<u16>), others: (BTreeSet<u16>, [u16; 2]) }
+        { lists: (vec![2, 1], [3].into(), [4].into()), others: ([5, 6].into(), [7, 8]) } => Same;
     Maps [] [json] { by_text: HashMap<String, u8>, by_number: BTreeMap<i32, u8> }
         { by_text: (0..20).map(|n| (n.to_string(), n)).collect(), by_number: [(-1, 1)].into() } => Same;
     Hashed [] [json] { set: HashSet<u16> } { set: (0..20).collect() } => Other;
@@ -57,8 +57,8 @@ cells! { the_types_of_the_usual_crates_are_stored_or_refused:
     NestedOptionsInJson [json] [json] { value: Option<Option<u8>> } { value: Some(None) } => Refused("value", "Some(None)");
     Infinite [] [] { value: Option<f64> } { value: Some(f64::INFINITY) } => Other;
     InfiniteInJson [json] [json] { value: Option<f64> } { value: Some(f64::INFINITY) } { value: Some(f64::NAN) } => Refused("value", "NaN");
-    Ranges [] [json] { all: (Range<u8>, RangeInclusive<u8>, Bound<u8>, Bound<u8>, Result<u8, String>) }
-        { all: (1..2, 3..=4, Bound::Unbounded, Bound::Excluded(5), Err("no".into())) } => Same;
+    Ranges [] [json] { ranges: (Range<u8>, RangeInclusive<u8>), bounds: [Bound<u8>; 2], result: Result<u8, String> }
+        { ranges: (1..2, 3..=4), bounds: [Bound::Unbounded, Bound::Excluded(5)], result: Err("no".into()) } => Same;
     Times [] [json] { took: Duration, at: SystemTime } { took: Duration::new(1, 2), at: UNIX_EPOCH + Duration::new(3, 4) } => Same;
     Before1970 [] [json] { at: SystemTime } { at: UNIX_EPOCH - Duration::from_secs(1) } => Refused("at", "UNIX_EPOCH");
     Addresses [] [json] { all: (IpAddr, Ipv4Addr, SocketAddr) } { all: (parsed("::1"), parsed("10.0.0.1"), parsed("10.0.0.1:80")) } => Binary;
