@@ -110,8 +110,8 @@ fn a_deserialize_that_panics_is_an_error() {
     fn panics<'de, D: serde::Deserializer<'de>>(_: D) -> Result<u8, D::Error> {
         panic!("a bug in the user's code")
     }
-    let value = Trap { id: 1, value: 2 }.__encode().expect("it encodes");
-    assert!((Trap::__VTABLE.rows)(&value).is_err());
+    assert!(Trap { id: 1, value: 2 }.__encode().is_err());
+    assert!((Trap::__VTABLE.rows)(&[1, 1, 2]).is_err());
 }
 
 proptest! {
@@ -322,7 +322,11 @@ fn changed_stored_bytes_are_a_schema_mismatch() {
         );
     }
     let (ours, theirs) = difference::<base::Thing, other_index::Thing>().expect("they differ");
-    assert!(theirs.contains("unique `age`") && !ours.contains("unique"), "{ours} {theirs}");
+    assert!(
+        theirs.contains("unique `age`")
+            && ours.contains("write `unique(retired = 2)` for `age` and `index(since = 2)`"),
+        "{ours} {theirs}"
+    );
     // Schemas without a common record type never conflict.
     let (ours, theirs) = (Catalog::of::<Account>(), Catalog::of::<base::Thing>());
     assert!(ours.expect("it opens").descriptor().check(theirs.expect("it opens").descriptor()).is_ok());

@@ -437,7 +437,7 @@ async fn only_one_of_two_copies_of_a_node_keeps_running() -> netabase::Result<()
     wait_until(async || matches!(survivor.get_record::<Note>(3).await, Ok(Some(_)))).await;
     wait_until(async || survivor.status().await.is_ok_and(|status| status.role == Role::Voter)).await;
     for id in 1..4 {
-        assert_eq!(nodes[1].get_record::<Note>(id).await?, Some(Note::of(id)));
+        assert_eq!(nodes[1].linearizable().get_record::<Note>(id).await?, Some(Note::of(id)));
     }
     let _ = (original.shutdown().await, copied.shutdown().await);
     shut_down(nodes).await

@@ -75,7 +75,7 @@ pub(super) fn shape_of<T: DeserializeOwned>() -> Shape {
     shape::trace(shape::Mode::Bincode, &|tracer, _| T::deserialize(tracer).is_ok()).expect("it is traced").shape
 }
 
-static EVERYTHING: LazyLock<Shape> = LazyLock::new(|| shape_of::<Everything>());
+static EVERYTHING: LazyLock<Shape> = LazyLock::new(shape_of::<Everything>);
 
 fn to_json(value: &Everything) -> Value {
     let bytes = codec::encode(value).expect("it encodes");

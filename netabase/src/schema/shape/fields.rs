@@ -125,6 +125,7 @@ impl<'w> Fields<'w> {
 
     fn read<'de, T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, PassAborted> {
         let (path, tracer) = self.next_field();
+        tracer.walk.borrow_mut().begin_value(false, &path)?;
         let outcome = seed.deserialize(tracer);
         if outcome.is_err() {
             self.rejected(&path);

@@ -54,7 +54,7 @@ fn run(walk: &RefCell<TypeWalk>, root: &mut Form, read: &mut dyn FnMut(Tracer<'_
         let attempt = walk.borrow().attempt(&path, 0);
         let tracer = Tracer { walk, path: path.clone(), attempt, depth: 0, is_json, form: Some(&mut seen) };
         let Ok(has_value) = catch_unwind(AssertUnwindSafe(|| read(tracer))) else {
-            walk.borrow_mut().avoid_last_leaf()?;
+            walk.borrow_mut().avoid_last_value()?;
             continue;
         };
         root.merge(seen);

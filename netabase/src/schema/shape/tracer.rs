@@ -172,7 +172,7 @@ macro_rules! leaves {
     ($($method:ident $visit:ident $name:literal |$tracer:ident| $value:expr;)*) => { $(
         fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, PassAborted> {
             self.leaf($name);
-            self.walk.borrow_mut().begin_leaf(&self.path)?;
+            self.walk.borrow_mut().begin_value(true, &self.path)?;
             let $tracer = self;
             visitor.$visit($value)
         }

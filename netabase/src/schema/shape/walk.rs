@@ -99,9 +99,9 @@ pub(super) struct TypeWalk {
     pub(super) traced_by_name: HashMap<Owner, usize>,
     /// The variant for which the visitor has taken the name that this pass offers.
     pub(super) offered_variant: Member,
-    /// The last primitive that has got a sample, and those whose sample has caused a panic.
-    last_leaf: Option<ValuePath>,
-    panicked: HashSet<ValuePath>,
+    /// The last value that was begun, and those that have caused a panic: `true` for a primitive, `false` for a field.
+    last_begun: Option<(bool, ValuePath)>,
+    panicked: HashSet<(bool, ValuePath)>,
 }
 
 impl TypeWalk {
@@ -120,7 +120,7 @@ impl TypeWalk {
             field_names: HashMap::new(),
             traced_by_name: HashMap::new(),
             offered_variant: None,
-            last_leaf: None,
+            last_begun: None,
             panicked: HashSet::new(),
         }
     }
@@ -133,18 +133,19 @@ impl TypeWalk {
         self.progress = false;
     }
 
-    /// Fails if a sample for this primitive has caused a panic.
-    pub(super) fn begin_leaf(&mut self, path: &ValuePath) -> Result<(), PassAborted> {
-        if self.panicked.contains(path) {
+    /// Fails if this primitive or field has caused a panic.
+    pub(super) fn begin_value(&mut self, is_primitive: bool, path: &ValuePath) -> Result<(), PassAborted> {
+        let value = (is_primitive, path.clone());
+        if self.panicked.contains(&value) {
             return self.abort(PassResult::DeadEnd);
         }
-        self.last_leaf = Some(path.clone());
+        self.last_begun = Some(value);
         Ok(())
     }
 
-    /// After a panic of a `Deserialize` that trusts its input. Returns `None` if no sample was the cause.
-    pub(super) fn avoid_last_leaf(&mut self) -> Option<()> {
-        self.panicked.insert(self.last_leaf.take()?).then_some(())
+    /// After a panic of a `Deserialize` that trusts its input. Returns `None` if no value was the cause.
+    pub(super) fn avoid_last_value(&mut self) -> Option<()> {
+        self.panicked.insert(self.last_begun.take()?).then_some(())
     }
 
     /// Ends the pass.

@@ -96,6 +96,7 @@ impl<'w> Walk<'w> {
     /// `owner` has the name of the type, and that of the variant.
     fn fields(&mut self, outline: &mut Outline, fields: &'w [Field], owner: (&str, Option<&str>)) {
         match (outline, fields) {
+            (_, [first, ..]) if first.form == Form::Unseen => self.note(Deviation::OtherType, None),
             (Outline::Struct(_, written), _) => {
                 written.retain(|(name, _)| !self.is_added(owner, name));
                 self.named_fields(written, fields);

@@ -85,7 +85,7 @@ impl Serde {
     }
 }
 
-/// Runs the user's code on a value that the tracer or a probe has made up, which it may answer with a panic.
+/// Runs the user's code on a value that it does not expect, and may answer with a panic.
 pub(super) fn attempt<T>(run: impl FnOnce() -> Option<T>) -> Option<T> {
     catch_unwind(AssertUnwindSafe(run)).ok().flatten()
 }
@@ -162,7 +162,7 @@ impl ValueFormat {
 
     /// Decodes an encoded record, and returns its outline and its keys.
     pub(in crate::schema) fn outline_of(&self, payload: &[u8]) -> Result<(Outline, RecordRows), String> {
-        let value = (self.read)(self, payload)?;
+        let value = attempt(|| Some((self.read)(self, payload))).ok_or("decoding the value panicked")??;
         Ok((value.outline(self.encoding)?, value.rows()))
     }
 }

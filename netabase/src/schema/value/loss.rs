@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-use super::format::attempt;
 use super::{Encoding, OTHER_KEYS, ValueFormat};
 use crate::schema::outline::place;
 
@@ -10,7 +9,7 @@ impl ValueFormat {
     /// Fails if the value cannot be read, or if the record that is read lacks a part of it. Only JSON can show the latter.
     pub(in crate::schema) fn check_is_read_whole(&self, value: &[u8]) -> Result<(), String> {
         let (stored_keys, stored) = self.split(value)?;
-        let (outline, keys) = attempt(|| Some(self.outline_of(stored))).ok_or("decoding the value panicked")??;
+        let (outline, keys) = self.outline_of(stored)?;
         if self.encoding == Encoding::Bincode {
             return Ok(());
         }

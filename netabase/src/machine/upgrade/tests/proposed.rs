@@ -32,7 +32,7 @@ impl Node {
             node.put(&account).expect("accepted");
         }
         node.announce_second_level();
-        node.upgrade().unwrap().unwrap();
+        node.upgrade().expect("it is applied").expect("it is accepted");
         node
     }
 
@@ -41,17 +41,17 @@ impl Node {
             let vote_log = VoteLogId { incarnation: [id; 16], resets: 0 };
             let reads = [(record(), 2), (RecordId::LEVEL, 2)].into();
             let announce = MembershipChange::Announce { member: member(id), vote_log, addresses: Vec::new(), reads };
-            self.act(announce).unwrap().unwrap();
+            self.act(announce).expect("it is applied").expect("it is accepted");
         }
-        self.act(Action::Upgrade(RecordId::LEVEL)).unwrap().unwrap();
+        self.act(Action::Upgrade(RecordId::LEVEL)).expect("it is applied").expect("it is accepted");
     }
 
     fn prepare(&self) -> Conversion {
-        self.machine.next_conversion(record(), 0, RECORD_BYTES_MAX).expect("rows remain")().unwrap()
+        self.machine.next_conversion(record(), 0, RECORD_BYTES_MAX).expect("rows remain")().expect("in-memory read")
     }
 
     fn convert(&mut self, conversion: &Conversion) {
-        self.act(Action::Convert(Arc::new(conversion.clone()))).unwrap().expect("it is never refused");
+        self.act(Action::Convert(Arc::new(conversion.clone()))).expect("in-memory read").expect("it is never refused");
     }
 
     fn due(&self) -> Option<DueUpgrade> {

@@ -45,7 +45,7 @@ cells! { the_types_of_the_usual_crates_are_stored_or_refused:
     WideIntegers [] [json] { all: (u64, i64, u128, i128), by_name: BTreeMap<String, Vec<Option<u64>>> }
         { all: (u64::MAX, i64::MIN, u128::MAX, i128::MIN), by_name: [("a".to_owned(), vec![Some(u64::MAX)])].into() } => Other;
     Pointers [] [json] { all: (Box<u8>, Box<str>, Cow<'static, str>, PhantomData<u8>) } { all: (1.into(), "a".into(), "b".into(), PhantomData) } => Same;
-    Numbers [] [json] { all: (NonZeroU8, Wrapping<u8>, Saturating<u8>, Reverse<u8>) } { all: (NonZeroU8::MAX, Wrapping(1), Saturating(2), Reverse(3)) } => Same;
+    Numbers [] [json] { all: (NonZeroU8, Wrapping<u16>, Saturating<i8>, Reverse<u8>) } { all: (NonZeroU8::MAX, Wrapping(1), Saturating(2), Reverse(3)) } => Same;
     Sequences [] [json] { lists: (Vec<u16>, VecDeque<u16>, LinkedList<u16>), others: (BTreeSet<u16>, [u16; 2]) }
         { lists: (vec![2, 1], [3].into(), [4].into()), others: ([5, 6].into(), [7, 8]) } => Same;
     Maps [] [json] { by_text: HashMap<String, u8>, by_number: BTreeMap<i32, u8> }
