@@ -156,6 +156,7 @@
 //! # Guides
 //!
 //! - [Everyday tasks](docs::everyday): schema changes, pages, short-lived clients, web servers and locks.
+//! - [Which structs can be stored](docs::types): serde's attributes, the two encodings, and what is refused.
 //! - [See your data](docs::tools): the command line, the console and the metrics.
 //! - [Consistency](docs::consistency): records on which the nodes agree, and records that every node writes alone.
 //! - [Guarantees](docs::guarantees): what you can rely on, and under which conditions.
