@@ -1,4 +1,4 @@
-//! Sends one request to a member, and classifies its failure.
+//! Sends one request to a member, cancels it there if its caller stops waiting, and classifies its failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,9 @@ use serde::de::DeserializeOwned;
 use super::shared::{CurrentMember, Shared};
 use crate::client_server::message::{Request, ServerError};
 use crate::cluster::ErrorFactory;
+use crate::entropy;
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::network::{Channel, Network, RequestError};
 use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
@@ -41,18 +43,45 @@ pub(super) enum ReadFailure {
 /// The pause before a request is repeated.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
+/// Cancels a request at the member when it is dropped.
+struct Unanswered<'s> {
+    shared: &'s Shared,
+    member: CurrentMember,
+    /// `None` if there is nothing to cancel.
+    id: Option<u64>,
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.shared.release(self.member, id);
+        }
+    }
+}
+
 impl Shared {
     /// Sends a request to the current member. If the member does not answer, the client looks for another one.
+    ///
+    /// Dropping the future cancels a request that may take long. Otherwise such requests would use up the member's limit
+    /// for this client.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         member: CurrentMember,
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RequestFailure> {
-        let answer = self.ask_peer(member.peer, request, timeout);
+        let is_cancellable = request.may_take_long() && self.network.level_with(member.peer) >= Some(Level::SECOND);
+        let id = is_cancellable.then(|| u64::from_be_bytes(entropy::bytes()));
+        let cancellable =
+            id.map(|id| codec::encode(request).map(|request| Request::Cancellable { id, request: request.into() }));
+        let cancellable = cancellable.transpose().map_err(|_| RequestFailure::NotSent)?;
+        let mut unanswered = Unanswered { shared: self, member, id };
         let answer = tokio::select! {
             biased;
-            answer = answer => answer,
+            answer = self.ask_peer(member.peer, cancellable.as_ref().unwrap_or(request), timeout) => {
+                unanswered.id.take();
+                answer
+            }
             () = self.left(member) => Err(RequestFailure::Lost),
         };
         self.leave_if_failed(member, &answer);

@@ -233,7 +233,7 @@ impl Drop for ReadSnapshot {
 }
 
 impl Shared {
-    /// Ends a lease at the member. Does not wait for the answer.
+    /// Ends a lease or a cancellable request at the member. Does not wait for the answer.
     pub(super) fn release(&self, member: CurrentMember, id: u64) {
         let request = Request::Release { leases: vec![id] };
         if let Ok(payload) = codec::encode(&request) {

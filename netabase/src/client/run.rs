@@ -104,6 +104,7 @@ struct State {
 /// The part of this run that the member has received.
 #[derive(Debug, Default)]
 struct SentWrites {
+    /// The member that holds the lease; `None` before the first step and after the end.
     member: Option<CurrentMember>,
     /// The number of writes that the member has.
     sent: usize,
@@ -180,14 +181,18 @@ impl Run {
         let mut transaction = Transaction { writes, ..Transaction::default() };
         if needed && !self.state().again {
             match self.step::<Bytes>(Step::Conclude).await {
-                Ok(notes) => match Transaction::decode(notes) {
-                    Ok(noted) => transaction.reads = noted.reads,
-                    Err(_) => self.state().again = true,
-                },
+                Ok(notes) => {
+                    // This step has ended the lease.
+                    self.sent_writes.lock().await.member = None;
+                    match Transaction::decode(notes) {
+                        Ok(noted) => transaction.reads = noted.reads,
+                        Err(_) => self.state().again = true,
+                    }
+                }
                 Err(Error::Conflict) => {}
                 Err(error) => return Err(error),
             }
-        } else if let Some(member) = self.sent_writes.lock().await.member {
+        } else if let Some(member) = self.sent_writes.lock().await.member.take() {
             self.shared.release(member, self.id);
         }
         Ok(RunResult { transaction, again: self.state().again })
@@ -255,6 +260,14 @@ impl State {
         self.again |= self.released;
         // The caller never gets this error: the closure runs again, whatever it returns.
         if self.again { Err(Error::Conflict) } else { Ok(()) }
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        if let Some(member) = self.sent_writes.get_mut().member {
+            self.shared.release(member, self.id);
+        }
     }
 }
 

@@ -21,10 +21,12 @@ use crate::event::{Event, Start};
 use crate::network::ClusterId;
 use crate::schema::Plan;
 use crate::storage::{Change, ChangePosition};
-use crate::tasks::time;
+use crate::tasks::time::{self, Instant};
 
-/// How long a request waits at the member for a change.
-const WAIT: Duration = Duration::from_secs(10);
+/// A request waits at the member for a change as long as its watch has run, within these limits. A member of protocol level 1
+/// cannot cancel requests, so those of short watches must end soon by themselves.
+const WAIT_MIN: Duration = Duration::from_millis(100);
+const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How much longer its answer may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed request.
@@ -41,6 +43,7 @@ pub(crate) struct Watch {
     next: Start,
     ready: VecDeque<Result<Event>>,
     asking: Option<Asking>,
+    started: Instant,
     ended: bool,
     _slot: OwnedSemaphorePermit,
 }
@@ -68,6 +71,7 @@ impl Watch {
             next: start,
             ready: VecDeque::new(),
             asking: None,
+            started: Instant::now(),
             ended: false,
             _slot: slot,
         };
@@ -90,7 +94,8 @@ impl Watch {
                 return Poll::Ready(None);
             }
             let asking = self.asking.get_or_insert_with(|| {
-                Box::pin(ask(Arc::clone(&self.shared), self.plan.clone(), self.log, self.next.clone()))
+                let wait = self.started.elapsed().clamp(WAIT_MIN, WAIT_MAX);
+                Box::pin(ask(Arc::clone(&self.shared), self.plan.clone(), self.log, self.next.clone(), wait))
             });
             let answer = ready!(asking.as_mut().poll(cx));
             self.asking = None;
@@ -138,13 +143,13 @@ impl Watch {
 }
 
 /// Asks one member after the other, for as long as it takes. Returns `None` when the client has ended.
-async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start) -> Option<Result<Watched>> {
-    let wait_ms = u32::try_from(WAIT.as_millis()).unwrap_or(u32::MAX);
+async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start, wait: Duration) -> Option<Result<Watched>> {
+    let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
     loop {
         let member = shared.member().await.ok()?;
         let (plan, start) = (plan.clone(), start.clone());
         let request = Request::Watch { seen: shared.seen(), plan, log: Some(log), start, wait_ms };
-        match shared.ask(member, &request, WAIT + ANSWER_TIMEOUT).await {
+        match shared.ask(member, &request, WAIT_MAX + ANSWER_TIMEOUT).await {
             Ok(watched) => return Some(Ok(watched)),
             Err(failure) if shared.is_retryable(member, &failure) => {}
             Err(RequestFailure::ServerError(ServerError::Overloaded { .. })) => {}

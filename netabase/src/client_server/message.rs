@@ -37,7 +37,7 @@ pub(crate) enum Request {
     /// Applies writes to the transaction of a lease, then takes a step. `first` is the number of the first write, and
     /// `writes` an encoded [`Transaction`](crate::command::Transaction).
     Transact { seen: Round, lease: LeaseRef, first: u32, writes: Bytes, step: Step },
-    /// Ends leases: `()`.
+    /// Ends leases, and the unanswered requests that use them or have one of these ids: `()`.
     Release { leases: Vec<u64> },
     /// Makes a write to an eventually consistent record: `Option<Outcome>`. With `replaces`, only if the current value has
     /// this hash. Otherwise the answer is `None`.
@@ -46,6 +46,21 @@ pub(crate) enum Request {
     Close,
     /// A request of a tool.
     Tool(ToolRequest),
+    /// An encoded request that [may take long](Request::may_take_long), with an id by which `Release` ends it. The answer is
+    /// that of the inner request. From protocol level 2 on.
+    Cancellable { id: u64, request: Bytes },
+}
+
+impl Request {
+    /// Returns whether the request changes nothing, and may wait at the member for changes, a quorum or its turn.
+    pub(crate) fn may_take_long(&self) -> bool {
+        matches!(
+            self,
+            Request::Watch { wait_ms: 1.., .. }
+                | Request::Confirm
+                | Request::Read { read: Read::Count { .. } | Read::Hash | Read::Page { .. }, view: None, .. }
+        )
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -26,6 +26,8 @@ mod access;
 #[cfg(feature = "paxos")]
 mod backup;
 #[cfg(feature = "paxos")]
+mod cancel;
+#[cfg(feature = "paxos")]
 mod lease;
 #[cfg(feature = "paxos")]
 mod read;

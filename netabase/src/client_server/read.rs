@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::PAGE_BYTES;
 use super::access::{Access, Client};
@@ -77,10 +78,8 @@ impl ClientRequestHandler {
             return Ok(Page { applied, values, next: pages.next().cloned() });
         }
         // This can read many rows to find a few.
-        let _permit = self.long_reads.acquire().await;
-        let access = client.access.clone();
-        let read = tasks::spawn_blocking(move || readable_rows(&view, &plan, vtable, &access)).await;
-        let (rows, has_more) = read.map_err(|_| stopping_error())??;
+        let (permit, access) = (self.long_read_permit().await?, client.access.clone());
+        let (rows, has_more) = read_long(permit, move || readable_rows(&view, &plan, vtable, &access)).await?;
         let next = rows.last().filter(|_| has_more).map(Row::place);
         Ok(Page { applied, values: rows.into_iter().map(|row| row.value).collect(), next })
     }
@@ -92,14 +91,13 @@ impl ClientRequestHandler {
 
     /// Counts on another thread, and few at a time, since this reads every selected row.
     pub(super) async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {
-        let _permit = self.long_reads.acquire().await;
+        let permit = self.long_read_permit().await?;
         let newest = record_vtable(&self.catalog, plan.record)?;
         let view = self.view_of(newest, seen).await?;
         let vtable = vtable(&self.catalog, &view, &plan, &client.access)?;
         let applied = applied(&view, vtable);
         let access = client.access.clone();
-        let counted = tasks::spawn_blocking(move || count(&view, &plan, vtable, &access)).await;
-        Ok(Count { applied, count: counted.map_err(|_| stopping_error())?? })
+        Ok(Count { applied, count: read_long(permit, move || count(&view, &plan, vtable, &access)).await? })
     }
 
     pub(super) async fn hash(&self, client: &Client, seen: Round) -> Result<Hash, ServerError> {
@@ -108,13 +106,28 @@ impl ClientRequestHandler {
                 reason: "the hash covers all records, and the rules limit what this client may read".into(),
             });
         }
-        let _permit = self.long_reads.acquire().await;
+        let permit = self.long_read_permit().await?;
         drop(self.view_since(seen).await?);
         let state = Arc::clone(&self.replica).machine().state();
         let applied = state.applied();
-        let hash = tasks::spawn_blocking(move || state.hash()).await;
-        Ok(Hash { applied, hash: hash.map_err(|_| stopping_error())??.to_bytes() })
+        Ok(Hash { applied, hash: read_long(permit, move || state.hash()).await?.to_bytes() })
     }
+
+    async fn long_read_permit(&self) -> Result<OwnedSemaphorePermit, ServerError> {
+        Arc::clone(&self.long_reads).acquire_owned().await.map_err(|_| stopping_error())
+    }
+}
+
+/// Reads on another thread, which holds the permit until it is done.
+async fn read_long<T: Send + 'static>(
+    permit: OwnedSemaphorePermit,
+    read: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, ServerError> {
+    let read = tasks::spawn_blocking(move || {
+        let _permit = permit;
+        read()
+    });
+    Ok(read.await.map_err(|_| stopping_error())??)
 }
 
 /// Returns the first selected records that the client may read, and whether there may be more.

@@ -12,6 +12,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::access::{Client, Logins, Rules, derived_id};
 use super::backup::BackupSender;
+use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
 use super::message::{Confirmed, Hello, Read, Request, ServerError, Step, Welcome};
 use super::read::stopping_error;
@@ -129,10 +130,12 @@ pub(super) struct ClientRequestHandler {
     pub(super) backup: BackupSender,
     logins: RefCell<Logins>,
     pub(super) leases: RefCell<Leases>,
+    cancellable: CancellableRequests,
     pub(super) recent_writes: RefCell<RecentWrites>,
     /// The sessions that clients have opened through this member, oldest first.
     pub(super) sessions: RefCell<VecDeque<(PeerId, SessionId)>>,
-    pub(super) long_reads: Semaphore,
+    /// The thread that reads holds the permit, because it continues if the request is cancelled.
+    pub(super) long_reads: Arc<Semaphore>,
     /// The unanswered requests and commands of each client that has any.
     in_progress: Rc<RefCell<HashMap<PeerId, Load>>>,
 }
@@ -179,9 +182,10 @@ impl ClientRequestHandler {
             backup: BackupSender::default(),
             logins: RefCell::new(Logins::new(rules)),
             leases: RefCell::default(),
+            cancellable: CancellableRequests::default(),
             recent_writes: RefCell::default(),
             sessions: RefCell::default(),
-            long_reads: Semaphore::new(LONG_READS_MAX),
+            long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             in_progress: Rc::default(),
         }
     }
@@ -214,7 +218,7 @@ impl ClientRequestHandler {
             reply.refuse("not a client of this cluster");
             return;
         };
-        let Ok(request) = codec::decode::<Request>(&payload) else {
+        let Some((request, id)) = decode_request(&payload) else {
             self.network.report_bad_message(&from, RefusalReason::Malformed);
             reply.refuse("not a valid request");
             return;
@@ -225,7 +229,7 @@ impl ClientRequestHandler {
             return;
         };
         let handler = Rc::clone(self);
-        tasks::spawn_local(async move {
+        let serve = async move {
             // Read rows only for a client that has received its earlier answers: a slow client must not make this thread
             // collect them without limit.
             reply.room().await;
@@ -239,12 +243,16 @@ impl ClientRequestHandler {
                 }
             }
             drop(in_progress);
-        });
+        };
+        match id {
+            Some(id) => tasks::spawn_local(self.cancellable.register(peer, id, serve)),
+            None => tasks::spawn_local(serve),
+        };
     }
 
     async fn answer(&self, client: &Client, request: Request, reply: Reply) {
         match request {
-            Request::Hello(_) => {}
+            Request::Hello(_) | Request::Cancellable { .. } => {}
             Request::Tool(request) => self.answer_tool(client, request, reply).await,
             Request::Read { seen, linearizable, view, read } => {
                 if linearizable && let Err(error) = self.confirm().await {
@@ -274,6 +282,7 @@ impl ClientRequestHandler {
             }
             Request::Release { leases } => {
                 for id in leases {
+                    self.cancellable.cancel(client.peer, id);
                     self.leases.borrow_mut().take(client.peer, id);
                 }
                 send(reply, Ok(()));

@@ -237,6 +237,12 @@ impl Hub {
         wakers.into_iter().for_each(Waker::wake);
     }
 
+    /// Returns the number of watchers.
+    #[cfg(all(feature = "paxos", any(test, feature = "testing")))]
+    pub(crate) fn watchers(&self) -> usize {
+        self.lock().inboxes.len()
+    }
+
     /// Whether the thread runs or is about to start.
     #[cfg(test)]
     pub(super) fn is_running(&self) -> bool {

@@ -131,6 +131,7 @@ fn request(bytes: &[u8]) {
                 Step::Conclude => {}
             }
         }
+        Request::Cancellable { request, .. } => drop(crate::schema::codec::decode::<Request>(&request)),
         Request::Write { write, .. } => apply_any(&eventual_catalog(), &write),
         Request::Hello(_)
         | Request::Confirm

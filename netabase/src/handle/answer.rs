@@ -12,8 +12,12 @@ type Boxed<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// The result of a read or a write, as a future. It borrows nothing, so you can spawn it.
 ///
-/// Nothing is written before the future is first polled. Dropping it later stops the wait, but the write may still
-/// happen.
+/// # Cancel safety
+///
+/// Nothing is written before the future is first polled. Dropping it frees what it holds, also at the member of a client. A
+/// dropped read has no effect. A dropped write may still happen, at most once.
+///
+/// # Examples
 ///
 /// ```
 /// # use netabase::prelude::*;

@@ -90,7 +90,10 @@ impl<R: Record> Records<R> {
         Records { source, page: VecDeque::new(), record: PhantomData }
     }
 
-    /// Returns the next record, or `None` at the end. No record is lost if you drop the future, as in `select!`.
+    /// Returns the next record, or `None` at the end.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no record is lost if you drop the future, as in `select!`.
     ///
     /// # Errors
     /// As for [`Netabase::query`]. The stream ends after an error.

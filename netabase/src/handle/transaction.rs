@@ -74,6 +74,10 @@ impl<S: Schema> Netabase<S> {
     /// - If an expired record (`ttl`) prevents a write, the closure runs again for up to 2 seconds, until the cluster
     ///   has removed that record.
     ///
+    /// # Cancel safety
+    /// If you drop the future before the closure has returned, nothing is written. Later, the transaction may still happen, as
+    /// a whole and at most once. Its snapshot is released as soon as no clone of its [`Tx`] is left.
+    ///
     /// # Errors
     /// Nothing was written:
     /// - The error that the closure returned.

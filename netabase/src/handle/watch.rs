@@ -240,7 +240,7 @@ impl<R: Record> fmt::Debug for Watch<R> {
     }
 }
 
-/// A running watch. Dropping it ends the watch.
+/// A running watch. Dropping it ends the watch, also at the member of a client.
 ///
 /// Call [`next`](Self::next) in a loop, or use it as a [`Stream`].
 ///
@@ -279,8 +279,10 @@ impl Source {
 }
 
 impl<R: Record> Changes<R> {
-    /// Waits for the next change. Returns `None` when the node has stopped. No change is lost if you drop the future,
-    /// as in `select!`.
+    /// Waits for the next change. Returns `None` when the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no change is lost if you drop the future, as in `select!`.
     ///
     /// # Errors
     /// The watch continues after these two errors:

@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) reads: ReadQueue,
     /// Delivers changes to watchers; closed when the node's thread ends.
-    hub: Arc<Hub>,
+    pub(crate) hub: Arc<Hub>,
     /// The same for eventually consistent records, which each node numbers by itself.
     eventual_changes: Option<(Arc<Hub>, ClusterId)>,
     /// Publishes events; closed when the node's thread ends.

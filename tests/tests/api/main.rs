@@ -6,6 +6,7 @@ mod cluster;
 mod connecting;
 mod converting;
 mod directories;
+mod dropped_calls;
 mod events;
 mod eventual;
 mod handover;

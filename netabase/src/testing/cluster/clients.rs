@@ -65,6 +65,13 @@ impl<S: Schema> Cluster<S> {
         self.connect(Role::Reader, "").await
     }
 
+    /// Returns how many watches the running nodes serve, for themselves and for clients. Watches of eventually consistent
+    /// records do not count.
+    #[must_use]
+    pub fn watches(&self) -> usize {
+        self.hosts.iter().filter_map(|host| host.node.as_ref()).map(|node| node.hub.watchers()).sum()
+    }
+
     async fn connect(&self, role: Role, token: &str) -> Result<Netabase<S>> {
         self.connect_as(Identity::generate(), role, token, None).await
     }

@@ -1,0 +1,62 @@
+//! Ends the unanswered requests that a client has released.
+//!
+//! Invariant: a request is registered when it arrives, before its task runs. So a later `Release` finds it, even if the
+//! request has not created its lease yet.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use libp2p::PeerId;
+use tokio::sync::watch;
+
+use super::message::Request;
+use crate::schema::codec;
+
+/// Decodes a request, with the id by which its client can release it. Returns `None` if it is invalid.
+pub(super) fn decode_request(payload: &[u8]) -> Option<(Request, Option<u64>)> {
+    match codec::decode(payload).ok()? {
+        Request::Cancellable { id, request } => {
+            codec::decode(&request).ok().filter(Request::may_take_long).map(|request| (request, Some(id)))
+        }
+        request @ (Request::Transact { lease, .. } | Request::Read { view: Some(lease), .. }) => {
+            Some((request, Some(lease.id)))
+        }
+        request => Some((request, None)),
+    }
+}
+
+/// The unanswered requests that have an id. Dropping a sender ends all requests with its id.
+#[derive(Debug, Default)]
+pub(super) struct CancellableRequests(Rc<RefCell<Senders>>);
+
+type Senders = HashMap<(PeerId, u64), watch::Sender<()>>;
+
+impl CancellableRequests {
+    /// Returns a future that runs `serve` until it ends or the client releases `id`.
+    pub(super) fn register<F: Future<Output = ()>>(
+        &self,
+        client: PeerId,
+        id: u64,
+        serve: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let (requests, key) = (Rc::clone(&self.0), (client, id));
+        let mut released = requests.borrow_mut().entry(key).or_default().subscribe();
+        async move {
+            tokio::select! {
+                biased;
+                _ = released.changed() => {}
+                () = serve => {}
+            }
+            drop(released);
+            let mut requests = requests.borrow_mut();
+            if requests.get(&key).is_some_and(watch::Sender::is_closed) {
+                requests.remove(&key);
+            }
+        }
+    }
+
+    pub(super) fn cancel(&self, client: PeerId, id: u64) {
+        self.0.borrow_mut().remove(&(client, id));
+    }
+}
