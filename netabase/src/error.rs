@@ -1,7 +1,11 @@
 //! The public error type, with one variant for each case that a caller can handle differently.
 
+mod node_failure;
+
 use std::error::Error as StdError;
 use std::{fmt, io};
+
+pub(crate) use self::node_failure::NodeFailure;
 
 /// The result of a Netabase operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::shared::{CurrentMember, Shared};
-use crate::client_server::message::{Request, ServerError};
+use crate::client_server::message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError};
 use crate::cluster::ErrorFactory;
 use crate::entropy;
 use crate::error::{Error, Result};
@@ -26,6 +26,19 @@ pub(super) enum RequestFailure {
     Refused(String),
     /// The member answered with an error.
     ServerError(ServerError),
+}
+
+impl RequestFailure {
+    /// Returns whether the member will refuse every further request, whatever this client does.
+    pub(super) fn is_permanent(&self) -> bool {
+        match self {
+            RequestFailure::Refused(reason) => reason == INVITE_EXPIRED || reason == NOT_A_CLIENT,
+            RequestFailure::ServerError(error) => {
+                matches!(error, ServerError::SchemaMismatch { .. } | ServerError::OtherCluster { .. })
+            }
+            RequestFailure::NotSent | RequestFailure::Lost => false,
+        }
+    }
 }
 
 /// Why a read failed. One read can serve several callers, so this can be cloned, unlike the error that they get.
@@ -201,6 +214,11 @@ pub(super) async fn ask_node<T: DeserializeOwned>(
 pub(super) fn into_error(failure: RequestFailure) -> Error {
     let error = match failure {
         RequestFailure::NotSent | RequestFailure::Lost => return Error::NoQuorum,
+        RequestFailure::Refused(reason) if reason == NOT_A_CLIENT => {
+            let reason = "the member does not know this client: its invite was revoked, or the cluster has dropped it; ask \
+                          for a new invite";
+            return Error::NotAuthorized { reason: reason.into() };
+        }
         RequestFailure::Refused(reason) => {
             return Error::NotAuthorized { reason: format!("the member refused: {reason}") };
         }

@@ -4,8 +4,11 @@
 //! - The client leaves a member that is silent or refuses it. It pauses before it tries the same one again.
 //! - The client leaves a member without a leader only for one with a leader. Without a majority, all members are equally
 //!   good, and a change would interrupt the work with eventually consistent records.
+//! - Calls fail without waiting only if every member refuses the client permanently, or if some do and the others have not
+//!   accepted it for the timeout of a call.
 //! - This module does not decide about requests that were in progress at a member.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,11 +19,12 @@ use super::ask::{RequestFailure, repeated_error};
 use super::copy::KnownCluster;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::client_server::message::{ServerError, Welcome};
-use crate::cluster::Event;
+use crate::cluster::{ErrorFactory, Event};
 use crate::entropy;
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
-use crate::tasks::{self, time};
+use crate::tasks;
+use crate::tasks::time::{self, Instant};
 
 /// How often the member is greeted, and how long it may take to answer.
 const HELLO_EVERY: Duration = Duration::from_millis(500);
@@ -43,6 +47,14 @@ pub(super) struct MemberSelector {
     /// The members and their addresses, as last received.
     known_members: Vec<(PeerId, Vec<Multiaddr>)>,
     leader: Option<PeerId>,
+    /// The permanent refusals since a member has last accepted this client.
+    refusals: Option<Refusals>,
+}
+
+struct Refusals {
+    since: Instant,
+    members: HashSet<PeerId>,
+    error: ErrorFactory,
 }
 
 impl MemberSelector {
@@ -53,7 +65,7 @@ impl MemberSelector {
             let first = u64::from_be_bytes(entropy::bytes()) % members.len() as u64;
             members.rotate_left(usize::try_from(first).unwrap_or(0));
         }
-        MemberSelector { shared, events, members, stays: 0, known_members: Vec::new(), leader: None }
+        MemberSelector { shared, events, members, stays: 0, known_members: Vec::new(), leader: None, refusals: None }
     }
 
     /// Runs until it is dropped, the client is removed from the cluster, or the network has ended.
@@ -62,7 +74,7 @@ impl MemberSelector {
         loop {
             match self.find().await {
                 Some((peer, welcome)) => {
-                    pause = PAUSE_MIN;
+                    (pause, self.refusals) = (PAUSE_MIN, None);
                     self.shared.event_bus.publish(&Event::Connected { peer });
                     self.stay(peer, &welcome).await;
                     self.shared.event_bus.publish(&Event::Disconnected { peer });
@@ -70,6 +82,7 @@ impl MemberSelector {
                 }
                 None if self.shared.has_ended() => return,
                 None => {
+                    self.refuse_calls_if_refused();
                     let jitter = 0.5 + entropy::fraction();
                     tokio::select! {
                         () = time::sleep(pause.mul_f64(jitter)) => {}
@@ -82,8 +95,8 @@ impl MemberSelector {
     }
 
     /// Returns the first member that accepts this client.
-    async fn find(&self) -> Option<(PeerId, Welcome)> {
-        for &peer in &self.members {
+    async fn find(&mut self) -> Option<(PeerId, Welcome)> {
+        for peer in self.members.clone() {
             if !self.shared.network.is_connected(peer) {
                 continue;
             }
@@ -93,7 +106,7 @@ impl MemberSelector {
                         return Some((peer, welcome));
                     };
                     tracing::warn!(%peer, error = %other_consistency(vtable), "a member is incompatible with this client");
-                    self.shared.set_unavailable_error(Some(Arc::new(|| other_consistency(vtable))));
+                    self.on_permanent_refusal(peer, Arc::new(|| other_consistency(vtable)));
                 }
                 Err(
                     RequestFailure::NotSent
@@ -103,7 +116,11 @@ impl MemberSelector {
                 Err(failure) => {
                     tracing::warn!(%peer, ?failure, "a member refuses this client");
                     let removed = failure == RequestFailure::ServerError(ServerError::Removed);
-                    self.shared.set_unavailable_error(Some(repeated_error(failure)));
+                    if failure.is_permanent() {
+                        self.on_permanent_refusal(peer, repeated_error(failure));
+                    } else {
+                        self.shared.set_unavailable_error(Some(repeated_error(failure)));
+                    }
                     if removed {
                         self.shared.close();
                         return None;
@@ -114,6 +131,19 @@ impl MemberSelector {
         None
     }
 
+    fn on_permanent_refusal(&mut self, peer: PeerId, error: ErrorFactory) {
+        self.shared.set_unavailable_error(Some(Arc::clone(&error)));
+        let first = || Refusals { since: Instant::now(), members: HashSet::new(), error };
+        self.refusals.get_or_insert_with(first).members.insert(peer);
+    }
+
+    fn refuse_calls_if_refused(&self) {
+        let Some(Refusals { since, members, error }) = &self.refusals else { return };
+        if self.members.iter().all(|peer| members.contains(peer)) || since.elapsed() >= self.shared.timeout {
+            self.shared.refuse_calls(Arc::clone(error));
+        }
+    }
+
     /// Uses a member for as long as it answers.
     async fn stay(&mut self, peer: PeerId, welcome: &Welcome) {
         tracing::debug!(%peer, "connected");
@@ -122,7 +152,7 @@ impl MemberSelector {
         self.shared.on_welcome(welcome);
         self.follow(welcome);
         self.shared.connection.send_if_modified(|connection| {
-            let looks = *connection == ConnectionState::Looking;
+            let looks = matches!(connection, ConnectionState::Looking | ConnectionState::Refused);
             if looks {
                 *connection = ConnectionState::At(member);
             }

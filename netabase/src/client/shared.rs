@@ -35,6 +35,8 @@ pub(crate) struct CurrentMember {
 pub(super) enum ConnectionState {
     At(CurrentMember),
     Looking,
+    /// The members refuse this client permanently. It keeps looking, but calls do not wait for that.
+    Refused,
     Ended,
 }
 
@@ -171,6 +173,7 @@ impl Shared {
         self.active.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&welcome.active);
         self.eventual.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&welcome.eventual);
         self.set_unavailable_error(None);
+        self.submitter.hold(None);
         self.submitter.refuse(match welcome.permission {
             Permission::Write | Permission::Admin => None,
             Permission::Read => Some(Arc::new(|| Error::NotAuthorized {
@@ -191,6 +194,19 @@ impl Shared {
         *self.unavailable_error.lock().unwrap_or_else(PoisonError::into_inner) = unavailable_error;
     }
 
+    /// Fails all calls and watches with this error, until a member accepts this client.
+    pub(super) fn refuse_calls(&self, error: ErrorFactory) {
+        self.set_unavailable_error(Some(Arc::clone(&error)));
+        self.submitter.hold(Some(error));
+        self.connection.send_if_modified(|connection| {
+            let looks = *connection == ConnectionState::Looking;
+            if looks {
+                *connection = ConnectionState::Refused;
+            }
+            looks
+        });
+    }
+
     pub(super) fn unavailable_error(&self) -> Option<Error> {
         self.unavailable_error
             .lock()
@@ -203,12 +219,20 @@ impl Shared {
         *self.connection.borrow() == ConnectionState::Ended
     }
 
-    /// Returns the member to use. Waits until there is one.
+    /// Resolves when the client has ended, with the reason.
+    pub(crate) async fn ended(&self) -> Error {
+        // Cannot fail, since `self` holds the sender.
+        let _ = self.connection.subscribe().wait_for(|connection| *connection == ConnectionState::Ended).await;
+        self.ending()
+    }
+
+    /// Returns the member to use. Waits until there is one, unless the members refuse this client.
     pub(super) async fn member(&self) -> Result<CurrentMember> {
         let mut connection = self.connection.subscribe();
         let found = connection.wait_for(|connection| *connection != ConnectionState::Looking).await;
         match found.as_deref() {
             Ok(ConnectionState::At(member)) => Ok(*member),
+            Ok(ConnectionState::Refused) => Err(self.submitter.no_quorum()),
             _ => Err(self.ending()),
         }
     }

@@ -13,7 +13,7 @@ use super::copy::{ClientCopy, CopyFiles, KnownCluster};
 use super::get_sender::{self, GetQueues};
 use super::member_selector::MemberSelector;
 use super::read::MemberReader;
-use super::shared::{ConnectionState, Shared};
+use super::shared::Shared;
 use crate::client_server;
 use crate::cluster::NetworkSource;
 use crate::command::RECORD_BYTES_CEILING;
@@ -91,13 +91,10 @@ impl Client {
 
     /// Waits until a member accepts this client. Fails if none will, or at the deadline.
     async fn wait_until_accepted(&self, deadline: Instant) -> Result<()> {
-        let mut connection = self.shared.connection.subscribe();
         let began = Instant::now();
         loop {
-            let accepted = connection.wait_for(|connection| *connection != ConnectionState::Looking);
-            match time::timeout(CHECK_INTERVAL, accepted).await {
-                Ok(Ok(connection)) if *connection != ConnectionState::Ended => return Ok(()),
-                Ok(_) => return Err(self.shared.ending()),
+            match time::timeout(CHECK_INTERVAL, self.shared.member()).await {
+                Ok(member) => return member.map(drop),
                 Err(_) => match self.shared.unavailable_error() {
                     // These errors are permanent, unless another member runs another program.
                     Some(

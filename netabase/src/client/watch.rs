@@ -142,11 +142,15 @@ impl Watch {
     }
 }
 
-/// Asks one member after the other, for as long as it takes. Returns `None` when the client has ended.
+/// Asks one member after the other, for as long as it takes. Returns `None` after a shutdown.
 async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start, wait: Duration) -> Option<Result<Watched>> {
     let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
     loop {
-        let member = shared.member().await.ok()?;
+        let member = match shared.member().await {
+            Ok(member) => member,
+            Err(Error::ShutDown) => return None,
+            Err(error) => return Some(Err(error)),
+        };
         let (plan, start) = (plan.clone(), start.clone());
         let request = Request::Watch { seen: shared.seen(), plan, log: Some(log), start, wait_ms };
         match shared.ask(member, &request, WAIT_MAX + ANSWER_TIMEOUT).await {

@@ -137,6 +137,7 @@ impl Shared {
             let answer = self.ask_peer(member.peer, &request(id), timeout).await;
             let is_lost = match &answer {
                 Err(RequestFailure::NotSent) => id.repeated,
+                Err(failure) if failure.is_permanent() => id.repeated,
                 // A member that stops refuses requests that it has begun.
                 Err(RequestFailure::Lost | RequestFailure::Refused(_)) => true,
                 _ => false,

@@ -19,6 +19,10 @@ use crate::network::ClusterId;
 use crate::schema::{After, Plan, RecordId, Summary};
 use crate::storage::ChangePosition;
 
+/// The reasons with which a member refuses every request of a client from now on. Clients recognise them by their text.
+pub(crate) const INVITE_EXPIRED: &str = "the shared invite has expired: ask for a new one";
+pub(crate) const NOT_A_CLIENT: &str = "not a client of this cluster";
+
 /// A request of a client. `seen` is the greatest round that the client has seen; the answer must not be older.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {

@@ -14,7 +14,7 @@ use super::access::{Client, Logins, Rules, derived_id};
 use super::backup::BackupSender;
 use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
-use super::message::{Confirmed, Hello, Read, Request, ServerError, Step, Welcome};
+use super::message::{Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Read, Request, ServerError, Step, Welcome};
 use super::read::stopping_error;
 use super::tool_message::ToolRequest;
 use super::tools::NodeSlot;
@@ -204,7 +204,7 @@ impl ClientRequestHandler {
         }
         let (role, shared) = match invite_of(&from).and_then(|invite| roster.shared_invite(&invite)) {
             Some((_, expires_at_ms)) if Invite::has_expired(expires_at_ms) => {
-                return reply.refuse("the shared invite has expired: ask for a new one");
+                return reply.refuse(INVITE_EXPIRED);
             }
             Some((role, _)) => (Some(role), Some(from)),
             None => (roster.member(&id).map(|member| member.role), None),
@@ -215,7 +215,7 @@ impl ClientRequestHandler {
             return send(reply, self.health());
         }
         let Some(permission) = role.and_then(Permission::of) else {
-            reply.refuse("not a client of this cluster");
+            reply.refuse(NOT_A_CLIENT);
             return;
         };
         let Some((request, id)) = decode_request(&payload) else {
@@ -270,7 +270,8 @@ impl ClientRequestHandler {
             Request::Confirm => send(reply, self.confirm().await),
             Request::Submit { commands } => send(reply, self.submit(client, commands).await),
             Request::Watch { seen, plan, log, start, wait_ms } => {
-                send(reply, self.watch(client, seen, plan, log, start, Duration::from_millis(wait_ms.into())).await);
+                let watched = self.watch(client, seen, plan, log, start, Duration::from_millis(wait_ms.into())).await;
+                send(reply, self.check_still_admitted(client).and(watched));
             }
             Request::Transact { seen, lease, first, writes, step } => {
                 let writes = Writes { seen, lease, first, bytes: writes };
@@ -292,6 +293,20 @@ impl ClientRequestHandler {
                 self.close_sessions(client);
                 send(reply, Ok(()));
             }
+        }
+    }
+
+    /// Fails if the client has lost its access while its request waited. Its next greeting is refused with the cause.
+    fn check_still_admitted(&self, client: &Client) -> Result<(), ServerError> {
+        let roster = self.replica.roster();
+        let is_admitted = match client.shared.as_ref().and_then(invite_of) {
+            Some(invite) => roster.shared_invite(&invite).is_some_and(|(_, at_ms)| !Invite::has_expired(at_ms)),
+            None => roster.member(&member_id(&client.peer)).is_some(),
+        };
+        if is_admitted {
+            Ok(())
+        } else {
+            Err(ServerError::Elsewhere { reason: "this client has lost its access".into() })
         }
     }
 

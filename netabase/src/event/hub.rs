@@ -19,7 +19,7 @@ use super::PAGE_BYTES;
 use super::filter::Filter;
 use super::filter_index::{FilterIndex, WatcherId};
 use super::inbox::Inbox;
-use crate::error::{Error, Result};
+use crate::error::{Error, NodeFailure, Result};
 use crate::storage::{Change, ChangePosition, Changes, View, Views};
 use crate::tasks::{self, Thread};
 
@@ -34,7 +34,7 @@ pub(crate) struct Hub {
 struct State {
     /// `None` once the hub is closed.
     views: Option<Views>,
-    failure: Option<String>,
+    failure: Option<NodeFailure>,
     next: ChangePosition,
     filter_index: FilterIndex,
     inboxes: HashMap<WatcherId, Arc<Inbox>>,
@@ -89,7 +89,7 @@ impl Hub {
 
     /// Returns the error that closed the hub; `None` if the node did not fail.
     pub(crate) fn failure(&self) -> Option<Error> {
-        self.lock().failure.clone().map(|reason| Error::Storage { reason, source: None })
+        self.lock().failure.as_ref().map(NodeFailure::to_error)
     }
 
     /// Registers a watcher that reads the table from `from` on. The hub feeds it after it has joined.
@@ -150,7 +150,7 @@ impl Hub {
     fn end(&self, failure: Option<&Error>) -> Option<Thread> {
         let mut state = self.lock();
         state.views = None;
-        state.failure = failure.map(ToString::to_string);
+        state.failure = failure.map(NodeFailure::of);
         let wakers: Vec<Waker> = state.inboxes.values().filter_map(|inbox| inbox.close()).collect();
         let thread = state.thread.take();
         drop(state);

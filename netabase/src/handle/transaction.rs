@@ -117,7 +117,7 @@ where
     let mut conflicts = 0;
     while conflicts < RUNS_MAX {
         let run = Run::begin(origin, &predicted_refusals).await?;
-        let result = run_closure(&run, closure(Tx::of(Arc::clone(&run)))).await;
+        let result = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
         let RunResult { mut transaction, again } = match run.end(result.is_ok(), name.is_some()).await {
             Ok(ended) => ended,
             Err(error) => return Err(result.err().unwrap_or(error)),

@@ -289,7 +289,11 @@ impl<R: Record> Changes<R> {
     /// - [`Error::Lagged`] if changes were discarded before they were read. Read the watched records again.
     /// - [`Error::Codec`] if one record cannot be decoded.
     ///
-    /// It ends after any other error, such as [`Error::Storage`] if the node has failed.
+    /// It ends after any other error, such as:
+    /// - [`Error::Storage`] if the node has failed.
+    /// - [`Error::Removed`] if the node or client was removed from the cluster.
+    /// - [`Error::NotAuthorized`] if the shared invite of the client has expired or was revoked.
+    /// - [`Error::SchemaMismatch`] if the cluster writes records that this program cannot read.
     pub async fn next(&mut self) -> Option<Result<Change<R>>> {
         poll_fn(|cx| self.poll(cx)).await
     }

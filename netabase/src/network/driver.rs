@@ -52,6 +52,9 @@ use crate::tasks::time::{self, Instant};
 
 /// How long the system may take to list the interfaces behind 0.0.0.0.
 const BIND_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the connections of a revoked shared invite stay open. All their requests are refused, so the clients learn the
+/// cause with their next greeting.
+const REVOKED_GRACE: Duration = Duration::from_secs(2);
 /// How often the driver checks which peers do not answer.
 const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -63,6 +66,10 @@ pub(super) struct Driver {
     known_peers: AllowedPeers,
     added_addresses: Vec<(PeerId, Multiaddr)>,
     peers: Vec<PeerId>,
+    /// The peers that are identities of shared invites.
+    shared_peers: Vec<PeerId>,
+    /// The identities of revoked shared invites, and when to close their connections.
+    revoked_peers: Vec<(PeerId, Instant)>,
     /// For each peer, the connection that this node dialled.
     dialled: HashMap<PeerId, ConnectionId>,
     /// The peers that were reported to the node as connected, each with the newest connection at that time.
@@ -99,6 +106,8 @@ impl Driver {
             known_peers: peers,
             added_addresses: Vec::new(),
             peers: ids,
+            shared_peers: Vec::new(),
+            revoked_peers: Vec::new(),
             dialled: HashMap::new(),
             announced: HashMap::new(),
             events,
@@ -159,6 +168,9 @@ impl Driver {
                     #[cfg(any(feature = "discovery", feature = "nat"))]
                     self.update_found_peers(now);
                     self.check_for_silence(now);
+                    for (peer, _) in self.revoked_peers.extract_if(.., |(_, close_at)| *close_at <= now) {
+                        let _ = self.swarm.disconnect_peer_id(peer);
+                    }
                 }
                 permit = events.reserve(), if next_change.is_some() => match (permit, next_change) {
                     (Ok(permit), Some(next_change)) => {
@@ -198,11 +210,21 @@ impl Driver {
     fn on_allowed_peers(&mut self, allowed_peers: AllowedPeers) {
         let is_member = |peer: &PeerId| allowed_peers.iter().any(|(member, _)| member == peer);
         for gone in self.peers.extract_if(.., |peer| !is_member(peer)) {
-            // Fails only if the peer is not connected.
-            let _ = self.swarm.disconnect_peer_id(gone);
+            if self.shared_peers.contains(&gone) {
+                self.revoked_peers.push((gone, Instant::now() + REVOKED_GRACE));
+            } else {
+                // Fails only if the peer is not connected.
+                let _ = self.swarm.disconnect_peer_id(gone);
+            }
             self.announced.remove(&gone);
         }
         self.peers = allowed_peers.iter().map(|(peer, _)| *peer).collect();
+        // The directory may already have a later list, without an identity that this one still has.
+        let is_shared = |peer: &PeerId| match self.directory.peer_limits(*peer) {
+            Some(limits) => limits.is_shared(),
+            None => self.shared_peers.contains(peer),
+        };
+        self.shared_peers = self.peers.iter().copied().filter(is_shared).collect();
         self.known_peers = allowed_peers;
         self.update_targets();
     }

@@ -28,8 +28,6 @@ mod bootstrap;
 #[cfg(feature = "paxos")]
 mod cluster_options;
 #[cfg(feature = "paxos")]
-mod failure;
-#[cfg(feature = "paxos")]
 mod format_5;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;

@@ -14,7 +14,6 @@ use super::assemble::{BuiltNode, NodeParts};
 use super::bootstrap::BootstrapResult;
 use super::directory::{CLOSE_TIMEOUT, wait_until_closed};
 use super::eventual;
-use super::failure::NodeFailure;
 use super::node_events;
 use super::recall::Recaller;
 use super::recover_alone::{self, Recovery};
@@ -23,7 +22,7 @@ use super::volume::Volume;
 use crate::client_server::{self, ClientServer, NodeSlot};
 use crate::cluster::{ErrorFactory, Event, Genesis, Round, Submitter};
 use crate::consensus::{Addresses, Control, LocalStatus, ReadQueue, Replica};
-use crate::error::{Error, Result};
+use crate::error::{Error, NodeFailure, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::{ExchangedRecords, Peers};
 use crate::machine::WriteRules;
@@ -59,6 +58,8 @@ pub(crate) struct Node {
     pub(crate) event_bus: Arc<EventBus<Event>>,
     /// The open files; `None` after shutdown.
     files: RwLock<Option<OpenFiles>>,
+    /// Whether `shut_down` was called.
+    shutting_down: watch::Sender<bool>,
     /// Reports when the store's files are closed.
     disk_full_policy: Arc<DiskFullPolicy>,
     pub(crate) network: Network,
@@ -131,6 +132,7 @@ impl Node {
             hub,
             eventual_changes: eventual.as_ref().map(|of| (Arc::clone(of.records.hub()), of.records.copy())),
             event_bus,
+            shutting_down: watch::Sender::new(false),
             files: RwLock::new(Some(OpenFiles { replica, views, eventual, volume })),
             disk_full_policy,
             network,
@@ -241,12 +243,19 @@ impl Node {
     /// Makes everything durable and stops. Resolves when the node's thread has ended and its files are closed, so that
     /// another node can open the directory.
     pub(crate) async fn shut_down(&self) -> Result<()> {
+        self.shutting_down.send_replace(true);
         let (done, stopped) = oneshot::channel();
         let _ = self.control.send(Control::ShutDown(done)).await;
         tasks::answer(&self.control, stopped).await;
         self.join().await;
         self.close_files().await;
         self.failure().map_or(Ok(()), Err)
+    }
+
+    /// Resolves when a shutdown has begun.
+    pub(crate) async fn shutting_down(&self) {
+        // Cannot fail, since `self` holds the sender.
+        let _ = self.shutting_down.subscribe().wait_for(|has_begun| *has_begun).await;
     }
 
     /// Stops immediately, like a crash: makes nothing durable.

@@ -67,6 +67,8 @@ pub(crate) enum StoreError {
     Foreign(String),
     #[error("{0}")]
     Io(#[source] io::Error),
+    #[error("the database is closed")]
+    Closed,
     #[error("{0}")]
     Failed(String),
 }
@@ -113,6 +115,7 @@ impl StoreError {
                 };
                 Error::storage(format!("{advice} ({error})"), error)
             }
+            StoreError::Closed => Error::ShutDown,
             StoreError::Failed(reason) => Error::Storage {
                 reason: format!("{reason}: start this node again, and check the disk if it fails again"),
                 source: None,

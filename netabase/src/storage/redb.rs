@@ -340,6 +340,8 @@ fn from_redb(error: impl Into<redb::Error>) -> StoreError {
             StoreError::Damaged("the file is shorter than its header says".to_owned())
         }
         redb::Error::Io(error) => StoreError::Io(error),
+        // A view has outlived its store.
+        redb::Error::DatabaseClosed => StoreError::Closed,
         redb::Error::PreviousIo => {
             StoreError::Failed("an earlier write to the store failed: it accepts no more".to_owned())
         }

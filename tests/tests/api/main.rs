@@ -20,6 +20,7 @@ mod one_cluster;
 mod private_network;
 mod queries;
 mod recovering;
+mod refused_calls;
 mod starting;
 mod transactions;
 mod types;

@@ -18,4 +18,6 @@ pub(crate) trait ClusterMember: Send + Sync {
     fn view(&self) -> Result<View>;
     /// Resolves when later reads include every write that any node had acknowledged before the call.
     fn confirm_reads(&self) -> BoxFuture<'_, Result<()>>;
+    /// Resolves when a shutdown has begun.
+    fn shutting_down(&self) -> BoxFuture<'_, ()>;
 }

@@ -104,4 +104,8 @@ impl ClusterMember for Node {
     fn confirm_reads(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(self.confirm_reads())
     }
+
+    fn shutting_down(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.shutting_down())
+    }
 }

@@ -51,6 +51,23 @@ impl Origin {
         }
     }
 
+    /// Runs the closure of a transaction. Drops it if the node shuts down or the client ends: a shutdown must not wait for
+    /// the view that the closure holds.
+    pub(in crate::handle) async fn until_shutdown<T>(&self, closure: impl Future<Output = T>) -> Result<T> {
+        let ended = async {
+            match self {
+                Origin::Node(node) => member(node, "transaction")?.shutting_down().await,
+                Origin::Client { client, .. } => return Err(client.shared.ended().await),
+            }
+            Err(Error::ShutDown)
+        };
+        tokio::select! {
+            biased;
+            returned = closure => Ok(returned),
+            ended = ended => ended,
+        }
+    }
+
     /// Resolves when later reads include every write that any node had acknowledged before the call.
     pub(crate) async fn confirm_reads(&self) -> Result<()> {
         match self {

@@ -1,10 +1,10 @@
 //! Why a node stopped by itself. It is kept, so that every later call can return it.
 
-use crate::error::Error;
+use super::Error;
 
 /// Why a node stopped by itself.
 #[derive(Clone, Debug)]
-pub(super) enum NodeFailure {
+pub(crate) enum NodeFailure {
     Storage(String),
     /// This node left the cluster.
     Removed,
@@ -25,7 +25,7 @@ pub(super) enum NodeFailure {
 }
 
 impl NodeFailure {
-    pub(super) fn of(error: &Error) -> Self {
+    pub(crate) fn of(error: &Error) -> Self {
         match error {
             Error::Removed => NodeFailure::Removed,
             Error::Quarantined { round } => NodeFailure::Quarantined { round: *round },
@@ -39,7 +39,7 @@ impl NodeFailure {
         }
     }
 
-    pub(super) fn to_error(&self) -> Error {
+    pub(crate) fn to_error(&self) -> Error {
         match self {
             NodeFailure::Storage(reason) => Error::Storage { reason: reason.clone(), source: None },
             NodeFailure::Removed => Error::Removed,
