@@ -2,7 +2,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use futures::future::BoxFuture;
+use tokio::sync::oneshot;
 
 use super::Receipt;
 use super::origin::Origin;
@@ -14,6 +14,8 @@ use crate::tasks;
 
 /// The maximum number of writes of one call that are in flight.
 const IN_FLIGHT_MAX: usize = 512;
+/// Their maximum size, except for a single larger one. The timeout of a write also runs while it waits for the earlier ones.
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 
 #[cfg(feature = "client")]
 const _: () = assert!(
@@ -27,19 +29,22 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
     records: impl Iterator<Item = R> + Send,
 ) -> Result<Receipt> {
     let record_id = RecordId::of_member::<S, R>();
-    let writes = records.map(|record| Ok((record.key().to_bytes(), encode::<S, R>(origin, &record)?)));
+    let writes = records.map(|record| {
+        let value = encode::<S, R>(origin, &record)?;
+        Ok((record.key().to_bytes(), value.len(), value))
+    });
     let put = |value| submit::<S>(origin.clone(), R::__VTABLE, None, Write::Put { record: record_id, value });
     run_all(writes, put).await
 }
 
-/// Runs `put` for each value. Values with the same key are stored in their order.
+/// Runs `put` for each value, which comes with its key and its size in bytes. Values with the same key are stored in their order.
 pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'static>(
-    keys_and_values: impl Iterator<Item = Result<(Vec<u8>, V)>>,
+    keys_and_values: impl Iterator<Item = Result<(Vec<u8>, usize, V)>>,
     put: impl Fn(V) -> F,
 ) -> Result<Receipt> {
     let mut pipeline = Pipeline::default();
     for (index, next) in (0..).zip(keys_and_values) {
-        let (key, value) = match next {
+        let (key, bytes, value) = match next {
             Ok(next) => next,
             Err(source) => {
                 pipeline.fail(index, source);
@@ -47,20 +52,29 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
             }
         };
         // Commands of one session may be applied in any order, so only one write to a key may be in flight.
-        while pipeline.is_full() || pipeline.keys.contains(&key) {
+        while !pipeline.has_room(bytes) || pipeline.keys.contains(&key) {
             pipeline.finish_one().await;
         }
         if pipeline.failed.is_some() {
             break;
         }
-        pipeline.push(index, key, put(value));
+        pipeline.push(index, key, bytes, put(value));
     }
     pipeline.finish().await
 }
 
+/// A write in flight. Dropping it ends its task.
+struct RunningWrite {
+    index: u64,
+    key: Vec<u8>,
+    bytes: usize,
+    outcome: oneshot::Receiver<Result<Receipt>>,
+}
+
 /// The writes of one `put_records` call that are in flight, in the order of their records.
 struct Pipeline {
-    running: VecDeque<(u64, Vec<u8>, BoxFuture<'static, Result<Receipt>>)>,
+    running: VecDeque<RunningWrite>,
+    running_bytes: usize,
     keys: HashSet<Vec<u8>>,
     applied: u64,
     receipt: Receipt,
@@ -74,6 +88,7 @@ impl Default for Pipeline {
     fn default() -> Self {
         Pipeline {
             running: VecDeque::new(),
+            running_bytes: 0,
             keys: HashSet::new(),
             applied: 0,
             receipt: Receipt::nothing(),
@@ -84,16 +99,29 @@ impl Default for Pipeline {
 }
 
 impl Pipeline {
-    fn is_full(&self) -> bool {
-        self.running.len() >= IN_FLIGHT_MAX
+    fn has_room(&self, bytes: usize) -> bool {
+        self.running.is_empty()
+            || (self.running.len() < IN_FLIGHT_MAX && self.running_bytes + bytes <= IN_FLIGHT_BYTES_MAX)
     }
 
-    fn push(&mut self, index: u64, key: Vec<u8>, write: impl Future<Output = Result<Receipt>> + Send + 'static) {
-        let write = tasks::spawn(write);
-        // A task that panicked or was cancelled may have sent its write.
-        let write = Box::pin(async move { write.await.unwrap_or(Err(Error::ConnectionLost)) });
+    fn push(
+        &mut self,
+        index: u64,
+        key: Vec<u8>,
+        bytes: usize,
+        write: impl Future<Output = Result<Receipt>> + Send + 'static,
+    ) {
+        let (mut done, outcome) = oneshot::channel();
+        drop(tasks::spawn(async move {
+            tokio::select! {
+                biased;
+                () = done.closed() => {}
+                outcome = write => drop(done.send(outcome)),
+            }
+        }));
         self.keys.insert(key.clone());
-        self.running.push_back((index, key, write));
+        self.running_bytes += bytes;
+        self.running.push_back(RunningWrite { index, key, bytes, outcome });
     }
 
     fn fail(&mut self, index: u64, source: Error) {
@@ -106,8 +134,10 @@ impl Pipeline {
 
     /// Waits for the oldest write.
     async fn finish_one(&mut self) {
-        let Some((index, key, write)) = self.running.pop_front() else { return };
-        let result = write.await;
+        let Some(RunningWrite { index, key, bytes, outcome }) = self.running.pop_front() else { return };
+        // A task that panicked or was cancelled may have sent its write.
+        let result = outcome.await.unwrap_or(Err(Error::ConnectionLost));
+        self.running_bytes -= bytes;
         self.keys.remove(&key);
         match result {
             Ok(receipt) => {
@@ -142,15 +172,15 @@ mod tests {
     async fn the_receipt_covers_writes_that_were_applied_out_of_order() {
         let receipt = |round, existed| Receipt::of(crate::command::Applied { round, existed });
         let mut pipeline = Pipeline::default();
-        pipeline.push(0, vec![0], async move { Ok(receipt(9, true)) });
-        pipeline.push(1, vec![1], async move { Ok(receipt(8, false)) });
+        pipeline.push(0, vec![0], 1, async move { Ok(receipt(9, true)) });
+        pipeline.push(1, vec![1], 1, async move { Ok(receipt(8, false)) });
         assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
     }
 
     #[tokio::test]
     async fn a_write_whose_task_panicked_may_have_happened() {
         let mut pipeline = Pipeline::default();
-        pipeline.push(0, Vec::new(), async { panic!("a bug after the write was sent") });
+        pipeline.push(0, Vec::new(), 1, async { panic!("a bug after the write was sent") });
         let error = pipeline.finish().await.unwrap_err();
         assert!(error.may_have_happened(), "{error}");
     }
@@ -158,8 +188,8 @@ mod tests {
     #[tokio::test]
     async fn an_unknown_outcome_after_the_first_failure_is_reported() {
         let mut pipeline = Pipeline::default();
-        pipeline.push(0, vec![0], async { Err(Error::NoQuorum) });
-        pipeline.push(1, vec![1], async { Err(Error::Timeout) });
+        pipeline.push(0, vec![0], 1, async { Err(Error::NoQuorum) });
+        pipeline.push(1, vec![1], 1, async { Err(Error::Timeout) });
         let error = pipeline.finish().await.unwrap_err();
         assert!(matches!(error, Error::Batch { applied: 0, index: 0, unknown: 1, .. }), "{error:?}");
         assert!(error.may_have_happened());

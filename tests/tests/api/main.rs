@@ -1,6 +1,7 @@
 //! Tests of the public API, with nodes and clients in this process.
 
 mod bad_input;
+mod batches;
 mod clients;
 mod cluster;
 mod connecting;

@@ -54,7 +54,7 @@ impl JsonRecords {
         let checked = self.check_all(record_type, values).await?;
         let mut writes = Vec::with_capacity(checked.len());
         for (record, checked) in records.into_iter().zip(checked) {
-            writes.push(checked.map(|(key, value)| (key.clone(), (record, key, value))));
+            writes.push(checked.map(|(key, value)| (key.clone(), value.len(), (record, key, value))));
         }
         writes.extend(encoded.err().map(Err));
         let put = |(record, key, value)| {
