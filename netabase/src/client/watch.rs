@@ -84,6 +84,15 @@ impl Watch {
         self.log
     }
 
+    /// Returns the position before which every change was returned; `None` while current records may be left.
+    pub(crate) fn first_unread(&self) -> Option<ChangePosition> {
+        match (self.ready.front(), &self.next) {
+            (Some(next), _) => next.as_ref().ok()?.change_position(),
+            (None, Start::At(place)) => Some(*place),
+            (None, _) => None,
+        }
+    }
+
     /// Returns the next event, or `None` at the end, like a watcher on a node.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
         loop {

@@ -73,6 +73,7 @@ impl ClientRequestHandler {
     ) -> Result<Watched, ServerError> {
         let over = tokio::time::sleep(wait);
         tokio::pin!(over);
+        let reads_current = matches!(start, Start::Rest { .. });
         let mut watched = Watched { applied: 0, log, events: Vec::new(), next: start, lagged: None };
         let (mut bytes, mut ends) = (0, false);
         // While the watcher reads current records, its position contains the key of the last one.
@@ -110,7 +111,9 @@ impl ClientRequestHandler {
                     {
                         watched.next = next;
                     }
-                    if ends || !watched.events.is_empty() {
+                    // The client must learn at once that the current records are complete.
+                    let has_read_current = reads_current && matches!(watched.next, Start::At(_));
+                    if ends || has_read_current || !watched.events.is_empty() {
                         break;
                     }
                     tokio::select! {

@@ -120,7 +120,6 @@ impl Hub {
     }
 
     /// Returns the position up to which all changes are delivered to the inboxes.
-    #[cfg(feature = "client")]
     pub(super) fn delivered_up_to(&self) -> ChangePosition {
         self.lock().next
     }

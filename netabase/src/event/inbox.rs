@@ -102,6 +102,16 @@ impl Inbox {
         state.reader.take()
     }
 
+    /// Returns the position before which every change was taken. The hub must have delivered up to `delivered` before the call.
+    pub(super) fn first_unread(&self, delivered: ChangePosition) -> ChangePosition {
+        let state = self.lock();
+        match (state.queue.front(), state.feed) {
+            (Some(event), _) => event.place,
+            (None, Feed::Cut(place)) => place,
+            (None, Feed::From(from)) => from.max(delivered),
+        }
+    }
+
     pub(super) fn take(&self, reader: &Waker) -> TakeResult {
         let mut state = self.lock();
         if let Some(event) = state.queue.pop_front() {

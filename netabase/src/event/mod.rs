@@ -50,4 +50,9 @@ impl Event {
     fn of(place: ChangePosition, change: Arc<Change>) -> Event {
         Event { place, round: place.round, change }
     }
+
+    /// Returns the position of the change; `None` if this is one of the current records.
+    pub(crate) fn change_position(&self) -> Option<ChangePosition> {
+        (self.place != ChangePosition::of_current(self.place.round)).then_some(self.place)
+    }
 }

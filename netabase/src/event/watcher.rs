@@ -60,7 +60,8 @@ enum Stage {
         fed: Option<ChangePosition>,
     },
     Fed,
-    Ended,
+    /// With the last result of [`Watcher::first_unread`].
+    Ended(Option<ChangePosition>),
 }
 
 impl Watcher {
@@ -102,7 +103,7 @@ impl Watcher {
                 return Poll::Ready(Some(Ok(event)));
             }
             match &mut self.stage {
-                Stage::Ended => return Poll::Ready(None),
+                Stage::Ended(_) => return Poll::Ready(None),
                 Stage::Fed => match self.inbox.take(cx.waker()) {
                     TakeResult::Event(event) => return Poll::Ready(Some(Ok(event))),
                     TakeResult::Nothing => return Poll::Pending,
@@ -113,7 +114,7 @@ impl Watcher {
                     let Some(view) = self.hub.view() else { return Poll::Ready(self.end()) };
                     if let Err(error) = self.read(&view) {
                         if !matches!(error, Error::Lagged { .. }) {
-                            self.stage = Stage::Ended;
+                            self.stage = Stage::Ended(self.first_unread());
                         }
                         return Poll::Ready(Some(Err(error)));
                     }
@@ -128,13 +129,24 @@ impl Watcher {
         }
     }
 
+    /// Returns the position before which every change was yielded; `None` while current records may be left.
+    pub(crate) fn first_unread(&self) -> Option<ChangePosition> {
+        match (self.ready.front(), &self.stage) {
+            (Some(event), _) => event.change_position(),
+            (None, Stage::Current(_)) => None,
+            (None, Stage::Reading { from, .. }) => Some(*from),
+            (None, Stage::Fed) => Some(self.inbox.first_unread(self.hub.delivered_up_to())),
+            (None, Stage::Ended(first_unread)) => *first_unread,
+        }
+    }
+
     #[cfg(test)]
     pub(super) fn is_fed(&self) -> bool {
         matches!(self.stage, Stage::Fed)
     }
 
     fn end(&mut self) -> Option<Result<Event>> {
-        self.stage = Stage::Ended;
+        self.stage = Stage::Ended(self.first_unread());
         self.hub.failure().map(Err)
     }
 
@@ -150,7 +162,7 @@ impl Watcher {
                 Ok(())
             }
             &mut Stage::Reading { from, fed } => self.read_table(view, from, fed),
-            Stage::Fed | Stage::Ended => Ok(()),
+            Stage::Fed | Stage::Ended(_) => Ok(()),
         }
     }
 
@@ -183,7 +195,7 @@ impl Watcher {
     /// Returns the start for another watcher that continues after `event`.
     pub(crate) fn start_after(&self, event: &Event) -> Start {
         match &event.change.after {
-            Some(value) if event.place == ChangePosition::of_current(event.place.round) => {
+            Some(value) if event.change_position().is_none() => {
                 let index_key = self.filter.index_key(value).unwrap_or_default();
                 Start::Rest { base: event.place.round, last: Some((index_key, event.change.key.clone())) }
             }
@@ -197,7 +209,7 @@ impl Watcher {
         match &self.stage {
             Stage::Current(current) => Some(Start::Rest { base: current.round(), last: current.last().cloned() }),
             Stage::Reading { from, .. } => Some(Start::At(*from)),
-            Stage::Fed | Stage::Ended => None,
+            Stage::Fed | Stage::Ended(_) => None,
         }
     }
 
@@ -229,7 +241,7 @@ impl fmt::Debug for Watcher {
             Stage::Current(_) => "Current",
             Stage::Reading { .. } => "Reading",
             Stage::Fed => "Fed",
-            Stage::Ended => "Ended",
+            Stage::Ended(_) => "Ended",
         };
         f.debug_struct("Watcher").field("id", &self.id).field("stage", &stage).finish_non_exhaustive()
     }

@@ -160,8 +160,8 @@ impl<R: Record> Watch<R> {
     }
 
     /// Starts after a change that was read before, on this node or on another one of the cluster. No change is missed
-    /// or repeated. [`Change::cursor`] returns the cursor. For records with `consistency = "eventual"`, it is valid only on
-    /// the node from which it comes.
+    /// or repeated. [`Change::cursor`] and [`Changes::cursor`] return a cursor. For records with `consistency = "eventual"`,
+    /// it is valid only on the node from which it comes.
     ///
     /// Awaiting the watch returns [`Error::Compacted`] if the next changes are no longer kept, and
     /// [`Error::InvalidCall`] if the cursor belongs to another cluster, for example to the one before a restore.
@@ -171,7 +171,8 @@ impl<R: Record> Watch<R> {
     }
 
     /// Starts with the current records that the query selects, each as a [`Change::Put`] without a previous record. All
-    /// later changes follow. No write is missed or reported twice.
+    /// later changes follow. No write is missed or reported twice. To learn when the current records are complete, read them
+    /// with [`Changes::next_current`].
     ///
     /// The current records are those of one moment, however slowly you read them, and memory use does not grow with
     /// their number. Only if more is written in the meantime than the cluster keeps of changes, the watch reports
@@ -230,7 +231,11 @@ impl<R: Record> IntoFuture for Watch<R> {
             Err(error) => return Answer::ready(Err(error)),
         };
         let Watch { origin, plan, vtable, cursor, .. } = self;
-        origin.start(plan, vtable, start, cursor).map(|source| Changes { source, record: PhantomData })
+        origin.start(plan, vtable, start, cursor).map(|source| Changes {
+            source,
+            first_change: None,
+            record: PhantomData,
+        })
     }
 }
 
@@ -248,6 +253,8 @@ impl<R: Record> fmt::Debug for Watch<R> {
 /// others are read from disk, where the last 64 MiB of changes are kept.
 pub struct Changes<R: Record> {
     source: Source,
+    /// The change that `next_current` has found after the current records.
+    first_change: Option<Event>,
     record: PhantomData<fn() -> R>,
 }
 
@@ -265,6 +272,15 @@ impl Source {
             Source::Node(watcher, _) => watcher.poll_next(cx),
             #[cfg(feature = "client")]
             Source::Client(watch) => watch.poll_next(cx),
+        }
+    }
+
+    /// Returns the position before which every change was returned; `None` while current records may be left.
+    fn first_unread(&self) -> Option<ChangePosition> {
+        match self {
+            Source::Node(watcher, _) => watcher.first_unread(),
+            #[cfg(feature = "client")]
+            Source::Client(watch) => watch.first_unread(),
         }
     }
 
@@ -298,8 +314,73 @@ impl<R: Record> Changes<R> {
         poll_fn(|cx| self.poll(cx)).await
     }
 
+    /// Returns the next of the records with which the watch starts under [`with_current`](Watch::with_current), or `None` once
+    /// they are complete. [`next`](Self::next) then returns the later changes.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+    /// db.put_record(Account { id: 1 }).await?;
+    /// let mut changes = db.watch(Account::all()).with_current().await?;
+    /// let mut cache = Vec::new();
+    /// while let Some(account) = changes.next_current().await? {
+    ///     cache.push(account);
+    /// }
+    /// assert_eq!(cache, [Account { id: 1 }]);
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no record is lost if you drop the future, as in `select!`.
+    ///
+    /// # Errors
+    /// Those of [`next`](Self::next), and [`Error::ShutDown`] if the watch has ended before the records were complete.
+    pub async fn next_current(&mut self) -> Result<Option<R>> {
+        poll_fn(|cx| self.poll_current(cx)).await
+    }
+
+    /// Returns a cursor after everything that this watch has returned, for [`Watch::after`].
+    ///
+    /// Unlike [`Change::cursor`], it also advances while only other records change. So store it regularly if the watched
+    /// records rarely change: an old cursor expires after 64 MiB of changes to any records. It advances while you wait in
+    /// [`next`](Self::next), on a client at least every 10 seconds.
+    ///
+    /// Returns `None` until the records of [`with_current`](Watch::with_current) are complete, and if the next item of a
+    /// client's watch is an error.
+    #[must_use]
+    pub fn cursor(&self) -> Option<Cursor> {
+        let first_unread =
+            self.first_change.as_ref().map(|event| event.place).or_else(|| self.source.first_unread())?;
+        Some(Cursor::new(self.source.log(), first_unread.previous()))
+    }
+
+    fn poll_current(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<R>>> {
+        if self.cursor().is_none() {
+            match self.source.poll_next(cx)? {
+                Poll::Ready(Some(event)) if event.change_position().is_some() => self.first_change = Some(event),
+                Poll::Ready(Some(event)) => {
+                    return Poll::Ready(event.change.after.as_deref().map(R::__decode).transpose());
+                }
+                _ if self.cursor().is_some() => {}
+                Poll::Ready(None) => return Poll::Ready(Err(Error::ShutDown)),
+                Poll::Pending => return Poll::Pending,
+            }
+        }
+        Poll::Ready(Ok(None))
+    }
+
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Change<R>>>> {
-        let next = self.source.poll_next(cx);
+        let next = match self.first_change.take() {
+            Some(event) => Poll::Ready(Some(Ok(event))),
+            None => self.source.poll_next(cx),
+        };
         let log = self.source.log();
         next.map(|item| item.map(|event| event.and_then(|event| Change::of(&event, log))))
     }

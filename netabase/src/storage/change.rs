@@ -40,6 +40,14 @@ impl ChangePosition {
         ChangePosition::start_of(round.saturating_add(1))
     }
 
+    /// The position whose [`next`](Self::next) is this one.
+    pub(crate) fn previous(self) -> ChangePosition {
+        match self.position.checked_sub(1) {
+            Some(position) => ChangePosition { position, ..self },
+            None => ChangePosition::of_current(self.round.saturating_sub(1)),
+        }
+    }
+
     /// The position after this change.
     pub(crate) fn next(self) -> ChangePosition {
         match self.position.checked_add(1) {

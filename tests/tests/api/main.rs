@@ -26,6 +26,7 @@ mod starting;
 mod transactions;
 mod types;
 mod upgrading_eventual;
+mod watch_progress;
 mod watches;
 mod websocket;
 mod wide;
