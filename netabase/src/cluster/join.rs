@@ -74,6 +74,17 @@ pub(crate) async fn join_request(
     record_bytes_max: Option<usize>,
 ) -> Result<Admission> {
     invite.check_now()?;
+    request_admission(temporary_network, invite, member, catalog, record_bytes_max).await
+}
+
+/// Like [`join_request`], but only the members check the expiry. They accept an expired invite from the member that has used it.
+pub(crate) async fn request_admission(
+    temporary_network: TemporaryNetwork,
+    invite: &Invite,
+    member: PeerId,
+    catalog: &Catalog,
+    record_bytes_max: Option<usize>,
+) -> Result<Admission> {
     let join_request = JoinRequest {
         cluster: invite.cluster(),
         member: member.to_bytes(),

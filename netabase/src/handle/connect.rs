@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Netabase;
 use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
-use crate::cluster::{Invite, NetworkSource, Role, TemporaryNetwork, join_request};
+use crate::cluster::{Invite, NetworkSource, Role, TemporaryNetwork, request_admission};
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
@@ -135,7 +135,7 @@ impl<S: Schema> Connect<S> {
     /// Sets the file that stores the key pair of the client. If the file does not exist, it is created, and only its
     /// owner can read it.
     ///
-    /// With the same key, the client can connect again with the invite that it has already used.
+    /// With the same key, the client can connect again with the invite that it has already used, also after that has expired.
     #[cfg(feature = "native")]
     pub fn identity_file(mut self, path: impl AsRef<Path>) -> Self {
         self.identity_file = Some(path.as_ref().to_owned());
@@ -198,12 +198,15 @@ impl<S: Schema> Connect<S> {
         self
     }
 
-    fn load_identity(&self, files: Option<&CopyFiles>) -> Result<Identity> {
+    fn key_file(&self) -> Option<&Path> {
         #[cfg(feature = "native")]
-        let file = self.identity_file.as_deref();
+        return self.identity_file.as_deref();
         #[cfg(not(feature = "native"))]
-        let file = None::<&Path>;
-        match (&self.identity, file, files) {
+        None
+    }
+
+    fn load_identity(&self, files: Option<&CopyFiles>) -> Result<Identity> {
+        match (&self.identity, self.key_file(), files) {
             (None, None, None) if self.invite.is_shared() => self.invite.invite_holder(),
             _ if self.invite.is_shared() => Err(Error::InvalidInvite {
                 reason: "it is shared, so its clients have no key or copy of their own: remove `identity`, \
@@ -234,6 +237,8 @@ impl<S: Schema> Connect<S> {
             Some(data_dir) => Some(CopyFiles::open(data_dir).await?),
             None => None,
         };
+        // A client that has a key may have used its invite already. It then stays a member when the invite expires.
+        let may_be_member = self.identity.is_some() || self.key_file().is_some_and(Path::exists);
         let identity = self.load_identity(files.as_ref())?;
         let catalog = Catalog::of::<S>()?;
         #[cfg(feature = "discovery")]
@@ -249,8 +254,12 @@ impl<S: Schema> Connect<S> {
                 ClientTarget::of(invite.cluster(), &[], &invite)
             }
             None => {
+                if !may_be_member {
+                    invite.check_now()?;
+                }
                 let temporary_network = TemporaryNetwork::Libp2p(sockets.clone());
-                let admission = join_request(temporary_network, &invite, identity.peer_id(), &catalog, None).await?;
+                let admission =
+                    request_admission(temporary_network, &invite, identity.peer_id(), &catalog, None).await?;
                 ClientTarget::of(admission.genesis.cluster, &admission.peers, &invite)
             }
         };

@@ -22,6 +22,7 @@ mod private_network;
 mod queries;
 mod recovering;
 mod refused_calls;
+mod returning_clients;
 mod starting;
 mod transactions;
 mod types;
