@@ -134,6 +134,8 @@ async fn write(
             match written {
                 Ok(_) => {}
                 Err(Error::NoQuorum | Error::Timeout | Error::ConnectionLost | Error::ShutDown) => break,
+                // A crash cuts the power of the disk just before it stops the node.
+                Err(Error::Storage { reason, .. }) if reason.contains("power of this disk was cut") => break,
                 Err(other) => return Err(other),
             }
         }
