@@ -10,13 +10,17 @@
 //!   make all records written later expire at once.
 //!
 //! A record that has expired by real time, but not yet by the expiry clock, is stored. Reads do not return it, and the
-//! next step removes it.
+//! next step removes it. If a step leaves records, it stores its time. From protocol level 2 on, a write then removes
+//! those of them that are in its way, so that it does not wait for all records that have expired earlier.
 
 use bytes::Bytes;
 
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
+#[cfg(feature = "client")]
+use crate::command::{Outcome, Refusal, Write};
+use crate::level::Level;
 use crate::schema::RecordId;
 use crate::storage::{Draft, Rows, RowsExt, WriteSet, layout};
 
@@ -48,7 +52,7 @@ pub(crate) fn expire(
     round: u64,
     limits: RemovalLimits,
 ) -> Result<u64, Error> {
-    let clock_ms = draft.clock_ms()?;
+    let (clock_ms, backlog) = draft.clock_and_backlog()?;
     let mut types = Vec::new();
     for record in write_rules.expiring_types() {
         // One more than may be removed: it is then the first that remains.
@@ -62,14 +66,46 @@ pub(crate) fn expire(
         sweep.go_over(record, due, now_ms, (write_rules, versions), draft, round)?;
     }
     let reached_ms = sweep.reached_ms.min(sweep.first_left_ms.saturating_sub(1));
-    if reached_ms > clock_ms {
+    let has_backlog = sweep.first_left_ms < u64::MAX && versions.level() >= Level::SECOND;
+    let row = |clock_ms: u64, backlog: Option<layout::ExpiryBacklog>| {
+        (clock_ms > 0 || backlog.is_some()).then(|| layout::clock_row(clock_ms, backlog))
+    };
+    let before = row(clock_ms, backlog);
+    let after = row(reached_ms.max(clock_ms), has_backlog.then_some(layout::ExpiryBacklog { now_ms, round }));
+    if before != after {
         let mut rows = WriteSet::default();
-        // The clock has a row only if it is above 0.
-        let before = (clock_ms > 0).then(|| layout::clock_row(clock_ms));
-        rows.replace(layout::clock_key(), before.as_deref(), Some(layout::clock_row(reached_ms)));
+        rows.replace(layout::clock_key(), before.as_deref(), after);
         draft.write(rows);
     }
     Ok(sweep.removed)
+}
+
+/// Returns the removal of a record that has caused this outcome of `write`, and that the last step would have removed
+/// without its limits.
+#[cfg(feature = "client")]
+pub(super) fn overdue_removal(
+    (write_rules, versions): (&WriteRules, &Versions),
+    rows: &dyn Rows,
+    (write, outcome): (&Write, &Outcome),
+    round: u64,
+) -> Result<Option<WriteSet>, Error> {
+    let is_blocked = matches!(outcome, Err(Refusal::AlreadyExists { .. } | Refusal::UniqueViolation { .. }));
+    if !is_blocked || versions.level() < Level::SECOND {
+        return Ok(None);
+    }
+    let record = write.record();
+    let (Some(vtable), (_, Some(backlog))) = (write_rules.vtable(record), rows.clock_and_backlog()?) else {
+        return Ok(None);
+    };
+    for key in write_rules.conflicting_keys(rows, versions, write)? {
+        // The time of the step may have been wrong, so it does not count for records that were written later.
+        let is_overdue =
+            |(written, value): (u64, Bytes)| written < backlog.round && vtable.has_expired(&value, backlog.now_ms);
+        if rows.stored(record, &key)?.is_some_and(is_overdue) {
+            return write_rules.removal(rows, versions, (record, &key), round);
+        }
+    }
+    Ok(None)
 }
 
 /// The progress of one step.

@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::convert;
-use super::expire::{RemovalLimits, expire, is_due};
+use super::expire::{RemovalLimits, expire, is_due, overdue_removal};
 use super::hash::HashableState;
 #[cfg(test)]
 use super::hash::StateHash;
@@ -356,9 +356,14 @@ fn execute(
     write: &Write,
     round: u64,
 ) -> Result<Outcome, Error> {
-    let (changes, outcome) = write_rules.apply(draft, versions, write, round)?;
-    draft.write(changes);
-    Ok(outcome)
+    loop {
+        let (changes, outcome) = write_rules.apply(draft, versions, write, round)?;
+        draft.write(changes);
+        let Some(removal) = overdue_removal((write_rules, versions), draft, (write, &outcome), round)? else {
+            return Ok(outcome);
+        };
+        draft.write(removal);
+    }
 }
 
 /// Changes the roster and writes its row.

@@ -12,6 +12,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use super::expire::overdue_removal;
 use super::read_set::{Extent, ReadSet};
 use super::versions::Versions;
 use super::write_rules::WriteRules;
@@ -82,6 +83,10 @@ impl OpenTransaction {
             versions => versions.insert(Versions::load(self.branch.below())?),
         };
         let (rows, outcome) = write_rules.apply(&self.branch, versions, write, round)?;
+        if let Some(removal) = overdue_removal((write_rules, versions), &self.branch, (write, &outcome), round)? {
+            self.branch.write(removal);
+            return self.write(write_rules, catalog, write);
+        }
         let Err(refusal) = outcome else {
             self.branch.write(rows);
             return Ok(Ok(()));

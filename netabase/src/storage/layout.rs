@@ -9,7 +9,7 @@
 //! floor    [0x05]                                               -> [oldest round BE8][bytes written before it BE8]
 //! roster   [0x06]                                               -> codec(Roster)
 //! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
-//! clock    [0x08]                                               -> [milliseconds since 1970 BE8]
+//! clock    [0x08]                                               -> [milliseconds since 1970 BE8][ExpiryBacklog, if there is one]
 //! meta     [0x0f][name]                                         -> see the constants `META_…`
 //! ```
 //! Invariants:
@@ -200,12 +200,28 @@ pub(crate) fn clock_key() -> Bytes {
     Bytes::from_static(&[SPACE_CLOCK])
 }
 
-pub(crate) fn clock_row(clock_ms: u64) -> Bytes {
-    Bytes::copy_from_slice(&clock_ms.to_be_bytes())
+/// The last step of a removal of expired records, if it has left some. From protocol level 2 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ExpiryBacklog {
+    /// The time that the clocks of a majority had reached.
+    pub(crate) now_ms: u64,
+    pub(crate) round: u64,
 }
 
-pub(crate) fn split_clock_row(row: &[u8]) -> Option<u64> {
-    row.try_into().ok().map(u64::from_be_bytes)
+pub(crate) fn clock_row(clock_ms: u64, backlog: Option<ExpiryBacklog>) -> Bytes {
+    let backlog = backlog.into_iter().flat_map(|backlog| [backlog.now_ms, backlog.round]);
+    std::iter::once(clock_ms).chain(backlog).flat_map(u64::to_be_bytes).collect()
+}
+
+pub(crate) fn split_clock_row(row: &[u8]) -> Option<(u64, Option<ExpiryBacklog>)> {
+    let number = u64::from_be_bytes;
+    match row.as_chunks::<8>() {
+        (&[clock_ms], []) => Some((number(clock_ms), None)),
+        (&[clock_ms, now_ms, round], []) => {
+            Some((number(clock_ms), Some(ExpiryBacklog { now_ms: number(now_ms), round: number(round) })))
+        }
+        _ => None,
+    }
 }
 
 pub(crate) fn meta_key(name: &str) -> Bytes {

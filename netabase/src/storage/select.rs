@@ -63,7 +63,12 @@ pub(crate) trait RowsExt: Rows {
 
     /// Returns the expiry clock, in milliseconds since 1970: all records that had expired by then are removed.
     fn clock_ms(&self) -> Result<u64, Error> {
-        let Some(row) = self.get(&layout::clock_key())? else { return Ok(0) };
+        Ok(self.clock_and_backlog()?.0)
+    }
+
+    /// Returns the expiry clock, and the last step of the removal if that has left expired records.
+    fn clock_and_backlog(&self) -> Result<(u64, Option<layout::ExpiryBacklog>), Error> {
+        let Some(row) = self.get(&layout::clock_key())? else { return Ok((0, None)) };
         layout::split_clock_row(&row).ok_or_else(|| damaged("the expiry clock cannot be decoded"))
     }
 

@@ -361,5 +361,6 @@ fn the_clocks_of_nodes_do_not_affect_the_state() {
     assert!(one.clock_ms() > start && one.stores(399) && !one.stores(3));
 }
 
+mod backlog;
 mod damage;
 mod transactions;

@@ -111,7 +111,7 @@ fn a_record_that_the_clock_has_passed_is_damage() {
     alone.put(&login(1, 1_000));
     alone.write(|_| {
         let mut clock = WriteSet::default();
-        clock.replace(layout::clock_key(), None, Some(layout::clock_row(1_000)));
+        clock.replace(layout::clock_key(), None, Some(layout::clock_row(1_000, None)));
         vec![clock]
     });
     let damage = verify(&alone.store.view(), &alone.catalog).expect_err("the record has expired");
