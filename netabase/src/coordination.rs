@@ -54,18 +54,28 @@
 //! # }
 //! ```
 
+mod waiting;
+
 use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
+use crate::client::nesting::{is_nested, with_nesting};
+use crate::command::Action;
+use crate::schema::IntoKey as _;
 use crate::tasks::time::{self, Instant};
-use crate::{Error, Netabase, NetabaseSchema, Record as _, RecordOf, Result, Schema, Tx, clock, entropy};
+use crate::{Error, Netabase, NetabaseSchema, RecordOf, Result, Schema, Tx, clock, entropy, tasks};
 
-/// How long a caller waits for a change of a lock before it tries again anyway.
+/// The pause after a call that failed in an outage, and the longest wait for a change of a lock.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the release of an abandoned lock is retried in an outage. The node or client keeps running for this time.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A lock that is held. There is no record for a free one.
+///
+/// Each caller that waits in [`Netabase::lock`] has a record, too: see [`Lock::is_waiter`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(crate = "crate", name = "netabase.lock", ttl = "expires_at_ms")]
 pub struct Lock {
@@ -89,6 +99,16 @@ pub struct Sequence {
     pub name: String,
     /// The first id that was not returned yet. A new sequence starts at 1.
     pub next: u64,
+}
+
+impl Sequence {
+    fn advance(stored: Option<Sequence>, name: &str, count: u64) -> Result<Sequence> {
+        let next = stored.map_or(1, |stored| stored.next).checked_add(count).ok_or_else(|| Error::InvalidCall {
+            call: "next_ids",
+            reason: format!("`{name}` has fewer than {count} ids left: take fewer, or use another sequence"),
+        })?;
+        Ok(Sequence { name: name.into(), next })
+    }
 }
 
 /// Names one acquisition of a lock. Present it with [`Tx::check_lock`].
@@ -116,76 +136,107 @@ impl FencingToken {
     }
 }
 
-/// An acquired lock. If you drop the guard, the lock stays until its lease expires.
+/// An acquired lock.
+///
+/// If you drop the guard, a task releases the lock. That task needs the node or client, and the runtime in which the lock was
+/// acquired. So call [`release`](Self::release) before a shutdown, or the lock stays until its lease expires.
 #[derive(Debug)]
-#[must_use = "the lock stays until you release it or its lease expires"]
+#[must_use = "dropping the guard releases the lock"]
 pub struct LockGuard<S: Schema> {
     db: Netabase<S>,
     token: FencingToken,
     lease: Duration,
+    /// If this is dropped without a message, the task that has acquired the lock releases it.
+    keep: oneshot::Sender<()>,
 }
 
 impl<S: Schema> Netabase<S> {
-    /// Waits until a lock is free, and acquires it for the time of `lease`. Callers that wait have no order.
+    /// Acquires a lock for the time of `lease`. Returns `None` if it is held, also if by this program. A free lock is acquired
+    /// even if callers of [`lock`](Self::lock) wait for it.
     ///
-    /// # Errors
-    /// As for [`try_lock`](Self::try_lock).
-    pub async fn lock(&self, name: &str, holder: &str, lease: Duration) -> Result<LockGuard<S>>
-    where
-        Lock: RecordOf<S>,
-    {
-        let mut changes = self.watch(Lock::range(name..=name)).await?;
-        loop {
-            if self.get_record::<Lock>(name).await?.is_none()
-                && let Some(guard) = self.try_lock(name, holder, lease).await?
-            {
-                return Ok(guard);
-            }
-            match time::timeout(RETRY_INTERVAL, changes.next()).await {
-                Err(_) | Ok(Some(Ok(_) | Err(Error::Lagged { .. }))) => {}
-                Ok(Some(Err(error))) => return Err(error),
-                Ok(None) => return Err(Error::ShutDown),
-            }
-        }
-    }
-
-    /// Acquires a lock for the time of `lease`. Returns `None` if it is held, also if by this program.
+    /// # Cancel safety
+    /// This method is cancel safe. If the future is dropped or returns an error after the lock was taken, a task releases it,
+    /// as for a dropped [`LockGuard`].
     ///
     /// # Errors
     /// [`Error::LockLost`] if the lease has expired during the call: choose a longer one, and check the clock. Otherwise as for
-    /// [`put_record`](Self::put_record). After an error, the lock may be taken until the lease expires.
+    /// [`put_record`](Self::put_record).
     pub async fn try_lock(&self, name: &str, holder: &str, lease: Duration) -> Result<Option<LockGuard<S>>>
     where
         Lock: RecordOf<S>,
     {
         let acquisition = entropy::bytes();
         let lock = Lock { name: name.into(), holder: holder.into(), expires_at_ms: end_of(lease), acquisition };
-        // Unlike a put, this replaces an expired lock only after the clocks of a majority have agreed.
-        let receipt = match self.insert_record(lock).await {
+        let mut token = FencingToken { name: name.into(), acquisition, number: 0 };
+        let ((answer, answered), (keep, kept)) = (oneshot::channel(), oneshot::channel());
+        let (db, abandoned) = (self.clone(), token.clone());
+        // A task waits for the outcome, because the caller may be cancelled.
+        drop(tasks::spawn(with_nesting(is_nested(), async move {
+            // Unlike a put, this replaces an expired lock only after the clocks of a majority have agreed.
+            let inserted = db.insert_record(lock).await;
+            let (is_taken, is_unknown) = (inserted.is_ok(), inserted.as_ref().is_err_and(Error::may_have_happened));
+            let _ = answer.send(inserted);
+            if (is_taken || is_unknown) && kept.await.is_err() {
+                let _ = time::timeout(RELEASE_TIMEOUT, db.release_abandoned(&abandoned, is_unknown)).await;
+            }
+        })));
+        token.number = match answered.await.map_err(|_| Error::ConnectionLost)? {
             Err(Error::AlreadyExists { .. }) => return Ok(None),
-            inserted => inserted?,
+            inserted => inserted?.round().unwrap_or_default(),
         };
-        let token = FencingToken { name: name.into(), acquisition, number: receipt.round().unwrap_or_default() };
         // If the lock has expired in its own round, another holder may have the same number.
         token.check(self.get_record::<Lock>(name).await?)?;
-        Ok(Some(LockGuard { db: self.clone(), token, lease }))
+        Ok(Some(LockGuard { db: self.clone(), token, lease, keep }))
     }
 
-    /// Returns `count` ids that no other caller gets. Each call is one transaction on the same record, so take many ids at once
-    /// if you need many.
+    /// Releases a lock without a guard, and retries in an outage. `is_unknown` is set if its insert has no outcome.
+    async fn release_abandoned(&self, token: &FencingToken, is_unknown: bool)
+    where
+        Lock: RecordOf<S>,
+    {
+        let release = || async {
+            if is_unknown {
+                // After a later command of the same session, the insert is either applied here, or will never be.
+                self.origin.submit(Action::Transact(std::sync::Arc::default())).await?;
+            }
+            self.release_lock(token).await
+        };
+        while release().await.is_err_and(|error| is_outage(&error)) {
+            time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn release_lock(&self, token: &FencingToken) -> Result<()>
+    where
+        Lock: RecordOf<S>,
+    {
+        let release = |tx: Tx<S>| async move { tx.remove_record::<Lock>(tx.check_lock(token).await?.name) };
+        self.transaction(release).await.map(drop)
+    }
+
+    /// Returns `count` ids that no other caller gets. Concurrent calls take turns, as those of
+    /// [`update_record`](Self::update_record) do, and never fail because of each other.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, its ids may stay unused.
     ///
     /// # Errors
-    /// As for [`Tx::next_ids`] and [`transaction`](Self::transaction). After an error, some ids may stay unused.
+    /// As for [`Tx::next_ids`] and [`put_record`](Self::put_record). After an error, some ids may stay unused.
     pub async fn next_ids(&self, sequence: &str, count: u64) -> Result<Range<u64>>
     where
         Sequence: RecordOf<S>,
     {
-        Ok(self.transaction(|tx| async move { tx.next_ids(sequence, count).await }).await?.1)
+        let name = sequence.to_owned();
+        let advance = move |stored| Sequence::advance(stored, &name, count).map(Some);
+        let advanced = self.update_in_turn::<Sequence>(&sequence.into_key(), advance).await?;
+        let (_, Sequence { next, .. }) = advanced.expect("`advance` always returns a record");
+        Ok(next - count..next)
     }
 }
 
 impl<S: Schema> Tx<S> {
     /// Makes the writes of this transaction depend on a lock: they happen only if no one else has acquired it since.
+    /// A renewal in the meantime is no conflict.
     ///
     /// If the token comes from another handle, this node may not have its lock yet. Call [`Netabase::caught_up`] first.
     ///
@@ -195,7 +246,9 @@ impl<S: Schema> Tx<S> {
     where
         Lock: RecordOf<S>,
     {
-        token.check(self.get_record::<Lock>(token.name.as_str()).await?)
+        let acquisition = token.acquisition;
+        let is_held = move |lock: &Lock| lock.acquisition == acquisition;
+        token.check(self.get_renewable(&token.name.as_str().into_key(), is_held).await?)
     }
 
     /// Returns the next `count` ids of a sequence. They are only used up if the transaction commits, so there are no gaps.
@@ -206,13 +259,10 @@ impl<S: Schema> Tx<S> {
     where
         Sequence: RecordOf<S>,
     {
-        let first = self.get_record::<Sequence>(sequence).await?.map_or(1, |stored| stored.next);
-        let next = first.checked_add(count).ok_or_else(|| Error::InvalidCall {
-            call: "next_ids",
-            reason: format!("`{sequence}` has fewer than {count} ids left: take fewer, or use another sequence"),
-        })?;
-        self.put_record(Sequence { name: sequence.into(), next })?;
-        Ok(first..next)
+        let advanced = Sequence::advance(self.get_record::<Sequence>(sequence).await?, sequence, count)?;
+        let next = advanced.next;
+        self.put_record(advanced)?;
+        Ok(next - count..next)
     }
 }
 
@@ -226,19 +276,31 @@ where
         &self.token
     }
 
+    /// Gives up the guard without releasing the lock, which then stays until its lease expires.
+    pub fn detach(self) {
+        let _ = self.keep.send(());
+    }
+
     /// Starts the lease again.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the lease may or may not have been renewed.
     ///
     /// # Errors
     /// [`Error::LockLost`] if it has already expired, and otherwise as for [`Netabase::transaction`].
     pub async fn renew(&self) -> Result<()> {
         let renew = |tx: Tx<S>| async move {
-            let lock = tx.check_lock(&self.token).await?;
+            // With `check_lock`, this could shorten the lease of a concurrent renewal.
+            let lock = self.token.check(tx.get_record::<Lock>(self.token.name.as_str()).await?)?;
             tx.put_record(Lock { expires_at_ms: end_of(self.lease), ..lock })
         };
         self.db.transaction(renew).await.map(drop)
     }
 
     /// Runs `work`, and renews the lease until it has finished.
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops `work`, and ends the renewals. The guard keeps the lock until its lease expires.
     ///
     /// # Errors
     /// [`Error::LockLost`] if the lease could not be renewed in time. Then `work` is dropped. If the first renewal fails, `work`
@@ -269,13 +331,23 @@ where
 
     /// Frees the lock.
     ///
+    /// # Cancel safety
+    /// Dropping the future drops the guard, so the lock is released anyway.
+    ///
     /// # Errors
-    /// As for [`renew`](Self::renew).
+    /// As for [`renew`](Self::renew). After an outage of up to a minute, the lock is released anyway.
     pub async fn release(self) -> Result<()> {
-        let token = &self.token;
-        let release = |tx: Tx<S>| async move { tx.remove_record::<Lock>(tx.check_lock(token).await?.name) };
-        self.db.transaction(release).await.map(drop)
+        self.db.release_lock(&self.token).await?;
+        self.detach();
+        Ok(())
     }
+}
+
+/// Returns whether the same call can succeed once the nodes reach each other again, or have less to do.
+fn is_outage(error: &Error) -> bool {
+    use Error::{Conflict, Network, NoQuorum, Overloaded, TransactionTooSlow};
+    error.may_have_happened()
+        || matches!(error, NoQuorum | Network { .. } | Overloaded { .. } | Conflict | TransactionTooSlow { .. })
 }
 
 fn end_of(lease: Duration) -> u64 {

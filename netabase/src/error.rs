@@ -108,6 +108,16 @@ pub enum Error {
         reason: String,
     },
 
+    /// The closure of a transaction exceeded its time limit in two runs in a row. Nothing was written.
+    #[error(
+        "the transaction took longer than its limit of {limit:?}, twice in a row, so it did not happen: do slow work \
+         before the transaction, or split it"
+    )]
+    TransactionTooSlow {
+        /// How long one run of the closure may take.
+        limit: std::time::Duration,
+    },
+
     /// `put_records` failed at a record. All earlier records were written. Some of the later ones may have been
     /// written, too.
     #[error(

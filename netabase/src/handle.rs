@@ -32,9 +32,13 @@ mod idempotent;
 #[cfg(feature = "client")]
 mod linearizable;
 #[cfg(feature = "client")]
+mod renewable;
+#[cfg(feature = "client")]
 mod transaction;
 #[cfg(feature = "client")]
 mod tx;
+#[cfg(feature = "client")]
+mod updates;
 
 #[cfg(feature = "native")]
 mod audit;
@@ -156,6 +160,8 @@ pub struct Netabase<S: Schema> {
     /// How far this node has published its records in the DHT. `None` if it does not publish any.
     #[cfg(feature = "dht")]
     publishing: Option<Progress>,
+    #[cfg(feature = "client")]
+    update_queues: Arc<updates::UpdateQueues>,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -164,7 +170,10 @@ impl<S: Schema> Clone for Netabase<S> {
         Netabase {
             #[cfg(feature = "dht")]
             publishing: self.publishing.clone(),
-            ..Self::through(self.origin.clone())
+            #[cfg(feature = "client")]
+            update_queues: Arc::clone(&self.update_queues),
+            origin: self.origin.clone(),
+            schema: PhantomData,
         }
     }
 }
@@ -190,6 +199,8 @@ impl<S: Schema> Netabase<S> {
             origin,
             #[cfg(feature = "dht")]
             publishing: None,
+            #[cfg(feature = "client")]
+            update_queues: Arc::default(),
             schema: PhantomData,
         }
     }

@@ -24,6 +24,7 @@ mod get_sender;
 #[cfg(feature = "tools")]
 mod manage;
 mod member_selector;
+pub(crate) mod nesting;
 mod read;
 mod run;
 mod shared;
@@ -76,7 +77,7 @@ const ASKS_MAX: usize = 160;
 pub(crate) const WATCHES_MAX: usize = 256;
 /// How many requests with commands may be in progress. Meanwhile, further commands are collected for the next one.
 const SUBMITS_MAX: usize = 8;
-/// How many transactions may run, and how many read snapshots may be held, at a time.
+/// How many transactions may run, and how many read snapshots may be held, at a time. Nested transactions do not count.
 const RUNS_MAX: usize = 40;
 const READ_SNAPSHOTS_MAX: usize = 8;
 

@@ -22,6 +22,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::ask::{RequestFailure, into_error};
+use super::nesting::is_nested;
 use super::read::rest;
 use super::shared::{CurrentMember, Shared};
 use crate::client_server::message::{LeaseRef, Page, Request, ServerError, Step, StepResult};
@@ -88,7 +89,6 @@ pub(crate) struct Run {
     state: Mutex<State>,
     /// One step at a time, since each continues where the previous one ended.
     sent_writes: tokio::sync::Mutex<SentWrites>,
-    _turn: OwnedSemaphorePermit,
 }
 
 #[derive(Debug, Default)]
@@ -99,6 +99,8 @@ struct State {
     released: bool,
     /// Whether the closure must run again.
     again: bool,
+    /// The place among the running transactions, until the run is released or has ended. A nested run has none.
+    place: Option<OwnedSemaphorePermit>,
 }
 
 /// The part of this run that the member has received.
@@ -112,7 +114,11 @@ struct SentWrites {
 
 impl Run {
     pub(crate) async fn begin(shared: Arc<Shared>, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> Result<Run> {
-        let turn = Arc::clone(&shared.runs).acquire_owned().await.map_err(|_| Error::ShutDown)?;
+        let place = if is_nested() {
+            None
+        } else {
+            Some(Arc::clone(&shared.runs).acquire_owned().await.map_err(|_| Error::ShutDown)?)
+        };
         if shared.has_ended() {
             return Err(shared.ending());
         }
@@ -120,9 +126,8 @@ impl Run {
             shared,
             predicted_refusals,
             id: u64::from_be_bytes(entropy::bytes()),
-            state: Mutex::default(),
+            state: Mutex::new(State { place, ..State::default() }),
             sent_writes: tokio::sync::Mutex::default(),
-            _turn: turn,
         })
     }
 
@@ -136,7 +141,8 @@ impl Run {
 
     /// Ends a run that takes too long: if the closure continues to use it, the closure must run again.
     pub(crate) fn release(&self) {
-        self.state().released = true;
+        let mut state = self.state();
+        (state.released, state.place) = (true, None);
     }
 
     /// Keeps a write, and returns its predicted result.
@@ -195,7 +201,9 @@ impl Run {
         } else if let Some(member) = self.sent_writes.lock().await.member.take() {
             self.shared.release(member, self.id);
         }
-        Ok(RunResult { transaction, again: self.state().again })
+        let mut state = self.state();
+        state.place = None;
+        Ok(RunResult { transaction, again: state.again })
     }
 
     /// Sends the writes since the last step to the member, then takes a step. If the run cannot continue, the closure

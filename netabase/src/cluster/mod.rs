@@ -31,6 +31,8 @@ mod outdated;
 pub(crate) mod relay;
 #[cfg(feature = "client")]
 pub(crate) mod submit;
+#[cfg(feature = "client")]
+mod turns;
 
 pub use self::{event::Event, role::Role};
 

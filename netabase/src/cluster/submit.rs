@@ -24,7 +24,8 @@ use web_time::Instant;
 
 use super::outdated::convert_writes;
 use super::relay::{Relay, RelayId};
-use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, SessionId};
+use super::turns::Turns;
+use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, SessionId};
 use crate::error::{Error, Result};
 use crate::machine::{CommandAnswer, WriteReply};
 use crate::schema::Catalog;
@@ -46,6 +47,7 @@ pub(crate) struct Submitter {
     wake: Arc<Notify>,
     /// The commands of clients, which are sent together with those of this node.
     relay: Arc<Relay>,
+    pub(crate) turns: Turns,
     /// The durations of the commands of this node and of its clients.
     pub(crate) writes: Histogram,
     /// The commands among them that were refused or got no outcome.
@@ -130,6 +132,7 @@ impl Submitter {
             state: Mutex::default(),
             relay: Arc::new(Relay::new(Arc::clone(&wake))),
             wake,
+            turns: Turns::default(),
             writes: Histogram::default(),
             failed_writes: AtomicU64::new(0),
         }
@@ -204,6 +207,12 @@ impl Submitter {
             Ok(Err(_)) => Err(self.end()),
             Err(_) => Err(waiting.give_up()),
         }
+    }
+
+    /// Waits while other sessions have had a conflict on this record earlier than this one, and not committed since.
+    pub(crate) async fn wait_for_turn(&self, key: &RecordKey) {
+        let session = if let Session::Open(session) = self.state().session { Some(session) } else { None };
+        self.turns.wait(key, session).await;
     }
 
     /// Returns the relay for the commands of clients.

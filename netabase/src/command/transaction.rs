@@ -94,7 +94,21 @@ const READ_RANGE_AT: u8 = 4;
 /// The most bytes of a transaction in a command, in addition to keys and values: the header, one read and one write.
 pub(super) const TRANSACTION_OVERHEAD_BYTES: usize = 21 + 4 + (1 + 4 + 4 + 8) + 4 + (1 + 4 + 4);
 
+/// The type and the key of one record.
+pub(crate) type RecordKey = (RecordId, Bytes);
+
 impl Transaction {
+    /// Returns the record that the transaction has read, if it has read nothing else.
+    pub(crate) fn only_read(&self) -> Option<RecordKey> {
+        let mut keys = self.reads.iter().map(|read| match read {
+            Read::Record { record, key, .. } | Read::Hidden { record, key, .. } => Some((*record, key)),
+            Read::Range(_) => None,
+        });
+        // The rules for clients add the same read again.
+        let (record, key) = keys.next()??;
+        keys.all(|other| other == Some((record, key))).then(|| (record, key.clone()))
+    }
+
     /// Returns an upper bound of the encoded size, which is nearly exact.
     pub(crate) fn bytes(&self) -> usize {
         let bound = |bound: &Bound<Bytes>| match bound {

@@ -5,7 +5,7 @@ use super::transaction::{AttachRequestId, transact};
 use super::{Receipt, Tx};
 use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::schema::{RecordOf, RecordVtable, Schema};
+use crate::schema::{RecordVtable, Schema};
 
 /// Submits a write. Makes it in a transaction if an expired record is in the way, which no read returns, or if the rules for
 /// clients have allowed it for a record that has changed meanwhile.
@@ -28,32 +28,5 @@ pub(super) async fn write_in_transaction<S: Schema>(
 ) -> Result<Receipt> {
     let write = &write;
     let run = move |tx: Tx<S>| async move { tx.write(write.clone()) };
-    transact(origin, name, run).await.map(|(receipt, ())| receipt)
+    transact(origin, name, None, run).await.map(|(receipt, ())| receipt)
 }
-
-/// Updates a record in a transaction. Returns `None` if there is none.
-pub(super) async fn update<S: Schema, R: RecordOf<S>>(
-    origin: &Origin,
-    key: &R::Key,
-    change: &(impl Fn(&mut R) + Send + Sync),
-) -> Result<Option<(Receipt, R)>> {
-    let run = |tx: Tx<S>| async move {
-        tx.update::<R>(key.clone(), change).await?.ok_or_else(|| Error::abort(RecordMissing))
-    };
-    let mut done = transact(origin, None, run).await;
-    if done.as_ref().is_err_and(|error| error.aborted::<RecordMissing>().is_some()) {
-        // Another node may have written the record a moment ago, and this node may not have applied it yet.
-        origin.confirm_reads().await?;
-        done = transact(origin, None, run).await;
-    }
-    match done {
-        Ok(updated) => Ok(Some(updated)),
-        Err(error) if error.aborted::<RecordMissing>().is_some() => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Aborts an update because the record does not exist where the transaction reads.
-#[derive(Debug, thiserror::Error)]
-#[error("this record does not exist here")]
-struct RecordMissing;

@@ -14,7 +14,7 @@ use super::origin::Origin;
 use super::transaction::transact;
 use super::write::{check_size, encode};
 use super::{Answer, Netabase, Receipt, Tx};
-use crate::command::{Action, IdempotentRequest, RequestId, Transaction, VALUE_BYTES_MAX, Write};
+use crate::command::{Action, IdempotentRequest, RecordKey, RequestId, Transaction, VALUE_BYTES_MAX, Write};
 use crate::error::{Error, Result};
 use crate::machine::Recorded;
 use crate::schema::{Agreed, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, codec};
@@ -104,7 +104,8 @@ impl<S: Schema> Idempotent<S> {
         Answer::pending(async move {
             let (key, change) = (&key, &change);
             let run = |tx: Tx<S>| async move { Ok(tx.update_record::<R>(key.clone(), change).await?.is_some()) };
-            transact_once(&origin, request, run).await.map(|(receipt, found)| found.then_some(receipt))
+            let updated = (RecordId::of_member::<S, R>(), key.to_bytes().into());
+            transact_once(&origin, request, Some(&updated), run).await.map(|(receipt, found)| found.then_some(receipt))
         })
     }
 
@@ -154,7 +155,7 @@ impl<S: Schema> Idempotent<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Serialize + DeserializeOwned + Send,
     {
-        transact_once(&self.origin, self.request, run).await
+        transact_once(&self.origin, self.request, None, run).await
     }
 
     fn write<R: RecordOf<S>>(&self, write: Result<Write>) -> Answer<Receipt> {
@@ -189,7 +190,12 @@ pub(super) async fn submit<S: Schema>(
 }
 
 /// Runs the closure, unless the outcome of an earlier call under this id is known: then returns that.
-async fn transact_once<S, T, F, Fut>(origin: &Origin, request: RequestId, closure: F) -> Result<(Receipt, T)>
+async fn transact_once<S, T, F, Fut>(
+    origin: &Origin,
+    request: RequestId,
+    updated: Option<&RecordKey>,
+    closure: F,
+) -> Result<(Receipt, T)>
 where
     S: Schema,
     F: Fn(Tx<S>) -> Fut + Send,
@@ -205,7 +211,7 @@ where
         return stored_outcome;
     }
     let name = |value: &T| request_returning(request, value);
-    match transact(origin, Some(&name), closure).await {
+    match transact(origin, Some(&name), updated, closure).await {
         Err(error) if error.may_have_happened() || matches!(error, Error::NoQuorum) => Err(error),
         // Another call under this id may have been faster. Then this closure has read its writes, or its return value
         // was not stored. In both cases the stored outcome is the right one.

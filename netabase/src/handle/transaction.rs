@@ -9,16 +9,22 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::origin::Origin;
+use super::renewable::RenewableReads;
 use super::tx::{self, Run, VIEW_HELD, lock};
 use super::{Netabase, Receipt, Tx};
+use crate::client::nesting::with_nesting;
 use crate::client::{PredictedRefusals, RunResult};
-use crate::command::{Action, IdempotentRequest};
+use crate::command::{Action, Applied, IdempotentRequest, RecordKey, Transaction};
 use crate::error::{Error, Result};
 use crate::schema::Schema;
 use crate::tasks::time;
 
 /// How often the closure runs before the transaction fails with [`Error::Conflict`].
 const RUNS_MAX: u32 = 64;
+/// How many runs in a row may exceed the time limit. A single one may be due to a pause of the process.
+const SLOW_RUNS_MAX: u32 = 2;
+/// How often the writes of one run are sent again because a lock that it has checked was renewed.
+const RENEWALS_MAX: u32 = 8;
 /// The maximum pause after the first conflict. It doubles with each conflict, up to [`PAUSE_MAX`]. The actual pause is
 /// a random part of it.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -68,7 +74,9 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Limits
     /// - A transaction that only reads needs no consensus: it reads this node's records as of one moment.
-    /// - One run can read for 5 seconds. After that, its next read or write makes the closure run again.
+    /// - One run can read for 5 seconds. After that, its next read or write makes the closure run again, once.
+    /// - A client runs 40 transactions at a time. Calls inside the closure do not wait for a place, but tasks that it
+    ///   spawns do.
     /// - Queries can read 10,000 rows per transaction, and all writes together must fit into one log entry (1 MiB,
     ///   unless [`Limits::record_bytes_max`](crate::Limits::record_bytes_max) is larger).
     /// - If an expired record (`ttl`) prevents a write, the closure runs again for up to 2 seconds, until the cluster
@@ -83,7 +91,8 @@ impl<S: Schema> Netabase<S> {
     /// - The error that the closure returned.
     /// - [`Error::Conflict`] if each of the 64 runs had a conflict: read less in the transaction, or change the same
     ///   records from fewer callers at a time.
-    /// - [`Error::TransactionTooLarge`] if the transaction exceeds one of the limits above.
+    /// - [`Error::TransactionTooLarge`] or [`Error::TransactionTooSlow`] if the transaction exceeds one of the limits
+    ///   above.
     ///
     /// Otherwise as for [`put_record`](Self::put_record), which also lists the errors after which the transaction may
     /// have happened.
@@ -93,7 +102,7 @@ impl<S: Schema> Netabase<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Send,
     {
-        transact(&self.origin, None, run).await
+        transact(&self.origin, None, None, run).await
     }
 }
 
@@ -101,9 +110,13 @@ impl<S: Schema> Netabase<S> {
 pub(super) type AttachRequestId<'a, T> = &'a (dyn Fn(&T) -> Result<IdempotentRequest> + Send + Sync);
 
 /// Runs the closure until its writes are committed or cannot be. `name` is set for a call with a request id.
+///
+/// `updated` is set if the closure only updates this record. Then conflicts do not count, so the call never fails because of
+/// other writers.
 pub(super) async fn transact<S, T, F, Fut>(
     origin: &Origin,
     name: Option<AttachRequestId<'_, T>>,
+    updated: Option<&RecordKey>,
     closure: F,
 ) -> Result<(Receipt, T)>
 where
@@ -114,14 +127,23 @@ where
 {
     let mut pause = PAUSE;
     let predicted_refusals: Arc<Mutex<PredictedRefusals>> = Arc::default();
-    let mut conflicts = 0;
+    let (mut conflicts, mut slow_runs) = (0, 0);
+    // The only record that the closure reads, if that is known.
+    let mut contended = updated.cloned();
     while conflicts < RUNS_MAX {
+        if let Some(key) = &contended {
+            origin.submitter()?.wait_for_turn(key).await;
+        }
         let run = Run::begin(origin, &predicted_refusals).await?;
-        let result = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
+        let (result, was_slow) = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
         let RunResult { mut transaction, again } = match run.end(result.is_ok(), name.is_some()).await {
             Ok(ended) => ended,
             Err(error) => return Err(result.err().unwrap_or(error)),
         };
+        slow_runs = if again && was_slow { slow_runs + 1 } else { 0 };
+        if slow_runs == SLOW_RUNS_MAX {
+            return Err(Error::TransactionTooSlow { limit: VIEW_HELD });
+        }
         if !again {
             let value = result?;
             transaction.name = name.map(|name| name(&value)).transpose()?;
@@ -130,8 +152,16 @@ where
                 return Ok((Receipt::nothing(), value));
             }
             tx::check_size(origin, transaction.bytes())?;
-            match origin.submit(Action::Transact(Arc::new(transaction))).await {
+            if contended.is_none() {
+                contended = transaction.only_read();
+                if let Some(key) = &contended {
+                    origin.submitter()?.wait_for_turn(key).await;
+                }
+            }
+            let renewable_reads = std::mem::take(&mut *lock(&run.renewable_reads));
+            match commit(origin, Arc::new(transaction), &renewable_reads).await {
                 Ok(applied) => return Ok((Receipt::of(applied), value)),
+                Err(Error::Conflict) if updated.is_some() => continue,
                 Err(Error::Conflict) => {}
                 // The write was valid when the closure ran, so run it again: the write then returns this error there. A
                 // call with a request id has its final outcome.
@@ -151,13 +181,24 @@ where
     Err(Error::Conflict)
 }
 
-/// Runs the closure to its end. Releases its view if that takes too long.
-async fn run_closure<T>(run: &Run, closure: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::pin!(closure);
+/// Submits a transaction, and again while its only conflicts are renewals.
+async fn commit(origin: &Origin, mut transaction: Arc<Transaction>, reads: &RenewableReads) -> Result<Applied> {
+    for _ in 0..=RENEWALS_MAX {
+        let outcome = origin.submit(Action::Transact(Arc::clone(&transaction))).await;
+        if !matches!(outcome, Err(Error::Conflict)) || !reads.renew(origin, &mut transaction).await {
+            return outcome;
+        }
+    }
+    Err(Error::Conflict)
+}
+
+/// Runs the closure to its end. Releases its view if that takes too long, and then returns `true`.
+async fn run_closure<T>(run: &Run, closure: impl Future<Output = Result<T>>) -> (Result<T>, bool) {
+    let mut closure = std::pin::pin!(with_nesting(true, closure));
     tokio::select! {
         biased;
-        result = &mut closure => return result,
+        result = &mut closure => return (result, false),
         () = time::sleep(VIEW_HELD) => run.release(),
     }
-    closure.await
+    (closure.await, true)
 }

@@ -20,12 +20,13 @@ use bytes::Bytes;
 use super::Answer;
 use super::local_node::ClusterMember;
 use super::origin::{Origin, member, shared_client};
+use super::renewable::RenewableReads;
 use super::write::{apply_change, encode};
 use crate::client::{self, PredictedRefusals, RunResult};
-use crate::command::{Transaction, Write, entry_bytes_max};
+use crate::command::{Read, Transaction, Write, entry_bytes_max};
 use crate::error::{Error, Result};
 use crate::machine::{OpenTransaction, RefusedWrite};
-use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, Schema};
+use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, RecordVtable, Schema};
 
 /// How long the reads of one run can use the same view.
 pub(super) const VIEW_HELD: Duration = Duration::from_secs(5);
@@ -60,7 +61,7 @@ pub(super) const VIEW_HELD: Duration = Duration::from_secs(5);
 /// # }
 /// ```
 pub struct Tx<S: Schema> {
-    run: Arc<Run>,
+    pub(super) run: Arc<Run>,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -70,6 +71,7 @@ pub(super) struct Run {
     rows: Rows,
     /// The size of its writes so far.
     write_bytes: AtomicUsize,
+    pub(super) renewable_reads: Mutex<RenewableReads>,
 }
 
 /// Where the transaction reads.
@@ -81,6 +83,8 @@ enum Rows {
 struct State {
     /// `None` once the view has been released or the closure has returned.
     open_transaction: Option<OpenTransaction>,
+    /// What was read from the view, after its release.
+    reads: Vec<Read>,
     /// Whether the closure has returned.
     has_returned: bool,
     /// Whether the closure must run again: it needed the view after its release, or an expired record that is removed
@@ -99,6 +103,7 @@ impl Run {
                 let predicted_refusals = Arc::clone(predicted_refusals);
                 let state = State {
                     open_transaction,
+                    reads: Vec::new(),
                     has_returned: false,
                     again: false,
                     predicted_refusals,
@@ -110,13 +115,18 @@ impl Run {
                 Rows::Client(Arc::new(client::Run::begin(shared_client(client), Arc::clone(predicted_refusals)).await?))
             }
         };
-        Ok(Arc::new(Run { origin: origin.clone(), rows, write_bytes: AtomicUsize::new(0) }))
+        Ok(Arc::new(Run {
+            origin: origin.clone(),
+            rows,
+            write_bytes: AtomicUsize::new(0),
+            renewable_reads: Mutex::default(),
+        }))
     }
 
     /// Releases the view. If the closure reads or writes afterwards, it must run again.
     pub(super) fn release(&self) {
         match &self.rows {
-            Rows::Node(_, state) => lock(state).open_transaction = None,
+            Rows::Node(_, state) => lock(state).release(),
             Rows::Client(run) => run.release(),
         }
     }
@@ -129,9 +139,30 @@ impl Run {
         };
         let mut state = lock(state);
         state.has_returned = true;
-        let reads = state.open_transaction.take().map(OpenTransaction::into_reads).unwrap_or_default();
-        let writes = std::mem::take(&mut state.writes);
+        state.release();
+        let (reads, writes) = (std::mem::take(&mut state.reads), std::mem::take(&mut state.writes));
         Ok(RunResult { transaction: Transaction { name: None, reads, writes }, again: state.again })
+    }
+
+    /// Reads the stored value under `key`, and decodes it.
+    pub(super) fn get<T: 'static>(
+        &self,
+        (record, vtable): (RecordId, &RecordVtable),
+        key: Vec<u8>,
+        decode: fn(Bytes) -> Result<T>,
+    ) -> Answer<Option<T>> {
+        let decode = move |value: Option<Bytes>| value.map(decode).transpose();
+        match &self.rows {
+            Rows::Node(_, state) => {
+                let read =
+                    lock(state).running().and_then(|open_transaction| open_transaction.get(record, vtable, &key));
+                Answer::ready(read.and_then(decode))
+            }
+            Rows::Client(run) => {
+                let run = Arc::clone(run);
+                Answer::pending(async move { run.get(record, key).await.and_then(decode) })
+            }
+        }
     }
 
     /// Adds a write, which later reads of the closure see. Returns the refusal that the write would get now.
@@ -173,6 +204,13 @@ pub(super) fn check_size(origin: &Origin, bytes: usize) -> Result<()> {
 }
 
 impl State {
+    /// Releases the view. The reads stay, because the commit must check them.
+    fn release(&mut self) {
+        if let Some(open_transaction) = self.open_transaction.take() {
+            self.reads = open_transaction.into_reads();
+        }
+    }
+
     /// Returns the rows to read and write. Fails if the closure has returned or the view was released.
     fn running(&mut self) -> Result<&mut OpenTransaction> {
         if self.has_returned {
@@ -203,23 +241,11 @@ impl<S: Schema> Tx<S> {
     /// As for [`Netabase::get_record`](crate::Netabase::get_record). Return the error from the closure: the transaction
     /// then writes nothing, or runs again.
     pub fn get_record<R: RecordOf<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Answer<Option<R>> {
-        self.get(key)
-    }
-
-    fn get<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Option<R>> {
         let (record, key) = (RecordId::of_member::<S, R>(), key.into_key().to_bytes());
-        let decode = |value: Option<Bytes>| value.map(|value| R::__decode(&value)).transpose();
-        match &self.run.rows {
-            Rows::Node(_, state) => {
-                let read =
-                    lock(state).running().and_then(|open_transaction| open_transaction.get(record, &R::__VTABLE, &key));
-                Answer::ready(read.and_then(decode))
-            }
-            Rows::Client(run) => {
-                let run = Arc::clone(run);
-                Answer::pending(async move { run.get(record, key).await.and_then(decode) })
-            }
+        if R::__VTABLE.expires() {
+            lock(&self.run.renewable_reads).exclude(record, &key);
         }
+        self.run.get((record, &R::__VTABLE), key, |value| R::__decode(&value))
     }
 
     /// Returns the records with these keys, in the order of the keys, with `None` for each missing record.
@@ -282,11 +308,8 @@ impl<S: Schema> Tx<S> {
         key: impl IntoKey<R::Key>,
         change: impl FnOnce(&mut R),
     ) -> Result<Option<R>> {
-        self.update(key.into_key(), change).await
-    }
-
-    pub(super) async fn update<R: RecordOf<S>>(&self, key: R::Key, change: impl FnOnce(&mut R)) -> Result<Option<R>> {
-        let Some(record) = self.get::<R>(key).await? else { return Ok(None) };
+        let key = key.into_key();
+        let Some(record) = self.get_record::<R>(key).await? else { return Ok(None) };
         let record = apply_change(record, change)?;
         self.put(&record)?;
         Ok(Some(record))

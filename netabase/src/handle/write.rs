@@ -162,6 +162,10 @@ impl<S: Schema> Netabase<S> {
     /// The record is read, changed and written at one moment, so concurrent updates are never lost. The closure may run
     /// several times, each time on a new copy.
     ///
+    /// An update never fails because of other writers. The clones of a handle commit their updates of one record together, and
+    /// nodes take turns. A stream of [`put_record`](Self::put_record) calls for the same key can delay an update for as long as
+    /// it lasts.
+    ///
     /// `None` takes all nodes into account: the call first waits until this node has every write that was acknowledged
     /// before. This does not hold for a record with `consistency = "eventual"`: its update is based on what this node
     /// has, and a concurrent write of another node can replace it, except in fields with `merge`.
@@ -186,7 +190,6 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Nothing was written:
     /// - [`Error::InvalidCall`] if the closure changes the key.
-    /// - [`Error::Conflict`] if other writes changed the record during each of 64 attempts.
     /// - [`Error::NoQuorum`] if the record does not exist here and no majority can confirm that.
     ///
     /// Otherwise as for [`put_record`](Self::put_record), which also lists the errors after which the update may have
@@ -196,13 +199,14 @@ impl<S: Schema> Netabase<S> {
         key: impl IntoKey<R::Key>,
         change: impl Fn(&mut R) + Send + Sync + 'static,
     ) -> Answer<Option<(Receipt, R)>> {
-        let (origin, key) = (self.origin.clone(), key.into_key());
+        let (db, key) = (self.clone(), key.into_key());
         Answer::pending(async move {
             #[cfg(feature = "client")]
             if !R::__VTABLE.eventual {
-                return agreed_write::update::<S, R>(&origin, &key, &change).await;
+                let change = move |record: Option<R>| record.map(|record| apply_change(record, &change)).transpose();
+                return db.update_in_turn(&key, change).await;
             }
-            update_eventual::<S, R>(&origin, &key, &change).await
+            update_eventual::<S, R>(&db.origin, &key, &change).await
         })
     }
 

@@ -26,8 +26,8 @@ use super::write_rules::WriteRules;
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{
-    Action, Applied, Batch, Command, Conversion, Entry, MembershipChange, Outcome, Refusal, SessionId, Transaction,
-    Write,
+    Action, Applied, Batch, Command, Conversion, Entry, MembershipChange, Outcome, RecordKey, Refusal, SessionId,
+    Transaction, Write,
 };
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
@@ -39,6 +39,14 @@ use crate::storage::{self, ConversionPass, Draft, RetiredRows, RowsExt, Store, S
 pub(crate) enum CommandAnswer {
     Opened { nonce: [u8; 16], session: SessionId },
     Write { session: SessionId, number: u64, reply: WriteReply },
+}
+
+/// A transaction that has read a single record.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    pub(crate) session: SessionId,
+    pub(crate) key: RecordKey,
+    pub(crate) had_conflict: bool,
 }
 
 /// The next step of an upgrade of a record type.
@@ -64,6 +72,8 @@ pub(crate) struct Machine {
     requests: Requests,
     roster: Arc<Roster>,
     failed: bool,
+    /// Those of the last round. They are not part of the replicated state.
+    attempts: Vec<Attempt>,
 }
 
 impl Machine {
@@ -86,7 +96,18 @@ impl Machine {
         let sessions = Sessions::load(&store.view(), limits)?;
         let requests = Requests::load(&store.view(), limits.requests_max)?;
         let write_rules = Arc::new(WriteRules::new(&catalog));
-        Ok(Machine { store, catalog, level, write_rules, versions, sessions, requests, roster, failed: false })
+        Ok(Machine {
+            store,
+            catalog,
+            level,
+            write_rules,
+            versions,
+            sessions,
+            requests,
+            roster,
+            failed: false,
+            attempts: Vec::new(),
+        })
     }
 
     /// Returns the last applied round.
@@ -223,6 +244,7 @@ impl Machine {
         }
         let batch = Batch::decode(&entry.body).unwrap_or_default();
         let mut answers = Vec::with_capacity(batch.commands.len());
+        self.attempts.clear();
         let mut draft = self.store.draft();
         for (position, command) in (0_u32..).zip(batch.commands) {
             let log_position = LogPosition { round, position };
@@ -276,6 +298,11 @@ impl Machine {
                                 }
                             };
                             let outcome = done.inspect_err(|_| self.failed = true)?;
+                            if let Action::Transact(transaction) = &action {
+                                let had_conflict = outcome == Err(Refusal::Conflict);
+                                let attempt = |key| Attempt { session, key, had_conflict };
+                                self.attempts.extend(transaction.only_read().map(attempt));
+                            }
                             self.sessions.record(session, number, outcome.clone());
                             WriteReply::Done(outcome)
                         }
@@ -296,6 +323,11 @@ impl Machine {
         Ok(answers)
     }
 
+    /// Returns the transactions of the last round that have read a single record, in their order.
+    pub(crate) fn attempts(&self) -> &[Attempt] {
+        &self.attempts
+    }
+
     /// Returns the durable state, to be copied to another node.
     pub(crate) fn durable_state(&self) -> DurableState {
         self.store.durable_state()
@@ -304,7 +336,18 @@ impl Machine {
     /// Replaces this state with that of a machine opened at a later round. Existing readers continue there. Must not be
     /// called during a flush. Returns the old view: drop it on a thread that may block.
     pub(crate) fn replace_with(&mut self, next: Machine) -> View {
-        let Machine { store, catalog, level: _, write_rules, versions, sessions, requests, roster, failed } = next;
+        let Machine {
+            store,
+            catalog,
+            level: _,
+            write_rules,
+            versions,
+            sessions,
+            requests,
+            roster,
+            failed,
+            attempts: _,
+        } = next;
         let before = self.store.replace_with(store);
         (self.catalog, self.write_rules, self.versions) = (catalog, write_rules, versions);
         (self.sessions, self.requests) = (sessions, requests);

@@ -64,7 +64,7 @@ pub(crate) use self::machine::Flush;
 #[cfg(feature = "client")]
 pub(crate) use self::{
     level::announcement,
-    machine::{CommandAnswer, DueUpgrade, FlushDone, Machine},
+    machine::{Attempt, CommandAnswer, DueUpgrade, FlushDone, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
     requests::{Recorded, recorded},
     roster::{Roster, Voter},

@@ -23,7 +23,7 @@ impl Origin {
     }
 
     /// Submits a write or a transaction, and waits until it is applied.
-    pub(in crate::handle) async fn submit(&self, action: Action) -> Result<Applied> {
+    pub(crate) async fn submit(&self, action: Action) -> Result<Applied> {
         self.submitter()?.submit_writes(action, Some(self.record_bytes_max())).await
     }
 

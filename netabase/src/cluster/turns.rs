@@ -1,0 +1,109 @@
+//! Lets nodes and clients take turns on a record that many of them update.
+//!
+//! Without turns, the leader wins every race, because it applies each round first. But every node also applies the
+//! transactions that had a conflict. So each node keeps the same queue of their sessions per record, and delays its own
+//! transactions until its session is the first.
+//!
+//! Invariants:
+//! - Turns only delay transactions, and no outcome depends on them. Older programs and clients have no queues, and never wait.
+//! - A session that does not try again loses its place after [`PLACE_LIFETIME`].
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use crate::command::{RecordKey, SessionId};
+use crate::machine::Attempt;
+use crate::tasks::time::{self, Instant};
+
+/// How long the first session of a queue has for its next attempt.
+const PLACE_LIFETIME: Duration = Duration::from_millis(250);
+/// The longest wait for a turn. The first session may have conflicts forever, with writes that do not take turns.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The most records with a queue, and the most sessions in one queue.
+const QUEUES_MAX: usize = 1_024;
+const QUEUE_LENGTH_MAX: usize = 64;
+
+#[derive(Debug, Default)]
+pub(crate) struct Turns {
+    queues: Mutex<HashMap<RecordKey, Queue>>,
+    changed: Notify,
+}
+
+#[derive(Debug)]
+struct Queue {
+    /// With the times of their first conflicts, in that order.
+    sessions: Vec<(SessionId, Instant)>,
+    /// When the first session loses its place.
+    deadline: Instant,
+}
+
+impl Queue {
+    /// Removes the sessions that have not used their turn. Returns whether any session is left.
+    fn advance(&mut self, now: Instant) -> bool {
+        while !self.sessions.is_empty() && self.deadline <= now {
+            self.sessions.remove(0);
+            self.deadline += PLACE_LIFETIME;
+        }
+        !self.sessions.is_empty()
+    }
+
+    fn on_attempt(&mut self, now: Instant, attempt: &Attempt) {
+        self.advance(now);
+        if self.sessions.first().is_none_or(|(first, _)| *first == attempt.session) {
+            self.deadline = now + PLACE_LIFETIME;
+        }
+        if !attempt.had_conflict {
+            self.sessions.retain(|(session, _)| *session != attempt.session);
+        } else if self.sessions.iter().all(|(session, _)| *session != attempt.session)
+            && self.sessions.len() < QUEUE_LENGTH_MAX
+        {
+            self.sessions.push((attempt.session, now));
+        }
+    }
+}
+
+impl Turns {
+    fn queues(&self) -> MutexGuard<'_, HashMap<RecordKey, Queue>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Updates the queues after a round was applied.
+    pub(crate) fn on_attempts(&self, attempts: &[Attempt]) {
+        if attempts.is_empty() {
+            return;
+        }
+        let (mut queues, now) = (self.queues(), Instant::now());
+        queues.retain(|_, queue| queue.advance(now));
+        for attempt in attempts {
+            if attempt.had_conflict && queues.len() < QUEUES_MAX {
+                // The key of the attempt shares the memory of its whole log entry.
+                let key = (attempt.key.0, Bytes::copy_from_slice(&attempt.key.1));
+                queues.entry(key).or_insert(Queue { sessions: Vec::new(), deadline: now });
+            }
+            if let Some(queue) = queues.get_mut(&attempt.key) {
+                queue.on_attempt(now, attempt);
+            }
+        }
+        self.changed.notify_waiters();
+    }
+
+    /// Waits for the sessions that are ahead of this one in the queue of a record. Sessions that enter it later do not count:
+    /// clients do not wait, so their queue may never be empty.
+    pub(super) async fn wait(&self, key: &RecordKey, session: Option<SessionId>) {
+        let began = Instant::now();
+        let is_ahead = |(first, since): &(SessionId, Instant)| Some(*first) != session && *since <= began;
+        let end = began + WAIT_MAX;
+        loop {
+            let (changed, now) = (self.changed.notified(), Instant::now());
+            let deadline = self.queues().get_mut(key).and_then(|queue| {
+                (queue.advance(now) && queue.sessions.first().is_some_and(is_ahead)).then_some(queue.deadline)
+            });
+            let Some(deadline) = deadline.filter(|_| now < end) else { return };
+            let _ = time::timeout_at(deadline.min(end), changed).await;
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Reads of records whose lease may be renewed during a transaction, such as the check of a lock.
+//!
+//! A renewal writes the record, so the commit has a conflict. But the closure depends only on a condition, such as the
+//! holder. If the new record meets it, too, the same writes are sent again with a read of the new record.
+//!
+//! Invariants:
+//! - The log checks each commit as usual, so the condition holds in the round in which the writes are applied.
+//! - If the closure has also read the record in the usual way, every change of it is a conflict.
+
+use std::sync::Arc;
+
+use super::Answer;
+use super::origin::Origin;
+use super::tx::{Run, Tx, lock};
+use crate::command::{Read, Transaction};
+use crate::error::Result;
+use crate::schema::{Key, RecordId, RecordOf, RecordVtable, Schema};
+
+/// The renewable reads of one run.
+#[derive(Default)]
+pub(super) struct RenewableReads {
+    reads: Vec<RenewableRead>,
+    /// The expiring records that were read in the usual way.
+    excluded: Vec<(RecordId, Vec<u8>)>,
+}
+
+struct RenewableRead {
+    record: RecordId,
+    vtable: RecordVtable,
+    key: Vec<u8>,
+    /// Returns whether a stored value meets the condition.
+    condition: Box<dyn Fn(&[u8]) -> bool + Send + Sync>,
+}
+
+impl<S: Schema> Tx<S> {
+    /// Reads an expiring record. A later write of it is no conflict if the new record meets the condition.
+    #[cfg_attr(not(feature = "coordination"), allow(dead_code, reason = "only locks are renewed"))]
+    pub(crate) fn get_renewable<R: RecordOf<S>>(
+        &self,
+        key: &R::Key,
+        condition: impl Fn(&R) -> bool + Send + Sync + 'static,
+    ) -> Answer<Option<R>> {
+        let (record, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
+        let condition = Box::new(move |value: &[u8]| R::__decode(value).is_ok_and(|record| condition(&record)));
+        let read = RenewableRead { record, vtable: R::__VTABLE, key: key.clone(), condition };
+        lock(&self.run.renewable_reads).reads.push(read);
+        self.run.get((record, &R::__VTABLE), key, |value| R::__decode(&value))
+    }
+}
+
+impl RenewableReads {
+    pub(super) fn exclude(&mut self, record: RecordId, key: &[u8]) {
+        self.excluded.push((record, key.to_vec()));
+    }
+
+    /// Reads the records again after a conflict. If they were only renewed, replaces their reads in the transaction, and
+    /// returns `true`.
+    pub(super) async fn renew(&self, origin: &Origin, transaction: &mut Arc<Transaction>) -> bool {
+        if self.reads.is_empty() {
+            return false;
+        }
+        // After an error, the closure runs again, and gets the error itself.
+        let renewed = self.read_again(origin).await.unwrap_or_default();
+        let mut has_changed = false;
+        for read in &mut Arc::make_mut(transaction).reads {
+            let Read::Record { record, key, round } = read else { continue };
+            let new_round = renewed.iter().find_map(|new| match new {
+                Read::Record { record: of, key: at, round } if (*of, at) == (*record, &*key) => Some(*round),
+                _ => None,
+            });
+            let is_excluded = || self.excluded.iter().any(|(of, at)| of == record && *at == *key);
+            if let Some(new_round) = new_round.filter(|new_round| *new_round != *round && !is_excluded()) {
+                (*round, has_changed) = (new_round, true);
+            }
+        }
+        has_changed
+    }
+
+    /// Returns the new reads, or none if a record does not meet its condition.
+    async fn read_again(&self, origin: &Origin) -> Result<Vec<Read>> {
+        let run = Run::begin(origin, &Arc::default()).await?;
+        let mut are_met = true;
+        for RenewableRead { record, vtable, key, condition } in &self.reads {
+            are_met &= run.get((*record, vtable), key.clone(), Ok).await?.is_some_and(|value| condition(&value));
+        }
+        let ended = run.end(are_met, true).await?;
+        Ok(if are_met && !ended.again { ended.transaction.reads } else { Vec::new() })
+    }
+}
