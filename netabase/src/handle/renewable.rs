@@ -28,9 +28,11 @@ struct RenewableRead {
     record: RecordId,
     vtable: RecordVtable,
     key: Vec<u8>,
-    /// Returns whether a stored value meets the condition.
-    condition: Box<dyn Fn(&[u8]) -> bool + Send + Sync>,
+    condition: Condition,
 }
+
+/// Returns whether a stored value meets the condition of a read.
+type Condition = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
 impl<S: Schema> Tx<S> {
     /// Reads an expiring record. A later write of it is no conflict if the new record meets the condition.
