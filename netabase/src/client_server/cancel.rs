@@ -19,10 +19,13 @@ pub(super) fn decode_request(payload: &[u8]) -> Option<(Request, Option<u64>)> {
         Request::Cancellable { id, request } => {
             codec::decode(&request).ok().filter(Request::may_take_long).map(|request| (request, Some(id)))
         }
-        request @ (Request::Transact { lease, .. } | Request::Read { view: Some(lease), .. }) => {
-            Some((request, Some(lease.id)))
+        request => {
+            let id = match &request {
+                Request::Transact { lease, .. } | Request::Read { view: Some(lease), .. } => Some(lease.id),
+                _ => None,
+            };
+            Some((request, id))
         }
-        request => Some((request, None)),
     }
 }
 
