@@ -5,13 +5,9 @@
 //! submit ─▶ pending ─▶ take ─▶ leader (here or elsewhere) ─▶ log ─▶ apply here ─▶ on_answers ─▶ the caller
 //!              └───── sent again when the leader changes or no answer arrives ◀──┘
 //! ```
-//!
-//! Invariants:
-//! - A command keeps its number each time it is sent, so it is applied once. No number is used twice.
-//! - The floor never passes a number whose outcome is still awaited.
-//! - If a command may have been proposed, it never ends with an error that says it did not happen.
 
-use std::collections::BTreeMap;
+mod session;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -22,12 +18,13 @@ use tracing::Instrument as _;
 // `std::time::Instant`, except in a web page, where that panics.
 use web_time::Instant;
 
+use self::session::Session;
 use super::outdated::convert_writes;
 use super::relay::{Relay, RelayId};
 use super::turns::Turns;
 use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, SessionId};
 use crate::error::{Error, Result};
-use crate::machine::{CommandAnswer, WriteReply};
+use crate::machine::CommandAnswer;
 use crate::schema::Catalog;
 use crate::tasks::time;
 use crate::timing::Histogram;
@@ -35,8 +32,6 @@ use crate::timing::Histogram;
 /// The maximum number of commands of one session that wait for their outcome. The state machine refuses numbers that
 /// are farther above the floor.
 pub(crate) const OUTSTANDING_MAX: usize = 1_024;
-/// How long to wait for an answer before a command is sent again.
-const SEND_AGAIN: Duration = Duration::from_secs(2);
 
 /// The node's session and its commands without an outcome.
 pub(crate) struct Submitter {
@@ -57,8 +52,6 @@ pub(crate) struct Submitter {
 #[derive(Default)]
 struct State {
     session: Session,
-    next: u64,
-    pending: BTreeMap<u64, Pending>,
     /// The sessions of clients that have stopped.
     closing: Vec<SessionId>,
     /// The error for all commands, once the submitter is closed.
@@ -75,26 +68,6 @@ struct State {
 
 /// Creates the error that explains a lasting problem of this node.
 pub(crate) type ErrorFactory = Arc<dyn Fn() -> Error + Send + Sync>;
-
-#[derive(Debug, Default)]
-enum Session {
-    #[default]
-    None,
-    Opening {
-        nonce: [u8; 16],
-        sent: Option<Instant>,
-    },
-    Open(SessionId),
-}
-
-#[derive(Debug)]
-struct Pending {
-    action: Action,
-    sent: Option<Instant>,
-    /// How often the command was sent without a definite refusal.
-    uncertain_sends: u32,
-    answer: oneshot::Sender<Result<Outcome>>,
-}
 
 /// A command to send to the leader.
 #[derive(Clone, Debug)]
@@ -118,7 +91,7 @@ pub(crate) enum CommandSource {
 
 impl std::fmt::Debug for Submitter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Submitter").field("pending", &self.state().pending.len()).finish_non_exhaustive()
+        f.debug_struct("Submitter").field("pending", &self.waiting()).finish_non_exhaustive()
     }
 }
 
@@ -195,10 +168,7 @@ impl Submitter {
             if let Some(refusal) = state.hold.as_ref().or(state.refusal.as_ref()) {
                 return Err(refusal());
             }
-            let number = state.next;
-            state.next += 1;
-            state.pending.insert(number, Pending { action, sent: None, uncertain_sends: 0, answer });
-            number
+            state.session.add(action, answer)
         };
         let waiting = PendingGuard { submitter: self, number };
         self.wake.notify_one();
@@ -211,7 +181,7 @@ impl Submitter {
 
     /// Waits while other sessions have had a conflict on this record earlier than this one, and not committed since.
     pub(crate) async fn wait_for_turn(&self, key: &RecordKey) {
-        let session = if let Session::Open(session) = self.state().session { Some(session) } else { None };
+        let session = self.state().session.id();
         self.turns.wait(key, session).await;
     }
 
@@ -236,13 +206,13 @@ impl Submitter {
 
     /// Returns the number of commands that wait for their outcome.
     pub(crate) fn waiting(&self) -> usize {
-        self.state().pending.len()
+        self.state().session.waiting()
     }
 
     /// Returns the commands to send to the leader now: those of this node and of clients that were never sent, or not
     /// answered for too long.
     pub(crate) fn take(&self, now: Instant, commands_max: usize, bytes_max: usize) -> Vec<OutgoingCommand> {
-        let mut outgoing = self.take_own(now, commands_max, bytes_max);
+        let mut outgoing = self.state().session.take(now, commands_max, bytes_max, &self.wake);
         let bytes: usize = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().len()).sum();
         self.relay.take(commands_max - outgoing.len(), bytes_max.saturating_sub(bytes), &mut outgoing);
         if outgoing.is_empty()
@@ -254,68 +224,15 @@ impl Submitter {
         outgoing
     }
 
-    fn take_own(&self, now: Instant, commands_max: usize, bytes_max: usize) -> Vec<OutgoingCommand> {
-        let mut state = self.state();
-        let due = |sent: Option<Instant>| sent.is_none_or(|sent| now.duration_since(sent) >= SEND_AGAIN);
-        if state.pending.is_empty() {
-            return Vec::new();
-        }
-        let session = match &mut state.session {
-            Session::Open(session) => *session,
-            opening => {
-                if let Session::None = opening {
-                    *opening = Session::Opening { nonce: crate::entropy::bytes(), sent: None };
-                }
-                let Session::Opening { nonce, sent } = opening else { return Vec::new() };
-                if !due(*sent) {
-                    return Vec::new();
-                }
-                *sent = Some(now);
-                return vec![OutgoingCommand {
-                    source: CommandSource::Opening,
-                    command: Command::Open { nonce: *nonce }.encode(),
-                }];
-            }
-        };
-        let floor = state.floor();
-        let mut bytes = 0;
-        let mut outgoing = Vec::new();
-        for (&number, pending) in &mut state.pending {
-            if outgoing.len() >= commands_max || bytes >= bytes_max {
-                // There are more commands: wake the member again.
-                self.wake.notify_one();
-                break;
-            }
-            // The state machine would refuse a number this far above the floor, so wait for the lower numbers first.
-            if number - floor >= OUTSTANDING_MAX as u64 {
-                break;
-            }
-            if !due(pending.sent) {
-                continue;
-            }
-            let command = Command::Execute { session, number, floor, action: pending.action.clone() }.encode();
-            bytes += command.as_bytes().len();
-            pending.sent = Some(now);
-            pending.uncertain_sends += 1;
-            outgoing.push(OutgoingCommand { source: CommandSource::Own(number), command });
-        }
-        outgoing
-    }
-
     /// These commands were definitely not taken, and are sent again.
     pub(crate) fn requeue(&self, outgoing: &[OutgoingCommand]) {
         let mut state = self.state();
-        for source in outgoing.iter().map(|outgoing| outgoing.source) {
-            match (source, &mut state.session) {
-                (CommandSource::Opening, Session::Opening { sent, .. }) => *sent = None,
-                (CommandSource::Opening | CommandSource::Closing, _) => {}
-                (CommandSource::Client(ticket), _) => self.relay.requeue(ticket),
-                (CommandSource::Own(number), _) => {
-                    if let Some(pending) = state.pending.get_mut(&number) {
-                        pending.sent = None;
-                        pending.uncertain_sends = pending.uncertain_sends.saturating_sub(1);
-                    }
-                }
+        for outgoing in outgoing {
+            match outgoing.source {
+                CommandSource::Opening => state.session.requeue_opening(),
+                CommandSource::Own(number) => state.session.requeue(number),
+                CommandSource::Client(ticket) => self.relay.requeue(ticket),
+                CommandSource::Closing => {}
             }
         }
     }
@@ -324,30 +241,13 @@ impl Submitter {
     pub(crate) fn fail_unproposed(&self) {
         self.relay.fail_unproposed();
         let mut state = self.state();
-        let unproposed: Vec<u64> = state
-            .pending
-            .iter()
-            .filter(|(_, pending)| pending.uncertain_sends == 0)
-            .map(|(&number, _)| number)
-            .collect();
-        for number in unproposed {
-            let error = state.no_quorum();
-            if let Some(pending) = state.pending.remove(&number) {
-                let _ = pending.answer.send(Err(error));
-            }
-        }
+        let no_quorum = state.no_quorum();
+        state.session.fail_unproposed(&*no_quorum);
     }
 
     /// The leader changed or is unreachable, so all commands are sent again.
     pub(crate) fn resend_all(&self) {
-        let mut state = self.state();
-        if let Session::Opening { sent, .. } = &mut state.session {
-            *sent = None;
-        }
-        for pending in state.pending.values_mut() {
-            pending.sent = None;
-        }
-        drop(state);
+        self.state().session.resend_all();
         self.relay.resend_all();
         self.wake.notify_one();
     }
@@ -359,38 +259,13 @@ impl Submitter {
         }
         self.relay.on_answers(&answers);
         let mut state = self.state();
-        for answer in answers {
-            match answer {
-                CommandAnswer::Opened { nonce, session } => {
-                    if matches!(&state.session, Session::Opening { nonce: ours, .. } if *ours == nonce) {
-                        state.session = Session::Open(session);
-                        self.wake.notify_one();
-                    }
-                }
-                CommandAnswer::Write { session, number, reply } => {
-                    if !matches!(&state.session, Session::Open(ours) if *ours == session) {
-                        continue;
-                    }
-                    match reply {
-                        WriteReply::Done(outcome) => {
-                            if let Some(pending) = state.pending.remove(&number) {
-                                let _ = pending.answer.send(Ok(outcome));
-                            }
-                        }
-                        // `TooFarAhead`: the number was too far above the floor that was sent with it, so send it again
-                        // with the current floor. `Stale`: the number is below the floor, so no caller waits for it.
-                        WriteReply::TooFarAhead => state.send_again(number),
-                        WriteReply::Stale => {}
-                        WriteReply::SessionGone => state.session_gone(),
-                    }
-                }
-            }
-        }
+        answers.into_iter().for_each(|answer| state.session.on_answer(answer, &self.wake));
     }
 
     /// Returns the error for a command that fails without a quorum.
     pub(crate) fn no_quorum(&self) -> Error {
-        self.state().no_quorum()
+        let no_quorum = self.state().no_quorum();
+        no_quorum()
     }
 
     /// Sets or clears a more precise error than [`Error::NoQuorum`].
@@ -440,43 +315,13 @@ impl Submitter {
         let mut state = self.state();
         let error: ErrorFactory = Arc::new(error);
         state.closed.get_or_insert_with(|| Arc::clone(&error));
-        for (_, pending) in std::mem::take(&mut state.pending) {
-            let error = if pending.uncertain_sends > 0 { Error::ConnectionLost } else { error() };
-            let _ = pending.answer.send(Err(error));
-        }
+        state.session.fail_all(&*error);
     }
 }
 
 impl State {
-    /// Returns the lowest number whose outcome is still awaited.
-    fn floor(&self) -> u64 {
-        self.pending.keys().next().copied().unwrap_or(self.next)
-    }
-
-    fn send_again(&mut self, number: u64) {
-        if let Some(pending) = self.pending.get_mut(&number) {
-            pending.sent = None;
-        }
-    }
-
-    fn no_quorum(&self) -> Error {
-        self.hold
-            .as_ref()
-            .or(self.unavailable_error.as_ref())
-            .map_or(Error::NoQuorum, |unavailable_error| unavailable_error())
-    }
-
-    /// The cluster dropped the session. Commands that were sent in it may have been applied, so they must not be sent
-    /// again in a new session.
-    fn session_gone(&mut self) {
-        self.session = Session::None;
-        let sent: Vec<u64> =
-            self.pending.iter().filter(|(_, pending)| pending.uncertain_sends > 0).map(|(&number, _)| number).collect();
-        for number in sent {
-            if let Some(pending) = self.pending.remove(&number) {
-                let _ = pending.answer.send(Err(Error::Timeout));
-            }
-        }
+    fn no_quorum(&self) -> ErrorFactory {
+        self.hold.clone().or_else(|| self.unavailable_error.clone()).unwrap_or_else(|| Arc::new(|| Error::NoQuorum))
     }
 }
 
@@ -488,17 +333,14 @@ struct PendingGuard<'a> {
 
 impl PendingGuard<'_> {
     fn give_up(self) -> Error {
-        let mut state = self.submitter.state();
-        match state.pending.remove(&self.number) {
-            Some(pending) if pending.uncertain_sends == 0 => state.no_quorum(),
-            _ => Error::Timeout,
-        }
+        let was_never_proposed = self.submitter.state().session.remove(self.number);
+        if was_never_proposed { self.submitter.no_quorum() } else { Error::Timeout }
     }
 }
 
 impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.submitter.state().pending.remove(&self.number);
+        self.submitter.state().session.remove(self.number);
     }
 }
 

@@ -9,30 +9,26 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::actions::MutableState;
 use super::convert;
-use super::expire::{RemovalLimits, expire, is_due, overdue_removal};
+use super::expire::is_due;
 use super::hash::HashableState;
 #[cfg(test)]
 use super::hash::StateHash;
 use super::level;
-use super::read_set;
-use super::requests::{Requests, recorded};
+use super::requests::Requests;
 use super::roster::Roster;
 use super::schema::{RoundSource, bind_schema};
 use super::sessions::{self, Admission, CapturedSession, LogPosition, SessionLimits, Sessions, WriteReply};
-use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
 use crate::collections::SortedMap;
-use crate::command::{
-    Action, Applied, Batch, Command, Conversion, Entry, MembershipChange, Outcome, RecordKey, Refusal, SessionId,
-    Transaction, Write,
-};
+use crate::command::{Action, Batch, Command, Conversion, Entry, RecordKey, Refusal, SessionId};
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::archive::DurableState;
-use crate::storage::{self, ConversionPass, Draft, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
+use crate::storage::{self, ConversionPass, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
 
 /// The result of a command, for the client that sent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -257,47 +253,16 @@ impl Machine {
                     let reply = match self.sessions.admit(session, number, floor, log_position) {
                         Admission::CommandAnswer(reply) => reply,
                         Admission::Execute => {
-                            let done = match &action {
-                                Action::Write(write) => {
-                                    execute(&self.write_rules, &self.versions, &mut draft, write, round)
-                                }
-                                Action::Transact(transaction) => {
-                                    let rules = (&*self.write_rules, &self.versions);
-                                    transact(rules, &mut self.requests, &mut draft, transaction, log_position)
-                                }
-                                Action::MembershipChange(change) => {
-                                    change_membership(&mut self.roster, &mut draft, change, log_position)
-                                }
-                                Action::Expire { now_ms } => {
-                                    let rules = (&*self.write_rules, &self.versions);
-                                    expire(rules, &mut draft, *now_ms, round, RemovalLimits::PER_ROUND)
-                                        .map(|removed| Ok(Applied { round, existed: removed > 0 }))
-                                }
-                                Action::Convert(conversion) => {
-                                    apply_conversion(&self.write_rules, &mut self.versions, &mut draft, conversion)
-                                        .map(|()| Ok(Applied { round, existed: false }))
-                                }
-                                Action::Upgrade(RecordId::LEVEL)
-                                | Action::UpgradeAt { record: RecordId::LEVEL, .. } => {
-                                    level::activate(self.level, &self.roster, &mut self.versions, &mut draft)
-                                        .map(|()| Ok(Applied { round, existed: false }))
-                                }
-                                Action::Upgrade(record) | Action::UpgradeAt { record, .. }
-                                    if self.roster.has_retired(*record) =>
-                                {
-                                    retire(&self.write_rules, &mut self.versions, &mut draft, *record, round)
-                                        .map(|()| Ok(Applied { round, existed: false }))
-                                }
-                                Action::Upgrade(record) | Action::UpgradeAt { record, .. } => {
-                                    let now_ms =
-                                        if let Action::UpgradeAt { now_ms, .. } = &action { *now_ms } else { 0 };
-                                    let readable = self.roster.readable(*record);
-                                    let known = (&self.catalog, &*self.write_rules);
-                                    upgrade(known, &mut self.versions, &mut draft, *record, (readable, now_ms))
-                                        .map(|()| Ok(Applied { round, existed: false }))
-                                }
+                            let mut state = MutableState {
+                                catalog: &self.catalog,
+                                level: self.level,
+                                write_rules: &self.write_rules,
+                                versions: &mut self.versions,
+                                requests: &mut self.requests,
+                                roster: &mut self.roster,
+                                draft: &mut draft,
                             };
-                            let outcome = done.inspect_err(|_| self.failed = true)?;
+                            let outcome = state.execute(&action, log_position).inspect_err(|_| self.failed = true)?;
                             if let Action::Transact(transaction) = &action {
                                 let had_conflict = outcome == Err(Refusal::Conflict);
                                 let attempt = |key| Attempt { session, key, had_conflict };
@@ -390,87 +355,6 @@ impl Machine {
     pub(crate) fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
         self.store.end_flush(done.store)
     }
-}
-
-fn execute(
-    write_rules: &WriteRules,
-    versions: &Versions,
-    draft: &mut Draft<'_>,
-    write: &Write,
-    round: u64,
-) -> Result<Outcome, Error> {
-    loop {
-        let (changes, outcome) = write_rules.apply(draft, versions, write, round)?;
-        draft.write(changes);
-        let Some(removal) = overdue_removal((write_rules, versions), draft, (write, &outcome), round)? else {
-            return Ok(outcome);
-        };
-        draft.write(removal);
-    }
-}
-
-/// Changes the roster and writes its row.
-fn change_membership(
-    roster: &mut Arc<Roster>,
-    draft: &mut Draft<'_>,
-    change: &MembershipChange,
-    log_position: LogPosition,
-) -> Result<Outcome, Error> {
-    match Arc::make_mut(roster).change_membership(change, log_position) {
-        Ok(()) => {
-            let row = roster.row(draft)?;
-            draft.write(row);
-            Ok(Ok(Applied { round: log_position.round, existed: false }))
-        }
-        Err(refusal) => Ok(Err(Refusal::MembershipChange(refusal))),
-    }
-}
-
-/// Performs all writes of a transaction if everything that it read is unchanged, and none otherwise.
-///
-/// A transaction with a request id that was applied before returns the recorded outcome. A conflict is not recorded,
-/// since the caller runs the transaction again.
-fn transact(
-    (write_rules, versions): (&WriteRules, &Versions),
-    requests: &mut Requests,
-    draft: &mut Draft<'_>,
-    transaction: &Transaction,
-    log_position: LogPosition,
-) -> Result<Outcome, Error> {
-    if let Some(name) = &transaction.name
-        && let Some(known) = recorded(draft, name.id)?
-    {
-        return Ok(known.outcome);
-    }
-    if !read_set::are_unchanged(draft, &transaction.reads, |record| write_rules.vtable(record))? {
-        return Ok(Err(Refusal::Conflict));
-    }
-    draft.begin();
-    let mut outcome = Ok(Applied { round: log_position.round, existed: false });
-    for write in &transaction.writes {
-        match execute(write_rules, versions, draft, write, log_position.round)? {
-            Ok(applied) => {
-                outcome = Ok(Applied { existed: applied.existed && transaction.writes.len() == 1, ..applied })
-            }
-            Err(refusal) => {
-                outcome = Err(refusal);
-                break;
-            }
-        }
-    }
-    if outcome.is_ok() {
-        draft.keep()
-    } else {
-        draft.roll_back()
-    }
-    // Not recorded either: the same request succeeds once its record type or version is active.
-    let is_early = matches!(outcome, Err(Refusal::UnknownRecord { .. } | Refusal::NotActive { .. }));
-    // Or once its sender has converted the values.
-    let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !versions.converts_locally();
-    if let Some(name) = transaction.name.as_ref().filter(|_| !is_early && !is_late) {
-        draft.write(requests.record(name, log_position, outcome.clone())?);
-    }
-    Ok(outcome)
 }
 
 impl fmt::Debug for Machine {

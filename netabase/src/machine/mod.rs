@@ -19,6 +19,8 @@ mod versions;
 mod write_rules;
 
 #[cfg(feature = "client")]
+mod actions;
+#[cfg(feature = "client")]
 mod hash;
 #[cfg(feature = "client")]
 mod level;

@@ -7,8 +7,10 @@ use std::task::Poll;
 use bytes::Bytes;
 use futures::poll;
 
+use super::session::SEND_AGAIN;
 use super::*;
 use crate::command::Write;
+use crate::machine::WriteReply;
 use crate::schema::RecordId;
 use crate::testing::fixture::Item;
 

@@ -1,0 +1,127 @@
+//! Executes the action of one command: a write, a transaction, a change of the members, or a step of an expiry or an upgrade.
+//!
+//! Invariant: a refused action is an outcome. An error means that this node cannot continue.
+
+use std::sync::Arc;
+
+use super::expire::{RemovalLimits, expire, overdue_removal};
+use super::requests::{Requests, recorded};
+use super::roster::Roster;
+use super::sessions::LogPosition;
+use super::upgrade::{apply_conversion, retire, upgrade};
+use super::versions::Versions;
+use super::write_rules::WriteRules;
+use super::{level, read_set};
+use crate::Error;
+use crate::command::{Action, Applied, MembershipChange, Outcome, Refusal, Transaction, Write};
+use crate::level::Level;
+use crate::schema::{Catalog, RecordId};
+use crate::storage::Draft;
+
+/// The parts of the machine that an action reads and changes, during one round.
+pub(super) struct MutableState<'m, 'd> {
+    pub(super) catalog: &'m Catalog,
+    /// The highest protocol level of this program.
+    pub(super) level: Level,
+    pub(super) write_rules: &'m WriteRules,
+    pub(super) versions: &'m mut Versions,
+    pub(super) requests: &'m mut Requests,
+    pub(super) roster: &'m mut Arc<Roster>,
+    pub(super) draft: &'m mut Draft<'d>,
+}
+
+impl MutableState<'_, '_> {
+    pub(super) fn execute(&mut self, action: &Action, log_position: LogPosition) -> Result<Outcome, Error> {
+        let round = log_position.round;
+        match action {
+            Action::Write(write) => return self.write(write, round),
+            Action::Transact(transaction) => return self.transact(transaction, log_position),
+            Action::MembershipChange(change) => return self.change_membership(change, log_position),
+            Action::Expire { now_ms } => {
+                let rules = (self.write_rules, &*self.versions);
+                let removed = expire(rules, self.draft, *now_ms, round, RemovalLimits::PER_ROUND)?;
+                return Ok(Ok(Applied { round, existed: removed > 0 }));
+            }
+            Action::Convert(conversion) => apply_conversion(self.write_rules, self.versions, self.draft, conversion)?,
+            Action::Upgrade(record) => self.upgrade(*record, 0, round)?,
+            Action::UpgradeAt { record, now_ms } => self.upgrade(*record, *now_ms, round)?,
+        }
+        Ok(Ok(Applied { round, existed: false }))
+    }
+
+    fn upgrade(&mut self, record: RecordId, now_ms: u64, round: u64) -> Result<(), Error> {
+        if record == RecordId::LEVEL {
+            level::activate(self.level, self.roster, self.versions, self.draft)
+        } else if self.roster.has_retired(record) {
+            retire(self.write_rules, self.versions, self.draft, record, round)
+        } else {
+            let readable = self.roster.readable(record);
+            upgrade((self.catalog, self.write_rules), self.versions, self.draft, record, (readable, now_ms))
+        }
+    }
+
+    fn write(&mut self, write: &Write, round: u64) -> Result<Outcome, Error> {
+        let (write_rules, versions) = (self.write_rules, &*self.versions);
+        loop {
+            let (changes, outcome) = write_rules.apply(self.draft, versions, write, round)?;
+            self.draft.write(changes);
+            let Some(removal) = overdue_removal((write_rules, versions), self.draft, (write, &outcome), round)? else {
+                return Ok(outcome);
+            };
+            self.draft.write(removal);
+        }
+    }
+
+    /// Changes the roster and writes its row.
+    fn change_membership(&mut self, change: &MembershipChange, log_position: LogPosition) -> Result<Outcome, Error> {
+        match Arc::make_mut(self.roster).change_membership(change, log_position) {
+            Ok(()) => {
+                let row = self.roster.row(self.draft)?;
+                self.draft.write(row);
+                Ok(Ok(Applied { round: log_position.round, existed: false }))
+            }
+            Err(refusal) => Ok(Err(Refusal::MembershipChange(refusal))),
+        }
+    }
+
+    /// Performs all writes of a transaction if everything that it read is unchanged, and none otherwise.
+    ///
+    /// A transaction with a request id that was applied before returns the recorded outcome. A conflict is not recorded,
+    /// since the caller runs the transaction again.
+    fn transact(&mut self, transaction: &Transaction, log_position: LogPosition) -> Result<Outcome, Error> {
+        if let Some(name) = &transaction.name
+            && let Some(known) = recorded(self.draft, name.id)?
+        {
+            return Ok(known.outcome);
+        }
+        if !read_set::are_unchanged(self.draft, &transaction.reads, |record| self.write_rules.vtable(record))? {
+            return Ok(Err(Refusal::Conflict));
+        }
+        self.draft.begin();
+        let mut outcome = Ok(Applied { round: log_position.round, existed: false });
+        for write in &transaction.writes {
+            match self.write(write, log_position.round)? {
+                Ok(applied) => {
+                    outcome = Ok(Applied { existed: applied.existed && transaction.writes.len() == 1, ..applied })
+                }
+                Err(refusal) => {
+                    outcome = Err(refusal);
+                    break;
+                }
+            }
+        }
+        if outcome.is_ok() {
+            self.draft.keep()
+        } else {
+            self.draft.roll_back()
+        }
+        // Not recorded either: the same request succeeds once its record type or version is active.
+        let is_early = matches!(outcome, Err(Refusal::UnknownRecord { .. } | Refusal::NotActive { .. }));
+        // Or once its sender has converted the values.
+        let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !self.versions.converts_locally();
+        if let Some(name) = transaction.name.as_ref().filter(|_| !is_early && !is_late) {
+            self.draft.write(self.requests.record(name, log_position, outcome.clone())?);
+        }
+        Ok(outcome)
+    }
+}
