@@ -247,6 +247,10 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         transact(Step::Page { plan: plan(Some("city")) }),
         transact(Step::Conclude),
         Request::Release { leases: vec![1, 2, 3] },
+        Request::Cancellable {
+            id: 1,
+            request: crate::schema::codec::encode(&watch(None, Start::Now)).unwrap_or_default().into(),
+        },
         written(Write::Put { record: page, value: page_value() }, None),
         written(Write::Put { record: page, value: page_value() }, Some([1; 32])),
         written(Write::Remove { record: page, key: Bytes::from_static(&[7]) }, None),

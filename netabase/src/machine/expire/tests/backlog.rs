@@ -37,6 +37,16 @@ fn a_write_removes_the_overdue_records_in_its_way() {
     assert_eq!(node.machine.views().view().clock_and_backlog().unwrap(), (1_500, None));
 }
 
+/// The bytes are those that commit 576927df stores. They must never change.
+#[test]
+fn the_stored_row_of_a_backlog_is_read_and_written_unchanged() {
+    let stored = b"\0\0\0\0\0\0\x03\xe7\0\0\0\0\0\0\x07\xd0\0\0\0\0\0\0\0\x06";
+    let (clock_ms, backlog) = with_backlog(2).machine.views().view().clock_and_backlog().unwrap();
+    assert_eq!((clock_ms, backlog), (999, Some(layout::ExpiryBacklog { now_ms: 2_000, round: 6 })));
+    assert_eq!(layout::split_clock_row(stored), Some((clock_ms, backlog)));
+    assert_eq!(layout::clock_row(clock_ms, backlog), &stored[..]);
+}
+
 #[test]
 fn at_the_first_level_a_write_removes_nothing() {
     let mut node = with_backlog(1);
