@@ -43,10 +43,16 @@ async fn connections_and_leader_changes_are_reported() -> netabase::Result<()> {
     let (gone, other) = (cluster.node(leader).peer_id(), (leader + 1) % 3);
     let mut events = events_after_a_write(&cluster, other).await?;
     let mut at_leader = cluster.node(leader).events();
+    // Without this, the node could learn of the new leader before it has noticed the loss of the old one.
+    cluster.partition([&[leader, other], &[(leader + 2) % 3]]);
     cluster.crash(leader).await;
-    let mut read = read_until(&mut events, |event| *event == Event::Disconnected { peer: gone }).await;
-    read.extend(read_until(&mut events, led_by_other(gone)).await);
-    assert!(read.contains(&Event::LeaderChanged { leader: None }), "{read:?}");
+    let read = read_until(&mut events, |event| *event == Event::Disconnected { peer: gone }).await;
+    let no_leader = Event::LeaderChanged { leader: None };
+    if !read.contains(&no_leader) {
+        read_until(&mut events, |event| *event == no_leader).await;
+    }
+    cluster.heal();
+    read_until(&mut events, led_by_other(gone)).await;
     while let Some(event) =
         tokio::time::timeout(DEADLINE, at_leader.next()).await.expect("the events end with the node")
     {
