@@ -220,6 +220,19 @@ impl<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>> Visitor<'de> for MapVi
     }
 }
 
+/// Removes the unused values from a full map. Called before each insert, it takes constant time on average.
+#[cfg(feature = "client")]
+pub(crate) fn prune<K: Eq + std::hash::Hash, V>(
+    map: &mut std::collections::HashMap<K, V>,
+    is_used: impl Fn(&V) -> bool,
+) {
+    if map.len() == map.capacity() {
+        map.retain(|_, value| is_used(value));
+        // So the next pass is as far away as this one was long.
+        map.reserve(map.len());
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

@@ -240,6 +240,9 @@ impl<S: Schema> Tx<S> {
     ///
     /// If the token comes from another handle, this node may not have its lock yet. Call [`Netabase::caught_up`] first.
     ///
+    /// # Cancel safety
+    /// If you drop the future, the writes of the transaction may not depend on the lock.
+    ///
     /// # Errors
     /// [`Error::LockLost`] if the lock has expired or was released, and otherwise as for [`Tx::get_record`].
     pub async fn check_lock(&self, token: &FencingToken) -> Result<Lock>
@@ -252,6 +255,9 @@ impl<S: Schema> Tx<S> {
     }
 
     /// Returns the next `count` ids of a sequence. They are only used up if the transaction commits, so there are no gaps.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the transaction gets no write from it.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the sequence has too few ids left, and otherwise as for [`Tx::update_record`].
@@ -306,8 +312,13 @@ where
     /// [`Error::LockLost`] if the lease could not be renewed in time. Then `work` is dropped. If the first renewal fails, `work`
     /// does not start, and the error is that of [`renew`](Self::renew).
     pub async fn hold_while<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        let mut renewed = Instant::now();
+        let renewed = Instant::now();
         self.renew().await?;
+        self.hold_since(renewed, work).await
+    }
+
+    /// Runs `work`, and renews a lease that has begun at `renewed` or later.
+    async fn hold_since<T>(&self, mut renewed: Instant, work: impl Future<Output = T>) -> Result<T> {
         let keep_renewing = async {
             loop {
                 let renew = async {

@@ -230,6 +230,9 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
     /// # Errors
     /// - [`Error::ShutDown`](crate::Error::ShutDown) after a shutdown.
     /// - [`Error::NoQuorum`](crate::Error::NoQuorum) if a client reaches no member.
@@ -267,6 +270,9 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// Once the future was polled, a task completes the shutdown, also if you drop the future.
+    ///
     /// # Errors
     /// No acknowledged write is lost, whatever the error:
     /// - [`Error::Storage`](crate::Error::Storage) if the node had failed, or could not write its last rows. They are
@@ -275,6 +281,11 @@ impl<S: Schema> Netabase<S> {
     ///   same applies to [`Error::Quarantined`](crate::Error::Quarantined),
     ///   [`Error::Superseded`](crate::Error::Superseded) and [`Error::SchemaMismatch`](crate::Error::SchemaMismatch).
     pub async fn shutdown(self) -> Result<()> {
+        // In a task, so that the files are also closed if the caller is cancelled.
+        crate::tasks::spawn(self.shut_down()).await.unwrap_or(Err(crate::Error::ShutDown))
+    }
+
+    async fn shut_down(self) -> Result<()> {
         #[cfg(feature = "dht")]
         if let Some(publishing) = &self.publishing {
             publishing.finish_changes().await;

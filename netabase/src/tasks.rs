@@ -42,6 +42,14 @@ pub(crate) fn lower_priority() {
     }
 }
 
+/// Returns a value for the future of a call, and a function that tells the call's tasks whether that value still exists.
+#[cfg(feature = "paxos")]
+pub(crate) fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static) {
+    let caller = std::sync::Arc::new(());
+    let weak = std::sync::Arc::downgrade(&caller);
+    (caller, move || weak.strong_count() > 0)
+}
+
 /// Starts a task on the current thread.
 pub(crate) fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -> JoinHandle<T> {
     let task: LocalBoxFuture<'static, T> = Box::pin(task);

@@ -67,7 +67,7 @@ struct Unanswered<'s> {
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.shared.release(self.member, id);
+            self.shared.release(self.member.peer, id);
         }
     }
 }
@@ -219,9 +219,10 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
                           for a new invite";
             return Error::NotAuthorized { reason: reason.into() };
         }
-        RequestFailure::Refused(reason) => {
+        RequestFailure::Refused(reason) if reason == INVITE_EXPIRED => {
             return Error::NotAuthorized { reason: format!("the member refused: {reason}") };
         }
+        RequestFailure::Refused(reason) => ServerError::Elsewhere { reason },
         RequestFailure::ServerError(error) => error,
     };
     match error {

@@ -228,16 +228,16 @@ impl ReadSnapshot {
 
 impl Drop for ReadSnapshot {
     fn drop(&mut self) {
-        self.shared.release(self.member, self.id);
+        self.shared.release(self.member.peer, self.id);
     }
 }
 
 impl Shared {
     /// Ends a lease or a cancellable request at the member. Does not wait for the answer.
-    pub(super) fn release(&self, member: CurrentMember, id: u64) {
+    pub(crate) fn release(&self, member: libp2p::PeerId, id: u64) {
         let request = Request::Release { leases: vec![id] };
         if let Ok(payload) = codec::encode(&request) {
-            drop(self.network.request(member.peer, Channel::Client, payload.into(), self.timeout));
+            drop(self.network.request(member, Channel::Client, payload.into(), self.timeout));
         }
     }
 }

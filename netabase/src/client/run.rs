@@ -21,7 +21,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::ask::{RequestFailure, into_error};
+use super::ask::{RETRY_DELAY, RequestFailure, into_error};
 use super::nesting::is_nested;
 use super::read::rest;
 use super::shared::{CurrentMember, Shared};
@@ -30,12 +30,14 @@ use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::schema::{Plan, RecordId};
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 /// How long a write waits for the removal of an expired record that prevents it. Usually the leader removes the record
 /// within a tenth of a second. It does not if there is no leader, or if the clocks of a majority are behind that of the
 /// reading member: then the write is refused.
 const EXPIRY_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a run waits for a lease. It is less than the time limit of a run, so that the caller learns the real cause.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Results of earlier runs of a closure: which of its writes are refused, by number, and whether one of them is
 /// refused only until an expired record is removed.
@@ -145,6 +147,15 @@ impl Run {
         (state.released, state.place) = (true, None);
     }
 
+    /// Ends the run without a result, also at the member. If a step is running, its lease ends when the run is dropped.
+    pub(crate) fn abandon(&self) {
+        let mut state = self.state();
+        (state.over, state.place) = (true, None);
+        if let Some(member) = self.sent_writes.try_lock().ok().and_then(|mut sent_writes| sent_writes.member.take()) {
+            self.shared.release(member.peer, self.id);
+        }
+    }
+
     /// Keeps a write, and returns its predicted result.
     pub(crate) fn write(&self, write: Write) -> Result<()> {
         let mut state = self.state();
@@ -198,12 +209,9 @@ impl Run {
                 Err(Error::Conflict) => {}
                 Err(error) => return Err(error),
             }
-        } else if let Some(member) = self.sent_writes.lock().await.member.take() {
-            self.shared.release(member, self.id);
         }
-        let mut state = self.state();
-        state.place = None;
-        Ok(RunResult { transaction, again: state.again })
+        self.abandon();
+        Ok(RunResult { transaction, again: self.state().again })
     }
 
     /// Sends the writes since the last step to the member, then takes a step. If the run cannot continue, the closure
@@ -227,7 +235,7 @@ impl Run {
             writes: told.to_bytes(),
             step,
         };
-        match self.shared.ask::<StepResult<T>>(member, &request, self.shared.timeout).await {
+        match self.ask::<StepResult<T>>(member, &request).await {
             Ok(StepResult { blocked_by_expired: true, .. }) if self.predicted_refusals().awaits_expiry_removal() => {
                 Err(self.run_again())
             }
@@ -243,11 +251,22 @@ impl Run {
                 if as_predicted { Ok(result) } else { Err(self.run_again()) }
             }
             Ok(_) => Err(self.run_again()),
-            Err(RequestFailure::ServerError(ServerError::NoLease | ServerError::Overloaded { .. })) => {
-                Err(self.run_again())
-            }
+            Err(RequestFailure::ServerError(ServerError::NoLease)) => Err(self.run_again()),
             Err(failure) if self.shared.is_retryable(member, &failure) => Err(self.run_again()),
             Err(failure) => Err(into_error(failure)),
+        }
+    }
+
+    /// Sends a step, and again while the member has no room for its lease.
+    async fn ask<T: DeserializeOwned>(&self, member: CurrentMember, request: &Request) -> Result<T, RequestFailure> {
+        let deadline = Instant::now() + LEASE_TIMEOUT;
+        loop {
+            let answer = self.shared.ask(member, request, self.shared.timeout).await;
+            let is_full = matches!(answer, Err(RequestFailure::ServerError(ServerError::Overloaded { .. })));
+            if !is_full || Instant::now() >= deadline {
+                return answer;
+            }
+            time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -273,9 +292,7 @@ impl State {
 
 impl Drop for Run {
     fn drop(&mut self) {
-        if let Some(member) = self.sent_writes.get_mut().member {
-            self.shared.release(member, self.id);
-        }
+        self.abandon();
     }
 }
 

@@ -32,7 +32,14 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed request.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-type Asking = BoxFuture<'static, Option<Result<Watched>>>;
+type Asking = BoxFuture<'static, Asked>;
+
+enum Asked {
+    Answered(Result<Watched>),
+    /// The members refuse this client at the moment, for example because of its token.
+    Refused(Error),
+    ShutDown,
+}
 
 /// A running watch. It does not keep the client running.
 pub(crate) struct Watch {
@@ -109,8 +116,9 @@ impl Watch {
             let answer = ready!(asking.as_mut().poll(cx));
             self.asking = None;
             match answer {
-                Some(answer) => self.on_answer(answer),
-                None => self.ended = true,
+                Asked::Answered(answer) => self.on_answer(answer),
+                Asked::Refused(error) => self.ready.push_back(Err(error)),
+                Asked::ShutDown => self.ended = true,
             }
         }
     }
@@ -151,22 +159,26 @@ impl Watch {
     }
 }
 
-/// Asks one member after the other, for as long as it takes. Returns `None` after a shutdown.
-async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start, wait: Duration) -> Option<Result<Watched>> {
+/// Asks one member after the other, for as long as an outage takes.
+async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start, wait: Duration) -> Asked {
     let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
     loop {
-        let member = match shared.member().await {
-            Ok(member) => member,
-            Err(Error::ShutDown) => return None,
-            Err(error) => return Some(Err(error)),
+        let member = match time::timeout(shared.timeout, shared.member()).await {
+            Ok(Ok(member)) => member,
+            Ok(Err(Error::ShutDown)) => return Asked::ShutDown,
+            Ok(Err(error)) => return Asked::Answered(Err(error)),
+            Err(_) => match shared.unavailable_error() {
+                Some(error @ Error::NotAuthorized { .. }) => return Asked::Refused(error),
+                _ => continue,
+            },
         };
         let (plan, start) = (plan.clone(), start.clone());
         let request = Request::Watch { seen: shared.seen(), plan, log: Some(log), start, wait_ms };
         match shared.ask(member, &request, WAIT_MAX + ANSWER_TIMEOUT).await {
-            Ok(watched) => return Some(Ok(watched)),
+            Ok(watched) => return Asked::Answered(Ok(watched)),
             Err(failure) if shared.is_retryable(member, &failure) => {}
             Err(RequestFailure::ServerError(ServerError::Overloaded { .. })) => {}
-            Err(failure) => return Some(Err(into_error(failure))),
+            Err(failure) => return Asked::Answered(Err(into_error(failure))),
         }
         time::sleep(RETRY_DELAY).await;
     }

@@ -1,6 +1,6 @@
 //! Sends a backup to an admin while it is being written, so that this node needs no disk space for it.
 //!
-//! Invariant: at most one backup runs, and it ends if its client stops reading. Meanwhile, the store cannot reuse any space.
+//! Invariant: at most one backup runs, and it ends if its client releases it or stops reading. Meanwhile, the store cannot reuse any space.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -54,6 +54,13 @@ impl BackupSender {
             *slot = Some(RunningBackup { last_read: Instant::now(), ..running });
         }
         Ok(chunk)
+    }
+
+    /// Ends the backup of this client. If a request holds it, cancelling that request ends it.
+    pub(super) fn end(&self, client: PeerId) {
+        if let Ok(mut slot) = self.0.try_lock() {
+            slot.take_if(|running| running.client == client);
+        }
     }
 
     pub(super) fn expire(&self, now: Instant) {

@@ -11,6 +11,7 @@ use libp2p::PeerId;
 use tokio::sync::watch;
 
 use super::message::Request;
+use super::tool_message::{AdminRequest, BACKUP_LEASE, ToolRequest};
 use crate::schema::codec;
 
 /// Decodes a request, with the id by which its client can release it. Returns `None` if it is invalid.
@@ -22,6 +23,9 @@ pub(super) fn decode_request(payload: &[u8]) -> Option<(Request, Option<u64>)> {
         request => {
             let id = match &request {
                 Request::Transact { lease, .. } | Request::Read { view: Some(lease), .. } => Some(lease.id),
+                Request::Tool(ToolRequest::Admin(AdminRequest::BeginBackup | AdminRequest::BackupChunk)) => {
+                    Some(BACKUP_LEASE)
+                }
                 _ => None,
             };
             Some((request, id))

@@ -16,7 +16,7 @@ use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
 use super::message::{Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Read, Request, ServerError, Step, Welcome};
 use super::read::stopping_error;
-use super::tool_message::ToolRequest;
+use super::tool_message::{BACKUP_LEASE, ToolRequest};
 use super::tools::NodeSlot;
 use super::transact::Writes;
 use super::write::RecentWrites;
@@ -223,6 +223,10 @@ impl ClientRequestHandler {
             reply.refuse("not a valid request");
             return;
         };
+        // Before the limit below, since this is how a client gets under it again.
+        if let Request::Release { leases } = &request {
+            leases.iter().for_each(|id| self.release(peer, *id));
+        }
         let Some(in_progress) = self.load(peer, Load { requests: 1, commands: 0 }) else {
             self.network.refusals().count(RefusalReason::TooFast);
             reply.refuse("too many unanswered requests");
@@ -248,6 +252,14 @@ impl ClientRequestHandler {
             Some(id) => tasks::spawn_local(self.cancellable.register(peer, id, serve)),
             None => tasks::spawn_local(serve),
         };
+    }
+
+    fn release(&self, client: PeerId, id: u64) {
+        self.cancellable.cancel(client, id);
+        self.leases.borrow_mut().take(client, id);
+        if id == BACKUP_LEASE {
+            self.backup.end(client);
+        }
     }
 
     async fn answer(&self, client: &Client, request: Request, reply: Reply) {
@@ -281,13 +293,7 @@ impl ClientRequestHandler {
                     Step::Conclude => send(reply, self.conclude(client, writes).await),
                 }
             }
-            Request::Release { leases } => {
-                for id in leases {
-                    self.cancellable.cancel(client.peer, id);
-                    self.leases.borrow_mut().take(client.peer, id);
-                }
-                send(reply, Ok(()));
-            }
+            Request::Release { .. } => send(reply, Ok(())),
             Request::Write { id, replaces, write } => send(reply, self.write(client, id, replaces, write).await),
             Request::Close => {
                 self.close_sessions(client);

@@ -8,6 +8,9 @@ use crate::cluster::{Role, Round};
 use crate::command::InviteHash;
 use crate::schema::{After, Descriptor, Plan, RecordId, Summary};
 
+/// Releasing this lease ends the client's backup, and its requests for it.
+pub(crate) const BACKUP_LEASE: u64 = 0;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ToolRequest {
     /// The first page of the records that a plan selects, with their keys: [`Entries`].

@@ -4,17 +4,20 @@
 //! transactions that had a conflict. So each node keeps the same queue of their sessions per record, and delays its own
 //! transactions until its session is the first.
 //!
+//! The updates of one session have no order in those queues, so they first wait for each other.
+//!
 //! Invariants:
 //! - Turns only delay transactions, and no outcome depends on them. Older programs and clients have no queues, and never wait.
 //! - A session that does not try again loses its place after [`PLACE_LIFETIME`].
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use crate::collections::prune;
 use crate::command::{RecordKey, SessionId};
 use crate::machine::Attempt;
 use crate::tasks::time::{self, Instant};
@@ -31,6 +34,9 @@ const QUEUE_LENGTH_MAX: usize = 64;
 pub(crate) struct Turns {
     queues: Mutex<HashMap<RecordKey, Queue>>,
     changed: Notify,
+    /// The one place per record for the updates of this session. Those inside a transaction have another one, because they
+    /// must not wait for an update that waits for the end of a transaction.
+    local_places: Mutex<HashMap<(RecordKey, bool), Weak<Semaphore>>>,
 }
 
 #[derive(Debug)]
@@ -69,6 +75,21 @@ impl Queue {
 impl Turns {
     fn queues(&self) -> MutexGuard<'_, HashMap<RecordKey, Queue>> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the earlier updates of this record in this session. The later ones wait until the result is dropped.
+    ///
+    /// The wait is limited, because an application can stop polling an update without dropping it.
+    pub(crate) async fn wait_in_session(&self, key: &RecordKey, is_nested: bool) -> Option<OwnedSemaphorePermit> {
+        let place = {
+            let mut places = self.local_places.lock().unwrap_or_else(PoisonError::into_inner);
+            prune(&mut places, |place| place.strong_count() > 0);
+            let known = places.entry((key.clone(), is_nested)).or_default();
+            let place = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+            *known = Arc::downgrade(&place);
+            place
+        };
+        time::timeout(WAIT_MAX, place.acquire_owned()).await.ok()?.ok()
     }
 
     /// Updates the queues after a round was applied.

@@ -125,6 +125,9 @@ impl Console {
 
     /// Serves the console and the [`probes`] until the future is dropped.
     ///
+    /// # Cancel safety
+    /// Dropping the future closes the listener. Open connections continue.
+    ///
     /// # Errors
     /// Those of the listener.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {

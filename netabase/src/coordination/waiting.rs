@@ -5,12 +5,13 @@
 //!
 //! Invariants:
 //! - Tickets decide only the order. The lock's own record excludes other holders, so programs without tickets stay safe.
-//! - A ticket has a short lease, so a waiter that has crashed delays the others only briefly.
+//! - A ticket has a short lease, so a waiter that has crashed delays the others only briefly. If its tickets keep
+//!   expiring, the waiter's clock may be behind. Then they get the lease of the lock.
 
 use std::time::Duration;
 
 use super::{Lock, LockGuard, RETRY_INTERVAL, is_outage};
-use crate::tasks::time;
+use crate::tasks::time::{self, Instant};
 use crate::{Change, Changes, Error, Netabase, Query, Record as _, RecordOf, Result, Schema, entropy};
 
 const SEPARATOR: &str = "\0waiter ";
@@ -45,14 +46,16 @@ impl<S: Schema> Netabase<S> {
     where
         Lock: RecordOf<S>,
     {
-        let mut expired_attempts = 0;
+        let (mut expired_attempts, mut expired_tickets) = (0, 0);
         loop {
-            match self.wait_in_queue(name, holder, lease).await {
+            let ticket_lease_max =
+                if expired_tickets < EXPIRED_ATTEMPTS_MAX { TICKET_LEASE_MAX } else { Duration::MAX };
+            match self.wait_in_queue(name, holder, lease, lease.clamp(TICKET_LEASE_MIN, ticket_lease_max)).await {
                 Ok(Some(guard)) => return Ok(guard),
                 Err(Error::LockLost { .. }) if expired_attempts + 1 < EXPIRED_ATTEMPTS_MAX => expired_attempts += 1,
                 Err(error) if !is_outage(&error) => return Err(error),
-                Ok(None) | Err(_) => {
-                    expired_attempts = 0;
+                ended => {
+                    (expired_attempts, expired_tickets) = (0, expired_tickets + u32::from(ended.is_ok()));
                     time::sleep(RETRY_INTERVAL).await;
                 }
             }
@@ -60,37 +63,40 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Acquires the lock, with a ticket if it is held or wanted. Returns `None` if the ticket has expired.
-    async fn wait_in_queue(&self, name: &str, holder: &str, lease: Duration) -> Result<Option<LockGuard<S>>>
+    async fn wait_in_queue(
+        &self,
+        name: &str,
+        holder: &str,
+        lease: Duration,
+        ticket_lease: Duration,
+    ) -> Result<Option<LockGuard<S>>>
     where
         Lock: RecordOf<S>,
     {
-        if self.is_next(name, None).await?
-            && let Some(guard) = self.try_lock(name, holder, lease).await?
-        {
+        if let Some(guard) = self.lock_if_next(name, holder, lease, None).await? {
             return Ok(Some(guard));
         }
-        let ticket = match self.take_ticket(name, holder, lease.clamp(TICKET_LEASE_MIN, TICKET_LEASE_MAX)).await {
+        let taken = Instant::now();
+        let ticket = match self.take_ticket(name, holder, ticket_lease).await {
             Ok(Some(ticket)) => Some(ticket),
             Err(Error::NotAuthorized { .. }) => None,
             Ok(None) | Err(Error::LockLost { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };
         let acquire = async {
-            let mut changes = self.watch(Lock::range(name..end_of_tickets(name).as_str())).await?;
+            // The watch only shortens the wait. It cannot start in an outage, or if a client has too many.
+            let mut changes = self.watch(Lock::range(name..end_of_tickets(name).as_str())).await.ok();
             loop {
-                if self.is_next(name, ticket.as_ref()).await?
-                    && let Some(guard) = self.try_lock(name, holder, lease).await?
-                {
-                    return Ok(Some(guard));
+                match self.lock_if_next(name, holder, lease, ticket.as_ref()).await {
+                    Ok(Some(guard)) => return Ok(Some(guard)),
+                    Err(error) if !is_outage(&error) => return Err(error),
+                    Ok(None) | Err(_) => {}
                 }
-                time::timeout(RETRY_INTERVAL, removal(&mut changes)).await.unwrap_or(Ok(()))?;
+                time::timeout(RETRY_INTERVAL, removal(changes.as_mut())).await.unwrap_or(Ok(()))?;
             }
         };
         let Some(ticket) = &ticket else { return acquire.await };
-        match ticket.hold_while(acquire).await {
-            Err(Error::LockLost { .. }) => Ok(None),
-            acquired => acquired?,
-        }
+        ticket.hold_since(taken, acquire).await.unwrap_or(Ok(None))
     }
 
     async fn take_ticket(&self, name: &str, holder: &str, lease: Duration) -> Result<Option<LockGuard<S>>>
@@ -106,13 +112,21 @@ impl<S: Schema> Netabase<S> {
         self.try_lock(&format!("{name}{SEPARATOR}{number:016x}{random:016x}"), holder, lease).await
     }
 
-    /// Returns whether the lock is free, and no other ticket is the first.
-    async fn is_next(&self, name: &str, ticket: Option<&LockGuard<S>>) -> Result<bool>
+    /// Acquires the lock if it is free, and no other ticket is the first.
+    async fn lock_if_next(
+        &self,
+        name: &str,
+        holder: &str,
+        lease: Duration,
+        ticket: Option<&LockGuard<S>>,
+    ) -> Result<Option<LockGuard<S>>>
     where
         Lock: RecordOf<S>,
     {
         let is_own = |first: Lock| ticket.is_some_and(|ticket| ticket.token.name == first.name);
-        Ok(self.get_record::<Lock>(name).await?.is_none() && self.first(tickets(name)).await?.is_none_or(is_own))
+        let is_next =
+            self.get_record::<Lock>(name).await?.is_none() && self.first(tickets(name)).await?.is_none_or(is_own);
+        if is_next { self.try_lock(name, holder, lease).await } else { Ok(None) }
     }
 }
 
@@ -126,12 +140,40 @@ fn end_of_tickets(name: &str) -> String {
 }
 
 /// Waits until a watched record may have been removed.
-async fn removal(changes: &mut Changes<Lock>) -> Result<()> {
+async fn removal(changes: Option<&mut Changes<Lock>>) -> Result<()> {
+    let Some(changes) = changes else { return std::future::pending().await };
     loop {
         match changes.next().await.ok_or(Error::ShutDown)? {
             Ok(Change::Put { .. }) => {}
             Ok(Change::Remove { .. }) | Err(Error::Lagged { .. }) => return Ok(()),
             Err(error) => return Err(error),
         }
+    }
+}
+
+#[cfg(all(test, feature = "paxos"))]
+mod tests {
+    use super::*;
+    use crate::clock::skew_thread_clock;
+    use crate::testing::Cluster;
+
+    /// Regression test: each of its tickets had already expired for the cluster, so it yielded to all other waiters.
+    #[tokio::test]
+    async fn a_waiter_whose_clock_is_behind_gets_a_place() -> Result<()> {
+        let (cluster, lease) = (Cluster::<Lock>::start(1).await?, Duration::from_secs(3_600));
+        let db = cluster.client().await?;
+        let _held = db.lock("job", "holder", lease).await?;
+        skew_thread_clock(-60);
+        let has_place = async {
+            while db.count(Lock::all()).await? < 2 {
+                time::sleep(Duration::from_millis(20)).await;
+            }
+            Ok::<_, Error>(())
+        };
+        tokio::select! {
+            guard = db.lock("job", "waiter", lease) => panic!("the lock is held: {guard:?}"),
+            has_place = time::timeout(Duration::from_secs(30), has_place) => has_place.expect("a ticket stays")?,
+        }
+        cluster.shutdown().await
     }
 }

@@ -133,7 +133,8 @@ impl Hub {
         }
     }
 
-    /// Ends every watch, and waits until the thread has released the store. The thread itself must not call this.
+    /// Ends every watch, and waits until the thread has released the store. The thread itself must not call this. The first
+    /// failure stays.
     pub(crate) fn close(&self, failure: Option<&Error>) {
         let thread = self.end(failure);
         self.awake.notify_one();
@@ -149,7 +150,7 @@ impl Hub {
     fn end(&self, failure: Option<&Error>) -> Option<Thread> {
         let mut state = self.lock();
         state.views = None;
-        state.failure = failure.map(NodeFailure::of);
+        state.failure = state.failure.take().or_else(|| failure.map(NodeFailure::of));
         let wakers: Vec<Waker> = state.inboxes.values().filter_map(|inbox| inbox.close()).collect();
         let thread = state.thread.take();
         drop(state);

@@ -31,6 +31,9 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// If you drop the future, the audit continues, and its result is discarded.
+    ///
     /// # Errors
     /// - [`Error::NotAuthorized`](crate::Error::NotAuthorized) on a client.
     /// - [`Error::Configuration`](crate::Error::Configuration) if the schema has no such records.

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Netabase;
 #[cfg(any(doc, test))]
@@ -51,6 +50,9 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// Dropping the future stops the backup. A partial file never has this name.
+    ///
     /// # Errors
     /// After an error, no file is left behind:
     /// - [`Error::InvalidCall`] if the file already exists.
@@ -69,11 +71,10 @@ impl<S: Schema> Netabase<S> {
         };
         let round = parts.round();
         let path = path.as_ref().to_owned();
-        let cancel_on_drop = CancelOnDrop(Arc::new(AtomicBool::new(true)));
-        let is_awaited = Arc::clone(&cancel_on_drop.0);
+        let (_caller, is_awaited) = tasks::caller();
         let written = tasks::spawn_blocking(move || {
             let is_open = || member.as_ref().map_or_else(|| node.eventual().is_ok(), |member| member.is_open());
-            backup::write(&parts, &path, &|| is_awaited.load(Ordering::Relaxed) && is_open())
+            backup::write(&parts, &path, &|| is_awaited() && is_open())
         });
         Ok(Backup { round, bytes: written.await?? })
     }
@@ -114,6 +115,10 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// Dropping the future stops the restore and removes the directory, unless it is nearly complete. Until then, the
+    /// directory stays locked.
+    ///
     /// # Errors
     /// After an error, nothing is left of the new directory:
     /// - [`Error::Configuration`] if the directory exists and is not empty.
@@ -122,15 +127,6 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::Storage`] if the backup is damaged, or a file cannot be read or written.
     pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
         restore(backup.as_ref(), data_dir.as_ref(), Catalog::of::<S>()?).await
-    }
-}
-
-/// Set to `false` when the caller stops waiting for the backup.
-struct CancelOnDrop(Arc<AtomicBool>);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::Relaxed);
     }
 }
 

@@ -42,6 +42,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// # }
 /// ```
 ///
+/// # Cancel safety
+/// Dropping the future stops the client. An invite for one client may be used up by then: connect again with the same key.
+///
 /// # Errors
 /// Awaiting it returns:
 /// - [`Error::InvalidInvite`] if the invite is damaged, expired, revoked, used by another client, or not for a client.

@@ -40,6 +40,9 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records. A pass over them that has begun runs to its end.
+    ///
     /// # Errors
     /// - [`Error::NotAuthorized`](crate::Error::NotAuthorized) on a client without a copy.
     /// - [`Error::Storage`](crate::Error::Storage) if the records cannot be read.

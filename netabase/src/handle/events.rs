@@ -62,8 +62,10 @@ impl<S: Schema> Netabase<S> {
 }
 
 impl Events {
-    /// Waits for the next event. Returns `None` when the node has stopped. No event is lost if you drop the future, as
-    /// in `select!`.
+    /// Waits for the next event. Returns `None` when the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no event is lost if you drop the future.
     pub async fn next(&mut self) -> Option<Event> {
         poll_fn(|cx| self.poll(cx)).await
     }

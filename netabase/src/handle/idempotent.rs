@@ -142,6 +142,9 @@ impl<S: Schema> Idempotent<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// As for [`Netabase::transaction`]. To learn the outcome of a dropped call, repeat it under the same id.
+    ///
     /// # Errors
     /// Nothing was written by this call:
     /// - [`Error::TransactionTooLarge`] if the closure returns more than 4 KiB.

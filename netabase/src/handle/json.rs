@@ -188,6 +188,9 @@ impl JsonRecords {
 
     /// Returns the record with this key, as [`Netabase::get_record`] does.
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
     /// # Errors
     /// [`Error::InvalidCall`] if the schema has no such record type, or if the key has another type.
     pub async fn get_record(&self, record_type: &str, key: &Value) -> Result<Option<Value>> {
@@ -197,6 +200,9 @@ impl JsonRecords {
     }
 
     /// Returns the records that a query selects, as [`Netabase::query`] does.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if there is no such record type or index, or if a value has another type.

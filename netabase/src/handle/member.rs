@@ -35,6 +35,9 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// If you drop the future, the cluster may still store the invite. Nobody can use it, and it expires.
+    ///
     /// # Errors
     /// - [`Error::Configuration`] if no member listens on an address, so that the invite could not be used.
     /// - [`Error::NotAuthorized`] on a client.
@@ -63,6 +66,9 @@ impl<S: Schema> Netabase<S> {
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the cluster may still store the invite. Nobody can use it, and it expires.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the role is that of a node, and otherwise as for [`invite`](Self::invite).
@@ -96,6 +102,9 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// If you drop the future, the change may still happen. It is safe to repeat the call.
+    ///
     /// # Errors
     /// [`Error::NotAuthorized`] on a client, and otherwise as for [`put_record`](Self::put_record). Revoking an invite
     /// again does no harm.
@@ -124,6 +133,9 @@ impl<S: Schema> Netabase<S> {
     /// # db.shutdown().await
     /// # }
     /// ```
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the change may still happen. It is safe to repeat the call.
     ///
     /// # Errors
     /// - [`Error::InvalidCall`] if it is not a member, or if the cluster could not continue without it. Nothing was

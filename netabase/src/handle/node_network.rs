@@ -101,6 +101,9 @@ impl NodeNetwork {
 
     /// Adds an address like [`add_address`](Self::add_address), and waits until the node is connected.
     ///
+    /// # Cancel safety
+    /// If you drop the future, the node may still connect.
+    ///
     /// # Errors
     /// - Those of [`add_address`](Self::add_address).
     /// - [`Error::Network`] if there is no connection after 10 seconds. Then the address is removed again, if it is new.

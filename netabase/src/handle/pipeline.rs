@@ -16,6 +16,8 @@ use crate::tasks;
 const IN_FLIGHT_MAX: usize = 512;
 /// Their maximum size, except for a single larger one. The timeout of a write also runs while it waits for the earlier ones.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+/// The same on a client, whose link may be slow. At 1 Mbit/s, this is sent within the default timeout.
+const CLIENT_IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(feature = "client")]
 const _: () = assert!(
@@ -34,14 +36,16 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
         Ok((record.key().to_bytes(), value.len(), value))
     });
     let put = |value| submit::<S>(origin.clone(), R::__VTABLE, None, Write::Put { record: record_id, value });
-    run_all(writes, put).await
+    run_all(origin, writes, put).await
 }
 
 /// Runs `put` for each value, which comes with its key and its size in bytes. Values with the same key are stored in their order.
 pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'static>(
+    origin: &Origin,
     keys_and_values: impl Iterator<Item = Result<(Vec<u8>, usize, V)>>,
     put: impl Fn(V) -> F,
 ) -> Result<Receipt> {
+    let bytes_max = if matches!(origin, Origin::Node(_)) { IN_FLIGHT_BYTES_MAX } else { CLIENT_IN_FLIGHT_BYTES_MAX };
     let mut pipeline = Pipeline::default();
     for (index, next) in (0..).zip(keys_and_values) {
         let (key, bytes, value) = match next {
@@ -52,7 +56,7 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
             }
         };
         // Commands of one session may be applied in any order, so only one write to a key may be in flight.
-        while !pipeline.has_room(bytes) || pipeline.keys.contains(&key) {
+        while !pipeline.has_room(bytes, bytes_max) || pipeline.keys.contains(&key) {
             pipeline.finish_one().await;
         }
         if pipeline.failed.is_some() {
@@ -99,9 +103,8 @@ impl Default for Pipeline {
 }
 
 impl Pipeline {
-    fn has_room(&self, bytes: usize) -> bool {
-        self.running.is_empty()
-            || (self.running.len() < IN_FLIGHT_MAX && self.running_bytes + bytes <= IN_FLIGHT_BYTES_MAX)
+    fn has_room(&self, bytes: usize, bytes_max: usize) -> bool {
+        self.running.is_empty() || (self.running.len() < IN_FLIGHT_MAX && self.running_bytes + bytes <= bytes_max)
     }
 
     fn push(

@@ -5,11 +5,11 @@
 //!
 //! Invariants:
 //! - The log checks each commit as usual, so the condition holds in the round in which the writes are applied.
-//! - If the closure has also read the record in the usual way, every change of it is a conflict.
+//! - If the closure has also read the record in the usual way, or the condition was not met, every change of it is a
+//!   conflict.
 
 use std::sync::Arc;
 
-use super::Answer;
 use super::origin::Origin;
 use super::tx::{Run, Tx, lock};
 use crate::command::{Read, Transaction};
@@ -35,18 +35,23 @@ struct RenewableRead {
 type Condition = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
 impl<S: Schema> Tx<S> {
-    /// Reads an expiring record. A later write of it is no conflict if the new record meets the condition.
+    /// Reads an expiring record. A later write of it is no conflict if both records meet the condition.
     #[cfg_attr(not(feature = "coordination"), allow(dead_code, reason = "only locks are renewed"))]
-    pub(crate) fn get_renewable<R: RecordOf<S>>(
+    pub(crate) async fn get_renewable<R: RecordOf<S>>(
         &self,
         key: &R::Key,
         condition: impl Fn(&R) -> bool + Send + Sync + 'static,
-    ) -> Answer<Option<R>> {
+    ) -> Result<Option<R>> {
         let (record, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
-        let condition = Box::new(move |value: &[u8]| R::__decode(value).is_ok_and(|record| condition(&record)));
-        let read = RenewableRead { record, vtable: R::__VTABLE, key: key.clone(), condition };
-        lock(&self.run.renewable_reads).reads.push(read);
-        self.run.get((record, &R::__VTABLE), key, |value| R::__decode(&value))
+        let found = self.run.get((record, &R::__VTABLE), key.clone(), |value| R::__decode(&value)).await?;
+        let mut renewable = lock(&self.run.renewable_reads);
+        if found.as_ref().is_some_and(&condition) {
+            let condition = Box::new(move |value: &[u8]| R::__decode(value).is_ok_and(|record| condition(&record)));
+            renewable.reads.push(RenewableRead { record, vtable: R::__VTABLE, key, condition });
+        } else {
+            renewable.exclude(record, &key);
+        }
+        Ok(found)
     }
 }
 

@@ -52,6 +52,10 @@ use crate::schema::{Catalog, Schema};
 /// majority answers within 3 seconds, a node that was a member before returns with the records that it has, and logs a
 /// warning. See also [`without_waiting`](Self::without_waiting).
 ///
+/// # Cancel safety
+/// Dropping the future stops the node, and frees its directory a moment later. The node may have joined its cluster by then:
+/// start it again in the same directory.
+///
 /// # Errors
 /// Awaiting it returns:
 /// - [`Error::Configuration`](crate::Error::Configuration) if an option is invalid, or differs from that of the other

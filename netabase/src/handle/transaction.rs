@@ -12,12 +12,12 @@ use super::origin::Origin;
 use super::renewable::RenewableReads;
 use super::tx::{self, Run, VIEW_HELD, lock};
 use super::{Netabase, Receipt, Tx};
-use crate::client::nesting::with_nesting;
+use crate::client::nesting::{is_nested, with_nesting};
 use crate::client::{PredictedRefusals, RunResult};
 use crate::command::{Action, Applied, IdempotentRequest, RecordKey, Transaction};
 use crate::error::{Error, Result};
 use crate::schema::Schema;
-use crate::tasks::time;
+use crate::tasks::time::{self, Instant};
 
 /// How often the closure runs before the transaction fails with [`Error::Conflict`].
 const RUNS_MAX: u32 = 64;
@@ -84,7 +84,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Cancel safety
     /// If you drop the future before the closure has returned, nothing is written. Later, the transaction may still happen, as
-    /// a whole and at most once. Its snapshot is released as soon as no clone of its [`Tx`] is left.
+    /// a whole and at most once. Its snapshot is released at once.
     ///
     /// # Errors
     /// Nothing was written:
@@ -93,6 +93,7 @@ impl<S: Schema> Netabase<S> {
     ///   records from fewer callers at a time.
     /// - [`Error::TransactionTooLarge`] or [`Error::TransactionTooSlow`] if the transaction exceeds one of the limits
     ///   above.
+    /// - [`Error::Overloaded`] if the member of a client runs too many transactions for 3 seconds.
     ///
     /// Otherwise as for [`put_record`](Self::put_record), which also lists the errors after which the transaction may
     /// have happened.
@@ -130,12 +131,18 @@ where
     let (mut conflicts, mut slow_runs) = (0, 0);
     // The only record that the closure reads, if that is known.
     let mut contended = updated.cloned();
+    let _place = match updated {
+        Some(key) => origin.submitter()?.turns.wait_in_session(key, is_nested()).await,
+        None => None,
+    };
     while conflicts < RUNS_MAX {
         if let Some(key) = &contended {
             origin.submitter()?.wait_for_turn(key).await;
         }
         let run = Run::begin(origin, &predicted_refusals).await?;
-        let (result, was_slow) = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
+        let (began, _ends) = (Instant::now(), EndOnDrop(&run));
+        let result = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
+        let was_slow = began.elapsed() >= VIEW_HELD;
         let RunResult { mut transaction, again } = match run.end(result.is_ok(), name.is_some()).await {
             Ok(ended) => ended,
             Err(error) => return Err(result.err().unwrap_or(error)),
@@ -192,13 +199,22 @@ async fn commit(origin: &Origin, mut transaction: Arc<Transaction>, reads: &Rene
     Err(Error::Conflict)
 }
 
-/// Runs the closure to its end. Releases its view if that takes too long, and then returns `true`.
-async fn run_closure<T>(run: &Run, closure: impl Future<Output = Result<T>>) -> (Result<T>, bool) {
+/// Runs the closure to its end. Releases its view if that takes too long.
+async fn run_closure<T>(run: &Run, closure: impl Future<Output = Result<T>>) -> Result<T> {
     let mut closure = std::pin::pin!(with_nesting(true, closure));
     tokio::select! {
         biased;
-        result = &mut closure => return (result, false),
+        result = &mut closure => return result,
         () = time::sleep(VIEW_HELD) => run.release(),
     }
-    (closure.await, true)
+    closure.await
+}
+
+/// Frees what a run holds, even if a task of the application still has a clone of its `Tx`.
+struct EndOnDrop<'r>(&'r Run);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.abandon();
+    }
 }

@@ -131,6 +131,14 @@ impl Run {
         }
     }
 
+    /// Ends the run without a result. Later reads and writes fail.
+    pub(super) fn abandon(&self) {
+        match &self.rows {
+            Rows::Node(_, state) => lock(state).end(),
+            Rows::Client(run) => run.abandon(),
+        }
+    }
+
     /// Ends the run after the closure has returned.
     pub(super) async fn end(&self, returned_ok: bool, named: bool) -> Result<RunResult> {
         let state = match &self.rows {
@@ -138,8 +146,7 @@ impl Run {
             Rows::Client(run) => return run.end(returned_ok, named).await,
         };
         let mut state = lock(state);
-        state.has_returned = true;
-        state.release();
+        state.end();
         let (reads, writes) = (std::mem::take(&mut state.reads), std::mem::take(&mut state.writes));
         Ok(RunResult { transaction: Transaction { name: None, reads, writes }, again: state.again })
     }
@@ -209,6 +216,11 @@ impl State {
         if let Some(open_transaction) = self.open_transaction.take() {
             self.reads = open_transaction.into_reads();
         }
+    }
+
+    fn end(&mut self) {
+        self.has_returned = true;
+        self.release();
     }
 
     /// Returns the rows to read and write. Fails if the closure has returned or the view was released.
@@ -299,6 +311,9 @@ impl<S: Schema> Tx<S> {
     }
 
     /// Changes the record with this key and returns the new record, or `None` if there is none.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the transaction gets no write from it.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the closure changes the key, and otherwise as for [`Tx::get_record`] and

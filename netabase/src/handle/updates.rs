@@ -23,6 +23,7 @@ use super::tx::{Tx, lock};
 use super::write::encode;
 use super::{Netabase, Receipt};
 use crate::client::nesting::{is_nested, with_nesting};
+use crate::collections::prune;
 use crate::command::{Applied, RecordKey, Write};
 use crate::error::{Error, Result};
 use crate::schema::{Key, RecordId, RecordOf, RecordVtable, Schema};
@@ -124,12 +125,7 @@ impl<S: Schema> Netabase<S> {
             run_batch::<S>(&origin, &key, &vtable, &own_updates).await
         };
         let batch = with_nesting(queue.1, batch).boxed().shared();
-        if queues.len() == queues.capacity() {
-            queues.retain(|_, newest| newest.updates.strong_count() > 0);
-            // So the next pass is as far away as this one was long.
-            let live = queues.len();
-            queues.reserve(live);
-        }
+        prune(&mut queues, |newest| newest.updates.strong_count() > 0);
         queues.insert(queue, NewestBatch { updates: Arc::downgrade(&updates), outcome: batch.downgrade() });
         (0, batch)
     }

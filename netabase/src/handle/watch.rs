@@ -1,22 +1,20 @@
 //! Watches: a query becomes a stream of changes.
 
+mod source;
+
 use std::fmt;
 use std::future::{IntoFuture, poll_fn};
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::Stream;
 
-use super::change::{Change, Cursor, check_log};
-use super::origin::{Origin, RecordsOrigin};
+pub(super) use self::source::{Source, WatchOrigin};
+use super::change::{Change, Cursor};
 use super::{Answer, Netabase};
-#[cfg(feature = "client")]
-use crate::client;
 use crate::error::{Error, Result};
-use crate::event::{Event, Hub, Start, Watcher};
-use crate::network::ClusterId;
+use crate::event::Start;
 use crate::schema::{Agreed, Plan, Query, Record, RecordOf, RecordVtable, Schema};
 use crate::storage::ChangePosition;
 
@@ -73,6 +71,9 @@ impl<S: Schema> Netabase<S> {
 }
 
 /// A watch that has not started yet. Await it to start it.
+///
+/// # Cancel safety
+/// Dropping the future ends the watch, also at the member of a client.
 #[must_use = "await this to start the watch"]
 pub struct Watch<R: Record> {
     origin: WatchOrigin,
@@ -82,52 +83,6 @@ pub struct Watch<R: Record> {
     /// The cursor after which the watch starts.
     cursor: Option<Cursor>,
     record: PhantomData<fn() -> R>,
-}
-
-/// Where a watch reads its changes.
-pub(super) enum WatchOrigin {
-    /// The hub of this node, and the id of the log that numbers the changes.
-    Node(Arc<Hub>, ClusterId),
-    /// A member, through a client. It names the log in its answers.
-    #[cfg(feature = "client")]
-    Client(Arc<client::Shared>),
-}
-
-impl WatchOrigin {
-    pub(super) fn of(origin: &Origin, vtable: &RecordVtable) -> Self {
-        match origin.of(vtable) {
-            RecordsOrigin::Local(node) => {
-                let (hub, log) = node.changes_of(vtable);
-                WatchOrigin::Node(hub, log)
-            }
-            #[cfg(feature = "client")]
-            RecordsOrigin::Member(reader) => WatchOrigin::Client(reader.shared),
-        }
-    }
-
-    /// Starts a watch. The start follows from `cursor`, if there is one.
-    pub(super) fn start(
-        self,
-        plan: Plan,
-        vtable: RecordVtable,
-        start: Start,
-        cursor: Option<Cursor>,
-    ) -> Answer<Source> {
-        let of_cursor = cursor.map(Cursor::log);
-        match self {
-            WatchOrigin::Node(hub, log) => Answer::ready(
-                check_log(of_cursor.unwrap_or(log), log)
-                    .and_then(|()| Watcher::start(hub, &plan, vtable, start))
-                    .map(|watcher| Source::Node(watcher, log)),
-            ),
-            #[cfg(feature = "client")]
-            WatchOrigin::Client(client) => Answer::pending(async move {
-                let watch = client::Watch::begin(client, plan, of_cursor, start).await?;
-                check_log(of_cursor.unwrap_or(watch.log()), watch.log())?;
-                Ok(Source::Client(watch))
-            }),
-        }
-    }
 }
 
 impl<R: Record> Watch<R> {
@@ -231,11 +186,7 @@ impl<R: Record> IntoFuture for Watch<R> {
             Err(error) => return Answer::ready(Err(error)),
         };
         let Watch { origin, plan, vtable, cursor, .. } = self;
-        origin.start(plan, vtable, start, cursor).map(|source| Changes {
-            source,
-            first_change: None,
-            record: PhantomData,
-        })
+        origin.start(plan, vtable, start, cursor).map(|source| Changes { source, record: PhantomData })
     }
 }
 
@@ -253,45 +204,7 @@ impl<R: Record> fmt::Debug for Watch<R> {
 /// others are read from disk, where the last 64 MiB of changes are kept.
 pub struct Changes<R: Record> {
     source: Source,
-    /// The change that `next_current` has found after the current records.
-    first_change: Option<Event>,
     record: PhantomData<fn() -> R>,
-}
-
-/// Where the changes come from.
-#[derive(Debug)]
-pub(super) enum Source {
-    Node(Watcher, ClusterId),
-    #[cfg(feature = "client")]
-    Client(client::Watch),
-}
-
-impl Source {
-    pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
-        match self {
-            Source::Node(watcher, _) => watcher.poll_next(cx),
-            #[cfg(feature = "client")]
-            Source::Client(watch) => watch.poll_next(cx),
-        }
-    }
-
-    /// Returns the position before which every change was returned; `None` while current records may be left.
-    fn first_unread(&self) -> Option<ChangePosition> {
-        match self {
-            Source::Node(watcher, _) => watcher.first_unread(),
-            #[cfg(feature = "client")]
-            Source::Client(watch) => watch.first_unread(),
-        }
-    }
-
-    /// Returns the log that numbers the last returned event.
-    pub(super) fn log(&self) -> ClusterId {
-        match self {
-            Source::Node(_, log) => *log,
-            #[cfg(feature = "client")]
-            Source::Client(watch) => watch.log(),
-        }
-    }
 }
 
 impl<R: Record> Changes<R> {
@@ -301,9 +214,11 @@ impl<R: Record> Changes<R> {
     /// This method is cancel safe: no change is lost if you drop the future, as in `select!`.
     ///
     /// # Errors
-    /// The watch continues after these two errors:
+    /// The watch continues after these errors:
     /// - [`Error::Lagged`] if changes were discarded before they were read. Read the watched records again.
     /// - [`Error::Codec`] if one record cannot be decoded.
+    /// - [`Error::NotAuthorized`] each time that the members have refused the token of a client for the timeout of a call.
+    ///   Renew it with `set_token`: no change is missed.
     ///
     /// It ends after any other error, such as:
     /// - [`Error::Storage`] if the node has failed.
@@ -343,7 +258,7 @@ impl<R: Record> Changes<R> {
     /// # Errors
     /// Those of [`next`](Self::next), and [`Error::ShutDown`] if the watch has ended before the records were complete.
     pub async fn next_current(&mut self) -> Result<Option<R>> {
-        poll_fn(|cx| self.poll_current(cx)).await
+        self.source.next_current().await?.as_deref().map(R::__decode).transpose()
     }
 
     /// Returns a cursor after everything that this watch has returned, for [`Watch::after`].
@@ -356,31 +271,11 @@ impl<R: Record> Changes<R> {
     /// client's watch is an error.
     #[must_use]
     pub fn cursor(&self) -> Option<Cursor> {
-        let first_unread =
-            self.first_change.as_ref().map(|event| event.place).or_else(|| self.source.first_unread())?;
-        Some(Cursor::new(self.source.log(), first_unread.previous()))
-    }
-
-    fn poll_current(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<R>>> {
-        if self.cursor().is_none() {
-            match self.source.poll_next(cx)? {
-                Poll::Ready(Some(event)) if event.change_position().is_some() => self.first_change = Some(event),
-                Poll::Ready(Some(event)) => {
-                    return Poll::Ready(event.change.after.as_deref().map(R::__decode).transpose());
-                }
-                _ if self.cursor().is_some() => {}
-                Poll::Ready(None) => return Poll::Ready(Err(Error::ShutDown)),
-                Poll::Pending => return Poll::Pending,
-            }
-        }
-        Poll::Ready(Ok(None))
+        self.source.cursor()
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Change<R>>>> {
-        let next = match self.first_change.take() {
-            Some(event) => Poll::Ready(Some(Ok(event))),
-            None => self.source.poll_next(cx),
-        };
+        let next = self.source.poll_next(cx);
         let log = self.source.log();
         next.map(|item| item.map(|event| event.and_then(|event| Change::of(&event, log))))
     }

@@ -36,12 +36,23 @@ const LEFT_OUT: &[u8] = &[layout::SPACE_SESSION, layout::SPACE_ROSTER];
 
 /// Creates the directory of a cluster of one that holds the records of the backup.
 pub(crate) async fn restore(backup: &Path, directory: &Path, catalog: Catalog) -> Result<()> {
+    let (backup, directory, (_caller, is_awaited)) = (backup.to_owned(), directory.to_owned(), tasks::caller());
+    // In a task, so that the directory is also removed if the caller is cancelled.
+    let restored =
+        tasks::spawn(async move { restore_or_clear(&backup, &directory, catalog, Box::new(is_awaited)).await });
+    restored.await.unwrap_or(Err(Error::ShutDown))
+}
+
+/// Returns whether the caller still waits for the restore.
+type IsAwaited = Box<dyn Fn() -> bool + Send>;
+
+async fn restore_or_clear(backup: &Path, directory: &Path, catalog: Catalog, is_awaited: IsAwaited) -> Result<()> {
     check_new(directory)?;
     let volume: Arc<dyn Volume> = Arc::new(Directory::open(directory, CACHE_BYTES)?);
     // Again, now that no other restore and no node can use the directory.
     check_new(directory)?;
     clear(directory);
-    let made = make(backup, directory, &volume, catalog).await;
+    let made = make(backup, directory, &volume, catalog, is_awaited).await;
     if made.is_err() {
         clear(directory);
         let _ = std::fs::remove_file(directory.join(LOCK));
@@ -50,7 +61,13 @@ pub(crate) async fn restore(backup: &Path, directory: &Path, catalog: Catalog) -
     made
 }
 
-async fn make(backup: &Path, directory: &Path, volume: &Arc<dyn Volume>, catalog: Catalog) -> Result<()> {
+async fn make(
+    backup: &Path,
+    directory: &Path,
+    volume: &Arc<dyn Volume>,
+    catalog: Catalog,
+    is_awaited: IsAwaited,
+) -> Result<()> {
     // Mark the directory first, so that a start refuses a partial restore.
     volume.write_metadata(&StoredMetadata::Restoring.encode()?)?;
     let identity = Identity::load_or_create(directory)?;
@@ -60,7 +77,7 @@ async fn make(backup: &Path, directory: &Path, volume: &Arc<dyn Volume>, catalog
     let metadata = NodeMetadata::new(genesis, incarnation, identity.peer_id(), Vec::new());
     let owner = LogOwner { cluster: metadata.cluster(), incarnation };
     let (source, files) = (backup.to_owned(), Arc::clone(volume));
-    let filled = tasks::spawn_blocking(move || fill(&source, &*files, catalog));
+    let filled = tasks::spawn_blocking(move || fill(&source, &*files, catalog, &is_awaited));
     let Some(round) = filled.await?? else {
         return volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?);
     };
@@ -79,7 +96,7 @@ async fn make(backup: &Path, directory: &Path, volume: &Arc<dyn Volume>, catalog
 }
 
 /// Creates the stores. Returns the round of the replicated records, if the backup has any.
-fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog) -> Result<Option<u64>> {
+fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog, is_awaited: &IsAwaited) -> Result<Option<u64>> {
     let file = std::fs::File::open(backup)
         .map_err(|error| Error::storage(format!("the backup `{}` cannot be opened", backup.display()), error))?;
     let file = file_backend(file).map_err(StoreError::into_error)?;
@@ -88,9 +105,10 @@ fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog) -> Result<Option<u
     if let Some(archive) = eventual {
         let rows = begin(&archive, backup, &catalog)?;
         let engine = volume.open_eventual_store()?;
-        rows.into_engine(&*engine, RoundSource::Eventual.name().as_bytes(), &|| true).map_err(unusable)?;
+        rows.into_engine(&*engine, RoundSource::Eventual.name().as_bytes(), is_awaited).map_err(unusable)?;
     }
-    let store = replicated.map(|archive| fill_replicated(&archive, backup, volume, &catalog)).transpose()?;
+    let store =
+        replicated.map(|archive| fill_replicated(&archive, backup, volume, &catalog, is_awaited)).transpose()?;
     // Open both stores now, so that an error shows before the first start.
     if catalog.has_types() {
         consistency::check(volume, store.as_ref(), catalog.records().collect())?;
@@ -101,11 +119,17 @@ fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog) -> Result<Option<u
     store.map(|store| Ok(Machine::open(store, catalog, Roster::default())?.applied())).transpose()
 }
 
-fn fill_replicated(archive: &FilePart, backup: &Path, volume: &dyn Volume, catalog: &Catalog) -> Result<Store> {
+fn fill_replicated(
+    archive: &FilePart,
+    backup: &Path,
+    volume: &dyn Volume,
+    catalog: &Catalog,
+    is_awaited: &IsAwaited,
+) -> Result<Store> {
     let unusable = |error: ArchiveError| unusable(backup, error);
     let rows = begin(archive, backup, catalog)?.skipping_spaces(LEFT_OUT);
     let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
-    let header = rows.into_engine(&*engine, RoundSource::Node.name().as_bytes(), &|| true).map_err(unusable)?;
+    let header = rows.into_engine(&*engine, RoundSource::Node.name().as_bytes(), is_awaited).map_err(unusable)?;
     drop(engine);
     volume.install_new_store(KIND, header.round, ReplacedStore::Gone)?;
     Store::open(volume.open_store(KIND)?)

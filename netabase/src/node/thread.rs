@@ -477,6 +477,7 @@ async fn run(
     // The client server first: it reads from the store for clients.
     client_server.close();
     if let Some(threads) = eventual_threads {
+        threads.records().records.hub().close(failed.as_ref());
         eventual::close(threads, &*volume).await;
     }
     hub.close(failed.as_ref());

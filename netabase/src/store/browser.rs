@@ -16,6 +16,9 @@ impl<S: Schema> Store<S> {
     /// The user can delete the stores of a site. The browser may delete them, too, if the site was not used for a long time,
     /// unless the page has called `navigator.storage.persist()`. Those of a private window end with the window.
     ///
+    /// # Cancel safety
+    /// If you drop the future, the file may stay locked until the worker ends.
+    ///
     /// # Errors
     /// - [`Error::DataDirectory`](crate::Error::DataDirectory) if another tab or worker has the store open, if the browser
     ///   offers no private file system (in some private windows, and in pages without HTTPS), or if the file is damaged.

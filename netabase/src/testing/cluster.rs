@@ -58,6 +58,10 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// # cluster.shutdown().await
 /// # }
 /// ```
+///
+/// # Cancel safety
+/// The methods that take `&mut self` are not cancel safe: if you drop one, a node may be half started or stopped. Drop the
+/// cluster then. Dropping the future of any other method leaves the cluster usable.
 #[derive(Debug)]
 pub struct Cluster<S: Schema> {
     pub(super) catalog: Catalog,

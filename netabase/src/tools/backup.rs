@@ -5,10 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use libp2p::PeerId;
 
 use super::Inspector;
 use super::survey::Survey;
-use crate::client_server::tool_message::AdminRequest;
+use crate::client::Shared;
+use crate::client_server::tool_message::{AdminRequest, BACKUP_LEASE};
 use crate::error::{Error, Result};
 use crate::handle::{Backup, JsonSource};
 use crate::node::backup::{self, BackupParts, PartialBackup};
@@ -22,19 +24,25 @@ impl Inspector {
     /// Writes a backup to a new file on this machine, as [`Netabase::backup`](crate::Netabase::backup) does. The node with the newest
     /// records sends it. Calls `progress` with the number of bytes that have arrived.
     ///
+    /// # Cancel safety
+    /// Dropping the future stops the backup. A partial file never has this name.
+    ///
     /// # Errors
     /// Those of that call, and [`Error::NotAuthorized`] unless this is an admin or a directory.
     pub async fn backup(&self, path: impl AsRef<Path>, progress: impl Fn(u64)) -> Result<Backup> {
         let path = path.as_ref().to_owned();
         if let JsonSource::Stopped(node) = &self.source {
             let (round, node) = (node.applied(), Arc::clone(node));
-            let bytes = tasks::spawn_blocking(move || backup::write(&node.backup_parts(), &path, &|| true)).await??;
+            let (_caller, is_awaited) = tasks::caller();
+            let bytes =
+                tasks::spawn_blocking(move || backup::write(&node.backup_parts(), &path, &is_awaited)).await??;
             return Ok(Backup { round, bytes });
         }
         let client = self.client()?;
         let unfinished = PartialBackup::create(&path)?;
         let file = unfinished.open(&path)?;
         let member = Survey::of_client(client, self.connect_by).await?.best_member(None)?;
+        let _running = RunningBackup { client, member };
         let round = client.ask_as_admin(member, AdminRequest::BeginBackup).await?;
         let mut bytes = 0;
         while let Some::<(u64, Bytes)>((at, chunk)) = client.ask_as_admin(member, AdminRequest::BackupChunk).await? {
@@ -50,8 +58,24 @@ impl Inspector {
     }
 }
 
+/// Ends the backup at the member when it is dropped. The member sends only one at a time.
+struct RunningBackup<'c> {
+    client: &'c Shared,
+    member: PeerId,
+}
+
+impl Drop for RunningBackup<'_> {
+    fn drop(&mut self) {
+        self.client.release(self.member, BACKUP_LEASE);
+    }
+}
+
 /// Creates a new data directory from a backup, as [`Netabase::restore`](crate::Netabase::restore) does. The program compares its schema
 /// with the stored one when it starts.
+///
+/// # Cancel safety
+/// Dropping the future stops the restore and removes the directory, unless it is nearly complete. Until then, the directory
+/// stays locked.
 ///
 /// # Errors
 /// Those of that call.

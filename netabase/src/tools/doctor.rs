@@ -19,6 +19,9 @@ use crate::tasks::{self, time::Instant};
 /// Examines the cluster of an invite, the directory of a stopped node, or both, which also shows whether they belong together.
 /// Returns the faults, the most urgent one first. Reads all files of the directory.
 ///
+/// # Cancel safety
+/// Dropping the future closes what the call has opened.
+///
 /// # Errors
 /// [`Error::DataDirectory`] if the directory does not exist or its node is running, and [`Error::InvalidInvite`] or
 /// [`Error::NotAuthorized`] if the invite does not allow this.

@@ -88,6 +88,9 @@ impl Inspector {
     /// Connects with a [shared invite](Netabase::shared_invite), and fetches the schema. Each call waits for `timeout` at most until
     /// a member answers.
     ///
+    /// # Cancel safety
+    /// Dropping the future closes what the call has opened.
+    ///
     /// # Errors
     /// Those of [`Netabase::connect`].
     pub async fn connect(invite: &Invite, timeout: Duration) -> Result<Self> {
@@ -100,6 +103,9 @@ impl Inspector {
     }
 
     /// Opens the directory of a stopped node. Changes no file in it. The node cannot start until the inspector is dropped.
+    ///
+    /// # Cancel safety
+    /// Dropping the future closes what the call has opened.
     ///
     /// # Errors
     /// [`Error::DataDirectory`] if its node is running, or if a file is damaged.
@@ -119,6 +125,9 @@ impl Inspector {
     /// Waits until reads include every write that was acknowledged before the call. In a directory, checks that they include every
     /// write that this node has stored.
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
     /// # Errors
     /// [`Error::NoQuorum`], or [`Error::DataDirectory`] if the node was killed or its records are wrong.
     pub async fn catch_up(&self) -> Result<()> {
@@ -136,6 +145,9 @@ impl Inspector {
 
     /// Creates an invite as [`Netabase::invite`] does, or with a duration as [`Netabase::shared_invite`] does.
     ///
+    /// # Cancel safety
+    /// If you drop the future, the cluster may still store the invite. Nobody can use it, and it expires.
+    ///
     /// # Errors
     /// [`Error::NotAuthorized`] unless this is a client with [`Role::Admin`]. Otherwise those of these calls.
     pub async fn invite(&self, role: Role, shared_for: Option<Duration>) -> Result<Invite> {
@@ -144,6 +156,9 @@ impl Inspector {
     }
 
     /// Revokes an invite, as [`Netabase::revoke`] does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the change may still happen. It is safe to repeat the call.
     ///
     /// # Errors
     /// As for [`invite`](Self::invite).
@@ -154,6 +169,9 @@ impl Inspector {
 
     /// Removes a member, as [`Netabase::remove_member`] does.
     ///
+    /// # Cancel safety
+    /// If you drop the future, the change may still happen. It is safe to repeat the call.
+    ///
     /// # Errors
     /// As for [`invite`](Self::invite).
     pub async fn remove_member(&self, member: PeerId) -> Result<()> {
@@ -162,6 +180,9 @@ impl Inspector {
     }
 
     /// Disconnects a client, so that its session ends at once. A node keeps running.
+    ///
+    /// # Cancel safety
+    /// Once the future was polled, the connection ends, also if you drop the future.
     pub async fn disconnect(self) {
         if let JsonSource::Running(Origin::Client { client, .. }) = &self.source {
             client.shut_down().await;

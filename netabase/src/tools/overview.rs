@@ -60,6 +60,9 @@ pub struct NodeState {
 impl Inspector {
     /// Asks every node for its state. Needs no quorum.
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
     /// # Errors
     /// [`Error::NoQuorum`](crate::Error::NoQuorum) if a client reaches no member, or the reason why this node has stopped.
     pub async fn overview(&self) -> Result<Overview> {

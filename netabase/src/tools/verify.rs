@@ -32,6 +32,9 @@ impl Inspector {
     /// Lets every node check its records, indexes and checksums; in a directory, checks the checksums. Then hashes all records, page
     /// by page, and calls `progress` with their number so far.
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records. A check that a node has begun runs to its end.
+    ///
     /// # Errors
     /// As for [`invite`](Self::invite), except that this works in a directory.
     pub async fn verify(&self, progress: impl Fn(u64)) -> Result<Verification> {

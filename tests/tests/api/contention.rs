@@ -85,3 +85,26 @@ async fn an_update_does_not_fail_because_of_the_others_in_its_batch(handle_kind:
     assert_eq!(next(&db).await?, 3);
     cluster.shutdown().await
 }
+
+/// Regression test: an update with a request id is in no batch, and lost each race against the batches of its own node.
+#[tokio::test]
+async fn an_update_with_a_request_id_gets_its_turn() -> Result<()> {
+    let cluster = Cluster::<Sequence>::start(1).await?;
+    let (db, runs) = (cluster.node(0), Arc::new(AtomicU64::new(0)));
+    db.next_ids("ids", 1).await?;
+    let updates = async {
+        for id in 0..20 {
+            let runs = Arc::clone(&runs);
+            let change = move |sequence: &mut Sequence| sequence.next += runs.fetch_add(1, Ordering::Relaxed);
+            db.request_id([id; 16]).update_record::<Sequence>("ids", change).await?;
+        }
+        Ok::<_, Error>(())
+    };
+    tokio::select! {
+        biased;
+        error = async { loop { if let Err(error) = next(&db).await { break error } } } => return Err(error),
+        updated = tokio::time::timeout(Duration::from_secs(30), updates) => updated.expect("no update starves")?,
+    }
+    assert_eq!(runs.load(Ordering::Relaxed), 20, "no update had a conflict");
+    cluster.shutdown().await
+}

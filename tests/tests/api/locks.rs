@@ -23,6 +23,7 @@ test_with_node_and_client!(
     cancelled_calls_and_dropped_guards_leave_no_lock,
     a_renewal_is_no_conflict_for_the_holder,
     a_check_fails_if_the_lock_has_changed_hands_before_the_commit,
+    a_failed_check_conflicts_with_the_arrival_of_the_lock,
 );
 
 async fn wait_for_records(db: &Netabase<Jobs>, count: u64) {
@@ -100,6 +101,25 @@ async fn a_check_fails_if_the_lock_has_changed_hands_before_the_commit(handle_ki
         tx.put_record(Note::of(1))
     });
     assert!(matches!(written.await, Err(Error::LockLost { .. })));
+    assert_eq!(db.get_record::<Note>(1).await?, None);
+    cluster.shutdown().await
+}
+
+/// Regression test: the arrival counted as a renewal, so the writes for a lost lock were committed while it was held.
+async fn a_failed_check_conflicts_with_the_arrival_of_the_lock(handle_kind: HandleKind) -> Result<()> {
+    let cluster = Cluster::<Jobs>::start(1).await?;
+    let db = handle_kind.of(&cluster).await?;
+    let guard = db.lock("job", "holder", HOUR).await?;
+    let lock = db.get_record::<Lock>("job").await?.expect("it is held");
+    db.remove_record::<Lock>("job").await?;
+    db.transaction(async |tx: Tx<Jobs>| {
+        if tx.check_lock(guard.token()).await.is_err() {
+            db.put_record(lock.clone()).await?;
+            tx.put_record(Note::of(1))?;
+        }
+        Ok(())
+    })
+    .await?;
     assert_eq!(db.get_record::<Note>(1).await?, None);
     cluster.shutdown().await
 }

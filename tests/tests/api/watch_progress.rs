@@ -10,7 +10,8 @@ use tokio::time::timeout;
 test_with_node_and_client!(
     the_cursor_of_a_quiet_watch_advances,
     the_cursor_of_a_watch_never_passes_an_unread_change,
-    the_current_records_have_an_end
+    the_current_records_have_an_end,
+    a_json_watch_tells_its_progress
 );
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -35,6 +36,22 @@ async fn the_cursor_of_a_quiet_watch_advances(handle_kind: HandleKind) -> netaba
     db.put_record(Note::of(1)).await?;
     let mut resumed = db.watch(Note::all()).after(changes.cursor().expect("it has advanced")).await?;
     assert_eq!(next_id(&mut resumed).await?, 1);
+    cluster.shutdown().await
+}
+
+async fn a_json_watch_tells_its_progress(handle_kind: HandleKind) -> netabase::Result<()> {
+    let cluster = Cluster::<Note>::start(1).await?;
+    let db = handle_kind.of(&cluster).await?;
+    let (records, all) = (db.json()?, netabase::JsonQuery::all());
+    db.put_record(Note::of(1)).await?;
+    let mut changes = records.watch("note", &all, None).await?;
+    db.put_record(Note::of(2)).await?;
+    assert_eq!(changes.next_current().await?.map(|note| note["id"].clone()), Some(1.into()));
+    assert_eq!(changes.next_current().await?, None);
+    let mut resumed = records.watch("note", &all, changes.cursor()).await?;
+    for changes in [&mut changes, &mut resumed] {
+        assert_eq!(changes.next().await.ok_or(Error::ShutDown)??.key, 2);
+    }
     cluster.shutdown().await
 }
 

@@ -113,6 +113,9 @@ impl JsonRecords {
 
     /// Returns a page of a query, as [`Netabase::page`] does. A page ends early after 256 records or 1 MiB.
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
     /// # Errors
     /// Those of [`Netabase::page`] and of [`query`](Self::query).
     pub async fn page(
@@ -167,6 +170,9 @@ impl JsonRecords {
 
     /// Returns the number of records that a query selects, as [`Netabase::count`] does.
     ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
     /// # Errors
     /// Those of [`query`](Self::query).
     pub async fn count(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
@@ -174,6 +180,9 @@ impl JsonRecords {
     }
 
     /// Returns which rows a query reads, as [`Netabase::explain`] does.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
     /// Those of [`query`](Self::query).
@@ -193,6 +202,9 @@ impl JsonRecords {
 
     /// Returns the last writes to a record, or without a key to all records of a type, the newest first. The list ends after `limit`
     /// writes or 512 KiB. The call searches the last 64 MiB of changes, which the nodes keep for watches.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
     /// Those of [`get_record`](Self::get_record), and [`Error::NotAuthorized`](crate::Error::NotAuthorized) if rules limit this client.

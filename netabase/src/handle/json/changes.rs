@@ -65,6 +65,9 @@ impl JsonRecords {
     /// # }
     /// ```
     ///
+    /// # Cancel safety
+    /// Dropping the future ends the watch.
+    ///
     /// # Errors
     /// The errors of [`Netabase::watch`](crate::Netabase::watch) and of [`query`](Self::query).
     pub async fn watch(&self, record_type: &str, query: &JsonQuery, after: Option<Cursor>) -> Result<JsonChanges> {
@@ -72,6 +75,9 @@ impl JsonRecords {
     }
 
     /// Like [`watch`](Self::watch), but reports only the changes from now on.
+    ///
+    /// # Cancel safety
+    /// Dropping the future ends the watch.
     ///
     /// # Errors
     /// Those of [`watch`](Self::watch).
@@ -114,12 +120,33 @@ pub struct JsonChanges {
 }
 
 impl JsonChanges {
-    /// Waits for the next change. Returns `None` when the node has stopped. No change is lost if you drop the future.
+    /// Waits for the next change. Returns `None` when the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no change is lost if you drop the future.
     ///
     /// # Errors
     /// Those of [`Changes::next`](crate::Changes::next).
     pub async fn next(&mut self) -> Option<Result<JsonChange>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    /// Returns the next of the records with which the watch starts, or `None` once they are complete, as
+    /// [`Changes::next_current`](crate::Changes::next_current) does.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no record is lost if you drop the future.
+    ///
+    /// # Errors
+    /// Those of [`Changes::next_current`](crate::Changes::next_current).
+    pub async fn next_current(&mut self) -> Result<Option<Value>> {
+        Ok(self.source.next_current().await?.map(|value| self.descriptor.to_json(&value)))
+    }
+
+    /// Returns a cursor after everything that this watch has returned, as [`Changes::cursor`](crate::Changes::cursor) does.
+    #[must_use]
+    pub fn cursor(&self) -> Option<Cursor> {
+        self.source.cursor()
     }
 }
 

@@ -33,6 +33,9 @@ impl JsonRecords {
     /// A field with `merge` changes from its current value here to the given one. So a number that is one greater adds one.
     /// Without a value, it stays as it is.
     ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
     /// # Errors
     /// [`Error::Codec`] with the path of the field that is wrong, if the JSON does not fit the record type.
     pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
@@ -42,6 +45,9 @@ impl JsonRecords {
     }
 
     /// Stores many records, as [`Netabase::put_records`] does. A request id has no effect on this call.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, no further record is sent. Any of the others may be stored.
     ///
     /// # Errors
     /// [`Error::Batch`] with the position of the first record that failed. Nothing was written after any other error.
@@ -61,11 +67,14 @@ impl JsonRecords {
             let (records, name) = (JsonRecords { request: None, ..self.clone() }, record_type.vtable.name);
             async move { records.put(records.record_type(name)?, &record, key, value).await }
         };
-        run_all(writes.into_iter(), put).await
+        run_all(self.origin()?, writes.into_iter(), put).await
     }
 
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
     /// concurrent changes of others remain. All other fields get their new values.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
     ///
     /// # Errors
     /// Those of [`put_record`](Self::put_record).
@@ -77,6 +86,9 @@ impl JsonRecords {
 
     /// Removes the record with this key, as [`Netabase::remove_record`] does.
     ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
     /// # Errors
     /// [`Error::InvalidCall`] if the schema has no such record type, or if the key has another type.
     pub async fn remove_record(&self, record_type: &str, key: &Value) -> Result<Receipt> {
@@ -85,6 +97,9 @@ impl JsonRecords {
     }
 
     /// Returns the key under which this record would be stored.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
     /// Those of [`put_record`](Self::put_record).
