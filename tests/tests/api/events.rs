@@ -43,16 +43,21 @@ async fn connections_and_leader_changes_are_reported() -> netabase::Result<()> {
     let (gone, other) = (cluster.node(leader).peer_id(), (leader + 1) % 3);
     let mut events = events_after_a_write(&cluster, other).await?;
     let mut at_leader = cluster.node(leader).events();
+    let (itself, followed) = (cluster.peer_id(other), cluster.node(other).status().await?.leader);
     // Without this, the node could learn of the new leader before it has noticed the loss of the old one.
     cluster.partition([&[leader, other], &[(leader + 2) % 3]]);
     cluster.crash(leader).await;
     let read = read_until(&mut events, |event| *event == Event::Disconnected { peer: gone }).await;
-    let no_leader = Event::LeaderChanged { leader: None };
-    if !read.contains(&no_leader) {
-        read_until(&mut events, |event| *event == no_leader).await;
+    // On a busy machine, this node may have been elected before the crash. It then keeps its role without a majority.
+    let reported = |event: &Event| if let Event::LeaderChanged { leader } = event { Some(*leader) } else { None };
+    let mut followed = read.iter().rev().find_map(reported).unwrap_or(followed);
+    while followed.is_some_and(|leader| leader != itself) {
+        followed = read_until(&mut events, |event| reported(event).is_some()).await.last().and_then(reported).flatten();
     }
     cluster.heal();
-    read_until(&mut events, led_by_other(gone)).await;
+    if followed.is_none() {
+        read_until(&mut events, led_by_other(gone)).await;
+    }
     while let Some(event) =
         tokio::time::timeout(DEADLINE, at_leader.next()).await.expect("the events end with the node")
     {

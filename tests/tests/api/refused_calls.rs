@@ -281,7 +281,9 @@ async fn a_transaction_names_the_limit_of_its_member() -> Result<()> {
     });
     tokio::select! {
         _ = outer => panic!("64 transactions never end"),
-        refused = errors.recv() => assert!(matches!(refused, Some(Err(Error::Overloaded { limit: 64 }))), "{refused:?}"),
+        refused = tokio::time::timeout(Duration::from_secs(30), errors.recv()) => {
+            assert!(matches!(refused, Ok(Some(Err(Error::Overloaded { limit: 64 })))), "{refused:?}");
+        }
     }
     cluster.shutdown().await
 }
