@@ -1,31 +1,59 @@
-//! Guides to Netabase: what it guarantees, how to run it, and how it works.
+//! The manual: how to use Netabase, how to run it, what it guarantees, and how it works. Begin with the [`tutorial`].
+//!
+//! Pictures, and links to files outside of the manual, work only in the folder `netabase/docs` of the repository.
 
-#[doc = include_str!("../docs/architecture.md")]
-pub mod architecture {}
+/// Declares a module for each page. Its examples are doc tests, if the cargo features that they need are on.
+macro_rules! pages {
+    ($($module:ident: $file:literal $(needs $feature:literal)?,)*) => {$(
+        #[cfg(any(not(doctest), all(feature = "paxos" $(, feature = $feature)?)))]
+        #[doc = include_str!(concat!("../docs/", $file))]
+        // Makes a link to another page point to the module of that page.
+        #[doc = r"
+<script>
+for (const link of document.querySelectorAll('.docblock a[href]')) {
+    const [, page, anchor] = link.getAttribute('href').match(/^([a-z-]+)\.md(#.*)?$/) ?? [];
+    if (page) link.href = `../${page.replaceAll('-', '_')}/index.html${anchor ?? ''}`;
+}
+</script>"]
+        pub mod $module {}
+    )*};
+}
 
-#[doc = include_str!("../docs/everyday.md")]
-pub mod everyday {}
+pages! {
+    tutorial: "tutorial.md",
+    everyday: "everyday.md",
+    schema_changes: "schema-changes.md",
+    types: "types.md",
+    consistency: "consistency.md",
+    merged_fields: "merged-fields.md",
+    clients: "clients.md",
+    web_pages: "web-pages.md",
+    tools: "tools.md",
+    operations: "operations.md",
+    deployment: "deployment.md",
+    recovery: "recovery.md",
+    upgrades: "upgrades.md",
+    networking: "networking.md" needs "dht",
+    monitoring: "monitoring.md",
+    sizing: "sizing.md",
+    scaling: "scaling.md",
+    failures: "failures.md",
+    guarantees: "guarantees.md",
+    limits: "limits.md",
+    figures: "figures.md",
+    format: "format.md",
+    format_values: "format-values.md",
+    format_rows: "format-rows.md",
+    format_messages: "format-messages.md",
+    glossary: "glossary.md",
+    architecture: "architecture.md",
+    consensus: "consensus.md",
+    membership: "membership.md",
+    state: "state.md",
+    storage: "storage.md",
+    sync: "sync.md",
+}
 
-#[doc = include_str!("../docs/types.md")]
-pub mod types {}
-
-#[doc = include_str!("../docs/tools.md")]
-pub mod tools {}
-
-#[doc = include_str!("../docs/guarantees.md")]
-pub mod guarantees {}
-
-#[doc = include_str!("../docs/consistency.md")]
-pub mod consistency {}
-
-#[doc = include_str!("../docs/operations.md")]
-pub mod operations {}
-
-#[doc = include_str!("../docs/web-pages.md")]
-pub mod web_pages {}
-
-#[doc = include_str!("../docs/format.md")]
-pub mod format {}
-
-#[doc = include_str!("../docs/glossary.md")]
-pub mod glossary {}
+#[cfg(all(doctest, feature = "paxos"))]
+#[doc = include_str!("../../README.md")]
+mod readme {}

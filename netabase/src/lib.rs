@@ -124,7 +124,7 @@
 //! Build the page for the target `wasm32-unknown-unknown`, with `default-features = false, features = ["browser"]`. The
 //! members must listen on WebSocket addresses, such as `/ip4/10.0.0.1/tcp/8080/ws`. An invite belongs to the first identity
 //! that uses it. So keep the [`Identity`] of the page, for example in its local storage, and pass it to `connect` after a reload.
-//! The [operations guide](docs::operations) shows how browsers reach the members through a reverse proxy.
+//! The [networking guide](docs::networking) shows how browsers reach the members through a reverse proxy.
 //!
 //! `Store::open_in_browser` keeps records in a file of the browser, also without a network.
 //!
@@ -155,16 +155,14 @@
 //!
 //! # Guides
 //!
-//! - [Everyday tasks](docs::everyday): schema changes, pages, short-lived clients, web servers and locks.
-//! - [Which structs can be stored](docs::types): serde's attributes, the two encodings, and what is refused.
-//! - [See your data](docs::tools): the command line, the console and the metrics.
-//! - [Consistency](docs::consistency): records on which the nodes agree, and records that every node writes alone.
-//! - [Guarantees](docs::guarantees): what you can rely on, and under which conditions.
-//! - [Web pages](docs::web_pages): how a page uses a cluster, in Rust or JavaScript.
-//! - [Operations](docs::operations): how to run a cluster, and what to do after a failure.
+//! The module [`docs`] has the whole manual. Most readers begin with these pages:
+//!
+//! - [Tutorial](docs::tutorial): from `cargo new` to three nodes and a killed leader.
+//! - [Everyday tasks](docs::everyday), and how to [change the schema](docs::schema_changes).
+//! - [Which consistency?](docs::consistency): records on which the nodes agree, and records that every node writes alone.
+//! - [Run a cluster](docs::operations), and [recover](docs::recovery) it after a failure.
+//! - [Guarantees](docs::guarantees), and [what you may lose](docs::failures).
 //! - [Architecture](docs::architecture): how Netabase works inside.
-//! - [Formats](docs::format): what is on disk and on the wire.
-//! - [Glossary](docs::glossary): the terms of the documentation and the code.
 //!
 //! For a single process without a network or `async`, use [`store::Store`].
 

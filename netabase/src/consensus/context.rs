@@ -148,7 +148,7 @@ impl EpochContext {
         self.log.durable(Mirror::ballot).max(self.constraints().ballot())
     }
 
-    /// Traces a Paxos message that this node sends to `peer`, or to itself if that is `None`. `operations.md` lists the
+    /// Traces a Paxos message that this node sends to `peer`, or to itself if that is `None`. `monitoring.md` lists the
     /// messages.
     pub(crate) fn trace(&self, message: &str, peer: Option<&PeerId>, round: Round, ballot: Ballot) {
         let (node, peer) = (&self.config.me, peer.map(tracing::field::display));

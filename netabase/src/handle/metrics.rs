@@ -20,7 +20,7 @@ use crate::schema::Schema;
 use crate::timing::Histogram;
 
 impl<S: Schema> Netabase<S> {
-    /// Adds the metrics of this node to a registry. Needs the cargo feature `metrics`. The [guide](crate::docs::tools) lists them.
+    /// Adds the metrics of this node to a registry. Needs the cargo feature `metrics`. The [guide](crate::docs::monitoring) lists them.
     ///
     /// The registry does not keep the node running.
     ///

@@ -45,7 +45,7 @@ use crate::schema::{Catalog, Schema};
 /// # }
 /// ```
 ///
-/// The [operations guide](crate::docs::operations) shows start lines for systemd and Kubernetes.
+/// The [operations guide](crate::docs::operations) shows a start line that suits systemd and Kubernetes.
 ///
 /// # When the node is ready
 /// Awaiting the options returns once local reads include every write that was acknowledged before the start. If no
