@@ -1,4 +1,5 @@
-//! Checks of the source code and of its dependencies.
+//! Checks of the source code, its documentation and its dependencies.
 
 mod architecture;
 mod licences;
+mod manual;

@@ -1,0 +1,101 @@
+//! Checks the Markdown files: links resolve, and each page of the manual is listed and has its examples compiled.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const MANUAL: &str = "netabase/docs";
+
+#[test]
+fn relative_links_resolve() {
+    let mut broken = Vec::new();
+    for file in markdown_files(root()) {
+        for link in links(&read(&file)) {
+            if !link.contains("://") && !resolves(&file, &link) {
+                broken.push(format!("{}: {link}", file.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "these files or headings do not exist:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn each_page_is_listed_and_compiled() {
+    let summary = links(&read(&root().join(MANUAL).join("SUMMARY.md")));
+    let modules = read(&root().join("netabase/src/docs.rs"));
+    for page in markdown_files(&root().join(MANUAL)).iter().filter(|page| !page.ends_with("SUMMARY.md")) {
+        let name = page.file_name().expect("a file has a name").to_string_lossy().into_owned();
+        assert!(summary.contains(&name), "add {name} to SUMMARY.md");
+        // The links between pages rely on this name of the module.
+        let module = format!(" {}: \"{name}\"", name.trim_end_matches(".md").replace('-', "_"));
+        assert!(modules.contains(&module), "add `{module}` to netabase/src/docs.rs");
+        let is_ignored = |line: &str| line.trim_start().starts_with("```") && line.contains("ignore");
+        assert!(!read(page).lines().any(is_ignored), "{name} has an example with `ignore`: use `no_run`");
+    }
+}
+
+#[test]
+fn links_and_headings_are_found_only_outside_of_code() {
+    let text = "# Which `kind`?\n[a](a.md#b) `[c](d)` ![e](f.svg)\n```sh\n# comment [g](h)\n```\n## Counters, sets\n";
+    assert_eq!(links(text), ["a.md#b", "f.svg"]);
+    assert_eq!(anchors(text), ["which-kind", "counters-sets"]);
+}
+
+fn resolves(file: &Path, link: &str) -> bool {
+    let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if path.is_empty() { file.to_owned() } else { file.with_file_name(path) };
+    target.exists() && (anchor.is_empty() || anchors(&read(&target)).iter().any(|found| found == anchor))
+}
+
+/// Returns the targets of the inline links and pictures.
+fn links(text: &str) -> Vec<String> {
+    let prose = prose_lines(text).collect::<Vec<_>>().join("\n");
+    let outside_of_code = prose.split('`').step_by(2);
+    let targets = outside_of_code.flat_map(|part| part.split("](").skip(1));
+    targets.filter_map(|rest| Some(rest.split_once(')')?.0.to_owned())).collect()
+}
+
+/// Returns the anchors of the headings, as GitHub, mdBook and rustdoc form them.
+fn anchors(text: &str) -> Vec<String> {
+    let headings = prose_lines(text).filter(|line| line.starts_with('#'));
+    let anchor = |heading: &str| {
+        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.chars().filter(|&letter| letter.is_alphanumeric() || "-_".contains(letter)).collect()
+    };
+    headings.map(anchor).collect()
+}
+
+/// Returns the lines outside of code blocks.
+fn prose_lines(text: &str) -> impl Iterator<Item = &str> {
+    let mut in_block = false;
+    text.lines().filter(move |line| {
+        let is_fence = line.trim_start().starts_with("```");
+        in_block ^= is_fence;
+        !in_block && !is_fence
+    })
+}
+
+/// Returns the Markdown files in the folder, at any depth, without hidden ones and those of builds.
+fn markdown_files(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).expect("the folder can be listed") {
+        let entry = entry.expect("the folder can be listed");
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with('.') || name == "target" || name == "node_modules" {
+            continue;
+        }
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            files.extend(markdown_files(&entry.path()));
+        } else if name.ends_with(".md") {
+            files.push(entry.path());
+        }
+    }
+    files
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are in a folder of the workspace")
+}
