@@ -3,7 +3,7 @@
 use std::{
     error::Error as StdError,
     io,
-    net::{IpAddr, TcpListener, UdpSocket},
+    net::{IpAddr, SocketAddr},
 };
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
@@ -22,17 +22,15 @@ pub(super) fn check(address: &Multiaddr) -> Result<(), Error> {
     };
     let probe = |bound: io::Result<()>| bound.map_err(|error| bind_error(address, &error));
     match (ip, parts.get(1..).unwrap_or_default()) {
-        (Some(ip), [Protocol::Tcp(port)]) => probe(TcpListener::bind((ip, *port)).map(drop)),
+        (Some(ip), [Protocol::Tcp(port)]) => probe(bind_tcp((ip, *port).into())),
         (Some(_), [Protocol::Udp(_), Protocol::QuicV1]) if !cfg!(feature = "quic") => {
             Err(unusable(without_quic(address)))
         }
-        (Some(ip), [Protocol::Udp(port), Protocol::QuicV1]) => probe(UdpSocket::bind((ip, *port)).map(drop)),
+        (Some(ip), [Protocol::Udp(port), Protocol::QuicV1]) => probe(bind_udp((ip, *port).into())),
         (Some(_), [Protocol::Tcp(_), websocket]) if is_websocket(websocket) && !cfg!(feature = "websocket") => {
             Err(unusable(without_websocket(address)))
         }
-        (Some(ip), [Protocol::Tcp(port), websocket]) if is_websocket(websocket) => {
-            probe(TcpListener::bind((ip, *port)).map(drop))
-        }
+        (Some(ip), [Protocol::Tcp(port), websocket]) if is_websocket(websocket) => probe(bind_tcp((ip, *port).into())),
         (_, [.., Protocol::Tls, _] | [.., Protocol::Wss(_)]) => Err(unusable(format!(
             "{address} needs a reverse proxy, which has the certificate: listen on an address such as \
              /ip4/127.0.0.1/tcp/8080/ws, and announce this one"
@@ -43,6 +41,31 @@ pub(super) fn check(address: &Multiaddr) -> Result<(), Error> {
         ))),
     }
 }
+
+/// Binds the port as the transport will, and frees it again.
+#[cfg(not(target_family = "wasm"))]
+fn bind_tcp(at: SocketAddr) -> io::Result<()> {
+    super::tcp::bind(at).map(drop)
+}
+
+/// The same for QUIC, which also leaves the port of `0.0.0.0` alone when it binds `::`.
+#[cfg(not(target_family = "wasm"))]
+fn bind_udp(at: SocketAddr) -> io::Result<()> {
+    let socket = socket2::Socket::new(socket2::Domain::for_address(at), socket2::Type::DGRAM, None)?;
+    if at.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.bind(&at.into())
+}
+
+/// A web page cannot listen.
+#[cfg(target_family = "wasm")]
+fn bind_tcp(_: SocketAddr) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(target_family = "wasm")]
+use self::bind_tcp as bind_udp;
 
 /// Returns an error with the address, the cause and what to do.
 pub(super) fn bind_error(address: &Multiaddr, error: &(dyn StdError + 'static)) -> Error {

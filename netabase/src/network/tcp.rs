@@ -1,7 +1,7 @@
 //! The TCP transport: listens, accepts and dials.
 //!
-//! `libp2p-tcp` does the same and more. Netabase needs none of that, and the netlink client that the crate brings takes
-//! more of a first build than any other part of the network.
+//! This is not `libp2p-tcp`, because that always listens with `SO_REUSEPORT`: two nodes could share a port without an error.
+//! It also brings a netlink client, which nothing else needs.
 //!
 //! Invariants:
 //! - Two listeners never share a port. A second node that is started by mistake gets an error instead of half of the
@@ -117,17 +117,7 @@ impl Transport for Tcp {
 
 impl Listener {
     fn bind(id: ListenerId, at: SocketAddr) -> io::Result<Self> {
-        let socket = Socket::new(Domain::for_address(at), Type::STREAM, None)?;
-        if at.is_ipv6() {
-            // Otherwise `::` takes the port of `0.0.0.0`, too.
-            socket.set_only_v6(true)?;
-        }
-        // Lets a restarted node listen while connections of its earlier process still close. On Windows this option would
-        // let two processes share the port.
-        #[cfg(unix)]
-        socket.set_reuse_address(true)?;
-        socket.bind(&at.into())?;
-        socket.listen(BACKLOG)?;
+        let socket = bind(at)?;
         socket.set_nonblocking(true)?;
         let socket = TcpListener::from_std(socket.into())?;
         let address = socket.local_addr()?;
@@ -181,6 +171,22 @@ impl Listener {
         self.reported = current;
         Ok(())
     }
+}
+
+/// Returns a socket that listens at this address.
+pub(super) fn bind(at: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(at), Type::STREAM, None)?;
+    if at.is_ipv6() {
+        // Otherwise `::` takes the port of `0.0.0.0`, too.
+        socket.set_only_v6(true)?;
+    }
+    // Lets a restarted node listen while connections of its earlier process still close. On Windows this option would
+    // let two processes share the port.
+    #[cfg(unix)]
+    socket.set_reuse_address(true)?;
+    socket.bind(&at.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket)
 }
 
 /// Whether this machine has this address.

@@ -113,6 +113,26 @@ async fn a_port_in_use_is_named_in_the_error() {
     }
 }
 
+/// Regression: the check of `::` also claimed the port for IPv4, and reported the node's own listener as another program.
+#[tokio::test]
+async fn ipv4_and_ipv6_can_share_a_port() {
+    let keypair = Keypair::generate_ed25519();
+    for listen in [
+        TCP,
+        #[cfg(feature = "quic")]
+        QUIC,
+        #[cfg(feature = "websocket")]
+        WEBSOCKET,
+    ] {
+        // The first node keeps the port for IPv4, so that no other test can take it.
+        let first = started(&keypair, &[listen], &[]).await;
+        let ipv6 = first.network.listen_addresses()[0].to_string().replace("/ip4/127.0.0.1/", "/ip6/::/");
+        let _second = started(&keypair, &[&ipv6], &[]).await;
+        let error = try_start(&keypair, &[&ipv6], &[], NetworkLimits::default()).await.err();
+        assert!(error.is_some_and(|error| error.to_string().contains("in use by another program")), "{ipv6}");
+    }
+}
+
 #[tokio::test]
 async fn the_driver_ends_with_its_receiver_and_frees_the_port() {
     let keypair = Keypair::generate_ed25519();
