@@ -65,7 +65,12 @@ impl Progress {
 
     /// Must be called before a walk, and its result given to [`end_walk`](Self::end_walk).
     pub(super) fn begin_walk(&self) -> usize {
-        self.walks.send_modify(|walks| walks.is_repeat_due = false);
+        self.walks.send_modify(|walks| {
+            // The previous walk no longer counts, so the records stay unpublished until this one has ended.
+            if walks.is_repeat_due {
+                *walks = Walks::default();
+            }
+        });
         self.dht.known_nodes()
     }
 
@@ -117,5 +122,29 @@ fn applied(hub: &Hub) -> u64 {
 impl fmt::Debug for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Progress").field("walks", &*self.walks.borrow()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::Discovery;
+
+    /// Regression: the start of the repeated walk made the records count as published.
+    #[test]
+    fn a_missing_record_is_not_published_until_a_walk_has_ended() {
+        let discovery = Discovery::global::<&str>([]).dht_listen("/ip4/127.0.0.1/tcp/0").start_dht().unwrap().unwrap();
+        let mut dht = discovery.dht().unwrap();
+        dht.nodes = watch::channel(1).1;
+        let progress = Progress::new([], dht);
+        progress.end_walk(progress.begin_walk());
+        assert!(progress.is_complete());
+
+        progress.repeat_walk();
+        assert!(!progress.is_complete());
+        let nodes = progress.begin_walk();
+        assert!(!progress.is_complete(), "the walk has not reached the record yet");
+        progress.end_walk(nodes);
+        assert!(progress.is_complete());
     }
 }

@@ -43,7 +43,7 @@ const WALK_BURST: usize = 256;
 const WALK_PAUSE: Duration = Duration::from_secs(2);
 /// The pause before a walk is repeated. It doubles each time, since the DHT may stay as it is.
 const REPEAT_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// How often a record is sent if too few nodes receive it.
+/// How often a record is sent if too few nodes store it.
 const ATTEMPTS_MAX: u32 = 3;
 /// The changed records that are published at the same time. With the walk, that leaves one request of the DHT node for fetches.
 const PUBLISHING_MAX: usize = 2;
@@ -86,6 +86,15 @@ struct Publishing {
     progress: Progress,
 }
 
+/// The result of an attempt to publish a record.
+#[derive(PartialEq)]
+enum Outcome {
+    /// It is not the task of this node.
+    Skipped,
+    Published,
+    TooFewCopies,
+}
+
 impl Publishing {
     /// Publishes each changed record, until the node stops.
     async fn follow(&self, log: &PublishedLog) -> Result<()> {
@@ -114,19 +123,21 @@ impl Publishing {
 
     /// Publishes all records again and again. Returns when the node stops.
     async fn walk(&self) -> Result<()> {
-        let mut pause = REPEAT_PAUSE_MIN;
+        let (mut pause, mut missed_before) = (REPEAT_PAUSE_MIN, 0);
         loop {
             self.dht.wait_until_connected().await?;
             let next_walk = Instant::now() + WALK_INTERVAL;
             let known_nodes = self.progress.begin_walk();
-            let mut published = 0;
+            let (mut sent, mut missed) = (0, 0);
             for (record, vtable) in &self.types {
                 let mut pages = Pages::of(Plan::all(*record));
                 while !pages.is_finished() {
                     let page = pages.read(&self.node()?.view_of(vtable)?, vtable);
                     for row in page {
-                        published += usize::from(self.publish(*record, &row?.key).await?);
-                        if published > WALK_BURST {
+                        let outcome = self.publish(*record, &row?.key).await?;
+                        sent += usize::from(outcome != Outcome::Skipped);
+                        missed += usize::from(outcome == Outcome::TooFewCopies);
+                        if sent > WALK_BURST {
                             sleep(WALK_PAUSE).await;
                         }
                     }
@@ -134,6 +145,14 @@ impl Publishing {
                 }
             }
             self.progress.end_walk(known_nodes);
+            // A single walk can miss records while the DHT is forming.
+            if std::mem::replace(&mut missed_before, missed) > 0 && missed > 0 {
+                tracing::warn!(
+                    records = missed,
+                    "too few nodes of the DHT store these records, because they are full or unreachable: publish fewer \
+                     records, or add nodes on other machines"
+                );
+            }
             tokio::select! {
                 () = sleep_until(next_walk) => pause = REPEAT_PAUSE_MIN,
                 due = self.progress.wait_until_walk_is_due() => {
@@ -145,22 +164,21 @@ impl Publishing {
         }
     }
 
-    /// Publishes the current version of a record. Returns whether this was the task of this node.
-    async fn publish(&self, record: RecordId, key: &[u8]) -> Result<bool> {
+    /// Publishes the current version of a record.
+    async fn publish(&self, record: RecordId, key: &[u8]) -> Result<Outcome> {
         while matches!(self.node()?.publisher(), Err(Error::NoQuorum)) {
             sleep(REPEAT_PAUSE_MIN).await;
         }
-        let Some(signed) = self.sign(record, key)? else { return Ok(false) };
+        let Some(signed) = self.sign(record, key)? else { return Ok(Outcome::Skipped) };
         // A connection can close just when it is needed.
         for _ in 0..ATTEMPTS_MAX {
             let copies = self.dht.publish(signed.clone()).await?;
             if copies >= enough_copies(self.dht.known_nodes()) {
-                return Ok(true);
+                return Ok(Outcome::Published);
             }
         }
-        tracing::debug!("too few nodes of the DHT have received a published record");
         self.progress.repeat_walk();
-        Ok(true)
+        Ok(Outcome::TooFewCopies)
     }
 
     /// Returns the current version of a record for the DHT. `None` if this node does not publish it.
@@ -211,7 +229,7 @@ impl Publishing {
     }
 }
 
-/// Returns how many other nodes must receive a record if this one knows so many: half of the nodes that should, but three if
+/// Returns how many other nodes must store a record if this one knows so many: half of the nodes that should, but three if
 /// possible. The next walk reaches the others.
 fn enough_copies(known_nodes: usize) -> usize {
     let expected = known_nodes.min(DhtHandle::COPIES);

@@ -99,7 +99,7 @@ impl DhtHandle {
         nodes.wait_for(|nodes| *nodes > 0).await.map(drop).map_err(|_| Error::ShutDown)
     }
 
-    /// Sends a value to the nodes that are closest to its key. Returns how many have received it.
+    /// Sends a value to the nodes that are closest to its key. Returns how many store it, or a newer version.
     pub(crate) async fn publish(&self, value: SignedValue) -> Result<usize> {
         let (done, copies) = oneshot::channel();
         self.request(Request::Publish { value, done }).await?;

@@ -4,6 +4,8 @@
 //! handle ── Request ─▶ DhtNode ── put, get ─▶ the 20 nodes that are closest to the key
 //!    ◀──────────────────┘
 //! ```
+//! A node acknowledges each value that it receives, also one that it drops for lack of room. So a put is followed by a get, and
+//! only the nodes that return the value count as copies.
 
 use std::{
     collections::HashMap,
@@ -11,7 +13,7 @@ use std::{
 };
 
 use libp2p::{
-    kad::{GetRecordOk, K_VALUE, PutRecordError, QueryId, QueryResult, QueryStats, Quorum, Record},
+    kad::{GetRecordOk, K_VALUE, PeerRecord, PutRecordError, QueryId, QueryResult, QueryStats, Quorum, Record},
     swarm::ConnectionId,
 };
 use tokio::sync::{oneshot, watch};
@@ -30,7 +32,7 @@ const THIS_NODE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 /// A request of this program to its DHT node.
 #[derive(Debug)]
 pub(super) enum Request {
-    /// `done` gets how many other nodes have received the value.
+    /// `done` gets how many other nodes store the value, or a newer version.
     Publish {
         value: SignedValue,
         done: oneshot::Sender<usize>,
@@ -68,10 +70,28 @@ pub(super) struct Found {
     pub(super) is_answered: bool,
 }
 
+/// A value that is sent to other nodes, or read back from them.
+#[derive(Debug)]
+struct Publication {
+    value: SignedValue,
+    /// The nodes that have acknowledged the value.
+    acknowledgements: usize,
+    /// The nodes that have returned it since.
+    copies: usize,
+    done: oneshot::Sender<usize>,
+}
+
+impl Publication {
+    fn end(self) {
+        // Fails if the caller no longer waits.
+        let _ = self.done.send(self.copies);
+    }
+}
+
 /// The requests that are in progress, by their queries.
 #[derive(Debug, Default)]
 pub(super) struct RequestsInProgress {
-    publishing: HashMap<QueryId, oneshot::Sender<usize>>,
+    publishing: HashMap<QueryId, Publication>,
     fetching: HashMap<QueryId, watch::Sender<Found>>,
 }
 
@@ -86,9 +106,10 @@ impl DhtNode {
         match request {
             Request::Publish { value, done } => {
                 let record = Record::new(value.key().record_key(), value.bytes().to_vec());
-                self.kad().store_mut().values.insert(value, THIS_NODE, clock::now_ms());
+                self.kad().store_mut().values.insert(value.clone(), THIS_NODE, clock::now_ms());
+                let publication = Publication { value, acknowledgements: 0, copies: 0, done };
                 match self.kad().put_record(record, Quorum::All) {
-                    Ok(query) => drop(self.requests_in_progress.publishing.insert(query, done)),
+                    Ok(query) => drop(self.requests_in_progress.publishing.insert(query, publication)),
                     Err(error) => tracing::debug!(%error, "cannot publish a record"),
                 }
             }
@@ -111,25 +132,53 @@ impl DhtNode {
         match result {
             QueryResult::PutRecord(result) => {
                 // An error only means that there are fewer than 20 nodes, or that one of them has not answered.
-                let copies = match result {
+                let acknowledgements = match result {
                     Ok(_) => K_VALUE.get(),
                     Err(PutRecordError::QuorumFailed { success, .. } | PutRecordError::Timeout { success, .. }) => {
                         success.len()
                     }
                 };
-                if let Some(done) = self.requests_in_progress.publishing.remove(&query) {
-                    // Fails if the caller no longer waits.
-                    let _ = done.send(copies);
+                if let Some(publication) = self.requests_in_progress.publishing.remove(&query) {
+                    self.read_back(Publication { acknowledgements, ..publication });
                 }
             }
             QueryResult::GetProviders(result) => self.on_providers(query, result, is_last),
-            QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => self.on_found(query, found.record),
+            QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => {
+                if self.requests_in_progress.publishing.contains_key(&query) {
+                    self.on_read_back(query, found);
+                } else {
+                    self.on_found(query, found.record);
+                }
+            }
             QueryResult::GetRecord(_) if is_last => {
+                if let Some(publication) = self.requests_in_progress.publishing.remove(&query) {
+                    publication.end();
+                }
                 if let Some(found) = self.requests_in_progress.fetching.remove(&query) {
                     found.send_modify(|found| found.is_answered |= stats.num_successes() > 0);
                 }
             }
             _ => {}
+        }
+    }
+
+    fn read_back(&mut self, publication: Publication) {
+        if publication.acknowledgements == 0 {
+            return publication.end();
+        }
+        let query = self.kad().get_record(publication.value.key().record_key());
+        self.requests_in_progress.publishing.insert(query, publication);
+    }
+
+    fn on_read_back(&mut self, query: QueryId, PeerRecord { peer, record }: PeerRecord) {
+        let Some(publication) = self.requests_in_progress.publishing.get_mut(&query) else { return };
+        let sent = &publication.value;
+        let is_copy = record.value == sent.bytes()
+            || valid_value(record).is_some_and(|value| value.key() == sent.key() && !sent.is_newer_than(&value));
+        // Without a peer, the record comes from the store of this node.
+        publication.copies += usize::from(peer.is_some() && is_copy);
+        if publication.copies >= publication.acknowledgements {
+            self.finish_query(query);
         }
     }
 

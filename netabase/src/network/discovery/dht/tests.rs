@@ -128,6 +128,30 @@ async fn a_fetch_returns_the_newest_version_also_after_its_publisher_has_stopped
     assert_eq!(third.dht.handle.fetch(other, TIMEOUT).await.unwrap(), None);
 }
 
+/// Regression: Kademlia acknowledges a value before the node decides to drop it, and that counted as a copy.
+#[tokio::test]
+async fn a_value_that_a_full_node_drops_is_no_copy() {
+    let cluster = ClusterId::random();
+    let (mut node, mut full) = Member::new(cluster, &[]);
+    let (values, loopback) = (&mut node.kad().store_mut().values, [127, 0, 0, 1].into());
+    values.insert(value(1, b"old"), loopback, clock::now_ms());
+    let large = |number: usize| {
+        let name = *blake3::hash(&number.to_be_bytes()).as_bytes();
+        let value = Unsigned { name, version: 1, signed_at_ms: clock::now_ms(), content: &[0; 7_000] };
+        SignedValue::sign(&Publisher::from_secret([7; 32]), &value).unwrap()
+    };
+    (1..VALUES_BYTES_PER_ADDRESS_MAX / 7_000)
+        .for_each(|number| values.insert(large(number), loopback, clock::now_ms()));
+    tokio::spawn(node.run());
+    let publisher = Member::start(cluster, &full.dht_addresses().await);
+    let dht = &publisher.dht.handle;
+    dht.wait_until_connected().await.unwrap();
+
+    assert_eq!(dht.publish(large(0)).await.unwrap(), 0, "there is no room for another record");
+    assert_eq!(dht.publish(value(2, b"new")).await.unwrap(), 1, "a version of the same size fits");
+    assert_eq!(dht.publish(value(3, &[0; 8_000])).await.unwrap(), 0, "the node keeps the earlier version");
+}
+
 #[tokio::test]
 async fn only_members_find_the_providers_of_a_record() {
     let cluster = ClusterId::random();
