@@ -98,12 +98,12 @@ impl Net {
         Host::new(self.namespaces[host].command_prefix(), listen)
     }
 
-    /// Opens a UDP socket on this host, on any free port.
+    /// Opens a UDP socket on this host. Port 0 selects any free one.
     ///
     /// # Errors
     /// If the system refuses it.
-    pub fn socket(&self, host: usize) -> Result<UdpSocket, TestError> {
-        self.namespaces[host].inside(|| UdpSocket::bind((address(host), 0)))
+    pub fn socket(&self, host: usize, port: u16) -> Result<UdpSocket, TestError> {
+        self.namespaces[host].inside(|| UdpSocket::bind((address(host), port)))
     }
 
     /// Sets the delay and loss of all connections.

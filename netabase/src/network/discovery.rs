@@ -16,6 +16,7 @@ mod contact;
 mod dht;
 mod mdns;
 mod packet;
+mod schedule;
 mod socket;
 mod table;
 

@@ -17,7 +17,7 @@ use netabase_tests::net::{Net, Transport};
 use netabase_tests::{Host, Note, Processes, TestError};
 
 /// The longest time until all nodes are connected. On an idle machine they need less than two seconds. If the first messages
-/// are lost, the next ones follow after 30 seconds.
+/// are lost, the next ones follow within 48 seconds.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The greatest memory of a node of a small private network. Most of it is the program. The table of found peers has less than
@@ -126,7 +126,8 @@ fn nodes_find_each_other_in_a_flood_of_false_answers() -> Result<(), TestError> 
     let dir = tempfile::tempdir().map_err(failed)?;
     let mut net = Net::new(0)?;
     let hosts = add_hosts(&mut net, 3)?;
-    let socket = net.socket(2)?;
+    // Nodes skip the packets from other ports. The host has no other program.
+    let socket = net.socket(2, 5353)?;
     let is_over = Arc::new(AtomicBool::new(false));
     let flood = Arc::clone(&is_over);
     let flood = std::thread::spawn(move || {

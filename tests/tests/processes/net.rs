@@ -26,7 +26,7 @@ impl Sockets {
         let mut sockets = Vec::new();
         for _ in 0..3 {
             let host = net.add()?;
-            let socket = net.socket(host)?;
+            let socket = net.socket(host, 0)?;
             socket.set_read_timeout(Some(LOSS_TIMEOUT)).map_err(failed)?;
             sockets.push(socket);
         }

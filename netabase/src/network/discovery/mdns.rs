@@ -11,11 +11,12 @@ use std::time::Duration;
 use libp2p::{Multiaddr, PeerId};
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 
 use super::{
     packet::{self, Message, PACKET_BYTES_MAX},
+    schedule::Schedule,
     socket::MulticastSocket,
     table::PeerTable,
 };
@@ -23,14 +24,8 @@ use crate::network::dialer::FoundPeers;
 
 /// How often this node checks the interfaces of its machine and its table.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// After a start, and on a new network, the node asks at this many checks in a row, because a packet can get lost.
-const QUESTIONS: u32 = 3;
-/// The node repeats its answer at every 30th check.
-const CHECKS_PER_ANSWER: u32 = 30;
 /// How long an answer counts. Packets can get lost.
 const LIFETIME: Duration = Duration::from_secs(100);
-/// One answer serves all nodes that have asked since the previous one.
-const ANSWER_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the network can get new results.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause after the port for mDNS could not be opened or read.
@@ -67,42 +62,44 @@ async fn exchange(
 ) -> std::io::Result<()> {
     let mut table = PeerTable::new(LIFETIME);
     let mut buffer = [0; PACKET_BYTES_MAX];
-    let (mut checks, mut must_answer, mut has_changed) = (0, true, false);
-    let [mut check, mut answer, mut publish] = [CHECK_INTERVAL, ANSWER_INTERVAL, PUBLISH_INTERVAL].map(|period| {
+    socket.update_interfaces()?;
+    let (mut schedule, mut has_changed) = (Schedule::new(Instant::now()), false);
+    let [mut check, mut publish] = [CHECK_INTERVAL, PUBLISH_INTERVAL].map(|period| {
         let mut interval = interval(period);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         interval
     });
     loop {
+        // A node that does not listen has nothing to answer.
+        let next_answer = schedule.next_answer().filter(|_| !own_addresses.borrow().is_empty());
         tokio::select! {
             now = check.tick() => {
                 if socket.update_interfaces()? {
-                    checks = 0;
+                    schedule.on_new_network(now);
                 }
-                if checks < QUESTIONS {
-                    socket.send(|_| Some(packet::question())).await;
-                }
-                must_answer |= checks < QUESTIONS || checks % CHECKS_PER_ANSWER == 0;
-                checks += 1;
                 has_changed |= table.expire(now);
             }
-            _ = answer.tick(), if must_answer => {
-                must_answer = false;
+            () = sleep_until(schedule.next_question()) => {
+                socket.send(|_| Some(packet::question())).await;
+                schedule.on_question_sent(Instant::now());
+            }
+            () = sleep_until(next_answer.unwrap_or_else(Instant::now)), if next_answer.is_some() => {
                 let addresses = own_addresses.borrow().clone();
                 socket.send(|interface| packet::answer(me, &addresses, interface)).await;
+                schedule.on_answer_sent(Instant::now());
             }
             _ = publish.tick(), if has_changed => {
                 has_changed = false;
                 found.send_replace(table.peers());
             }
             changed = own_addresses.changed() => match changed {
-                Ok(()) => must_answer = true,
+                Ok(()) => schedule.on_new_addresses(),
                 Err(_) => return Ok(()),
             },
             received = socket.receive(&mut buffer) => {
                 let (packet, from) = received?;
                 match packet::decode(packet, from) {
-                    Some(Message::Question) => must_answer = true,
+                    Some(Message::Question) => schedule.on_question_received(Instant::now()),
                     Some(Message::Answer { peer, addresses }) if peer != me => {
                         has_changed |= table.insert(peer, from.into(), addresses, Instant::now());
                     }

@@ -21,8 +21,8 @@ pub(super) const PACKET_BYTES_MAX: usize = 512;
 const QUESTION_HEADER: [u8; 12] = [0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
 const ANSWER_HEADER: [u8; 12] = [0, 0, 0x84, 0, 0, 0, 0, 1, 0, 0, 0, 0];
 const NAME_TXT_IN: &[u8] = b"\x09_netabase\x04_tcp\x05local\x00\x00\x10\x00\x01";
-/// For caches of other programs. Netabase itself uses `table::LIFETIME`.
-const TIME_TO_LIVE_S: u32 = 120;
+/// Nodes ask again before this time is over. They keep an answer for longer, since packets can get lost.
+pub(super) const TIME_TO_LIVE_S: u32 = 60;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Message {
