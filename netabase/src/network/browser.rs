@@ -10,13 +10,15 @@ use libp2p::{
         transport::{Boxed, timeout::TransportTimeout},
         upgrade::Version,
     },
-    noise, websocket_websys, yamux,
+    noise, websocket_websys,
 };
+
+use super::muxer::Yamux;
 
 /// Encrypts the connections like those over TCP, so the page need not trust a proxy or a certificate.
 pub(super) fn transport(
     noise: noise::Config,
-    muxer: yamux::Config,
+    muxer: Yamux,
     handshake_timeout: Duration,
 ) -> Boxed<(PeerId, StreamMuxerBox)> {
     let websocket = websocket_websys::Transport::default();

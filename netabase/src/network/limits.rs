@@ -20,6 +20,9 @@ pub(crate) const OUTBOUND_QUEUE_BYTES_MAX: usize = 128 << 20;
 pub(crate) const UNANSWERED_MAX: usize = 512;
 /// Payload bytes of these requests and of the answers that wait to be written. One request always fits.
 pub(crate) const UNANSWERED_BYTES_MAX: usize = 64 << 20;
+/// How far the receive windows of one connection may grow in total, beyond the 256 KiB of each stream. With a round trip of
+/// 100 ms, this allows 160 MiB per second.
+pub(crate) const WINDOW_GROWTH_BYTES_MAX: usize = 16 << 20;
 /// Bytes read from a substream at a time.
 pub(crate) const READ_BUFFER_BYTES: usize = 32 << 10;
 /// Bytes of frames that are gathered before they are written and flushed.
@@ -121,7 +124,7 @@ impl Default for NetworkLimits {
 
 /// Six channels and ping in each direction, and as many again while failed ones are closing.
 const STREAMS_MIN: u32 = 32;
-/// Each stream may hold a full window of 256 KiB of unread bytes.
+/// Each stream may hold 256 KiB of unread bytes, and all together `WINDOW_GROWTH_BYTES_MAX` more.
 const STREAMS_CEILING: u32 = 1024;
 
 impl NetworkLimits {
@@ -141,7 +144,8 @@ impl NetworkLimits {
     }
 
     /// Sets how many streams a connection may carry, in both directions together: from 32 to 1,024. The default is 64.
-    /// A peer that opens more, or that keeps opening new ones, loses the connection.
+    /// A peer that opens more, or that keeps opening new ones, loses the connection. A peer can send 256 KiB per stream
+    /// and another 16 MiB per connection before the node reads them.
     #[must_use]
     pub fn streams_per_connection_max(mut self, streams: u32) -> Self {
         self.streams_max = streams;

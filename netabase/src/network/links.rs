@@ -32,10 +32,11 @@ use libp2p::{
         upgrade::Version,
     },
     multiaddr::Protocol,
-    noise, yamux,
+    noise,
 };
 
 use super::faults::{Faults, PartitionMode};
+use super::muxer::Yamux;
 use super::tcp::Tcp;
 use faulty_stream::{FaultyStream, Wakers};
 
@@ -140,7 +141,7 @@ impl Links {
         &self,
         me: PeerId,
         security: noise::Config,
-        muxer: yamux::Config,
+        muxer: Yamux,
         handshake_timeout: Duration,
     ) -> Boxed<(PeerId, StreamMuxerBox)> {
         self.lock().cut_off.remove(&me);

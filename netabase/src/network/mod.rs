@@ -43,12 +43,15 @@ mod limits;
 #[cfg(any(test, feature = "testing"))]
 mod links;
 mod listen;
+mod muxer;
 #[cfg(feature = "nat")]
 mod nat;
 mod outlet;
 mod peer_level;
 mod peer_limits;
 mod protocol;
+#[cfg(any(feature = "dht", feature = "websocket"))]
+mod read_limit;
 mod refused;
 #[cfg(not(target_family = "wasm"))]
 mod resolve;

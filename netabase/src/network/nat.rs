@@ -29,7 +29,6 @@ use libp2p::{
     dcutr, noise,
     relay::{self, client::Transport as RelayTransport},
     swarm::NetworkBehaviour,
-    yamux,
 };
 
 use self::relay_info::RelayInfoExchange;
@@ -39,7 +38,7 @@ pub(super) use self::{
 };
 #[cfg(feature = "websocket")]
 use super::websocket::with_websocket;
-use super::{directory::Directory, tcp::Tcp};
+use super::{directory::Directory, muxer::Yamux, tcp::Tcp};
 
 /// Nodes that can reserve a place at one relay.
 const RESERVATIONS_MAX: usize = 256;
@@ -105,7 +104,7 @@ fn is_node(directory: &Directory, peer: PeerId) -> bool {
 pub(super) fn transport(
     relayed: RelayTransport,
     noise: noise::Config,
-    muxer: yamux::Config,
+    muxer: Yamux,
 ) -> Boxed<(PeerId, StreamMuxerBox)> {
     let tcp = Tcp::with_port_reuse();
     #[cfg(feature = "websocket")]

@@ -4,6 +4,9 @@
 
 use libp2p::StreamProtocol;
 
+/// The multiplexer of all connections except those over QUIC.
+pub(crate) const YAMUX_PROTOCOL: &str = "/yamux/1.0.0";
+
 /// A kind of traffic. Each channel has its own protocol name and, per connection and direction, its own long-lived
 /// substream, so the traffic of one channel never waits for that of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -18,7 +18,6 @@ use libp2p::{
     identity::Keypair,
     noise, ping,
     swarm::NetworkBehaviour,
-    yamux,
 };
 use tokio::sync::mpsc;
 
@@ -28,7 +27,7 @@ use super::nat::{self, NatBehaviour};
 use super::websocket::with_websocket;
 use super::{
     behaviour::PaxosBehaviour, directory::Directory, inbound::NetworkEvent, key::NetworkKey, limits::NetworkLimits,
-    start::Sockets,
+    muxer::Yamux, start::Sockets,
 };
 #[cfg(not(target_family = "wasm"))]
 use super::{resolve::Resolving, tcp::Tcp};
@@ -81,8 +80,7 @@ pub(super) fn build(
         Some(key) => noise.with_prologue(key.prologue()),
         None => noise,
     };
-    let mut muxer = yamux::Config::default();
-    muxer.set_max_num_streams(limits.streams_max as usize);
+    let muxer = Yamux::new(limits.streams_max as usize);
     #[cfg_attr(not(feature = "nat"), expect(unused_mut, reason = "only hole punching adds a behaviour"))]
     let mut behaviour = Behaviour::new(directory.clone(), events);
     let transport = match sockets {

@@ -5,14 +5,13 @@
 //! browser ── wss://db.example.com ──▶ reverse proxy ── ws://127.0.0.1:8080 ──▶ node     with TLS, and a certificate
 //! client  ── ws://10.0.0.1:8080 ─────────────────────────────────────────────▶ node     without
 //! ```
-//! `libp2p-websocket` does the same, but always brings a TLS stack. Nodes need none: their connections are encrypted anyway,
-//! and browsers accept only certificates that the reverse proxy already has.
+//! `soketto` implements the protocol. `libp2p-websocket` uses it, too, but always brings a TLS stack. Nodes need none: their
+//! connections are encrypted anyway, and browsers accept only certificates that the reverse proxy already has.
 //!
 //! Invariants, whatever a peer sends:
-//! - Memory stays bounded: the HTTP request has a greatest size, and frames are read in parts, so they may have any size.
+//! - Memory stays bounded: the HTTP request, its answer and each message have a greatest size.
 //! - The timeout for handshakes includes the HTTP request.
 
-mod frame;
 mod handshake;
 mod stream;
 
@@ -69,8 +68,9 @@ impl Transport for WebSocket {
         if options.port_use == PortUse::Reuse {
             return Err(TransportError::MultiaddrNotSupported(address));
         }
+        let name = host_name(&address);
         let dial = on_tcp(address, |tcp_address| self.0.dial(tcp_address, options))?;
-        Ok(dial.and_then(handshake::request).boxed())
+        Ok(dial.and_then(|socket| handshake::request(socket, name)).boxed())
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
@@ -102,9 +102,9 @@ fn on_tcp<T>(
     })
 }
 
-/// Returns `/ip4/…/tcp/…` of `/ip4/…/tcp/…/ws`, with or without a peer id.
+/// Returns `/ip4/…/tcp/…` of `/ip4/…/tcp/…/ws`, with or without a name and a peer id.
 fn tcp_address(address: &Multiaddr) -> Option<Multiaddr> {
-    let mut address = address.clone();
+    let mut address: Multiaddr = address.iter().filter(|part| !matches!(part, Protocol::Sni(_))).collect();
     let mut last = address.pop()?;
     if matches!(last, Protocol::P2p(_)) {
         last = address.pop()?;
@@ -112,6 +112,28 @@ fn tcp_address(address: &Multiaddr) -> Option<Multiaddr> {
     (last == Protocol::Ws("/".into())).then_some(address)
 }
 
+/// Returns the name that the resolver has left in the address. Peers choose addresses, so a name with other characters is
+/// skipped: it could add lines to the request.
+fn host_name(address: &Multiaddr) -> Option<String> {
+    let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    address.iter().find_map(|part| match part {
+        Protocol::Sni(name) if is_name(&name) => Some(name.into_owned()),
+        _ => None,
+    })
+}
+
 fn websocket_address(tcp_address: Multiaddr) -> Multiaddr {
     tcp_address.with(Protocol::Ws("/".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_add_lines_to_the_request() {
+        let name = |name: &str| host_name(&Multiaddr::empty().with(Protocol::Sni(name.into())));
+        assert_eq!(name("db-1.example.com").as_deref(), Some("db-1.example.com"));
+        assert_eq!(name("db.example.com\r\nCookie"), None);
+    }
 }

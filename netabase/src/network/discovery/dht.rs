@@ -27,7 +27,6 @@ mod node;
 mod origins;
 mod providers;
 mod publisher;
-mod read_limit;
 mod record_providers;
 mod rendezvous;
 mod requests;

@@ -1,4 +1,7 @@
 //! A WebSocket as a stream of bytes. Where its messages begin and end has no meaning.
+//!
+//! `soketto` departs from RFC 6455 in two ways. It accepts frames without a mask, which only protects proxies from web pages.
+//! And a pong between the fragments of a message ends the connection, but a node sends no pings.
 
 use std::{
     io,
@@ -6,110 +9,89 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use bytes::{Buf, BytesMut};
-use futures::{AsyncRead, AsyncWrite};
+use futures::{
+    AsyncRead, AsyncWrite, FutureExt, StreamExt, TryStreamExt,
+    future::BoxFuture,
+    io::{BufReader, BufWriter},
+    stream::{self, BoxStream, IntoAsyncRead},
+};
+use soketto::{
+    Data,
+    connection::{Builder, Error, Receiver, Sender},
+};
 
-use super::frame::{self, Frame, Mask, Payload};
-use crate::{entropy, network::tcp::TcpStream};
+use crate::network::tcp::TcpStream;
 
-/// The bytes that are read from the socket at a time.
-const READ_BYTES: usize = 8 << 10;
-/// While at least this many bytes wait for the peer to read them, its pings get no answer.
-const UNSENT_BYTES_MAX: usize = 64 << 10;
+/// The greatest message of a peer. A browser sends the write buffer of noise as one message, which has up to 192 KiB.
+const RECEIVED_BYTES_MAX: usize = 256 << 10;
+/// The greatest message of this node.
+const SENT_BYTES_MAX: usize = 64 << 10;
+
+pub(super) type Socket = BufReader<BufWriter<TcpStream>>;
 
 pub(super) struct WebSocketStream {
-    socket: TcpStream,
-    /// The dialer masks its frames, and the listener does not.
-    is_dialer: bool,
-    received: BytesMut,
-    /// The rest of the current frame.
-    payload: Payload,
-    /// Whether the peer will send nothing more.
-    is_ended: bool,
-    /// Frames that wait to be written: one with data, and answers to pings.
-    unsent: BytesMut,
-    has_closed: bool,
+    received: IntoAsyncRead<BoxStream<'static, io::Result<Vec<u8>>>>,
+    /// `None` while `sending` has it, after an error, and after the close.
+    sender: Option<Sender<Socket>>,
+    /// Sends a message and returns the sender, or closes the connection.
+    sending: Option<BoxFuture<'static, Result<Option<Sender<Socket>>, Error>>>,
 }
 
 impl WebSocketStream {
-    /// `received` are the bytes that came with the HTTP message.
-    pub(super) fn new(socket: TcpStream, is_dialer: bool, received: BytesMut) -> Self {
-        WebSocketStream {
-            socket,
-            is_dialer,
-            received,
-            payload: Payload::default(),
-            is_ended: false,
-            unsent: BytesMut::new(),
-            has_closed: false,
-        }
+    pub(super) fn new(mut connection: Builder<Socket>) -> Self {
+        connection.set_max_frame_size(RECEIVED_BYTES_MAX);
+        connection.set_max_message_size(RECEIVED_BYTES_MAX);
+        let (sender, receiver) = connection.finish();
+        let received = stream::try_unfold(receiver, receive).boxed().into_async_read();
+        WebSocketStream { received, sender: Some(sender), sending: None }
     }
+}
 
-    fn push(&mut self, first: u8, payload: &[u8]) -> usize {
-        let mask = self.is_dialer.then(|| Mask(entropy::bytes()));
-        frame::push(&mut self.unsent, first, payload, mask)
-    }
-
-    /// Reads more bytes from the socket, and returns their number.
-    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let known = self.received.len();
-        self.received.resize(known + READ_BYTES, 0);
-        let result = Pin::new(&mut self.socket).poll_read(cx, &mut self.received[known..]);
-        let added = if let Poll::Ready(Ok(added)) = result { added } else { 0 };
-        self.received.truncate(known + added);
-        result
-    }
-
-    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.unsent.is_empty() {
-            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.unsent))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                sent => self.unsent.advance(sent),
-            }
-        }
-        Poll::Ready(Ok(()))
+/// Returns the next message, or `None` at the end of the connection. Meanwhile, the receiver answers pings and the close.
+async fn receive(mut receiver: Receiver<Socket>) -> io::Result<Option<(Vec<u8>, Receiver<Socket>)>> {
+    let mut message = Vec::new();
+    match receiver.receive_data(&mut message).await {
+        Ok(Data::Binary(_)) => Ok(Some((message, receiver))),
+        Ok(Data::Text(_)) => Err(io::Error::new(io::ErrorKind::InvalidData, "the peer sent text, not binary data")),
+        Err(Error::Closed) => Ok(None),
+        Err(error) => Err(io::Error::other(error)),
     }
 }
 
 impl AsyncRead for WebSocketStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
-        let this = &mut *self;
-        while !this.is_ended {
-            if this.payload.bytes > 0 && !this.received.is_empty() {
-                return Poll::Ready(Ok(this.payload.read(&mut this.received, buffer)));
-            }
-            let next = if this.payload.bytes > 0 { None } else { frame::take(&mut this.received, !this.is_dialer)? };
-            match next {
-                Some(Frame::Data(payload)) => this.payload = payload,
-                // Sent with the next flush. libp2p flushes each time that it has read something.
-                Some(Frame::Ping(content)) if this.unsent.len() < UNSENT_BYTES_MAX => {
-                    this.push(frame::PONG, &content);
-                }
-                Some(Frame::Ping(_) | Frame::Pong) => {}
-                Some(Frame::Close) => this.is_ended = true,
-                None => this.is_ended = ready!(this.poll_receive(cx))? == 0,
-            }
-        }
-        Poll::Ready(Ok(0))
+        Pin::new(&mut self.received).poll_read(cx, buffer)
     }
 }
 
 impl AsyncWrite for WebSocketStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_send(cx))?;
-        Poll::Ready(Ok(self.push(frame::DATA, bytes)))
+        ready!(self.as_mut().poll_flush(cx))?;
+        let mut sender = self.sender.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let length = bytes.len().min(SENT_BYTES_MAX);
+        let message = bytes[..length].to_vec();
+        self.sending = Some(Box::pin(async move {
+            sender.send_binary_mut(message).await?;
+            sender.flush().await?;
+            Ok(Some(sender))
+        }));
+        Poll::Ready(Ok(length))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.poll_send(cx))?;
-        Pin::new(&mut self.socket).poll_flush(cx)
+        if let Some(sending) = &mut self.sending {
+            let sent = ready!(sending.poll_unpin(cx));
+            self.sending = None;
+            self.sender = sent.map_err(io::Error::other)?;
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !std::mem::replace(&mut self.has_closed, true) {
-            self.push(frame::CLOSE, &[]);
+        ready!(self.as_mut().poll_flush(cx))?;
+        if let Some(mut sender) = self.sender.take() {
+            self.sending = Some(Box::pin(async move { sender.close().await.map(|()| None) }));
         }
-        ready!(self.poll_send(cx))?;
-        Pin::new(&mut self.socket).poll_close(cx)
+        self.poll_flush(cx)
     }
 }

@@ -10,24 +10,24 @@ use libp2p::{
     noise,
     request_response::{self, ProtocolSupport},
     swarm::NetworkBehaviour,
-    yamux,
 };
 
 use super::{
     contacts::ContactCodec,
     dial_limit::DialLimit,
     limits::{
-        CONNECTIONS_PER_PEER_MAX, DIAL_CONCURRENCY, DIALS_MAX, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, MESSAGE_BYTES_MAX,
-        OUTGOING_MAX, PROVIDER_LIFETIME, QUERY_TIMEOUT, STREAMS_MAX,
+        CONNECTION_BYTES_MAX, CONNECTIONS_PER_PEER_MAX, DIAL_CONCURRENCY, DIALS_MAX, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT,
+        MESSAGE_BYTES_MAX, OUTGOING_MAX, PROVIDER_LIFETIME, QUERY_TIMEOUT, STREAMS_MAX,
     },
     origins::Origins,
-    read_limit::ReadLimit,
     store::DhtStore,
 };
 use crate::{
     Error,
     network::{
+        muxer::Yamux,
         protocol::{CONTACT_PROTOCOL, DHT_PROTOCOL, IDENTIFY_PROTOCOL},
+        read_limit::ReadLimit,
         tcp::Tcp,
     },
 };
@@ -49,13 +49,11 @@ pub(super) fn build_swarm(keypair: &Keypair, listens: bool) -> Result<Swarm<Beha
     let noise = noise::Config::new(keypair).map_err(|error| Error::Network {
         reason: format!("the key of the DHT node does not work with noise: {error}"),
     })?;
-    let mut muxer = yamux::Config::default();
-    muxer.set_max_num_streams(STREAMS_MAX);
     let tcp = Tcp::default()
-        .map(|stream, _| ReadLimit::new(stream))
+        .map(|stream, _| ReadLimit::new(stream, CONNECTION_BYTES_MAX))
         .upgrade(Version::V1Lazy)
         .authenticate(noise)
-        .multiplex(muxer);
+        .multiplex(Yamux::new(STREAMS_MAX));
     let transport = TransportTimeout::new(tcp.boxed(), HANDSHAKE_TIMEOUT).boxed();
 
     let limits = ConnectionLimits::default()

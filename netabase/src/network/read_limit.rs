@@ -1,7 +1,4 @@
-//! Limits the bytes that a connection may bring. So they also limit the memory of one connection.
-//!
-//! The multiplexer would store far more: it lets a peer send up to 1 GiB that was not read yet, if the peer pretends that its
-//! connection is slow, and libp2p has no option for that.
+//! Limits the bytes that a connection may bring, and so the memory that a peer can occupy through it.
 
 use std::{
     io,
@@ -11,16 +8,14 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite};
 
-use super::limits::CONNECTION_BYTES_MAX;
-
 pub(super) struct ReadLimit<S> {
     stream: S,
     bytes_left: usize,
 }
 
 impl<S> ReadLimit<S> {
-    pub(super) fn new(stream: S) -> Self {
-        ReadLimit { stream, bytes_left: CONNECTION_BYTES_MAX }
+    pub(super) fn new(stream: S, bytes_max: usize) -> Self {
+        ReadLimit { stream, bytes_left: bytes_max }
     }
 }
 
@@ -59,7 +54,7 @@ mod tests {
     #[tokio::test]
     async fn a_connection_ends_after_its_bytes() {
         let mut received = Vec::new();
-        let error = ReadLimit::new(repeat(7)).read_to_end(&mut received).await.unwrap_err();
-        assert_eq!((received.len(), error.kind()), (CONNECTION_BYTES_MAX, io::ErrorKind::Other));
+        let error = ReadLimit::new(repeat(7), 1_000).read_to_end(&mut received).await.unwrap_err();
+        assert_eq!((received.len(), error.kind()), (1_000, io::ErrorKind::Other));
     }
 }
