@@ -1,11 +1,13 @@
 //! The public error type, with one variant for each case that a caller can handle differently.
 
 mod node_failure;
+mod repair;
 
 use std::error::Error as StdError;
 use std::{fmt, io};
 
 pub(crate) use self::node_failure::NodeFailure;
+pub(crate) use self::repair::{REFETCH_RECORDS, damaged_directory, repair_advice};
 
 /// The result of a Netabase operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -265,10 +265,23 @@ impl ConsensusTask {
     ///
     /// # Errors
     /// - [`Error::Storage`] if the log or the store failed.
+    /// - [`Error::Configuration`] if a majority of the voters has a larger size limit.
     /// - [`Error::Removed`] if this node was removed from the cluster.
     /// - [`Error::Quarantined`] if a majority of the voters holds other records.
     pub(crate) async fn run(
         mut self,
+        inbox: mpsc::Receiver<Report>,
+        events: mpsc::Receiver<NetworkEvent>,
+        control: mpsc::Receiver<Control>,
+    ) -> Result<()> {
+        let result = self.run_loop(inbox, events, control).await;
+        // Any step may be the first to fail after the log has failed.
+        self.give_up_vote_if_log_failed();
+        result
+    }
+
+    async fn run_loop(
+        &mut self,
         mut inbox: mpsc::Receiver<Report>,
         mut events: mpsc::Receiver<NetworkEvent>,
         mut control: mpsc::Receiver<Control>,
@@ -347,7 +360,6 @@ impl ConsensusTask {
 
     fn run_housekeeping(&mut self) -> Result<()> {
         if let Some(failure) = self.context.log.failure().filter(|_| !self.context.log.is_paused()) {
-            self.give_up_vote_if_log_failed();
             return Err(copy_error(&failure));
         }
         // A commit of a later round reveals missing rounds, just as a heartbeat does.
@@ -443,7 +455,7 @@ impl ConsensusTask {
     }
 
     /// Stops the Paxos instance and makes all chosen entries durable.
-    async fn stop(mut self) -> Result<()> {
+    async fn stop(&mut self) -> Result<()> {
         self.submitter.close(|| Error::ShutDown);
         self.stop_instance();
         // A running flush holds the store's file open. If the disk is full it gives up: the log still has the rows.
@@ -462,16 +474,6 @@ impl ConsensusTask {
             drop(self.context.replica.machine().end_flush(done)?);
         }
         Ok(())
-    }
-}
-
-fn error_of(cause: InstanceError) -> Error {
-    match cause {
-        InstanceError::Failed(failed) => copy_error(&failed.0),
-        InstanceError::Panicked => Error::Storage {
-            reason: "the consensus log cannot be read: restore this node's directory, or remove it and let the node follow the others".into(),
-            source: None,
-        },
     }
 }
 

@@ -17,6 +17,11 @@ pub(crate) enum NodeFailure {
         cluster: String,
         aside: String,
     },
+    /// An option differs from that of the other members.
+    Configuration {
+        option: &'static str,
+        reason: String,
+    },
     /// The cluster writes records that this program cannot read.
     SchemaMismatch {
         ours: String,
@@ -35,6 +40,8 @@ impl NodeFailure {
             Error::SchemaMismatch { ours, theirs } => {
                 NodeFailure::SchemaMismatch { ours: ours.clone(), theirs: theirs.clone() }
             }
+            Error::Configuration { option, reason } => NodeFailure::Configuration { option, reason: reason.clone() },
+            Error::Storage { reason, .. } => NodeFailure::Storage(reason.clone()),
             other => NodeFailure::Storage(other.to_string()),
         }
     }
@@ -47,6 +54,7 @@ impl NodeFailure {
             NodeFailure::Superseded { cluster, aside } => {
                 Error::Superseded { cluster: cluster.clone(), aside: aside.clone() }
             }
+            NodeFailure::Configuration { option, reason } => Error::Configuration { option, reason: reason.clone() },
             NodeFailure::SchemaMismatch { ours, theirs } => {
                 Error::SchemaMismatch { ours: ours.clone(), theirs: theirs.clone() }
             }

@@ -191,8 +191,8 @@ fn load(path: &Path, file: File) -> Result<Identity, Error> {
         _ => Err(unusable(
             path,
             format!(
-                "is damaged (its {} bytes are not an ed25519 key): restore it from a copy, or start this node as \
-                 a new one, with an empty directory",
+                "is damaged (its {} bytes are not an ed25519 key): restore it from a copy. Without one, a \
+                 member must join its cluster again, with an empty directory and a new invite",
                 encoded.len()
             ),
         )),

@@ -30,7 +30,7 @@ use crate::consensus::{
     LogOwner, ReadQueue, Replica, Report, add_missing, incarnations_in, member_id, voters_of,
 };
 use crate::entropy;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{Machine, Roster};
 use crate::network::{self, Identity, Network, NetworkConfig, NetworkEvent, NetworkLimits, Sockets};
 use crate::schema::Catalog;
@@ -128,8 +128,10 @@ impl NodeParts {
         if metadata.peer != me {
             return Err(Error::DataDirectory {
                 reason: format!(
-                    "it belongs to node {}, but this node is {me}: use the `identity.key` of that node, or another \
-                     directory",
+                    "it belongs to node {}, but this node is {me}: correct `data_dir`, or use the `identity.key` \
+                     of that node. If that key is lost, join the cluster with an empty directory and a new invite, \
+                     and remove the old member. If there is no other member, copy the records with `netabase \
+                     backup` and `netabase restore`",
                     metadata.peer
                 ),
             });
@@ -160,10 +162,7 @@ impl NodeParts {
     /// Creates the files of a new directory.
     fn create_directory(&self, metadata: NodeMetadata, owner: LogOwner, machine: Machine) -> Result<OpenedDirectory> {
         if machine.applied() > 0 {
-            return Err(Error::DataDirectory {
-                reason: "it holds records, but its file `node` is missing: restore that file, or use another directory"
-                    .into(),
-            });
+            return Err(damaged_directory("it holds records, but its file `node` is missing"));
         }
         // A directory without a node metadata file has never voted, so the log of an interrupted first start can be
         // replaced.
@@ -422,13 +421,10 @@ fn replay(replica: &Replica, log: &Log) -> Result<()> {
         let from = replica.applied() + 1;
         let rows = log.read_chosen(from, REPLAY_BYTES)?;
         if rows.is_empty() {
-            return Err(Error::DataDirectory {
-                reason: format!(
-                    "its records end at round {}, but its consensus log begins later: restore the store, or remove \
-                     the whole directory",
-                    from - 1
-                ),
-            });
+            let end = from - 1;
+            return Err(damaged_directory(&format!(
+                "its records end at round {end}, but its consensus log begins later"
+            )));
         }
         for row in rows {
             replica.replay(row.round, &row.entry).map_err(|failed| match &*failed.0 {

@@ -350,9 +350,8 @@ impl ClusterSearch<'_> {
             .collect();
         Err(Error::Network {
             reason: format!(
-                "these nodes do not answer: {}. To found a new cluster, start all founders, each with a new \
-                 directory. To join a \
-                 running cluster, start this node with an invite (`join`)",
+                "these nodes do not answer: {}. Check that they run and can be reached. A new cluster needs all of its \
+                 founders, and a running one admits a new node only with an invite (`join`)",
                 silent.join("; ")
             ),
         })

@@ -103,7 +103,12 @@ impl Directory {
 
     /// Opens a redb file. Compaction replaces it by a copy, which has the other name until then.
     pub(super) fn open_redb_file(&self, [file, copy]: [&str; 2]) -> Result<Arc<CompactingEngine>, StoreError> {
-        let engine = RedbEngine::open_file_with_policy(&self.file(file), &self.disk_full_policy, self.cache_bytes)?;
+        let engine = RedbEngine::open_file_with_policy(&self.file(file), &self.disk_full_policy, self.cache_bytes);
+        // Only a node writes a file of this name, so one that redb does not recognise is damaged.
+        let engine = engine.map_err(|error| match error {
+            StoreError::Foreign(what) => StoreError::Damaged(what),
+            other => other,
+        })?;
         let files = DirectoryCompactionFiles::new(&self.path, [file, copy], &self.disk_full_policy, self.cache_bytes);
         Ok(CompactingEngine::new(Arc::new(engine), Box::new(files), self.compact_limits))
     }

@@ -13,7 +13,7 @@ use super::volume::Volume;
 use crate::cluster::{Epoch, Round};
 use crate::consensus::{Installation, Log, LogOwner, Reopen, member_id};
 use crate::entropy;
-use crate::error::{Error, Result};
+use crate::error::{Error, REFETCH_RECORDS, Result};
 use crate::machine::Machine;
 use crate::storage::{StoreError, StoreKind};
 
@@ -73,6 +73,7 @@ impl NodeParts {
         Box::new(move || match volume.open_log() {
             Ok(database) => Ok(Some(database)),
             Err(error @ (StoreError::Damaged(_) | StoreError::Foreign(_))) => Err(error.into_error()),
+            Err(error) if error.is_failed_sync() => Err(error.into_error()),
             Err(error) => {
                 tracing::debug!(%error, "the consensus log cannot be reopened yet");
                 Ok(None)
@@ -95,8 +96,9 @@ impl NodeParts {
         if alone {
             return Err(Error::DataDirectory {
                 reason: format!(
-                    "{reason}, and no other voter has a copy: start it once with `recover_alone(\"{}\")`, which keeps \
-                     the records of its store and loses the writes since the last flush of the store",
+                    "{reason}, and its store names no other voter. If the cluster has other voters, {REFETCH_RECORDS}. \
+                     Otherwise start it once with `recover_alone(\"{}\")`, which keeps the records of its store and \
+                     loses the writes since the last flush of the store",
                     metadata.cluster()
                 ),
             });

@@ -21,7 +21,7 @@ use crate::cluster::{Admission, Genesis, Incarnation};
 use crate::command::VoteLogId;
 use crate::consensus::OwnIncarnations;
 use crate::entropy;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, damaged_directory};
 use crate::network::{ClusterId, Identity};
 use crate::schema::codec;
 
@@ -102,11 +102,7 @@ impl StoredMetadata {
             (blake3::hash(body).as_bytes() == hash).then_some(body)
         });
         let Some(body) = body else {
-            return Err(Error::DataDirectory {
-                reason: "its file `node` is damaged, or was not written by Netabase: restore the directory from a \
-                         backup, or use another one"
-                    .into(),
-            });
+            return Err(damaged_directory("its file `node` is damaged, or was not written by Netabase"));
         };
         let current = codec::decode::<(u32, StoredMetadata)>(body).ok().filter(|(format, _)| *format == FORMAT);
         current

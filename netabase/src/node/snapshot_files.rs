@@ -19,7 +19,7 @@ use super::format_5;
 use super::space::LOW_WATER_BYTES;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::consensus::{ExportedSnapshot, Incoming, Installation, SnapshotError, SnapshotFiles};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{CHUNK_BYTES, DurableState, Machine, Roster, RoundSource, SnapshotId, Versions};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Descriptor, codec};
@@ -269,14 +269,8 @@ impl InstallationMarker {
         let of_format_5 = |body| {
             format_5::decode_installation(body).map(|(installation, kind)| InstallationMarker { installation, kind })
         };
-        body.and_then(|(_, body)| codec::decode(body).ok().or_else(|| of_format_5(body))).ok_or_else(|| {
-            Error::DataDirectory {
-                reason:
-                    "its file `install` is damaged: check the disk, then restore the directory, or remove it and let \
-                     the node join again"
-                        .into(),
-            }
-        })
+        body.and_then(|(_, body)| codec::decode(body).ok().or_else(|| of_format_5(body)))
+            .ok_or_else(|| damaged_directory("its file `install` is damaged"))
     }
 }
 

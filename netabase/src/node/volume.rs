@@ -134,7 +134,7 @@ impl Directory {
             Some((other, name)) => Err(self.with_path(Error::DataDirectory {
                 reason: format!(
                     "its records are in `{name}`, of `StoreKind::{other}`, but it was opened with `StoreKind::{kind}`: \
-                     start it with `StoreKind::{other}`, or use another directory"
+                     start it with `StoreKind::{other}`"
                 ),
             })),
         }

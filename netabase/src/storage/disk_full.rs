@@ -6,7 +6,7 @@
 //! Invariants:
 //! - A sync returns `Ok` only after everything before it was written to the file and synced.
 //! - Reads prefer the blocks in memory to those in the file.
-//! - An error of the sync itself is returned, because it is unknown what was lost.
+//! - An error of the sync itself is returned as [`FailedSync`], never as a full disk: it is unknown what was lost.
 //! - The blocks in memory are at most the pages that one flush changes.
 
 use std::collections::BTreeMap;
@@ -25,6 +25,18 @@ use crate::error::is_disk_full;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const BLOCK_BYTES: usize = 4_096;
 const BLOCK: u64 = BLOCK_BYTES as u64;
+
+/// A sync failed, for any reason. Linux then drops the unsynced writes, but may still return them from its cache, and
+/// reports no error for later syncs. So the file must not be trusted again, even after it was reopened.
+#[derive(Debug, thiserror::Error)]
+#[error("fsync failed: {0}")]
+pub(super) struct FailedSync(io::Error);
+
+impl FailedSync {
+    pub(super) fn is_cause_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<FailedSync>())
+    }
+}
 
 /// Whether a sync waits for space when the disk is full. Off by default. Also counts the open files, and keeps a lock
 /// on the directory until all of them are closed.
@@ -241,7 +253,7 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
         if waited {
             tracing::info!("the disk has space again: the store continues");
         }
-        self.file.sync_data()
+        self.file.sync_data().map_err(|error| io::Error::other(FailedSync(error)))
     }
 
     fn close(&self) -> io::Result<()> {

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::Error;
+use super::disk_full::FailedSync;
+use crate::error::{Error, damaged_directory};
 
 /// One ordered map of rows, on disk or in memory.
 pub(crate) trait Engine: Send + Sync + Debug {
@@ -80,6 +81,11 @@ impl From<io::Error> for StoreError {
 }
 
 impl StoreError {
+    /// Whether a sync of the file failed, so that it must not be trusted again.
+    pub(crate) fn is_failed_sync(&self) -> bool {
+        matches!(self, StoreError::Io(error) if FailedSync::is_cause_of(error))
+    }
+
     /// Converts to the public error, with advice. Not a `From` implementation: with another `From` than the
     /// reflexive one, the compiler could not infer the error type of `?` in a user's `async` block.
     pub(crate) fn into_error(self) -> Error {
@@ -90,15 +96,10 @@ impl StoreError {
                          node its own directory"
                         .to_owned(),
             },
-            StoreError::Damaged(what) => Error::DataDirectory {
-                reason: format!(
-                    "the store is damaged ({what}): keep a copy of the directory and check the disk; then restore a \
-                     backup, or start this node in an empty directory so that it fetches its data from the others"
-                ),
-            },
+            StoreError::Damaged(what) => damaged_directory(&format!("the store is damaged ({what})")),
             StoreError::Foreign(what) => Error::DataDirectory {
                 reason: format!(
-                    "the data was not written by this version of Netabase ({what}): use another directory, or open it \
+                    "the data was not written by this version of Netabase ({what}): correct the path, or open it \
                      with the program that wrote it"
                 ),
             },
@@ -111,6 +112,10 @@ impl StoreError {
                         "this process may not write there: check the owner and the mode of the data directory"
                     }
                     io::ErrorKind::NotFound => "the data directory is missing: check that its disk is mounted",
+                    _ if FailedSync::is_cause_of(&error) => {
+                        "the disk failed: check it and its free space, remount it or reboot so that no lost writes \
+                         stay in the cache, then start this node again"
+                    }
                     _ => "the disk failed: check it and the system log, then start this node again",
                 };
                 Error::storage(format!("{advice} ({error})"), error)

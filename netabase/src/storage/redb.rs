@@ -64,10 +64,15 @@ pub(crate) fn file_backend(file: File) -> Result<FileBackend, StoreError> {
     FileBackend::new(file).map_err(from_database)
 }
 
-/// Opens a database that does not hold rows. Panics on damaged files become errors here, too.
+/// Opens a database that does not hold rows, and compares every page that is in use with its checksum. By itself, redb
+/// does that only after a crash. Panics on damaged files become errors here, too.
 pub(crate) fn open_database(backend: impl StorageBackend) -> Result<Database, StoreError> {
+    // With the default policy, writes to a full disk fail. The wrapper only tells them from failed syncs.
+    let file = OverflowFile::new(backend, Arc::default());
     catch_panic("opening the database", || {
-        Builder::new().set_cache_size(LOG_CACHE_BYTES).create_with_backend(backend).map_err(from_database)
+        let mut builder = Builder::new();
+        builder.set_cache_size(LOG_CACHE_BYTES).set_check_integrity_on_open(true);
+        builder.create_with_backend(file).map_err(from_database)
     })
 }
 
@@ -319,7 +324,7 @@ pub(super) fn sync_directory(_path: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-pub(super) fn from_database(error: DatabaseError) -> StoreError {
+fn from_database(error: DatabaseError) -> StoreError {
     match error {
         DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => StoreError::Locked,
         DatabaseError::UpgradeRequired(version) => {

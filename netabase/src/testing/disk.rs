@@ -82,7 +82,7 @@ struct State {
 #[derive(Debug, Default)]
 struct Faults {
     fail_writes: bool,
-    fail_syncs: bool,
+    fail_syncs: Option<io::ErrorKind>,
     hold_syncs: bool,
     ignore_syncs: bool,
     bytes_max: Option<u64>,
@@ -158,7 +158,12 @@ impl ForgetfulDisk {
     /// As on Linux, a later sync does not retry the writes of a failed one. They can still be read, but a power cut
     /// loses them unless they are written again.
     pub fn fail_syncs(&self, fail: bool) {
-        self.lock().faults.fail_syncs = fail;
+        self.fail_syncs_with(fail.then_some(io::ErrorKind::Other));
+    }
+
+    /// The same with this kind of error. NFS and thinly provisioned volumes report a lack of space only at the sync.
+    pub(crate) fn fail_syncs_with(&self, kind: Option<io::ErrorKind>) {
+        self.lock().faults.fail_syncs = kind;
     }
 
     /// Makes every sync wait; `false` lets them all continue.
@@ -277,10 +282,10 @@ impl redb::StorageBackend for ForgetfulDisk {
             state.held -= 1;
             self.check_power(&state)?;
         }
-        if state.faults.fail_syncs {
+        if let Some(kind) = state.faults.fail_syncs {
             state.image.abandon();
             state.syncs_failed += 1;
-            return Err(io::Error::other("fault injection: syncs of this disk fail"));
+            return Err(io::Error::new(kind, "fault injection: syncs of this disk fail"));
         }
         if !state.faults.ignore_syncs {
             state.image.sync();

@@ -26,6 +26,14 @@ pub(super) fn is_full(error: &redb::Error) -> bool {
     matches!(error, redb::Error::Io(error) if is_disk_full(error))
 }
 
+pub(super) fn write_error(source: redb::Error) -> Error {
+    Error::storage(
+        "cannot write the consensus log: check the disk and free some space, remount it or reboot so that no lost \
+         writes stay in the cache, then start this node again",
+        source,
+    )
+}
+
 impl Writer {
     /// Waits until the disk has free space. Of `group` and the requests that arrive meanwhile, only those for which
     /// `is_note` holds are kept and written. Returns `Ok(false)` if the log is no longer needed.
@@ -59,7 +67,7 @@ impl Writer {
         match self.commit(kept) {
             Ok(()) => self.publish(kept).map_err(ReopenError::Failed),
             Err(error) if is_full(&error) => Err(ReopenError::TryAgain),
-            Err(error) => Err(ReopenError::Failed(Error::storage("cannot write the consensus log", error))),
+            Err(error) => Err(ReopenError::Failed(write_error(error))),
         }
     }
 }

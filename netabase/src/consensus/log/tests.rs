@@ -1,13 +1,13 @@
 //! Tests of the acceptor log on a simulated disk that loses unsynced writes.
 
 use futures::poll;
-use redb::TableDefinition;
+use redb::{StorageBackend, TableDefinition};
 
 use super::layout::{CHOSEN, ENTRIES, FORMAT, META, META_FORMAT};
 use super::*;
 use crate::consensus::fixture::{OWNER, accepted, entry, entry_of, open_log};
 use crate::schema::codec;
-use crate::storage::open_database;
+use crate::storage::{StoreError, open_database};
 use crate::testing::{ForgetfulDisk, Unsynced};
 
 const BYTES: usize = 1 << 20;
@@ -305,6 +305,24 @@ async fn a_damaged_row_is_not_skipped() {
     overwrite(&disk, ENTRIES, (0, 2), b"short");
     let disk = disk.power_cut(Unsynced::Kept);
     assert!(refusal(&disk, OWNER).contains("damaged"));
+}
+
+/// redb trusts a file that was closed properly, so a changed entry was accepted as this node's vote.
+#[tokio::test]
+async fn a_changed_bit_is_detected_after_a_clean_stop() {
+    let (disk, body) = (ForgetfulDisk::new(), b"the body of an accepted entry");
+    let log = open_log(&disk);
+    log.accept(1, 1, entry_of(1, body.to_vec().into())).await.unwrap();
+    let closed = log.closed();
+    drop(log);
+    closed.await;
+    let mut bytes = vec![0; usize::try_from(disk.len().unwrap()).unwrap()];
+    disk.read(0, &mut bytes).unwrap();
+    for (at, _) in bytes.windows(body.len()).enumerate().filter(|(_, window)| window == body) {
+        disk.write(at as u64, &[body[0] ^ 1]).unwrap();
+    }
+    let opened = open_database(disk);
+    assert!(matches!(opened, Err(StoreError::Damaged(_))), "{opened:?}");
 }
 
 /// Found by fuzzing: an addition to this round overflowed.

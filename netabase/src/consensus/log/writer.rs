@@ -3,7 +3,8 @@
 //! Invariants:
 //! - A request succeeds only after its commit has returned.
 //! - After a failed commit the thread ends, and all requests fail, current and future ones (D13).
-//! - If only the disk was full, the thread waits for free space and continues (`pause`).
+//! - If only a write found the disk full, the thread waits for free space and continues (`pause`). A failed sync never
+//!   counts as a full disk.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -220,11 +221,7 @@ impl Writer {
                         }
                     }
                 }
-                let error = Error::storage(
-                    "cannot write the consensus log: check the disk and free some space, then start this node again",
-                    source,
-                );
-                self.watch.fail(error, if full { FailureKind::Full } else { FailureKind::Failed });
+                self.watch.fail(pause::write_error(source), if full { FailureKind::Full } else { FailureKind::Failed });
                 // Dropping the group and the receiver notifies every caller that its request was not logged.
                 return;
             }

@@ -57,8 +57,9 @@ impl ConsensusTask {
         if !is_known && self.start_known_by.contains(&by) {
             return Err(Error::DataDirectory {
                 reason: format!(
-                    "another running node uses a copy of it and the same key ({by} sees both): stop that node, remove \
-                     its directory and give it a key of its own, then start this one again"
+                    "another running node uses a copy of it and the same key ({by} sees both): stop that node, then \
+                     start this one again. The other machine can join with an empty directory, a key of its own and a \
+                     new invite"
                 ),
             });
         }

@@ -260,7 +260,7 @@ impl ConsensusTask {
     }
 
     pub(super) fn on_fetched(&mut self, now: Instant, fetched: FetchResult) -> Result<()> {
-        let rows = fetched.applied.map_err(|failed| super::error_of(super::InstanceError::Failed(failed)))?;
+        let rows = fetched.applied.map_err(|failed| super::restart::error_of(super::InstanceError::Failed(failed)))?;
         // The request was made in an earlier epoch, so it is not the current one.
         if fetched.epoch != self.context.config.epoch {
             return Ok(());

@@ -6,11 +6,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::{ConsensusTask, error_of};
+use super::{ConsensusTask, copy_error};
 use crate::consensus::instance::{InstanceError, PaxosInstance};
 use crate::consensus::leadership::LeadershipRole;
 use crate::entropy;
-use crate::error::Result;
+use crate::error::{Error, Result, repair_advice};
 
 /// Pause before a failed Paxos instance is restarted.
 const RESTART_PAUSE: Duration = Duration::from_millis(50);
@@ -49,7 +49,6 @@ impl ConsensusTask {
             self.leadership.on_lost(Instant::now());
         }
         if let InstanceError::Failed(failed) = cause {
-            self.give_up_vote_if_log_failed();
             return Err(error_of(InstanceError::Failed(failed)));
         }
         self.context.open_gate();
@@ -80,6 +79,15 @@ impl ConsensusTask {
         }
         if let Err(error) = self.give_up_vote("its consensus log could not be synced") {
             tracing::error!(%error, "cannot record that this node must not vote: remove its `log.redb`");
+        }
+    }
+}
+
+pub(super) fn error_of(cause: InstanceError) -> Error {
+    match cause {
+        InstanceError::Failed(failed) => copy_error(&failed.0),
+        InstanceError::Panicked => {
+            Error::Storage { reason: format!("the consensus log cannot be read. {}", repair_advice()), source: None }
         }
     }
 }

@@ -1,5 +1,7 @@
 //! D13: after a failed commit of its log a node sends no votes, and its error names the reason.
 
+use std::io::ErrorKind;
+
 use super::harness::{Harness, item, passive, put_until_acknowledged, until};
 use futures::FutureExt;
 
@@ -38,22 +40,63 @@ async fn d13_no_vote_leaves_after_a_failed_sync() {
 }
 
 /// After a failed sync, its writes can still be read but may never reach the disk. A vote that relies on them could be
-/// forgotten.
+/// forgotten. A sync that failed for lack of space was once taken for a full disk, and the node continued.
 #[tokio::test(flavor = "multi_thread")]
 async fn d13_a_node_does_not_vote_from_a_log_whose_sync_failed() {
+    for kind in [ErrorKind::Other, ErrorKind::StorageFull, ErrorKind::QuotaExceeded] {
+        let (mut harness, peers) = Harness::start(3, 0, passive()).await;
+        peers[0].prepare(1, 4).await.unwrap();
+        harness.log_disk().fail_syncs_with(Some(kind));
+        let voting = peers[0].ask(PaxosRequest::Propose { round: 1, ballot: 4, entry: entry(1) });
+        failure(&harness.handle()).await;
+        assert!(voting.answer().await.is_err());
+        harness.log_disk().fail_syncs(false);
+        for unsynced in [Unsynced::Kept, Unsynced::Lost] {
+            harness.crash(unsynced).await;
+            harness.restart(&peers).await;
+            assert!(!harness.node().local_status().votes, "{kind}");
+            assert!(peers[0].propose(1, 4, &entry(1)).await.is_err());
+        }
+    }
+}
+
+/// Reopening the log syncs it, too. That failure was ignored, and the next attempt trusted the file.
+#[tokio::test(flavor = "multi_thread")]
+async fn d13_a_sync_that_fails_after_a_full_disk_ends_the_pause() {
     let (mut harness, peers) = Harness::start(3, 0, passive()).await;
     peers[0].prepare(1, 4).await.unwrap();
-    harness.log_disk().fail_syncs(true);
-    let voting = peers[0].ask(PaxosRequest::Propose { round: 1, ballot: 4, entry: entry(1) });
+    let disk = harness.log_disk();
+    disk.limit_bytes(Some(disk.bytes_used()));
+    let large = crate::consensus::fixture::entry_of(1, vec![1; 200_000].into());
+    assert!(peers[0].propose(1, 4, &large).await.is_err());
+    harness.until(|node| node.local_status().full).await;
+    disk.fail_syncs_with(Some(ErrorKind::StorageFull));
+    disk.limit_bytes(None);
     failure(&harness.handle()).await;
-    assert!(voting.answer().await.is_err());
-    harness.log_disk().fail_syncs(false);
-    for unsynced in [Unsynced::Kept, Unsynced::Lost] {
-        harness.crash(unsynced).await;
-        harness.restart(&peers).await;
-        assert!(!harness.node().local_status().votes);
-        assert!(peers[0].propose(1, 4, &entry(1)).await.is_err());
+    disk.fail_syncs(false);
+    harness.crash(Unsynced::Kept).await;
+    harness.restart(&peers).await;
+    assert!(!harness.node().local_status().votes);
+}
+
+/// The only voter keeps its vote. So its error advises to drop the pages that are only in the cache of the system.
+#[tokio::test(flavor = "multi_thread")]
+async fn d13_the_only_voter_continues_after_a_failed_sync_and_a_reboot() {
+    let mut cluster = Cluster::<Item>::start(1).await.unwrap();
+    cluster.node(0).put_record(item(1)).await.unwrap();
+    cluster.log_disk(0).fail_syncs(true);
+    cluster.node(0).put_record(item(2)).await.unwrap_err();
+    let reason = failure(&cluster.node(0)).await;
+    assert_eq!(reason.matches("storage failed").count(), 1, "{reason}");
+    assert!(reason.contains("remount it or reboot"), "{reason}");
+    cluster.log_disk(0).fail_syncs(false);
+    for id in [1, 3] {
+        cluster.crash(0).await;
+        cluster.restart(0).await.unwrap();
+        assert_eq!(cluster.node(0).get_record::<Item>(id).await.unwrap(), Some(item(id)));
+        cluster.node(0).put_record(item(id + 2)).await.unwrap();
     }
+    cluster.shutdown().await.unwrap();
 }
 
 /// A full disk loses no votes, so the node votes again as soon as there is room, without a restart.

@@ -1,15 +1,18 @@
 //! Finds faults in the directory of a stopped node.
 
 use super::cluster::full_disk;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, repair_advice};
 use crate::node::{LOW_WATER_BYTES, LockedDirectory, StoppedNode};
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::Survey;
 
-const REPAIR_STORE: &str = "Keep a copy of the directory, and check the disk. If a majority of the voters runs without this node, start it in a directory that has only its `identity.key`: it fetches all records from them. Otherwise run `netabase restore`.";
 const REPAIR_LOG: &str = "Check the disk. If a majority of the voters runs without this node, move `log.redb` away and start it: it votes again after it has caught up. Otherwise, read about `recover_alone`.";
 const REPAIR_EVENTUAL: &str = "Check the disk. Move `eventual.redb` away and start the node: it fetches these records from the other nodes. Records that only this node had are lost, unless you restore a backup.";
 const REPAIR_OLD_COPY: &str = "Use the newest directory of this node, and never run two copies. With this one, the node votes only after it has caught up with a majority.";
+
+fn repair_store() -> String {
+    format!("{}.", repair_advice())
+}
 
 /// Checks all files. Also returns the node, unless a file is damaged.
 pub(super) fn examine(directory: LockedDirectory) -> Result<(Vec<Finding>, Option<StoppedNode>)> {
@@ -39,9 +42,9 @@ pub(in crate::tools) fn damage(node: &StoppedNode) -> Result<Vec<Finding>> {
 fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
     let findings = directory.damaged_files()?.into_iter().map(|(name, reason)| {
         let advice = match name {
-            "log.redb" => REPAIR_LOG,
-            "eventual.redb" => REPAIR_EVENTUAL,
-            _ => REPAIR_STORE,
+            "log.redb" => REPAIR_LOG.to_owned(),
+            "eventual.redb" => REPAIR_EVENTUAL.to_owned(),
+            _ => repair_store(),
         };
         Finding::new(Fault::DamagedFile, None, format!("The file `{name}` is damaged ({reason})."), advice)
     });
@@ -54,7 +57,7 @@ fn damaged_rows(node: &StoppedNode) -> Option<Finding> {
         Ok(false) => "The stored records do not match their checksum.".to_owned(),
         Err(error) => format!("The stored records cannot be read ({error})."),
     };
-    Some(Finding::new(Fault::DamagedFile, None, problem, REPAIR_STORE))
+    Some(Finding::new(Fault::DamagedFile, None, problem, repair_store()))
 }
 
 /// Returns the faults that show without a check of the files.
@@ -78,7 +81,7 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
         _ if metadata.departed => report(
             Fault::RemovedNode,
             "This node was removed from its cluster.",
-            "Delete the directory, or start the node with a new invite.",
+            "Start the node only with a new invite: without one, an empty directory may found a second cluster.",
         ),
         (_, None) => report(
             Fault::DamagedFile,
