@@ -54,6 +54,14 @@ impl Addresses {
         nodes
     }
 
+    /// Returns the nodes that others cannot dial, because they have no address. A simulated network needs no addresses:
+    /// the list is empty if no node has one.
+    pub(crate) fn unreachable(&self, network: &Network, roster: &Roster) -> Vec<MemberId> {
+        let (without, with): (Vec<_>, Vec<_>) =
+            self.nodes_from(network, roster).into_iter().partition(|(_, addresses)| addresses.is_empty());
+        if with.is_empty() { Vec::new() } else { without.iter().map(|(peer, _)| member_id(peer)).collect() }
+    }
+
     /// Returns every peer that may connect. Only those that this node dials have addresses.
     pub(crate) fn members(&self, roster: &Roster) -> Vec<(PeerId, Vec<Multiaddr>)> {
         let mut peers = self.told.clone();
@@ -110,6 +118,13 @@ impl Addresses {
 const CLIENT_CHANNELS: &[Channel] = &[Channel::Client, Channel::Records];
 /// Invite holders send their join request on this channel.
 const JOIN_CHANNELS: &[Channel] = &[Channel::Heartbeat];
+
+/// Returns whether one more of the `unreachable` nodes may become a voter. Two of them cannot connect to each other, so
+/// every majority must contain a voter with an address.
+pub(crate) fn has_room_for_unreachable_voter(roster: &Roster, unreachable: &[MemberId]) -> bool {
+    let without_address = roster.voters.iter().filter(|voter| unreachable.contains(&voter.id)).count();
+    2 * without_address < roster.voters.len()
+}
 
 /// Adds the addresses that are not in the list yet.
 pub(crate) fn add_missing(known: &mut Vec<Multiaddr>, addresses: impl Iterator<Item = Multiaddr>) {

@@ -5,18 +5,20 @@
 //! - This node never votes again in the epoch if a peer expects another incarnation of it, or has counted a vote of it
 //!   under a greater ballot than the log of this node holds (D9, D14). The report of one peer is enough, if the guard
 //!   accepts the ballot. Reports of removed members do not count.
+//! - This node stops if a majority of the voters has a larger size limit, since those write without it. A node whose
+//!   own limit is larger keeps running, so that the limit can be raised one node at a time.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use libp2p::PeerId;
 
-use super::context::EpochContext;
+use super::context::{EpochConfig, EpochContext};
 use super::id::{Ballot, Incarnation};
 use super::log::{LastSeen, LastSeenUpdate, Mirror};
 use super::message::Greeting;
 use super::submit::ErrorFactory;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::schema::Summary;
 
 /// How many characters of a peer's text an error may contain.
@@ -40,6 +42,8 @@ pub(crate) struct Handshakes {
     greeted: HashSet<PeerId>,
     /// The peers that turned out to be incompatible after their greeting, each with the number of that start.
     refused: HashMap<PeerId, (u64, ErrorFactory)>,
+    /// The `record_bytes_max` of each connected peer of this cluster.
+    limits: HashMap<PeerId, u64>,
 }
 
 impl Handshakes {
@@ -54,6 +58,23 @@ impl Handshakes {
 
     pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
         self.greeted.remove(peer);
+        self.limits.remove(peer);
+    }
+
+    /// Fails if a majority of the voters has a larger `record_bytes_max` than this node.
+    pub(crate) fn check_limit(&self, config: &EpochConfig) -> Result<()> {
+        let mine = config.record_bytes_max as u64;
+        let larger = || config.voters.iter().filter_map(|voter| self.limits.get(voter)).filter(|limit| **limit > mine);
+        match larger().max() {
+            Some(theirs) if larger().count() >= config.voters.majority() => Err(Error::Configuration {
+                option: "limits",
+                reason: format!(
+                    "`record_bytes_max` is {mine} here and larger at a majority of the voters, so this node gets none \
+                     of their writes: start this node with `record_bytes_max({theirs})`"
+                ),
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses this start of a peer from now on.
@@ -70,6 +91,9 @@ impl Handshakes {
         from: PeerId,
         theirs: &Greeting,
     ) -> HandshakeOutcome {
+        if theirs.cluster == mine.cluster {
+            self.limits.insert(from, theirs.record_bytes_max);
+        }
         let refused = self.refused.get(&from).filter(|(start, _)| *start == theirs.start);
         if let Some(unavailable_error) = difference(from, mine, theirs).or(refused.map(|(_, error)| Arc::clone(error)))
         {

@@ -66,7 +66,7 @@ mod tests;
 
 #[cfg(test)]
 pub(crate) use self::addresses::invite_holder;
-pub(crate) use self::addresses::{Addresses, add_missing, invite_of, member_id};
+pub(crate) use self::addresses::{Addresses, add_missing, has_room_for_unreachable_voter, invite_of, member_id};
 pub(crate) use self::checkpoint::CHECKPOINT_ROUNDS;
 pub(crate) use self::context::{EpochConfig, EpochContext};
 pub(crate) use self::guard::OPEN_ROUNDS_MAX;

@@ -122,7 +122,8 @@ impl<S: Schema> Start<S> {
     /// cargo feature `quic` adds addresses such as `/ip4/0.0.0.0/udp/4001/quic-v1`, and `websocket` those for browsers,
     /// such as `/ip4/0.0.0.0/tcp/8080/ws`.
     ///
-    /// A cluster of one needs no address. Every voter of a larger cluster should have one.
+    /// A cluster of one needs no address. Every voter of a larger cluster should have one: a node without an address
+    /// cannot join as a voter if such nodes would then be a majority of the voters.
     pub fn listen(mut self, address: impl Into<String>) -> Self {
         self.options.listen.push(address.into());
         self
@@ -145,7 +146,8 @@ impl<S: Schema> Start<S> {
         self
     }
 
-    /// Sets size limits, which must be the same on every node.
+    /// Sets size limits, which must be the same on every node. A node does not start, or stops, if a majority of the
+    /// voters has larger ones. So raise them one node at a time, but stop all nodes to lower them.
     ///
     /// ```
     /// # use netabase::prelude::*;

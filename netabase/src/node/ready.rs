@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
+
 use super::thread::Node;
 use crate::cluster::Role;
 use crate::command::{Action, Conversion};
-use crate::consensus::{LocalStatus, member_id};
+use crate::consensus::{LocalStatus, has_room_for_unreachable_voter, member_id};
 use crate::error::{Error, Result};
 
 /// How long the only voter may take to become leader; it needs one commit of its log.
@@ -64,13 +66,27 @@ impl Node {
 
     /// Waits until an admitted node is a member, has applied what the cluster had decided when it admitted the node,
     /// and votes if its role is voter. If no majority is available to give it its vote, returns without one.
+    /// Fails if it gets no vote because it has no address.
     pub(crate) async fn joined(&self, role: Role) -> Result<()> {
         let (me, replica) = (member_id(&self.peer_id), self.replica()?);
         let is_member = |local_status: &LocalStatus| {
             local_status.applied >= self.admitted && replica.roster().member(&me).is_some()
         };
         let votes = |local_status: &LocalStatus| role != Role::Voter || local_status.votes;
-        match self.progress_to(|local_status| is_member(local_status) && votes(local_status)).await {
+        let needs_address = || {
+            let roster = replica.roster();
+            let unreachable = self.addresses.unreachable(&self.network, &roster);
+            let is_candidate = role == Role::Voter && !roster.is_voter(&me);
+            is_candidate && unreachable.contains(&me) && !has_room_for_unreachable_voter(&roster, &unreachable)
+        };
+        match self.progress_to(|status| is_member(status) && (votes(status) || needs_address())).await {
+            Ok(()) if needs_address() => Err(Error::Configuration {
+                option: "listen",
+                reason:
+                    "this node has no address, so it gets no vote: a majority of the voters could then not connect \
+                         to each other. Keep its directory, and start it again with `listen`"
+                        .into(),
+            }),
             Err(Error::NoQuorum) if is_member(&self.local_status()) => {
                 tracing::warn!(
                     "this node cannot vote yet: no majority of the voters is available to give it its vote; check \
@@ -103,11 +119,10 @@ impl Node {
 
     async fn current(&self) -> Result<()> {
         let mut local_status = self.follow();
-        let wait_until_leader =
-            tokio::time::timeout(LEADER_WAIT, local_status.wait_for(|local_status| local_status.leader.is_some()));
-        let known = match wait_until_leader.await {
-            Ok(Ok(local_status)) => local_status.known,
-            Ok(Err(_)) => return Err(self.failure().unwrap_or(Error::ShutDown)),
+        let led = local_status.wait_for(|local_status| local_status.leader.is_some());
+        let known = match tokio::time::timeout(LEADER_WAIT, led.map_ok(|local_status| local_status.known)).await {
+            Ok(Ok(known)) => known,
+            Ok(Err(_)) => return Err(self.reason_of_end().await),
             Err(_) => return Err(Error::NoQuorum),
         };
         self.progress_to(|local_status| local_status.applied >= known).await?;
@@ -133,12 +148,12 @@ impl Node {
                 }
                 progress(&now)
             };
-            let node_events = local_status.wait_for(|now| progress(now) != before);
+            let node_events = local_status.wait_for(|now| progress(now) != before).map_ok(drop);
             // A snapshot may take any time: the member itself gives up if its peers do not answer.
             let progress_timeout = if before.3 { Duration::MAX } else { PROGRESS_TIMEOUT };
             match tokio::time::timeout(progress_timeout, node_events).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(_)) => return Err(self.failure().unwrap_or(Error::ShutDown)),
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return Err(self.reason_of_end().await),
                 Err(_) => return Err(Error::NoQuorum),
             }
         }

@@ -194,11 +194,14 @@ impl Node {
     pub(crate) async fn confirm_reads(&self) -> Result<()> {
         match self.reads.wait().await {
             Some(result) => result,
-            None => {
-                self.ended().await;
-                Err(self.failure().unwrap_or(Error::ShutDown))
-            }
+            None => Err(self.reason_of_end().await),
         }
+    }
+
+    /// Waits until the node has ended, and returns why. The member's channels close before its failure is stored.
+    pub(super) async fn reason_of_end(&self) -> Error {
+        self.ended().await;
+        self.failure().unwrap_or(Error::ShutDown)
     }
 
     /// Returns whether the files are open and the node has not failed.

@@ -1,5 +1,6 @@
 //! Tests of the public API, with nodes and clients in this process.
 
+mod advice;
 mod bad_input;
 mod batches;
 mod clients;

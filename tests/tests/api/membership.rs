@@ -104,5 +104,11 @@ async fn a_voter_that_is_needed_for_a_majority_cannot_be_removed() -> netabase::
         cluster.node(here).remove_member(netabase::PeerId::random()).await,
         Err(Error::InvalidCall { .. })
     ));
+    // The error advises to start the missing voter first.
+    cluster.restart(away).await?;
+    cluster.converged().await?;
+    cluster.node(here).remove_member(cluster.peer_id(leader)).await?;
+    cluster.crash(leader).await;
+    cluster.node(here).put_record(note(2)).await?;
     cluster.shutdown().await
 }

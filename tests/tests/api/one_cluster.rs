@@ -429,7 +429,7 @@ async fn only_one_of_two_copies_of_a_node_keeps_running() -> netabase::Result<()
     wait_until(async || original.status().await.is_ok_and(|status| status.role == Role::Voter)).await;
     write_until_accepted(&original, 2).await?;
 
-    let copied = clone.start().founders(line).await?;
+    let copied = clone.start().founders(line.clone()).await?;
     let names_it = |why: String| why.contains("the same key");
     wait_until(async || names_it(failure(&original).await) || names_it(failure(&copied).await)).await;
     write_until_accepted(&nodes[0], 3).await?;
@@ -439,6 +439,11 @@ async fn only_one_of_two_copies_of_a_node_keeps_running() -> netabase::Result<()
     for id in 1..4 {
         assert_eq!(nodes[1].linearizable().get_record::<Note>(id).await?, Some(Note::of(id)));
     }
+    // The error advises to stop the other copy, and to start this one again.
+    let stopped = if failure(&original).await.is_empty() { &clone } else { &machines[2] };
     let _ = (original.shutdown().await, copied.shutdown().await);
-    shut_down(nodes).await
+    let db = stopped.start().founders(line).await?;
+    wait_until(async || db.status().await.is_ok_and(|status| status.role == Role::Voter)).await;
+    write_until_accepted(&db, 4).await?;
+    shut_down(nodes.into_iter().chain([db])).await
 }

@@ -186,7 +186,7 @@ impl ConsensusTask {
             self.on_seen(peer, seen)?;
         }
         self.submitter.set_unavailable_error(self.peer_errors.values().next().cloned());
-        Ok(())
+        self.handshakes.check_limit(&context.config)
     }
 
     pub(super) fn on_incompatible(&mut self, peer: PeerId, unavailable_error: ErrorFactory) {

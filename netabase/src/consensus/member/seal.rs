@@ -4,6 +4,7 @@
 //! - A seal is proposed only if a majority of the new voters is connected and lags by at most [`LAG_ROUNDS_MAX`]
 //!   rounds.
 //! - The same holds for every node that gains a vote.
+//! - Nodes without an address become voters one at a time, and only while they stay less than a majority.
 //! - After the seal was proposed, no command is accepted in this epoch.
 
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use libp2p::PeerId;
 use super::ConsensusTask;
 use super::epoch::peer_of;
 use crate::command::{Batch, MemberId, Seal};
+use crate::consensus::addresses::has_room_for_unreachable_voter;
 use crate::consensus::id::{Ballot, Round};
 use crate::consensus::leadership::LeadershipRole;
 use crate::machine::Voter;
@@ -38,11 +40,17 @@ impl ConsensusTask {
             return;
         }
         let roster = self.context.replica.roster();
-        let Some(wanted) = roster.next_voters() else { return };
+        let Some(mut wanted) = roster.next_voters() else { return };
         let near = |member: &MemberId| peer_of(member).is_some_and(|peer| self.is_up_to_date(peer, now));
         // A node that gains a vote must be up to date, and the log must name its vote log: otherwise, another copy of
         // its directory could vote, too. A current voter may be down.
         let is_there = |voter: &Voter| voter.vote_log.is_some() && near(&voter.id);
+        let unreachable = self.addresses.unreachable(&self.context.network, &roster);
+        let mut has_room = has_room_for_unreachable_voter(&roster, &unreachable);
+        wanted.retain(|voter| {
+            let needs_room = unreachable.contains(&voter.id) && !roster.is_voter(&voter.id) && is_there(voter);
+            !needs_room || std::mem::take(&mut has_room)
+        });
         let gains = wanted.iter().any(|voter| roster.gains_vote(voter) && is_there(voter));
         let stays = |voter: &Voter| roster.is_voter(&voter.id) || is_there(voter);
         let voters: Vec<MemberId> = wanted.into_iter().filter(stays).map(|voter| voter.id).collect();
