@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - The file appears completely or not at all, and survives a power cut once `load_or_create` has returned.
-//! - Only its owner can read it.
+//! - Only the owner can read a new file. A file that everyone can read or write is refused; see `check_mode` for its group.
+//! - An existing file is never replaced.
 //! - `Debug` never shows the secret key.
 
 use std::{
@@ -58,15 +59,26 @@ impl Identity {
     /// not exist.
     ///
     /// # Errors
-    /// [`Error::DataDirectory`] if the file is damaged, can be read by others, or cannot be written.
+    /// As for [`load_or_create_file`](Self::load_or_create_file).
     pub fn load_or_create(directory: impl AsRef<Path>) -> Result<Self, Error> {
-        Identity::load_or_create_file(&directory.as_ref().join(FILE))
+        Identity::load_or_create_file(directory.as_ref().join(FILE))
     }
 
-    /// Loads the identity from this file. Creates the file and its directory if they do not exist.
-    pub(crate) fn load_or_create_file(path: &Path) -> Result<Self, Error> {
+    /// Loads the identity from this file, such as one that `netabase keys` has created. Creates the file and its directory if they
+    /// do not exist.
+    ///
+    /// On Unix, only the owner may have access to the file. Its group may, too, in the two forms that Kubernetes and systemd
+    /// produce: the file has the mode 440, or its directory has the same group and the setgid bit.
+    ///
+    /// # Errors
+    /// [`Error::DataDirectory`] if the file is damaged, can be read by others, or cannot be written.
+    pub fn load_or_create_file(path: impl AsRef<Path>) -> Result<Self, Error> {
+        let path = path.as_ref();
         match File::open(path) {
             Ok(file) => load(path, file),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && path.is_symlink() => {
+                Err(unusable(path, "is a link to a missing file: mount or restore that file".into()))
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let identity = Identity::generate();
                 identity.create(path).map_err(|error| {
@@ -130,10 +142,7 @@ impl Identity {
 
     fn create(&self, path: &Path) -> io::Result<()> {
         let encoded = self.keypair.to_protobuf_encoding().map_err(io::Error::other)?;
-        let directory = match path.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => parent,
-            _ => Path::new("."),
-        };
+        let directory = directory_of(path);
         fs::create_dir_all(directory)?;
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(TEMPORARY_SUFFIX);
@@ -173,15 +182,7 @@ fn load(path: &Path, file: File) -> Result<Identity, Error> {
         return Err(unusable(path, "is not a file: move it away".into()));
     }
     #[cfg(unix)]
-    {
-        let mode = std::os::unix::fs::PermissionsExt::mode(&metadata.permissions()) & 0o777;
-        if mode & 0o077 != 0 {
-            return Err(unusable(
-                path,
-                format!("can be read or written by others (mode {mode:03o}): if it was not copied, `chmod 600` it"),
-            ));
-        }
-    }
+    check_mode(path, &metadata)?;
     let mut encoded = Vec::new();
     file.take(FILE_BYTES_MAX + 1)
         .read_to_end(&mut encoded)
@@ -197,6 +198,35 @@ fn load(path: &Path, file: File) -> Result<Identity, Error> {
             ),
         )),
     }
+}
+
+/// Refuses a key that other users can read or write. The group of a file may contain all users, so it gets access only in the
+/// forms that a default umask does not produce.
+#[cfg(unix)]
+fn check_mode(path: &Path, file: &fs::Metadata) -> Result<(), Error> {
+    use std::os::unix::fs::MetadataExt;
+    const SETGID: u32 = 0o2000;
+
+    let mode = file.mode() & 0o777;
+    let is_private = mode & 0o077 == 0;
+    // A secret of Kubernetes with `fsGroup`, or a credential of systemd.
+    let is_secret = mode == 0o440;
+    // At each mount of a volume, `fsGroup` adds 660 to its files, and the setgid bit to its directories.
+    let is_of_group = |directory: fs::Metadata| directory.mode() & SETGID != 0 && directory.gid() == file.gid();
+    if is_private || is_secret || (mode & 0o007 == 0 && directory_of(path).metadata().is_ok_and(is_of_group)) {
+        return Ok(());
+    }
+    Err(unusable(
+        path,
+        format!(
+            "can be read or written by others (mode {mode:03o}): if it was not copied, `chmod 600` it, or set \
+             `defaultMode: 0400` for a secret of Kubernetes"
+        ),
+    ))
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 #[cfg(unix)]

@@ -15,6 +15,7 @@ mod eventual;
 mod handover;
 mod identity;
 mod joining;
+mod key_files;
 mod key_types;
 mod linearizable;
 mod locks;

@@ -92,7 +92,7 @@ impl DhtOptions {
         }
         listen::check(&listen)?;
         let identity = match data_dir {
-            Some(data_dir) => Identity::load_or_create_file(&data_dir.join(KEY_FILE))?,
+            Some(data_dir) => Identity::load_or_create_file(data_dir.join(KEY_FILE))?,
             None => Identity::generate(),
         };
         Ok(DhtConfig {
