@@ -171,6 +171,8 @@ pub(crate) struct ClientCopy {
     /// `None` after shutdown.
     exchanged: RwLock<Option<ExchangedRecords>>,
     threads: Mutex<Option<EventualThreads>>,
+    /// Held while the members are stored, so that a shutdown does not discard them.
+    remembering: tokio::sync::Mutex<()>,
     #[cfg(feature = "native")]
     disk_full_policy: Arc<crate::storage::DiskFullPolicy>,
 }
@@ -207,6 +209,7 @@ impl ClientCopy {
             hub: Arc::clone(exchanged.records.hub()),
             exchanged: RwLock::new(Some(exchanged)),
             threads: Mutex::new(Some(threads)),
+            remembering: tokio::sync::Mutex::default(),
             #[cfg(feature = "native")]
             disk_full_policy: files.disk.disk_full_policy(),
         })
@@ -218,6 +221,7 @@ impl ClientCopy {
 
     /// Stores the current members for the next start.
     pub(super) async fn remember(&self, cluster: &KnownCluster) {
+        let _remembering = self.remembering.lock().await;
         let stored = async {
             for (name, row) in cluster.to_rows()? {
                 self.exchanged()?.records.put_meta(name, row).await?;
@@ -231,6 +235,7 @@ impl ClientCopy {
 
     /// Ends the exchange, and resolves when the files are closed.
     pub(super) async fn close(&self) {
+        drop(self.remembering.lock().await);
         drop(self.exchanged.write().unwrap_or_else(PoisonError::into_inner).take());
         let threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(threads) = threads {
