@@ -33,9 +33,19 @@ pub(crate) struct Arguments {
 #[derive(Args)]
 #[command(next_help_heading = "Options of all commands")]
 pub(crate) struct Options {
-    /// A shared invite of the cluster, or a file that contains one
+    /// A shared invite of the cluster, or a file that contains one. The members are then remembered in FILE.members
     #[arg(long, global = true, env = "NETABASE_INVITE", hide_env_values = true)]
     pub(crate) invite: Option<String>,
+    /// Also try this member, if those in the invite are down: /dns4/HOST/tcp/PORT/p2p/ID. Separate several by commas
+    #[arg(
+        long = "peer",
+        global = true,
+        env = "NETABASE_PEERS",
+        hide_env_values = true,
+        value_name = "ADDRESS",
+        value_delimiter = ','
+    )]
+    pub(crate) peers: Vec<String>,
     /// Read the directory of a stopped node instead of a cluster
     #[arg(long, global = true)]
     pub(crate) dir: Option<PathBuf>,
@@ -67,6 +77,14 @@ pub(crate) enum Command {
         backup: PathBuf,
         /// A directory that is empty or does not exist
         new_dir: PathBuf,
+    },
+    /// Create a key for each founder of a new cluster, and print the list of founders
+    Keys {
+        /// The directory for the files NAME.key. Existing keys are used, and never overwritten
+        key_dir: PathBuf,
+        /// Each node, with the address at which the others reach it: node-0=/dns4/node-0.example/tcp/4001
+        #[arg(required = true, value_name = "NAME=ADDRESS")]
+        founders: Vec<String>,
     },
     /// Print the completion script for a shell
     Completions { shell: clap_complete::Shell },

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use crate::arguments::{Options, Serve};
 use crate::failure::{Failure, Result};
 use crate::output::{print_json, print_text, progress, table};
-use crate::{Session, read_invite};
+use crate::{Session, cluster_invite};
 
 /// The doctor and the console show this many characters of an id.
 const SHORT_ID_CHARS: usize = 6;
@@ -135,7 +135,7 @@ impl Session<'_> {
 }
 
 pub(crate) async fn doctor(options: &Options) -> Result {
-    let invite = options.invite.as_deref().map(read_invite).transpose()?;
+    let invite = options.invite.as_deref().map(|invite| cluster_invite(invite, options)).transpose()?;
     let progress = progress("examining");
     let findings = tools::diagnose(invite.as_ref(), options.dir.as_deref(), options.timeout).await?;
     drop(progress);

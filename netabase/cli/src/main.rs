@@ -50,7 +50,7 @@ async fn run(command: Command, options: &Options) -> Result {
         Command::Inspect(command) => {
             let inspector = match (&options.dir, &options.invite) {
                 (Some(dir), _) => Inspector::open(dir).await?,
-                (None, Some(invite)) => Inspector::connect(&read_invite(invite)?, options.timeout).await?,
+                (None, Some(invite)) => Inspector::connect(&cluster_invite(invite, options)?, options.timeout).await?,
                 (None, None) => return Err(no_source()),
             };
             // An interrupt must not leave a partial backup or the copy of a store behind. Both are removed when they are dropped.
@@ -71,6 +71,16 @@ async fn run(command: Command, options: &Options) -> Result {
             drop(progress);
             let dir = new_dir.display().to_string();
             options.print(&json!({"dir": dir}), || format!("Restored. Start your program with `data_dir({dir:?})`."))
+        }
+        Command::Keys { key_dir, founders } => {
+            let usage = || {
+                Failure::Usage(
+                    "write each founder as NAME=ADDRESS, such as node-0=/dns4/node-0.example/tcp/4001".into(),
+                )
+            };
+            let founders: Option<Vec<_>> = founders.iter().map(|founder| founder.split_once('=')).collect();
+            let founders = tools::create_founders(key_dir, &founders.ok_or_else(usage)?)?;
+            options.print(&json!({"founders": founders}), || founders.join(","))
         }
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -126,6 +136,16 @@ fn read_invite(argument: &str) -> Result<Invite> {
     Ok(text
         .map_err(Failure::io("the invite does not begin with `netabase-invite-`, and is no readable file"))?
         .parse()?)
+}
+
+/// Returns the invite with which to connect. If it is in a file, the members are remembered next to that.
+fn cluster_invite(argument: &str, options: &Options) -> Result<Invite> {
+    let invite = read_invite(argument)?.with_peers(options.peers.iter().filter(|peer| !peer.is_empty()))?;
+    // A pipe, such as `/dev/stdin`, has no directory.
+    let Some(file) = std::fs::canonicalize(argument).ok().filter(|path| path.is_file()) else { return Ok(invite) };
+    let mut members_file = file.into_os_string();
+    members_file.push(".members");
+    Ok(invite.with_members_file(members_file))
 }
 
 fn no_source() -> Failure {

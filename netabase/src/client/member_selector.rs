@@ -19,7 +19,7 @@ use super::ask::{RequestFailure, repeated_error};
 use super::copy::KnownCluster;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::client_server::message::{ServerError, Welcome};
-use crate::cluster::{ErrorFactory, Event};
+use crate::cluster::{ErrorFactory, Event, MembersFile};
 use crate::entropy;
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
@@ -46,6 +46,7 @@ pub(super) struct MemberSelector {
     stays: u64,
     /// The members and their addresses, as last received.
     known_members: Vec<(PeerId, Vec<Multiaddr>)>,
+    members_file: Option<MembersFile>,
     leader: Option<PeerId>,
     /// The permanent refusals since a member has last accepted this client.
     refusals: Option<Refusals>,
@@ -58,14 +59,27 @@ struct Refusals {
 }
 
 impl MemberSelector {
-    pub(super) fn new(shared: Arc<Shared>, events: mpsc::Receiver<NetworkEvent>) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        events: mpsc::Receiver<NetworkEvent>,
+        members_file: Option<MembersFile>,
+    ) -> Self {
         let mut members: Vec<PeerId> = shared.target.members.iter().map(|(peer, _)| *peer).collect();
         if !members.is_empty() {
             // Start at a random member, so that clients spread over all of them.
             let first = u64::from_be_bytes(entropy::bytes()) % members.len() as u64;
             members.rotate_left(usize::try_from(first).unwrap_or(0));
         }
-        MemberSelector { shared, events, members, stays: 0, known_members: Vec::new(), leader: None, refusals: None }
+        MemberSelector {
+            shared,
+            events,
+            members,
+            stays: 0,
+            known_members: Vec::new(),
+            members_file,
+            leader: None,
+            refusals: None,
+        }
     }
 
     /// Runs until it is dropped, the client is removed from the cluster, or the network has ended.
@@ -219,7 +233,11 @@ impl MemberSelector {
         }
         if !welcome.members.is_empty() && welcome.members != self.known_members {
             self.known_members.clone_from(&welcome.members);
-            let members = self.known_members.iter().map(|member| self.known(member)).collect();
+            let members: Vec<_> = self.known_members.iter().map(|member| self.known(member)).collect();
+            // `connect` returns after this, so even a client that exits at once has stored them.
+            if let Some(file) = &self.members_file {
+                file.store(&members);
+            }
             self.shared.network.set_allowed_peers(members, &RestrictedPeers::default());
             if let Some(copy) = self.shared.copy.get() {
                 let (copy, cluster) = (Arc::clone(copy), KnownCluster::of(self.shared.target.cluster, welcome));

@@ -52,22 +52,14 @@ use crate::network::ClusterId;
 pub(crate) struct ClientTarget {
     pub(crate) cluster: ClusterId,
     pub(crate) members: Vec<(PeerId, Vec<Multiaddr>)>,
+    /// The addresses that the program has added. They stay in use when the members report others, since they may be tunnels.
+    pub(crate) peers: Vec<(PeerId, Multiaddr)>,
 }
 
 impl ClientTarget {
     /// Combines the addresses that a member has told this client with those in the invite.
     pub(crate) fn of(cluster: ClusterId, told: &[(PeerId, Vec<Multiaddr>)], invite: &Invite) -> Self {
-        let mut members = invite.members().to_vec();
-        for (peer, told) in told {
-            match members.iter_mut().find(|(known, _)| known == peer) {
-                Some((_, known)) => {
-                    let new: Vec<Multiaddr> = told.iter().filter(|address| !known.contains(address)).cloned().collect();
-                    known.extend(new);
-                }
-                None => members.push((*peer, told.clone())),
-            }
-        }
-        ClientTarget { cluster, members }
+        ClientTarget { cluster, members: invite.members_with(told), peers: invite.peers().to_vec() }
     }
 }
 

@@ -15,7 +15,7 @@ use super::member_selector::MemberSelector;
 use super::read::MemberReader;
 use super::shared::Shared;
 use crate::client_server;
-use crate::cluster::NetworkSource;
+use crate::cluster::{Invite, MembersFile, NetworkSource};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
@@ -37,6 +37,8 @@ pub(crate) struct ClientParts {
     pub(crate) token: String,
     /// The storage of the client's copy, if it keeps one.
     pub(crate) files: Option<CopyFiles>,
+    /// Stores the members for the next start.
+    pub(crate) members_file: Option<MembersFile>,
 }
 
 /// A running client.
@@ -53,7 +55,10 @@ impl Client {
         let (deadline, files) = (Instant::now() + parts.request_timeout, parts.files.take());
         let (ready, started) = oneshot::channel();
         let (stop, stopped) = oneshot::channel();
-        let thread = tasks::spawn_thread("netabase-client", move || run(parts, ready, stopped))?;
+        // A copy that needs no member opens first. Otherwise it could miss the list of members, which it stores.
+        let (opening, opened) = oneshot::channel();
+        let _opening = files.as_ref().and_then(CopyFiles::known_cluster).is_some().then_some(opening);
+        let thread = tasks::spawn_thread("netabase-client", move || run(parts, ready, opened, stopped))?;
         let shared = started.await.map_err(|_| Error::ShutDown)??;
         // From here on, dropping `client` stops the thread.
         let (stop, thread) = (Mutex::new(Some(stop)), Mutex::new(Some(thread)));
@@ -122,8 +127,9 @@ impl Client {
         Error::Network {
             reason: format!(
                 "no member of the cluster could be reached, at {}: check that one is running and reachable from here, \
-                 and that the invite was not revoked",
-                members.join(", ")
+                 and that the invite was not revoked. If these members are down or have moved, {}",
+                members.join(", "),
+                Invite::ADD_PEERS
             ),
         }
     }
@@ -147,10 +153,16 @@ const OTHERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often to check why no member has accepted the client yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-async fn run(parts: ClientParts, ready: oneshot::Sender<Result<Arc<Shared>>>, stopped: oneshot::Receiver<()>) {
-    let ClientParts { catalog, identity, target, network_source, request_timeout, token, .. } = parts;
+/// Selects a member when the sender of `opened` is dropped.
+async fn run(
+    parts: ClientParts,
+    ready: oneshot::Sender<Result<Arc<Shared>>>,
+    opened: oneshot::Receiver<()>,
+    stopped: oneshot::Receiver<()>,
+) {
+    let ClientParts { catalog, identity, target, network_source, request_timeout, token, members_file, .. } = parts;
     let (network, events) = match open(&identity, &target, network_source).await {
-        Ok(opened) => opened,
+        Ok(started) => started,
         Err(error) => {
             let _ = ready.send(Err(error));
             return;
@@ -165,10 +177,10 @@ async fn run(parts: ClientParts, ready: oneshot::Sender<Result<Arc<Shared>>>, st
         let reader = MemberReader { shared: Arc::clone(&shared), linearizable };
         tasks::spawn_local(get_sender::run(reader, queue));
     }
-    let member_selector = MemberSelector::new(Arc::clone(&shared), events);
+    let member_selector = MemberSelector::new(Arc::clone(&shared), events, members_file);
     let _ = ready.send(Ok(Arc::clone(&shared)));
     tokio::select! {
-        () = member_selector.run() => {}
+        () = async { let _ = opened.await; member_selector.run().await } => {}
         // This also resolves when the last handle is dropped.
         _ = stopped => {}
     }
@@ -197,6 +209,9 @@ async fn open(
                 sockets,
             };
             let (network, events, driver) = network::start(config).await?;
+            for (peer, address) in &target.peers {
+                network.add_address(*peer, address.clone());
+            }
             tasks::spawn_local(driver);
             Ok((network, events))
         }

@@ -11,7 +11,10 @@
 //! - The expiry is checked where an invite is presented and where it is accepted, never in `apply`, which uses no
 //!   clock.
 
+mod members_file;
+
 use std::fmt;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -20,6 +23,7 @@ use libp2p::identity::{PublicKey, ed25519};
 use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+pub(crate) use self::members_file::MembersFile;
 use super::role::Role;
 use crate::clock;
 use crate::command::InviteHash;
@@ -67,6 +71,10 @@ pub struct Invite {
     body: Body,
     /// The whole token, as it was signed and sent.
     bytes: Vec<u8>,
+    /// The addresses that the program has added, and those from `members_file`. The text contains neither.
+    peers: Vec<(PeerId, Multiaddr)>,
+    remembered: Vec<(PeerId, Multiaddr)>,
+    members_file: Option<PathBuf>,
 }
 
 /// The signed contents after the header.
@@ -99,11 +107,54 @@ impl Invite {
     pub fn expires_at(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_millis(self.body.expires_at_ms)
     }
+
+    /// Adds full addresses of members, for when those that the invite names are down or have moved. The text of the invite stays the
+    /// same, so it does not contain them.
+    ///
+    /// The node at an address must prove that it has the key of the peer id in it. It is then trusted as a member. So take the id
+    /// from a source that you trust as much as the invite.
+    ///
+    /// ```no_run
+    /// # let (text, id) = ("", "");
+    /// let invite = text.parse::<netabase::Invite>()?.with_peers([format!("/dns4/node-1.example/tcp/4001/p2p/{id}")])?;
+    /// # Ok::<(), netabase::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] if an address cannot be dialled, or does not end with a peer id.
+    #[cfg(feature = "native")]
+    pub fn with_peers<A: AsRef<str>>(mut self, addresses: impl IntoIterator<Item = A>) -> Result<Self> {
+        for address in addresses {
+            self.peers.push(crate::network::parse_peer_address("peers", address.as_ref())?);
+        }
+        Ok(self)
+    }
+
+    /// Lets a client or a tool store the current members in this file, and also try them at its next start. This is for shared
+    /// invites: nodes, and clients with `identity_file` or `data_dir`, remember the members without it.
+    ///
+    /// The client signs the file. It ignores and replaces one that is damaged or was changed.
+    #[cfg(feature = "native")]
+    #[must_use]
+    pub fn with_members_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.members_file = Some(path.into());
+        self
+    }
 }
 
 impl Invite {
     /// How long an invite is valid by default.
     pub(crate) const LASTS: Duration = Duration::from_secs(60 * 60);
+    /// The advice for when no member answers.
+    pub(crate) const ADD_PEERS: &str = if cfg!(feature = "native") {
+        "add the full address of a running member with `Invite::with_peers`, or with `--peer` on the command line"
+    } else {
+        "ask a running member for a new invite"
+    };
+
+    fn new(body: Body, bytes: Vec<u8>) -> Self {
+        Invite { body, bytes, peers: Vec::new(), remembered: Vec::new(), members_file: None }
+    }
 
     /// Creates an invite that is signed by `identity`. It names the first 16 of `members`, with up to 8 addresses each.
     pub(crate) fn issue(
@@ -141,7 +192,7 @@ impl Invite {
     /// Marks a new invite as shared.
     pub(crate) fn into_shared(self, identity: &Identity) -> Result<Self> {
         let body = &self.bytes[HEADER_BYTES..self.bytes.len() - SIGNATURE_BYTES];
-        Ok(Invite { bytes: sign(identity, VERSION | SHARED, body)?, body: self.body })
+        Ok(Invite { bytes: sign(identity, VERSION | SHARED, body)?, ..self })
     }
 
     /// Returns whether an invite with this expiry has expired by this machine's clock.
@@ -157,7 +208,7 @@ impl Invite {
     fn signed(identity: &Identity, body: Body) -> Result<Self> {
         let encoded = codec::encode(&body).map_err(|error| unsigned(&error))?;
         let bytes = sign(identity, VERSION, &encoded)?;
-        Ok(Invite { body, bytes })
+        Ok(Invite::new(body, bytes))
     }
 
     /// Returns the text of an invite with this encoded body.
@@ -187,9 +238,38 @@ impl Invite {
         self.body.expires_at_ms
     }
 
-    /// Returns the members to contact, with their addresses when the invite was created.
-    pub(crate) fn members(&self) -> &[(PeerId, Vec<Multiaddr>)] {
-        &self.body.members
+    /// Returns the members to contact, with their addresses when the invite was created, and the added and remembered ones.
+    pub(crate) fn members(&self) -> Vec<(PeerId, Vec<Multiaddr>)> {
+        self.members_with(&[])
+    }
+
+    /// Like `members`, but also with those in `told`.
+    pub(crate) fn members_with(&self, told: &[(PeerId, Vec<Multiaddr>)]) -> Vec<(PeerId, Vec<Multiaddr>)> {
+        let mut members = self.body.members.clone();
+        let further = self.peers.iter().chain(&self.remembered).map(|(peer, address)| (*peer, vec![address.clone()]));
+        for (peer, mut addresses) in further.chain(told.iter().cloned()) {
+            match members.iter_mut().find(|(known, _)| *known == peer) {
+                Some((_, known)) => {
+                    addresses.retain(|address| !known.contains(address));
+                    known.extend(addresses);
+                }
+                None => members.push((peer, addresses)),
+            }
+        }
+        members
+    }
+
+    /// Returns the addresses that the program has added.
+    pub(crate) fn peers(&self) -> &[(PeerId, Multiaddr)] {
+        &self.peers
+    }
+
+    /// Adds the members that the client with this identity has stored, and returns their file. `default` is its path unless the
+    /// program has set one.
+    pub(crate) fn load_members(&mut self, identity: &Identity, default: Option<PathBuf>) -> Option<MembersFile> {
+        let file = MembersFile::new(self.members_file.clone().or(default)?, identity.clone(), self.body.cluster);
+        self.remembered = file.load();
+        Some(file)
     }
 
     /// Fails if the invite has expired at `now`.
@@ -344,7 +424,7 @@ impl FromStr for Invite {
                 "it has too many members, too many addresses or too late an expiry: ask for another invite".into(),
             ));
         }
-        Ok(Invite { body, bytes })
+        Ok(Invite::new(body, bytes))
     }
 }
 
@@ -362,7 +442,7 @@ impl fmt::Debug for Invite {
             .field("cluster", &self.body.cluster)
             .field("role", &self.body.role)
             .field("expires_at", &self.expires_at())
-            .field("members", &self.body.members)
+            .field("members", &self.members())
             .finish_non_exhaustive()
     }
 }

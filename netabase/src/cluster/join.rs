@@ -94,7 +94,7 @@ pub(crate) async fn request_admission(
     let payload = codec::encode(&HeartbeatMessage::<()>::JoinRequest(Box::new(join_request)))
         .map_err(|error| Error::Network { reason: format!("the join request cannot be encoded: {error}") })?;
     let (payload, invite_holder) = (Bytes::from(payload), invite.invite_holder()?);
-    with_network(temporary_network, &invite_holder, invite.members().to_vec(), async |network, events| {
+    with_network(temporary_network, &invite_holder, invite.members(), async |network, events| {
         ask_members(&network, events, invite, payload).await
     })
     .await
@@ -144,9 +144,10 @@ async fn ask_members(
         invite.members().iter().flat_map(|(_, addresses)| addresses.iter().map(ToString::to_string)).collect();
     Err(Error::InvalidInvite {
         reason: format!(
-            "no member accepted it, at {}: either no member is running and reachable from here, or the invite was \
-             revoked; check both, then ask for a new invite",
-            members.join(", ")
+            "no member accepted it, at {}: if these members are down or have moved, {}. If one runs and is reachable from \
+             here, the invite was revoked: ask for a new one",
+            members.join(", "),
+            Invite::ADD_PEERS
         ),
     })
 }

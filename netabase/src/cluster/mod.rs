@@ -43,6 +43,7 @@ pub(crate) use self::{
     batch_delay::BatchDelay,
     genesis::{Admission, Founder, Genesis},
     id::{Epoch, Incarnation, Round, Voters},
+    invite::MembersFile,
     join::{RETRY_DELAY, join_request, request_admission, with_network},
     message::{HeartbeatMessage, Inquiry, InquiryAnswer, Recall},
     network_source::{NetworkSource, TemporaryNetwork, TemporaryNetworks},

@@ -1,5 +1,6 @@
 //! The options of `connect()`.
 
+use std::ffi::OsString;
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
@@ -51,7 +52,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// - [`Error::SchemaMismatch`] if the cluster has an incompatible schema.
 /// - [`Error::NoQuorum`] if members answer, but no majority can admit the client.
 /// - [`Error::NotAuthorized`] if the rules of the cluster refuse the token.
-/// - [`Error::Network`] if the network cannot be used.
+/// - [`Error::Network`] if the network cannot be used, or no member accepts a shared invite.
 /// - [`Error::Configuration`] if more than one key is given.
 /// - [`Error::DataDirectory`] if the key file or the data directory cannot be used.
 #[derive(Clone, Debug)]
@@ -77,7 +78,8 @@ impl<S: Schema> Netabase<S> {
     /// Local reads return the member's copy, which is never older than what this handle has already read. Only a node
     /// can change the list of members and write backups.
     ///
-    /// The invite must be for a [`Role::Client`], a [`Role::Reader`] or a [`Role::Admin`].
+    /// The invite must be for a [`Role::Client`], a [`Role::Reader`] or a [`Role::Admin`]. It names the members at the time of its
+    /// creation. If all of them are down, add the address of another one with `Invite::with_peers`.
     ///
     /// ```no_run
     /// # use netabase::prelude::*;
@@ -139,6 +141,8 @@ impl<S: Schema> Connect<S> {
     /// owner can read it.
     ///
     /// With the same key, the client can connect again with the invite that it has already used, also after that has expired.
+    /// It remembers the members in a file next to this one, such as `client.key.members`. So it can also connect when the members
+    /// that the invite names are down.
     #[cfg(feature = "native")]
     pub fn identity_file(mut self, path: impl AsRef<Path>) -> Self {
         self.identity_file = Some(path.as_ref().to_owned());
@@ -248,7 +252,10 @@ impl<S: Schema> Connect<S> {
         let sockets = self.discovery.sockets(identity.peer_id(), None)?;
         #[cfg(not(feature = "discovery"))]
         let sockets = Sockets::System;
-        let Connect { invite, request_timeout, token, .. } = self;
+        let next_to_key =
+            self.key_file().map(|path| OsString::from_iter([path.as_os_str(), ".members".as_ref()]).into());
+        let Connect { mut invite, request_timeout, token, .. } = self;
+        let members_file = invite.load_members(&identity, next_to_key);
         sockets.search_for(invite.cluster());
         let target = match files.as_ref().map(|files| files.target(&invite)).transpose()?.flatten() {
             Some(target) => target,
@@ -267,9 +274,9 @@ impl<S: Schema> Connect<S> {
             }
         };
         let network_source = NetworkSource::Sockets { listen: Vec::new(), sockets };
-        Client::connect(ClientParts { catalog, identity, target, network_source, request_timeout, token, files })
-            .await
-            .map(Netabase::of_client)
+        let parts =
+            ClientParts { catalog, identity, target, network_source, request_timeout, token, files, members_file };
+        Client::connect(parts).await.map(Netabase::of_client)
     }
 }
 

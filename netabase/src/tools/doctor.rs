@@ -56,9 +56,11 @@ async fn survey(invite: &Invite, timeout: Duration) -> Result<Result<Survey, Fin
     }
     let client = match connect(invite, Catalog::new(&[])?, timeout).await {
         Err(Error::Network { .. }) => {
+            let mut invite = invite.clone();
+            invite.load_members(&invite.invite_holder()?, None);
             let addresses = cluster::listed(invite.members().iter().flat_map(|(_, addresses)| addresses));
-            let problem = format!("No node accepts a connection at the addresses in the invite: {addresses}.");
-            let advice = "Check that a node runs there, and that no firewall blocks its port. If the nodes have moved or the invite was revoked, create a new invite.";
+            let problem = format!("No node accepts a connection at the known addresses: {addresses}.");
+            let advice = "Check that a node runs there, and that no firewall blocks its port. If these nodes are down or have moved, add the full address of a running one with `--peer`. If the invite was revoked, create a new one.";
             return Ok(Err(Finding::new(Fault::UnreachableAddress, None, problem, advice)));
         }
         client => client?,

@@ -28,6 +28,7 @@
 mod backup;
 mod doctor;
 mod finding;
+mod founders;
 mod overview;
 mod survey;
 mod verify;
@@ -44,6 +45,7 @@ pub use self::doctor::diagnose;
 #[cfg(feature = "console")]
 pub(crate) use self::finding::short_id;
 pub use self::finding::{Fault, Finding};
+pub use self::founders::create_founders;
 pub use self::overview::{MemberOverview, NodeState, Overview};
 use self::survey::{CONNECT_WAIT, Survey};
 pub use self::verify::Verification;
@@ -212,14 +214,17 @@ async fn connect(invite: &Invite, catalog: Catalog, request_timeout: Duration) -
         return Err(Error::InvalidInvite { reason: reason.into() });
     }
     invite.check_now()?;
+    let (identity, mut invite) = (invite.invite_holder()?, invite.clone());
+    let members_file = invite.load_members(&identity, None);
     Client::connect(ClientParts {
         catalog,
-        identity: invite.invite_holder()?,
-        target: ClientTarget::of(invite.cluster(), &[], invite),
+        identity,
+        target: ClientTarget::of(invite.cluster(), &[], &invite),
         network_source: NetworkSource::Sockets { listen: Vec::new(), sockets: Sockets::System },
         request_timeout,
         token: String::new(),
         files: None,
+        members_file,
     })
     .await
 }

@@ -1,6 +1,8 @@
 //! Runs the command line against real nodes, which have Rust types that it does not have.
 
+mod addresses;
 mod doctor;
+mod keys;
 mod manage;
 mod records;
 mod released;
@@ -130,6 +132,7 @@ impl Cli {
         command
             .args(arguments.split(' '))
             .env_remove("NETABASE_INVITE")
+            .env_remove("NETABASE_PEERS")
             .envs(self.invite.iter().map(|invite| ("NETABASE_INVITE", invite)));
         if let Some(dir) = &self.dir {
             command.arg("--dir").arg(dir);

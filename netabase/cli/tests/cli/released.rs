@@ -13,10 +13,11 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use self::failure::Failure;
 use super::*;
 
-const FLAGS_OF_ALL_COMMANDS: &str = "--invite --dir --json --stale --timeout --help NETABASE_INVITE";
+const FLAGS_OF_ALL_COMMANDS: &str =
+    "--invite --dir --json --stale --timeout --help --peer NETABASE_INVITE NETABASE_PEERS";
 
 /// Each command with its own flags and environment variables.
-const FLAGS: [(&str, &str); 21] = [
+const FLAGS: [(&str, &str); 22] = [
     ("status", ""),
     ("members", ""),
     ("get", ""),
@@ -38,10 +39,11 @@ const FLAGS: [(&str, &str); 21] = [
     ("doctor", ""),
     ("restore", ""),
     ("completions", ""),
+    ("keys", ""),
 ];
 
 /// Calls, in the order in which the test runs them, and the fields that they print with `--json`. See [`add_fields`].
-const OUTPUT: [(&str, &str); 21] = [
+const OUTPUT: [(&str, &str); 22] = [
     (
         "status",
         ".cluster:string .leader:string .round:number .findings:array .members[].peer_id:string \
@@ -81,6 +83,7 @@ const OUTPUT: [(&str, &str); 21] = [
     ("invite reader", ".invite:string .role:string .expires:string"),
     ("revoke $READER", ".revoked:boolean"),
     ("serve --listen 127.0.0.1:0", ".url:string"),
+    ("keys $ROOT/keys a=/dns4/a.example/tcp/4001", ".founders[]:string"),
 ];
 
 const EXPORT: &str = r#"{"type":"account","version":1,"record":{"id":5,"email":"5","city":"","balance":0}}

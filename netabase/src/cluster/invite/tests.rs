@@ -194,3 +194,19 @@ fn serde_uses_the_text() {
     let error = serde_json::from_str::<Invite>("\"netabase-invite-A\"").unwrap_err();
     assert!(error.to_string().contains("cut short"), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_invite_names_all_addresses_and_the_remedy() {
+    // The ports are reserved, but refuse connections.
+    let sockets = [(); 2].map(|()| tokio::net::TcpSocket::new_v4().unwrap());
+    let [named, added] = sockets.each_ref().map(|socket| {
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        format!("/ip4/127.0.0.1/tcp/{}", socket.local_addr().unwrap().port())
+    });
+    let members = [(PeerId::random(), vec![named.parse().unwrap()])];
+    let invite = Invite::issue_now(&INVITER, CLUSTER, Role::Client, members, Invite::LASTS).unwrap();
+    let extended = invite.clone().with_peers([format!("{added}/p2p/{}", PeerId::random())]).unwrap();
+    assert_eq!(extended.to_string(), invite.to_string());
+    let reason = reason(crate::Netabase::<crate::testing::fixture::Item>::connect(extended).await);
+    assert!([&named, &added, "with_peers"].iter().all(|part| reason.contains(part)), "{reason}");
+}

@@ -93,11 +93,16 @@ impl<S: Schema> Cluster<S> {
         let parts = ClientParts {
             catalog: self.catalog.clone(),
             identity,
-            target: ClientTarget { cluster: cluster.ok_or(Error::ShutDown)?, members: self.known(self.hosts.iter()) },
+            target: ClientTarget {
+                cluster: cluster.ok_or(Error::ShutDown)?,
+                members: self.known(self.hosts.iter()),
+                peers: Vec::new(),
+            },
             network_source,
             request_timeout: self.tuning.cluster.request_timeout,
             token: token.to_owned(),
             files,
+            members_file: None,
         };
         Ok(Netabase::of_client(Client::connect(parts).await?))
     }
