@@ -7,6 +7,8 @@
 //! curl localhost:3000/products
 //! ```
 
+mod stop_signal;
+
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -33,7 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let argument = |position, default: &str| std::env::args().nth(position).unwrap_or_else(|| default.into());
     let db = Netabase::<Product>::start().data_dir(argument(1, "netabase-data/web")).await?;
     let listener = tokio::net::TcpListener::bind(argument(2, "127.0.0.1:3000")).await?;
-    let stop_signal = stop_signal()?;
+    let stop_signal = stop_signal::listen()?;
     println!("listening on {}", listener.local_addr()?);
 
     let routes =
@@ -80,20 +82,6 @@ async fn feed(db: Db, headers: HeaderMap) -> Result<impl IntoResponse, Failure> 
         Err(error) => Ok(Event::default().event("reload").data(error.to_string())),
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
-}
-
-/// Returns a future that resolves at Ctrl-C, and on Unix also at SIGTERM.
-fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
-    #[cfg(unix)]
-    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut terminate = tokio::signal::windows::ctrl_close()?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = tokio::signal::ctrl_c() => {}
-        }
-    })
 }
 
 struct Failure(Error);
