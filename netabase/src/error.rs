@@ -51,9 +51,11 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum Error {
     /// No majority of the voters can be reached. Nothing was written.
+    ///
+    /// Members do not answer strangers. So a client also gets this if its invite was revoked while it was disconnected.
     #[error(
         "no majority of the voters answers, so the operation did not happen: check that most nodes run and can connect \
-         to each other, then retry"
+         to each other, then retry; on a client, also check that it can reach one, and that its invite was not revoked"
     )]
     NoQuorum,
 
