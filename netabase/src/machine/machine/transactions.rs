@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::tests::{apply, done, in_memory, open_session, reply};
 use super::*;
-use crate::command::{Digest, RangeRead, Read, RequestId};
+use crate::command::{Digest, RangeRead, Read, RequestId, Transaction, Write};
 use crate::machine::fixture::{self, Person, RECORDS, index, note_id, person_id, put_note, versions};
 use crate::machine::read_set::{Extent, ReadSet};
 use crate::schema::Plan;
