@@ -116,7 +116,8 @@ fn contains(network: &Ifv4Addr, ip: Ipv4Addr) -> bool {
     ip & network.netmask == network.ip & network.netmask
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::time::Duration;
 
