@@ -182,8 +182,7 @@ impl<S: Schema> Cluster<S> {
 
     /// Crashes a node. `unsynced` decides what happens to unsynced writes.
     pub async fn crash_leaving(&mut self, host: usize, unsynced: Unsynced) {
-        self.network.cut(self.peer_id(host));
-        self.hosts[host].disks.power_cut(unsynced);
+        self.cut_power(host, unsynced);
         if let Some(node) = self.hosts[host].node.take() {
             node.kill().await;
         }
@@ -192,14 +191,22 @@ impl<S: Schema> Cluster<S> {
     /// Cuts the power of all nodes at the same time.
     pub async fn crash_all(&mut self, unsynced: Unsynced) {
         for host in 0..self.len() {
-            self.network.cut(self.peer_id(host));
-            self.hosts[host].disks.power_cut(unsynced);
+            self.cut_power(host, unsynced);
         }
         for host in 0..self.len() {
             if let Some(node) = self.hosts[host].node.take() {
                 node.kill().await;
             }
         }
+    }
+
+    fn cut_power(&mut self, host: usize, unsynced: Unsynced) {
+        // The node runs until it is killed, and would report that its disk has failed.
+        if let Some(node) = &self.hosts[host].node {
+            node.event_bus.close();
+        }
+        self.network.cut(self.peer_id(host));
+        self.hosts[host].disks.power_cut(unsynced);
     }
 
     /// Shuts a node down, as [`Netabase::shutdown`] does: a leader first hands its leadership over.
