@@ -109,6 +109,25 @@ fn concurrent_edits_of_one_text_all_count() {
     assert!(["One three! four", "One three four!"].contains(&text.as_str()), "{text}");
 }
 
+/// Regression: `set` replaced single characters, so "200" and "150" in place of "100" gave "250".
+#[test]
+fn set_replaces_whole_words_but_not_for_a_keystroke() {
+    for (first, one, other, expected) in [
+        ("pay 100 now", "pay 200 now", "pay 150 now", "pay 200 150 now"),
+        ("on Monday", "on Sunday", "on Friday", "on SundayFriday"),
+        ("a cat", "a car", "a hat", "a carhat"),
+        ("a wrd here", "a word here", "a wrds here", "a words here"),
+        ("a worrd", "a word", "a worrd more", "a word more"),
+    ] {
+        let mut replicas = [Replica::default(), Replica::default()];
+        replicas[0].store(0, &first.into());
+        exchange(&mut replicas);
+        replicas[0].update(1, |text| text.set(one));
+        replicas[1].update(2, |text| text.set(other));
+        assert_eq!(exchange(&mut replicas), expected);
+    }
+}
+
 #[test]
 fn a_text_that_changed_since_it_was_read_keeps_both_changes() {
     let [mut replica, _] = both("buy milk, bread and eggs");
@@ -134,8 +153,9 @@ fn a_text_that_is_stored_again_is_not_inserted_twice() {
 #[test]
 fn edits_turn_one_text_into_the_other_and_are_small() {
     let replace = |range, text: &str| Edit { range, text: text.to_owned() };
-    assert_eq!(between("a cat sat", "a dog sat"), [replace(2..5, "dog")]);
-    assert_eq!(between("abcdef", "XabcdefY"), [replace(0..0, "X"), replace(6..6, "Y")]);
+    assert_eq!(between("a cat sat", "a dog sat"), [replace(2..6, "dog ")]);
+    assert_eq!(between("abcdef", "XabcdefY"), [replace(0..6, "XabcdefY")]);
+    assert_eq!(between("今日は晴れ", "今日も晴れ"), [replace(6..9, "も")]);
     assert_eq!(between("größer", "größter"), [replace(6..6, "t")]);
     for seed in 0..2_000 {
         let mut random = Random::new(seed);
@@ -168,7 +188,7 @@ fn many_edits_are_adapted_to_many_others() {
     replica.store(1, &Text::from("new ".repeat(WORDS)));
     let before = "old ".repeat(WORDS);
     let edits = (0..WORDS).map(|word| Edit { range: 4 * word..4 * word, text: "x".to_owned() }).collect();
-    let text = Text { text: String::new(), before: Some(before), edits };
+    let text = Text { text: "xold ".repeat(WORDS), before: Some(before), edits };
     replica.store(2, &text);
     assert_eq!(replica.text().matches('x').count(), WORDS);
 }
