@@ -8,8 +8,8 @@
 //!   a concurrent write to the plain fields can bring that generation back.
 //! - Each record is joined once per batch, however many contributions to it arrive: that takes time in proportion to all
 //!   contributions. Until then, its timestamp row has the plain fields as they were written.
-//! - An invalid contribution does not count, but is stored and passed on. The same holds for the last ones if all together
-//!   are too large.
+//! - An invalid contribution does not count, but is stored and passed on.
+//! - Every valid contribution counts, however large all of them are. Only the writes of this node have a limit for the record.
 
 use bytes::Bytes;
 
@@ -28,12 +28,12 @@ use crate::storage::{Change, Rows, View, WriteSet};
 /// The maximum size of a contribution, which must fit into a message.
 const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
 
-/// The maximum size of all contributions that count for a record. In memory, a `Text` can take many times as much.
-const COUNTED_BYTES_MAX: usize = 8 << 20;
+/// The size above which a write must not enlarge the merged fields of a record. Concurrent writes can exceed it together.
+const JOINED_BYTES_MAX: usize = 8 << 20;
 
 /// The maximum size of the merged fields in a value, with the changes to them.
 #[cfg(feature = "client")]
-pub(crate) const MERGED_BYTES_MAX: usize = COUNTED_BYTES_MAX + CONTRIBUTION_BYTES_MAX;
+pub(crate) const MERGED_BYTES_MAX: usize = JOINED_BYTES_MAX + CONTRIBUTION_BYTES_MAX;
 
 /// A stored record with merged fields.
 struct JoinedRecord {
@@ -70,20 +70,16 @@ impl Batch<'_> {
 
         let mut contributions = self.contributions(record, &key, generation)?;
         let writer = self.writer.0;
-        let mut counted = contributions.clone();
-        let own = with_valid(fields, &mut counted, |contributions| {
+        let own = with_valid(fields, &mut contributions, |contributions| {
             merge::contribute(fields, &value, contributions, (writer, self.next_sequence()))
         });
+        let before = stored_value(&self.draft, record, &key)?;
         let joined = own.and_then(|own| {
             check_size(own.as_ref())?;
-            let was_counted = counted.contains_key(&writer) == contributions.contains_key(&writer);
             contributions.extend(own.iter().map(|own| (writer, own.clone())));
             let value = join(fields, &plain, &mut contributions)?;
-            if own.is_some() && !(was_counted && contributions.contains_key(&writer)) {
-                return Err(format!(
-                    "the changes of all nodes to the merged fields take more than {COUNTED_BYTES_MAX} bytes: use several \
-                     records"
-                ));
+            if own.is_some() {
+                check_growth(before.as_ref(), &value)?;
             }
             Ok((own, value))
         });
@@ -184,18 +180,12 @@ pub(super) fn join(fields: NewMergedFields, plain: &[u8], contributions: &mut Co
     with_valid(fields, contributions, |contributions| merge::join(fields, plain, contributions))
 }
 
-/// Calls `merge` with the contributions that count: those that are valid, as long as all together are not too large. These
-/// are the same ones on every node. Removes the others.
+/// Calls `merge` with the valid contributions, which are the same ones on every node. Removes the others.
 fn with_valid<T>(
     fields: NewMergedFields,
     contributions: &mut Contributions,
     merge: impl Fn(&Contributions) -> Result<T, String>,
 ) -> Result<T, String> {
-    let mut bytes = 0;
-    contributions.retain(|_, changes| {
-        bytes += changes.len();
-        bytes <= COUNTED_BYTES_MAX
-    });
     merge(contributions).or_else(|_| {
         contributions.retain(|writer, changes| {
             let alone = Contributions::from([(*writer, changes.clone())]);
@@ -232,4 +222,17 @@ pub(super) fn check_size(contribution: Option<&Bytes>) -> Result<(), String> {
         )),
         _ => Ok(()),
     }
+}
+
+/// Fails if a write enlarges the merged fields of a stored value, and they are then too large.
+fn check_growth(before: Option<&Bytes>, after: &Bytes) -> Result<(), String> {
+    let merged_bytes = |value: &Bytes| value.len() - merge::plain(value).map_or(0, |plain| plain.len());
+    let bytes = merged_bytes(after);
+    if bytes > JOINED_BYTES_MAX && bytes > before.map_or(0, merged_bytes) {
+        return Err(format!(
+            "the merged fields would take {bytes} bytes, and {JOINED_BYTES_MAX} are allowed: remove a part of them, or use \
+             several records"
+        ));
+    }
+    Ok(())
 }

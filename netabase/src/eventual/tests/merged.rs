@@ -359,7 +359,7 @@ fn run(seed: u64) -> Result<()> {
 }
 
 #[test]
-fn all_nodes_leave_out_the_same_contributions_if_they_are_too_large() -> Result<()> {
+fn a_record_above_the_limit_keeps_all_changes_and_cannot_grow() -> Result<()> {
     let mut nodes = [0, 0, 0].map(Node::new);
     nodes[0].put(&new_post("large", 0))?;
     exchange(&mut nodes)?;
@@ -368,15 +368,14 @@ fn all_nodes_leave_out_the_same_contributions_if_they_are_too_large() -> Result<
     }
     exchange(&mut nodes)?;
     let posts = nodes.each_ref().map(|node| node.post().expect("it was not removed"));
-    assert!(
-        posts.iter().all(|post| post.tags.len() == 2 && *post == posts[0]),
-        "9 MiB are too much, and 6 MiB are not"
-    );
-    let more = Write::Put { record: record(), value: new_post("more", 1).__encode()?.into() };
-    let outcomes: Vec<_> =
-        nodes.iter_mut().map(|node| Ok(node.apply(|batch| batch.write(&more))?.0)).collect::<Result<_>>()?;
-    let refused = outcomes.iter().filter(|outcome| matches!(outcome, Err(Refusal::Undecodable { .. }))).count();
-    assert_eq!(refused, 1, "the node whose changes do not count learns it");
+    assert!(posts.iter().all(|post| post.tags.len() == 3 && *post == posts[0]), "each write has returned `Ok`");
+    let more = Post { tags: Set::from_iter(["more".to_owned()]), ..new_post("large", 0) };
+    let more = Write::Put { record: record(), value: more.__encode()?.into() };
+    let (outcome, rows) = nodes[0].apply(|batch| batch.write(&more))?;
+    assert!(matches!(outcome, Err(Refusal::Undecodable { .. })) && rows.is_empty(), "{outcome:?}");
+    nodes[0].update(|post| _ = post.tags.remove(&"a".repeat(3 << 20)))?;
+    nodes[0].write(&more)?;
+    assert_eq!(nodes[0].post().map(|post| post.tags.len()), Some(3));
     Ok(())
 }
 
@@ -401,5 +400,25 @@ fn a_record_is_joined_once_per_batch() -> Result<()> {
         panic!("no change is missing");
     };
     assert_eq!(changes.len(), 1, "each join changes the record: {changes:?}");
+    Ok(())
+}
+
+/// Regression: the contributions of earlier starts keep what a later one has removed. Above 8 MiB, some were ignored: the
+/// counter was too low, and removed elements were back.
+#[test]
+fn all_starts_count_however_much_they_have_removed() -> Result<()> {
+    let mut node = Node::new(0);
+    node.put(&new_post("first", 0))?;
+    let tag = |start: i64| start.to_string().repeat(1 << 20);
+    for start in 1..=7 {
+        node.restart();
+        node.update(|post| {
+            post.tags.remove(&tag(start - 1));
+            post.tags.insert(tag(start));
+            post.likes.add(1);
+        })?;
+        let post = node.post().expect("it was not removed");
+        assert!(post.likes.value() == start && post.tags.iter().eq([&tag(start)]), "start {start}");
+    }
     Ok(())
 }
