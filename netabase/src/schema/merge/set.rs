@@ -154,8 +154,9 @@ impl<T: Ord> SetContribution<T> {
     ///
     /// A node that receives the second kind before the first one shows the element until it has both.
     fn tidy(&mut self, writer: u64, others: &BTreeMap<u64, SetContribution<T>>) {
+        let removers: Vec<_> = others.values().filter(|other| other.removed.contains_key(&writer)).collect();
         let is_removed =
-            |element: &T, sequence| others.values().any(|other| other.has_removed(writer, element, sequence));
+            |element: &T, sequence| removers.iter().any(|other| other.has_removed(writer, element, sequence));
         self.inserted.retain(|element, sequence| !is_removed(element, *sequence));
         self.removed.retain(|other, removed| {
             let inserted = others.get(other).map(|other| &other.inserted);
@@ -195,10 +196,16 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
     }
 
     fn __join(contributions: &BTreeMap<u64, SetContribution<T>>) -> Self {
+        // Each start of a node is a writer. Comparing each one with all others would take the square of their number.
+        let mut removers = BTreeMap::<u64, Vec<&SetContribution<T>>>::new();
+        for contribution in contributions.values() {
+            contribution.removed.keys().for_each(|writer| removers.entry(*writer).or_default().push(contribution));
+        }
         let mut elements = BTreeSet::new();
         for (writer, contribution) in contributions {
+            let removers = removers.get(writer).map_or(&[][..], Vec::as_slice);
             for (element, sequence) in &contribution.inserted {
-                if !contributions.values().any(|other| other.has_removed(*writer, element, *sequence)) {
+                if !removers.iter().any(|other| other.has_removed(*writer, element, *sequence)) {
                     elements.insert(element.clone());
                 }
             }

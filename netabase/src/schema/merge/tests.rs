@@ -283,3 +283,20 @@ fn a_merged_field_has_another_fingerprint_than_a_plain_one() -> Result<()> {
     assert_ne!(Catalog::of::<Likes>()?.fingerprint(), Catalog::of::<plain::Likes>()?.fingerprint());
     Ok(())
 }
+
+/// Regression: the join compared each writer with all others, which takes minutes here.
+#[test]
+fn a_set_with_many_writers_is_joined() {
+    const WRITERS: u64 = 50_000;
+    let mut contributions = std::collections::BTreeMap::new();
+    for writer in 1..=WRITERS {
+        let mut last: std::collections::BTreeMap<_, _> =
+            contributions.remove_entry(&(writer - 1)).into_iter().collect();
+        let mut set = Set::<u64>::__join(&last);
+        set.remove(&(writer - 1));
+        set.insert(writer);
+        set.__contribute(&mut last, writer, 1);
+        contributions.extend(last);
+    }
+    assert!(Set::__join(&contributions).iter().eq([&WRITERS]));
+}
