@@ -29,10 +29,12 @@ use super::committer::{EventualRecords, PushResult};
 use super::local_copy::{RefusedRow, load_vector, load_vector_and_rest, page, start_session};
 use super::message::{Answer, Message, Request, SessionStart, Then, WritePosition};
 use super::peers::Peers;
+use super::pushed::Pushed;
 use super::row::{Row, Vector, WriterId};
 use super::schemas::Pushers;
 use crate::entropy;
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply, RequestError};
 use crate::schema::codec;
 use crate::storage::View;
@@ -161,10 +163,14 @@ pub(super) enum FetchError {
 impl ExchangeParts {
     /// Pushes new writes of this node to all peers. If a push is lost, the peer fetches the rows later.
     async fn push(&self, mut own_rows: mpsc::Receiver<Vec<Row>>) {
+        let mut pushed = Pushed::default();
         while let Some(rows) = own_rows.recv().await {
             for rows in messages(rows) {
+                let short = pushed.shorten(&rows).and_then(|request| self.encode(request).ok());
                 let Ok(payload) = self.encode(Request::Push { rows }) else { continue };
                 for peer in self.peers.receivers(&self.network) {
+                    let short = short.as_ref().filter(|_| self.network.level_with(peer) >= Some(Level::SECOND));
+                    let payload = short.unwrap_or(&payload);
                     drop(self.network.request(peer, Channel::Records, payload.clone(), REQUEST_TIMEOUT));
                 }
             }
@@ -180,6 +186,7 @@ impl ExchangeParts {
     ) {
         let mut sessions: HashMap<PeerId, Session> = HashMap::new();
         let mut pushes = FuturesUnordered::new();
+        let mut pushed = Pushed::default();
         let mut interval = time::interval(SESSION_TIMEOUT);
         loop {
             let request = tokio::select! {
@@ -206,7 +213,12 @@ impl ExchangeParts {
                 continue;
             };
             self.peers.note_request(from);
+            let request = pushed.restore(request, &self.records.view());
             match request {
+                Request::PushPatches { .. } => {
+                    let _ = behind.try_send(from);
+                    send(reply, &Answer::Received);
+                }
                 Request::Push { rows } if !self.pushers.admit(from, reply.level(), &rows) => {
                     let _ = behind.try_send(from);
                     send(reply, &Answer::Received);

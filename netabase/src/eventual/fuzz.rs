@@ -276,7 +276,7 @@ impl CheckedCopy {
             Request::Push { rows } if is_modelled(&rows) => self.push(&rows),
             Request::Fetch { above, dropped, .. } => drop(self.start_session(above, &dropped)),
             Request::Continue { from, .. } => drop(self.pages(&self.above, from)),
-            Request::Push { .. } | Request::Compare { .. } | Request::Schema => {}
+            Request::Push { .. } | Request::PushPatches { .. } | Request::Compare { .. } | Request::Schema => {}
             Request::Audit(request) => self.audit(&request),
         }
     }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::patch::Patch;
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
 use crate::network::ClusterId;
 use crate::schema::Summary;
@@ -29,6 +30,9 @@ pub(super) enum Request {
     Audit(AuditRequest),
     /// Asks for the record types of the receiver (`schemas.rs`). From protocol level 2 on.
     Schema,
+    /// Like `Push`. A contribution with a patch has no changes: the patch makes them from those of the previous contribution
+    /// (`pushed.rs`). From protocol level 2 on.
+    PushPatches { rows: Vec<(Row, Option<Patch>)> },
 }
 
 /// The number of a write: its writer and its sequence.

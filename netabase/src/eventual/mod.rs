@@ -33,7 +33,9 @@ pub(crate) mod fuzz;
 mod layout;
 mod local_copy;
 mod message;
+mod patch;
 mod peers;
+mod pushed;
 mod row;
 mod schemas;
 #[cfg(test)]

@@ -4,6 +4,7 @@ mod audit;
 mod backup;
 mod committer;
 mod merged;
+mod pushed;
 mod removals;
 mod requests;
 mod versions;

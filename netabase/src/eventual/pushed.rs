@@ -1,0 +1,104 @@
+//! Lets a push carry the difference between a contribution and the previous one of its writer. Otherwise each keystroke would
+//! send everything that its writer has typed.
+//!
+//! Invariants:
+//! - Only the message is shorter. The receiver restores the rows before it stores anything.
+//! - A receiver that lacks a previous contribution drops the push, and fetches.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::layout;
+use super::message::Request;
+use super::patch::Patch;
+use super::row::{Content, Row};
+use crate::storage::Rows;
+
+/// The maximum size of the contributions that are kept. Above it, all are dropped.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+/// A smaller contribution is sent whole.
+const PATCHED_BYTES_MIN: usize = 64;
+/// The maximum size of the restored contributions of a push: a full message, and then the largest contribution.
+const RESTORED_BYTES_MAX: usize = 5 << 20;
+
+/// The last contributions that were sent, or the last ones that were received, by the keys of their rows. A receiver needs them
+/// because the previous push may not be stored yet.
+#[derive(Debug, Default)]
+pub(super) struct Pushed {
+    contributions: BTreeMap<Bytes, Bytes>,
+    bytes: usize,
+}
+
+impl Pushed {
+    /// Returns the push of these rows with patches. `None` if no patch makes it shorter.
+    pub(super) fn shorten(&mut self, rows: &[Row]) -> Option<Request> {
+        let shorten = |row: &Row| {
+            let (previous, mut row) = (self.keep(row), row.clone());
+            let (Some(previous), Content::Contribution(contribution)) = (previous, &mut row.content) else {
+                return (row, None);
+            };
+            let patch = Patch::between(&previous, &contribution.changes);
+            if patch.bytes() >= contribution.changes.len() {
+                return (row, None);
+            }
+            contribution.changes = Bytes::new();
+            (row, Some(patch))
+        };
+        let rows: Vec<_> = rows.iter().map(shorten).collect();
+        rows.iter().any(|(_, patch)| patch.is_some()).then_some(Request::PushPatches { rows })
+    }
+
+    /// Turns a push with patches into one with whole rows. Returns it unchanged if that fails, and so every other request.
+    pub(super) fn restore(&mut self, request: Request, stored: &dyn Rows) -> Request {
+        match &request {
+            Request::Push { rows } => rows.iter().for_each(|row| drop(self.keep(row))),
+            Request::PushPatches { rows } => {
+                return self.restore_rows(rows, stored).map_or(request, |rows| Request::Push { rows });
+            }
+            _ => {}
+        }
+        request
+    }
+
+    fn restore_rows(&mut self, rows: &[(Row, Option<Patch>)], stored: &dyn Rows) -> Option<Vec<Row>> {
+        let (mut restored, mut bytes_left) = (Vec::new(), RESTORED_BYTES_MAX);
+        for (row, patch) in rows {
+            let (row_key, mut row) = (row_key(row), row.clone());
+            if let Some(patch) = patch {
+                let Content::Contribution(contribution) = &mut row.content else { return None };
+                let kept = self.contributions.get(&row_key).and_then(|kept| patch.apply(kept, bytes_left));
+                // After a read error, the fetch fails and reports it.
+                contribution.changes = kept.or_else(|| {
+                    let (_, _, previous) = layout::split_contribution_row(&row_key, &stored.get(&row_key).ok()??)?;
+                    patch.apply(&previous.changes, bytes_left)
+                })?;
+                bytes_left -= contribution.changes.len();
+            }
+            self.keep(&row);
+            restored.push(row);
+        }
+        Some(restored)
+    }
+
+    /// Keeps the contribution in a row, and returns the previous one.
+    fn keep(&mut self, row: &Row) -> Option<Bytes> {
+        let Content::Contribution(contribution) = &row.content else { return None };
+        let row_key = row_key(row);
+        let previous = self.contributions.remove(&row_key);
+        self.bytes -= previous.as_ref().map_or(0, |previous| row_key.len() + previous.len());
+        if contribution.changes.len() >= PATCHED_BYTES_MIN {
+            let bytes = row_key.len() + contribution.changes.len();
+            if self.bytes + bytes > KEPT_BYTES_MAX {
+                *self = Pushed::default();
+            }
+            self.bytes += bytes;
+            self.contributions.insert(row_key, contribution.changes.clone());
+        }
+        previous
+    }
+}
+
+fn row_key(row: &Row) -> Bytes {
+    layout::contribution_key(row.record, &row.key, row.timestamp.writer)
+}
