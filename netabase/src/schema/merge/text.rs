@@ -110,13 +110,13 @@ impl Text {
 
     /// Replaces the text. Only the difference to the old one is stored, so concurrent changes to other parts remain.
     ///
-    /// A changed word is replaced as a whole, with the space after it. A word in which characters were only inserted or only
-    /// removed, at one place, keeps its other characters. So an editor can call this after each keystroke.
+    /// A changed word is replaced as a whole. A word in which characters were only inserted or only removed, at one place,
+    /// keeps its other characters. So an editor can call this after each keystroke.
     ///
     /// Call this on the text with which an editor started. In a text that was read later, it would remove what others have
     /// inserted since then.
     pub fn set(&mut self, text: &str) {
-        for Edit { range, text } in edit::between(&self.text, text).into_iter().rev() {
+        for Edit { range, text } in edit::of_words(&self.text, text).into_iter().rev() {
             self.replace(range, &text);
         }
     }
@@ -149,11 +149,7 @@ impl Merge for Text {
     fn __contribute(&self, contributions: &mut BTreeMap<u64, TextContribution>, writer: u64, sequence: u64) {
         let Some(before) = self.before.as_ref().filter(|_| self.__is_changed()) else { return };
         contribution::contribute(contributions, (writer, sequence), |stored| {
-            if before == stored {
-                return self.edits.clone();
-            }
-            // Both lists come from the same comparison, so that a change which is stored again appears in both.
-            edit::rebase(&edit::between(before, &self.text), &edit::between(before, stored))
+            edit::for_stored(before, &self.edits, stored)
         });
     }
 

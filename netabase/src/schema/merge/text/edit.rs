@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::difference;
 
+/// Larger parts that were replaced are not compared by characters.
+const REFINED_BYTES_MAX: usize = 1_000;
+
 /// Replaces a range of bytes.
 ///
 /// The edits of a text are in ascending order and do not touch each other. All ranges are those of the old text.
@@ -65,22 +68,18 @@ pub(super) fn add(edits: &mut Vec<Edit>, range: Range<usize>, text: &str) {
     edits.splice(first..next, (!is_empty).then_some(joined));
 }
 
-/// Returns the edits that turn one text into the other.
-///
-/// It replaces whole words. A comparison by characters would find single letters in common, and concurrent changes would mix
-/// two words.
-pub(super) fn between(old: &str, new: &str) -> Vec<Edit> {
-    if old == new {
-        return Vec::new();
-    }
-    let (old_words, new_words) = (words(old), words(new));
-    let (old_at, new_at) = (positions(&old_words), positions(&new_words));
-    let edit = |(removed, inserted): difference::Replaced| {
-        let range = old_at[removed.start]..old_at[removed.end];
-        let text = &new[new_at[inserted.start]..new_at[inserted.end]];
-        typed(range.start, &old[range.clone()], text).unwrap_or_else(|| Edit { range, text: text.to_owned() })
+/// Returns edits of whole words that turn one text into the other. Otherwise concurrent changes would mix two words.
+pub(super) fn of_words(old: &str, new: &str) -> Vec<Edit> {
+    let edit = |(removed, inserted): (Range<usize>, Range<usize>)| {
+        let (at, old, new) = (removed.start, &old[removed], &new[inserted]);
+        typed(at, old, new).unwrap_or_else(|| {
+            // The space stays, or a concurrent keystroke at the end of this word would move to the next one.
+            let space = &old[old.trim_end().len()..];
+            let (old, new) = new.strip_suffix(space).map_or((old, new), |new| (old.trim_end(), new));
+            Edit { range: at..at + old.len(), text: new.to_owned() }
+        })
     };
-    difference::between(&old_words, &new_words).into_iter().map(edit).collect()
+    differences(&words(old), &words(new)).into_iter().map(edit).collect()
 }
 
 /// Returns the single insertion or removal that turns the words at this position into the new ones, if there is one. If a
@@ -91,6 +90,58 @@ fn typed(at: usize, old: &str, new: &str) -> Option<Edit> {
     let (at, old, new) = (at + common_bytes, &old[common_bytes..], &new[common_bytes..]);
     let insertion = new.strip_suffix(old).map(|text| Edit { range: at..at, text: text.to_owned() });
     insertion.or_else(|| old.strip_suffix(new).map(|text| Edit { range: at..at + text.len(), text: String::new() }))
+}
+
+/// Turns edits of `before` into edits of the stored text.
+pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str) -> Vec<Edit> {
+    if before == stored {
+        return edits.to_vec();
+    }
+    let others = between(before, stored);
+    let touches_other = |edit: &Edit| {
+        let next = others.partition_point(|other| other.range.end < edit.range.start);
+        others.get(next).is_some_and(|other| other.range.start <= edit.range.end)
+    };
+    // The other change may be an earlier write of the same edits. Only the same comparison finds it in both lists.
+    match edits.iter().any(touches_other).then(|| apply(before, edits)).flatten() {
+        Some(edited) => rebase(&between(before, &edited), &others),
+        None => rebase(edits, &others),
+    }
+}
+
+/// Returns small edits that turn one text into the other.
+///
+/// Words are compared first. A comparison by characters alone would find single letters in common.
+pub(super) fn between(old: &str, new: &str) -> Vec<Edit> {
+    let mut edits = Vec::new();
+    for (old_range, new_range) in differences(&words(old), &words(new)) {
+        let (at, old, new) = (old_range.start, &old[old_range], &new[new_range]);
+        let mut parts = vec![(0..old.len(), 0..new.len())];
+        if old.len().max(new.len()) <= REFINED_BYTES_MAX {
+            parts = differences(&chars(old), &chars(new));
+        }
+        let removed_bytes: usize = parts.iter().map(|(removed, _)| removed.len()).sum();
+        if let [(first_old, first_new), .., (last_old, last_new)] = &parts[..]
+            && removed_bytes * 2 > old.len()
+        {
+            parts = vec![(first_old.start..last_old.end, first_new.start..last_new.end)];
+        }
+        let edit = |(removed, inserted): (Range<usize>, Range<usize>)| Edit {
+            range: at + removed.start..at + removed.end,
+            text: new[inserted].to_owned(),
+        };
+        edits.extend(parts.into_iter().map(edit));
+    }
+    edits
+}
+
+/// Returns the parts of both texts that differ, as ranges of bytes.
+fn differences(old: &[&str], new: &[&str]) -> Vec<(Range<usize>, Range<usize>)> {
+    let (old_bytes, new_bytes) = (positions(old), positions(new));
+    let differences = difference::between(old, new).into_iter();
+    differences
+        .map(|(old, new)| (old_bytes[old.start]..old_bytes[old.end], new_bytes[new.start]..new_bytes[new.end]))
+        .collect()
 }
 
 /// Returns where each part of a text begins, and where the last one ends.
@@ -118,6 +169,10 @@ fn words(text: &str) -> Vec<&str> {
 /// Chinese and Japanese have no spaces between words, so each of their characters counts as one.
 fn is_in_word(character: char) -> bool {
     character.is_alphanumeric() && !('\u{2e80}'..='\u{9fff}').contains(&character)
+}
+
+fn chars(text: &str) -> Vec<&str> {
+    text.char_indices().map(|(at, next)| &text[at..at + next.len_utf8()]).collect()
 }
 
 /// Adapts edits to a text in which `others` were made. They remove nothing that the others have inserted.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::contribution::{Author, Block, Place};
-use super::edit::{Edit, apply, between, rebase};
+use super::edit::{Edit, apply, between, of_words, rebase};
 use super::ranges::Ranges;
 use super::{Text, TextContribution};
 use crate::schema::merge::Merge;
@@ -113,7 +113,8 @@ fn concurrent_edits_of_one_text_all_count() {
 #[test]
 fn set_replaces_whole_words_but_not_for_a_keystroke() {
     for (first, one, other, expected) in [
-        ("pay 100 now", "pay 200 now", "pay 150 now", "pay 200 150 now"),
+        ("pay 100 now", "pay 200 now", "pay 150 now", "pay 200150 now"),
+        ("cat sat", "bat sat", "cats sat", "bats sat"),
         ("on Monday", "on Sunday", "on Friday", "on SundayFriday"),
         ("a cat", "a car", "a hat", "a carhat"),
         ("a wrd here", "a word here", "a wrds here", "a words here"),
@@ -148,18 +149,33 @@ fn a_text_that_is_stored_again_is_not_inserted_twice() {
     text.push_str(", hello");
     replica.store(1, &text);
     assert_eq!(replica.text(), "Dear Ada, hello");
+
+    for [first, versions @ ..] in [
+        ["one two end", "uno two end", "uno dos end"],
+        ["cat sat", "cats sat", "Cats sat"],
+        ["pay 100", "pay 200", "pay 200 now"],
+    ] {
+        let [mut replica, _] = both(first);
+        let mut text = replica.text();
+        for version in versions {
+            text.set(version);
+            replica.store(1, &text);
+            assert_eq!(replica.text(), version);
+        }
+    }
 }
 
 #[test]
 fn edits_turn_one_text_into_the_other_and_are_small() {
     let replace = |range, text: &str| Edit { range, text: text.to_owned() };
-    assert_eq!(between("a cat sat", "a dog sat"), [replace(2..6, "dog ")]);
-    assert_eq!(between("abcdef", "XabcdefY"), [replace(0..6, "XabcdefY")]);
-    assert_eq!(between("今日は晴れ", "今日も晴れ"), [replace(6..9, "も")]);
+    assert_eq!(of_words("a cat sat", "a car sat"), [replace(2..5, "car")]);
+    assert_eq!(between("abcdef", "XabcdefY"), [replace(0..0, "X"), replace(6..6, "Y")]);
+    assert_eq!(of_words("今日は晴れ", "今日も晴れ"), [replace(6..9, "も")]);
     assert_eq!(between("größer", "größter"), [replace(6..6, "t")]);
     for seed in 0..2_000 {
         let mut random = Random::new(seed);
         let [old, new, other] = [(); 3].map(|()| any_text(&mut random));
+        assert_eq!(apply(&old, &of_words(&old, &new)).as_ref(), Some(&new), "seed {seed}");
         let edits = between(&old, &new);
         assert_eq!(apply(&old, &edits).as_ref(), Some(&new), "seed {seed}: {old:?}");
         let rebased = rebase(&edits, &between(&old, &other));
