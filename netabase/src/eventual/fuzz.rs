@@ -233,8 +233,8 @@ impl CheckedCopy {
     pub(crate) fn write(&mut self, write: &Write) {
         let key = WriteRules::new(&self.catalog).key(write);
         let current = key.and_then(|key| self.expected.rows.get(&(write.record(), key)));
-        let is_valid =
-            self.catalog.record(write.record()).is_some() && !current.is_some_and(|row| self.needs_other_program(row));
+        let is_fixed = |row: &Row| self.needs_other_program(row) || row.timestamp.time == HybridTime::MAX;
+        let is_valid = self.catalog.record(write.record()).is_some() && !current.is_some_and(is_fixed);
         let outcome = self.commit(|batch| batch.write(write));
         assert_eq!(outcome.is_ok(), is_valid, "{write:?}: {outcome:?}");
         self.check();
@@ -342,8 +342,7 @@ impl CheckedCopy {
         let Page { mut start, rows, held, then } = page;
         if let Some(start) = &start {
             fetch.start = start.clone();
-            // No node has accepted a later tombstone.
-            let until = start.dropped.until.min(HybridTime::of_clock(self.now_ms + 60_000));
+            let until = start.dropped.until.min(HybridTime::CLOCK_MAX);
             self.expected.dropped.until = self.expected.dropped.until.max(until);
         }
         for row in &rows {

@@ -7,7 +7,8 @@
 //!   cannot bring the record back.
 //! - If this node has received a write, and has neither that write nor a later one to its key, the record was removed and
 //!   the tombstone was dropped. Otherwise the disk has lost the row, and an audit restores it (`local_copy/repair.rs`).
-//! - A write of this node has a greater timestamp than the write that it replaces.
+//! - A write of this node has a greater timestamp than the write that it replaces, whatever the clocks say. So no row is
+//!   refused for its time.
 //! - A writer has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
@@ -61,9 +62,6 @@ use crate::storage::{
     Draft, Engine, Flush, FlushDone, Rows, Store, StoreError, View, Views, WriteSet, layout as store_layout,
 };
 
-/// A row of another node whose time is further ahead of the clock of this node is refused.
-const CLOCK_AHEAD_MAX_MS: u64 = 60_000;
-
 /// The maximum number of batches in a flush.
 const FLUSH_BATCHES_MAX: u64 = 16;
 /// The maximum size of these batches. The last one may exceed it.
@@ -100,8 +98,6 @@ pub(super) struct LocalCopy {
 /// Why a row of another node was refused. Nothing of it was stored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RefusedRow {
-    #[error("it was written {ahead_ms} ms in the future: compare the clocks of the two machines")]
-    FromFuture { ahead_ms: u64 },
     #[error("it takes {bytes} bytes, and {bytes_max} are allowed: raise `Limits::record_bytes_max` on every node")]
     TooLarge { bytes: usize, bytes_max: usize },
     #[error("it is invalid: {0}")]
@@ -322,10 +318,7 @@ impl Batch<'_> {
     /// Returns the time of a write of this node: that of the clock, but later than the write that it replaces, and than
     /// all dropped tombstones.
     fn next_time(&self, replaced: Option<&CurrentWrite>) -> HybridTime {
-        let earlier = replaced.map(|write| write.timestamp.time).into_iter().chain([self.dropped.until]);
-        // A write from the future was made while the clock was wrong, and no other node has accepted it.
-        let accepted = earlier.filter(|time| time.ms_after(self.now_ms) <= CLOCK_AHEAD_MAX_MS);
-        accepted.max().unwrap_or_default().next(self.now_ms)
+        replaced.map(|write| write.timestamp.time).unwrap_or_default().max(self.dropped.until).next(self.now_ms)
     }
 
     /// Applies a write of this node if the value that it replaces is still `before`.

@@ -35,18 +35,18 @@ pub(super) struct HybridTime(pub(super) u64);
 const COUNTER_BITS: u32 = 16;
 
 impl HybridTime {
+    /// The greatest time that a clock gives, in the year 6429. The upper half of the range is left for later writes.
+    pub(super) const CLOCK_MAX: HybridTime = HybridTime(1 << 63);
+    /// No write can replace one with this time.
+    pub(super) const MAX: HybridTime = HybridTime(u64::MAX);
+
     pub(super) fn of_clock(now_ms: u64) -> Self {
-        HybridTime(now_ms.min(u64::MAX >> COUNTER_BITS) << COUNTER_BITS)
+        HybridTime(now_ms.min(HybridTime::CLOCK_MAX.0 >> COUNTER_BITS) << COUNTER_BITS)
     }
 
     /// Returns the time of the next write: that of the clock, but later than `self`.
     pub(super) fn next(self, now_ms: u64) -> Self {
         HybridTime(self.0.saturating_add(1)).max(HybridTime::of_clock(now_ms))
-    }
-
-    /// Returns how many milliseconds this is after `now_ms`, or 0 if it is not.
-    pub(super) fn ms_after(self, now_ms: u64) -> u64 {
-        (self.0 >> COUNTER_BITS).saturating_sub(now_ms)
     }
 }
 

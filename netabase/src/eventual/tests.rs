@@ -2,6 +2,7 @@
 
 mod audit;
 mod backup;
+mod clocks;
 mod committer;
 mod merged;
 mod pushed;
@@ -273,20 +274,6 @@ fn a_gap_is_noticed() -> Result<()> {
     other.fetch(&one, usize::MAX)?;
     assert_eq!(other.notes().len(), 2);
     assert_eq!(other.receive(&lost)?, Ok(true), "it is known");
-    Ok(())
-}
-
-#[test]
-fn rows_that_do_not_belong_here_are_refused() -> Result<()> {
-    let (mut one, mut other) = (Node::new(3_600), Node::new(0));
-    let early = one.write(&put(1, "in an hour"))?;
-    assert!(matches!(other.receive(&early)?, Err(RefusedRow::FromFuture { ahead_ms: 3_590_000..=3_600_000 })));
-    // Once its clock is right, the node replaces what no other one has accepted.
-    one.skew_s = 0;
-    let [row] = &one.write(&put(1, "now"))?[..] else { panic!("one row") };
-    let row = &Row { sequence: 1, ..row.clone() };
-    assert_eq!(other.notes(), []);
-    assert_eq!(other.receive(std::slice::from_ref(row))?, Ok(true), "a refused row is not counted as received");
     Ok(())
 }
 

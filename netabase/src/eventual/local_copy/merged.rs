@@ -35,13 +35,6 @@ const JOINED_BYTES_MAX: usize = 8 << 20;
 #[cfg(feature = "client")]
 pub(crate) const MERGED_BYTES_MAX: usize = JOINED_BYTES_MAX + CONTRIBUTION_BYTES_MAX;
 
-/// A stored record with merged fields.
-struct JoinedRecord {
-    plain: Bytes,
-    /// When the plain fields were written.
-    time: HybridTime,
-}
-
 impl Batch<'_> {
     /// Returns the merged fields of a record type. `None` if it has none.
     pub(super) fn merged_fields(&self, record: RecordId) -> Option<NewMergedFields> {
@@ -61,12 +54,12 @@ impl Batch<'_> {
         if let Some(refusal) = self.refuse_unread(record, replaced.as_ref()) {
             return Ok(Err(refusal));
         }
-        let stored = self.joined_record(record, &key)?;
+        // If the disk has damaged the record, it is written again.
+        let stored = stored_value(&self.draft, record, &key)?.and_then(|value| merge::plain(&value));
         // A removal has no generation, and begins the next one.
         let generation = replaced.as_ref().map(|write| write.generation.unwrap_or(write.timestamp)).unwrap_or_default();
         let time = self.next_time(replaced.as_ref());
-        // If the stored time is greater, it is in the future, and no other node has accepted that write.
-        let keeps_plain = stored.is_some_and(|stored| is_update && stored.plain == plain && stored.time < time);
+        let keeps_plain = is_update && replaced.is_some() && stored.as_ref() == Some(&plain);
 
         let mut contributions = self.contributions(record, &key, generation)?;
         let writer = self.writer.0;
@@ -145,13 +138,6 @@ impl Batch<'_> {
             self.store(&row, Some(write), effect);
         }
         Ok(())
-    }
-
-    fn joined_record(&self, record: RecordId, key: &[u8]) -> Result<Option<JoinedRecord>> {
-        let Some(value) = stored_value(&self.draft, record, key)? else { return Ok(None) };
-        // If the disk has damaged the record, it is written again.
-        let Some(plain) = merge::plain(&value) else { return Ok(None) };
-        Ok(self.current(record, key)?.map(|write| JoinedRecord { plain, time: write.timestamp.time }))
     }
 
     /// Returns the contributions to a record that count for this generation.

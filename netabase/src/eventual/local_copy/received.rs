@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use super::{Batch, CLOCK_AHEAD_MAX_MS, RefusedRow, damaged};
+use super::{Batch, RefusedRow, damaged};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Row, Vector, WriterId};
@@ -42,10 +42,6 @@ impl Batch<'_> {
         }
         if row.timestamp.writer == self.writer {
             return Ok(Err(RefusedRow::Invalid("this node has not made this write".to_owned())));
-        }
-        let ahead_ms = row.timestamp.time.ms_after(self.now_ms);
-        if ahead_ms > CLOCK_AHEAD_MAX_MS {
-            return Ok(Err(RefusedRow::FromFuture { ahead_ms }));
         }
         let replaced = self.replaced_by(row)?;
         if replaced.as_ref().is_some_and(|write| (write.timestamp, write.sequence) >= (row.timestamp, row.sequence)) {

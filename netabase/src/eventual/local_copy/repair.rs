@@ -5,7 +5,7 @@
 //! - A record whose tombstone was dropped here is not lost. So the other node must have received all these removals before
 //!   it read its rows.
 
-use super::{Batch, CLOCK_AHEAD_MAX_MS, range_sums};
+use super::{Batch, range_sums};
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
@@ -34,9 +34,8 @@ impl Batch<'_> {
     fn is_lost(&self, row: &Row) -> Result<bool> {
         let (writer, sequence) = (row.timestamp.writer, row.sequence);
         let is_dropped = row.content == Content::Removal && self.dropped.writes.covers(writer, sequence);
-        let is_from_future = row.timestamp.time.ms_after(self.now_ms) > CLOCK_AHEAD_MAX_MS;
         // Sequences begin at 1, and every vector covers 0.
-        if sequence == 0 || !self.vector.covers(writer, sequence) || is_dropped || is_from_future {
+        if sequence == 0 || !self.vector.covers(writer, sequence) || is_dropped {
             return Ok(false);
         }
         let target = self.draft.get(&layout::write_key(writer, sequence))?;

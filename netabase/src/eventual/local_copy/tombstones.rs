@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Batch, CLOCK_AHEAD_MAX_MS, damaged, next_rows};
+use super::{Batch, damaged, next_rows};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{HybridTime, Vector};
@@ -95,8 +95,8 @@ impl Batch<'_> {
 
     /// Records that a tombstone with this time is dropped.
     pub(super) fn raise_dropped_until(&mut self, until: HybridTime) {
-        // No node has accepted a tombstone with a later time.
-        let until = until.min(HybridTime::of_clock(self.now_ms.saturating_add(CLOCK_AHEAD_MAX_MS)));
+        // No clock reaches a later time, so no node has dropped such a tombstone. It could leave no time for new writes.
+        let until = until.min(HybridTime::CLOCK_MAX);
         if until > self.dropped.until {
             self.dropped.until = until;
             let mut changes = WriteSet::default();

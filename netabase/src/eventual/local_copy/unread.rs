@@ -18,7 +18,7 @@ use super::{Batch, RefusedRow, damaged};
 use crate::command::{Refusal, Write};
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::row::{Content, CurrentWrite, Row};
+use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
 use crate::schema::{RecordId, merge};
 use crate::storage::{Rows, Scan, View, WriteSet, layout as store_layout};
 
@@ -138,8 +138,14 @@ impl Batch<'_> {
         Ok(self.write_rules.apply(&self.draft, self.versions, &write, self.next_round())?.0)
     }
 
-    /// Returns the refusal if a write of this node would replace a record that only another program can read.
+    /// Returns the refusal if a write of this node would replace a record that only another program can read, or a write
+    /// after which there is no later time.
     pub(super) fn refuse_unread(&self, record: RecordId, replaced: Option<&CurrentWrite>) -> Option<Refusal> {
+        if replaced?.timestamp.time == HybridTime::MAX {
+            let reason = "a faulty node stored this record with the greatest possible time, so no write can replace it: use \
+                          another key";
+            return Some(Refusal::undecodable(record, reason.to_owned()));
+        }
         let original = replaced?.original.as_ref();
         let original = original.filter(|original| self.needs_other_program(record, Some(original)))?;
         let (theirs, ours) = (original.first()?, self.catalog.record(record)?.version);

@@ -75,7 +75,7 @@ pub(super) fn shown(text: &str, likes: i64) -> Option<(String, i64)> {
 }
 
 /// Fetches until all nodes have everything.
-fn exchange(nodes: &mut [Node]) -> Result<()> {
+pub(super) fn exchange(nodes: &mut [Node]) -> Result<()> {
     for _ in 0..2 {
         for node in 1..nodes.len() {
             fetch(nodes, node - 1, node, usize::MAX)?;
@@ -287,20 +287,6 @@ fn a_node_refuses_its_own_contribution_if_others_would() -> Result<()> {
     assert!(matches!(outcome, Err(Refusal::Undecodable { .. })));
     batch.install()?;
     assert!(node.copy.is_durable(), "nothing was installed");
-    Ok(())
-}
-
-/// The plain fields were written with a wrong clock, so no other node has them. A change to a merged field writes them
-/// again.
-#[test]
-fn plain_fields_from_the_future_are_replaced() -> Result<()> {
-    let (mut one, mut other) = (Node::new(3_600), Node::new(0));
-    one.put(&new_post("first", 1))?;
-    one.skew_s = 0;
-    let rows = one.update(|post| post.likes.add(1))?;
-    assert_eq!(rows.len(), 2, "the contribution and the plain fields");
-    other.fetch(&one, usize::MAX)?;
-    assert_eq!(other.shown(), shown("first", 2));
     Ok(())
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Node, Note, RECORD_BYTES_MAX, catalog, fetch, open, put, remove};
-use crate::clock;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::local_copy::{LocalCopy, load_vector, lose_records, page};
@@ -18,7 +17,7 @@ impl Node {
     pub(super) fn drop_tombstones(&mut self) -> Result<()> {
         let mut next = None;
         loop {
-            let mut batch = self.copy.begin_at(clock::now_ms() + 3_600_000);
+            let mut batch = self.copy.begin_at(u64::MAX);
             next = batch.drop_tombstones(next, Duration::ZERO)?;
             batch.install()?;
             self.copy.flush()?;
