@@ -18,6 +18,7 @@ use super::shared::Shared;
 use crate::client_server::message::Welcome;
 use crate::cluster::{Event, Invite};
 use crate::collections::SortedMap;
+use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::eventual::{EventualParts, EventualThreads, ExchangedRecords, Peers};
@@ -190,7 +191,7 @@ impl ClientCopy {
         let threads = EventualThreads::open(EventualParts {
             cluster: shared.target.cluster,
             catalog,
-            record_bytes_max: shared.record_bytes_max(),
+            record_bytes_max: RECORD_BYTES_CEILING,
             engine: files.engine,
             #[cfg(feature = "native")]
             refusal: Box::new(move || crate::node::write_refusal(&*disk)),

@@ -19,6 +19,7 @@ use crate::cluster::{Invite, MembersFile, NetworkSource};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
+use crate::eventual::MESSAGE_BYTES_MAX;
 use crate::network::{self, Identity, Network, NetworkConfig, NetworkEvent, NetworkLimits};
 use crate::schema::Catalog;
 use crate::tasks;
@@ -203,6 +204,7 @@ async fn open(
                 // Enough for any limit that the cluster may have.
                 key: None,
                 limits: NetworkLimits {
+                    sync_bytes_max: MESSAGE_BYTES_MAX,
                     client_bytes_max: client_server::frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX),
                     ..defaults
                 },

@@ -53,4 +53,4 @@ pub(crate) use self::local_copy::lose_records;
 #[cfg(feature = "client")]
 pub(crate) use self::peers::ClusterNodes;
 pub(crate) use self::peers::Peers;
-pub(crate) use self::threads::{EventualParts, EventualThreads, ExchangedRecords};
+pub(crate) use self::threads::{EventualParts, EventualThreads, ExchangedRecords, MESSAGE_BYTES_MAX};

@@ -11,11 +11,15 @@ use super::exchange::{Exchange, ExchangeParts, ReportRefused, ReportRepaired};
 use super::local_copy::load_vector;
 use super::peers::Peers;
 use crate::collections::SortedMap;
+use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::network::{ClusterId, Network};
 use crate::schema::Catalog;
 use crate::storage::Engine;
 use crate::tasks;
+
+/// The size of a message that fits the largest record that any node can write, with its key and the rest of a page.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * RECORD_BYTES_CEILING + (1 << 20);
 
 /// The parts of a node or a client that the threads use.
 pub(crate) struct EventualParts {
@@ -23,6 +27,7 @@ pub(crate) struct EventualParts {
     pub(crate) cluster: ClusterId,
     /// The eventually consistent record types.
     pub(crate) catalog: Catalog,
+    /// The largest record of a peer that fits into the messages of this node. Its own writes may have a lower limit.
     pub(crate) record_bytes_max: usize,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) refusal: WriteRefusal,

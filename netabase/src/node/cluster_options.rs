@@ -6,7 +6,7 @@ use std::time::Duration;
 use libp2p::{Multiaddr, PeerId};
 
 use super::bootstrap::BootstrapOptions;
-use super::options::{Limits, MESSAGE_OVERHEAD_BYTES, Options, Tuning, parse_peers};
+use super::options::{Limits, Options, Tuning, parse_peers};
 use crate::client_server::{self, Rules};
 use crate::cluster::{Invite, Role};
 use crate::command::{VOTERS_MAX, entry_bytes_max};
@@ -103,7 +103,16 @@ impl Tuning {
     }
 }
 
+/// The most bytes that a message adds to an entry or a record.
+const MESSAGE_OVERHEAD_BYTES: usize = 4 << 10;
+
 impl Limits {
+    /// Returns the size of the largest eventually consistent record that fits into the messages of a member. It may have been
+    /// written while the limit was higher.
+    pub(super) fn passed_on_bytes(self) -> usize {
+        self.record_bytes_max.max(NetworkLimits::default().sync_bytes_max / 2)
+    }
+
     /// Raises the limits of the channels so that they fit the largest record of this schema.
     pub(super) fn raise(self, configured: NetworkLimits, catalog: &Catalog) -> NetworkLimits {
         let has_merged_fields = catalog.records().any(|(_, vtable)| vtable.merged.is_some());

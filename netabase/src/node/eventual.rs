@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::directory::Disk;
-use super::options::Limits;
 use super::space;
 use crate::cluster::Event;
 use crate::error::Result;
@@ -15,7 +14,7 @@ use crate::schema::Catalog;
 /// Opens the records of these types and starts their threads.
 pub(super) fn open(
     disk: Arc<dyn Disk>,
-    (catalog, limits): (Catalog, Limits),
+    (catalog, record_bytes_max): (Catalog, usize),
     cluster: ClusterId,
     network: &Network,
     peers: Peers,
@@ -26,7 +25,7 @@ pub(super) fn open(
     EventualThreads::open(EventualParts {
         cluster,
         catalog,
-        record_bytes_max: limits.record_bytes(),
+        record_bytes_max,
         engine,
         refusal: Box::new(move || space::write_refusal(&*disk)),
         network: network.clone(),

@@ -36,12 +36,6 @@ impl Limits {
         self.record_bytes_max
     }
 
-    /// Raises the limit of the channel for eventually consistent records so that it fits the largest record.
-    pub(super) fn raise_for_records(self, configured: NetworkLimits) -> NetworkLimits {
-        let record = self.record_bytes_max + MESSAGE_OVERHEAD_BYTES;
-        NetworkLimits { sync_bytes_max: configured.sync_bytes_max.max(2 * record), ..configured }
-    }
-
     fn check(self) -> Result<()> {
         if (1..=RECORD_BYTES_CEILING).contains(&self.record_bytes_max) {
             Ok(())
@@ -56,9 +50,6 @@ impl Limits {
         }
     }
 }
-
-/// The most bytes that a message adds to an entry or a record.
-pub(super) const MESSAGE_OVERHEAD_BYTES: usize = 4 << 10;
 
 /// Timeouts, and how much memory and log a node keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

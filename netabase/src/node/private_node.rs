@@ -14,9 +14,10 @@ use super::node_events::publish_refusals;
 use super::options::Limits;
 use super::{eventual, space};
 use crate::cluster::Event;
+use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
-use crate::eventual::{EventualThreads, ExchangedRecords, Peers};
+use crate::eventual::{EventualThreads, ExchangedRecords, MESSAGE_BYTES_MAX, Peers};
 #[cfg(feature = "dht")]
 use crate::network::Publisher;
 use crate::network::{
@@ -149,17 +150,17 @@ async fn open(
     network_id: ClusterId,
     event_bus: &Arc<EventBus<Event>>,
 ) -> Result<(Network, mpsc::Receiver<NetworkEvent>, EventualThreads)> {
-    let PrivateNodeParts { catalog, identity, key, listen, peers, sockets, disk, limits, network_limits } = parts;
+    let PrivateNodeParts { catalog, identity, key, listen, peers, sockets, disk, network_limits, .. } = parts;
     let config = NetworkConfig {
         keypair: identity.keypair().clone(),
         listen,
         peers,
         key: Some(key),
-        limits: limits.raise_for_records(network_limits),
+        limits: NetworkLimits { sync_bytes_max: MESSAGE_BYTES_MAX, ..network_limits },
         sockets,
     };
     let (network, events, driver) = network::start(config).await?;
-    let threads = eventual::open(disk, (catalog, limits), network_id, &network, Peers::all(), event_bus)?;
+    let threads = eventual::open(disk, (catalog, RECORD_BYTES_CEILING), network_id, &network, Peers::all(), event_bus)?;
     tasks::spawn_local(driver);
     Ok((network, events, threads))
 }

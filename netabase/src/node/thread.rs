@@ -409,7 +409,7 @@ async fn run(
     tasks::spawn_local(node_events::publish_refusals(network.clone(), Arc::clone(event_bus)));
     let open_eventual = |catalog| {
         let peers = Peers::of_cluster(replica.clone(), rules.is_none());
-        eventual::open(volume.clone(), (catalog, limits), cluster, &network, peers, event_bus)
+        eventual::open(volume.clone(), (catalog, limits.passed_on_bytes()), cluster, &network, peers, event_bus)
     };
     let eventual_catalog = catalog.only_eventual();
     let eventual_threads = match eventual_catalog.and_then(|catalog| catalog.map(open_eventual).transpose()) {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use netabase::{Error, Event, Netabase, NetabaseSchema, NetworkKey, Record, Role};
+use netabase::{Error, Event, Limits, Netabase, NetabaseSchema, NetworkKey, Record, Role};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +70,33 @@ async fn nodes_with_the_same_key_exchange_their_records() -> netabase::Result<()
     })
     .await;
     for node in [first, second, third] {
+        node.shutdown().await?;
+    }
+    Ok(())
+}
+
+/// Regression: the node refused the record, and fetched it and all later ones again and again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_above_the_limit_of_a_node_is_passed_on() -> netabase::Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(consistency = "eventual")]
+    struct Scan {
+        #[netabase(key)]
+        id: u64,
+        text: String,
+    }
+
+    let (directory, key) = (tempfile::tempdir().expect("a temporary directory"), NetworkKey::generate()?);
+    let start = |name| Netabase::<Scan>::start().data_dir(directory.path().join(name)).private_network(key.clone());
+    let between = start("between").listen("/ip4/127.0.0.1/tcp/0").await?;
+    let address = between.network()?.listen_addresses()[0].to_string();
+    let writer = start("writer").limits(Limits::default().record_bytes_max(16 << 20)).peers([&address]).await?;
+    let large = Scan { id: 1, text: "x".repeat(9 << 20) };
+    writer.put_record(large.clone()).await?;
+    let reader = start("reader").peers([&address]).await?;
+    wait_until(|| async { reader.count(Scan::all()).await.is_ok_and(|count| count == 1) }).await;
+    assert!(matches!(reader.put_record(large).await, Err(Error::RecordTooLarge { .. })));
+    for node in [reader, writer, between] {
         node.shutdown().await?;
     }
     Ok(())
