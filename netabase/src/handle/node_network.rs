@@ -107,8 +107,16 @@ impl NodeNetwork {
     /// # Errors
     /// - Those of [`add_address`](Self::add_address).
     /// - [`Error::Network`] if there is no connection after 10 seconds. Then the address is removed again, if it is new.
+    ///   Immediately if the address has the id of this node.
     pub async fn dial(&self, address: impl AsRef<str>) -> Result<PeerId> {
         let address = address.as_ref();
+        if parse_argument("add_address", address)?.0 == self.0.network().peer_id() {
+            return Err(Error::Network {
+                reason: format!(
+                    "{address} has the id of this node: dial another one, or give a copied directory an identity of its own"
+                ),
+            });
+        }
         let mut events = self.0.event_bus().read();
         let (peer, is_new) = self.add(address)?;
         let connected = async {

@@ -65,7 +65,8 @@ impl<S: Schema> Start<S> {
     ///
     /// # Errors
     /// Awaiting the start returns [`Error::Configuration`](crate::Error::Configuration) if it also has an option of
-    /// clusters, such as `founders` or `join`.
+    /// clusters, such as `founders` or `join`. It also does if one of the `peers` is running with the identity of this node,
+    /// because its directory was copied.
     pub fn private_network(mut self, key: NetworkKey) -> Self {
         const { assert_only_eventual_records::<S>() };
         self.options.private_network = Some(key);

@@ -18,6 +18,7 @@ mod options;
 mod private_node;
 mod reserve_file;
 mod space;
+mod twin;
 
 #[cfg(feature = "paxos")]
 mod assemble;

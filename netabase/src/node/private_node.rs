@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::directory::{Disk, wait_until_closed};
 use super::node_events::publish_refusals;
 use super::options::Limits;
-use super::{eventual, space};
+use super::{eventual, space, twin};
 use crate::cluster::Event;
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
@@ -151,6 +151,7 @@ async fn open(
     event_bus: &Arc<EventBus<Event>>,
 ) -> Result<(Network, mpsc::Receiver<NetworkEvent>, EventualThreads)> {
     let PrivateNodeParts { catalog, identity, key, listen, peers, sockets, disk, network_limits, .. } = parts;
+    twin::check(identity.peer_id(), &key, &peers, &listen).await?;
     let config = NetworkConfig {
         keypair: identity.keypair().clone(),
         listen,

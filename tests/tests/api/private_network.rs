@@ -128,6 +128,42 @@ async fn addresses_can_be_added_while_a_node_runs() -> netabase::Result<()> {
     first.shutdown().await
 }
 
+/// Regression: the copy never connected to its original, and reported nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_directory_says_how_it_can_sync_with_its_original() -> netabase::Result<()> {
+    let (directory, key) = (tempfile::tempdir().expect("a temporary directory"), NetworkKey::generate()?);
+    let dir = |name: &str| directory.path().join(name);
+    let original = start(&dir("original"), &key, &[]).await?;
+    original.put_record(task(1)).await?;
+    original.shutdown().await?;
+    std::fs::create_dir(dir("copy")).expect("a new directory");
+    for file in ["identity.key", "eventual.redb"] {
+        std::fs::copy(dir("original").join(file), dir("copy").join(file)).expect("the node has this file");
+    }
+    let original = start(&dir("original"), &key, &[]).await?;
+    let address = original.network()?.listen_addresses()[0].to_string();
+    original.put_record(task(2)).await?;
+
+    let copy = start(&dir("copy"), &key, &[]).await?;
+    copy.put_record(task(3)).await?;
+    let error = copy.network()?.dial(&address).await.expect_err("both have the same id");
+    assert!(error.to_string().contains("copied directory"), "{error}");
+    copy.shutdown().await?;
+    let error = start(&dir("copy"), &key, &[&original]).await.expect_err("both have the same id");
+    assert!(error.to_string().contains("delete its file `identity.key`"), "{error}");
+
+    std::fs::remove_file(dir("copy").join("identity.key")).expect("it was copied");
+    let copy = start(&dir("copy"), &key, &[&original]).await?;
+    same_tasks(&[&original, &copy]).await;
+    assert_eq!(original.query(Task::all()).await?, [1, 2, 3].map(task));
+    copy.shutdown().await?;
+    original.shutdown().await?;
+
+    // All nodes may have the same list of peers.
+    let start = Netabase::<Task>::start().data_dir(dir("original")).private_network(key);
+    start.listen("/ip4/127.0.0.1/tcp/0").peers([address]).await?.shutdown().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_another_key_is_refused() -> netabase::Result<()> {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -239,3 +239,56 @@ async fn a_record_with_merged_fields_gets_a_new_field() -> netabase::Result<()> 
     old.shutdown().await?;
     upgraded.shutdown().await
 }
+
+/// Regression: such a record had no versions, and copying it on two devices doubled its counter and its text.
+#[tokio::test(flavor = "multi_thread")]
+async fn merged_fields_count_once_after_two_devices_have_upgraded_apart() -> netabase::Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(consistency = "eventual")]
+    struct Post {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(merge)]
+        likes: netabase::Counter,
+        #[netabase(merge)]
+        body: netabase::Text,
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "post", consistency = "eventual")]
+    struct PinnedPost {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(since = 2)]
+        is_pinned: bool,
+        #[netabase(merge)]
+        likes: netabase::Counter,
+        #[netabase(merge)]
+        body: netabase::Text,
+    }
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (dir, key) = (|name: &str| directory.path().join(name), NetworkKey::generate()?);
+    let one = start::<Post>(&dir("one"), &key, None).await?;
+    one.put_record(Post { id: 1, likes: 5.into(), body: "Hello.".into() }).await?;
+    let other = start::<Post>(&dir("other"), &key, Some(&address(&one)?)).await?;
+    wait_for_same_records(&one, &other).await;
+    one.shutdown().await?;
+    other.shutdown().await?;
+
+    let one = start::<PinnedPost>(&dir("one"), &key, None).await?;
+    let other = start::<PinnedPost>(&dir("other"), &key, None).await?;
+    for (device, likes) in [(&one, 10), (&other, 100)] {
+        let pin = move |post: &mut PinnedPost| {
+            post.is_pinned = true;
+            post.likes.add(likes);
+        };
+        device.update_record(1, pin).await?;
+    }
+    other.network()?.dial(address(&one)?).await?;
+    wait_for_same_records(&one, &other).await;
+    let expected = PinnedPost { id: 1, is_pinned: true, likes: 115.into(), body: "Hello.".into() };
+    assert_eq!(one.get_record(1).await?, Some(expected));
+    other.shutdown().await?;
+    one.shutdown().await
+}
