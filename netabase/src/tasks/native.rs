@@ -36,7 +36,11 @@ pub(crate) fn spawn_thread<F: Future<Output = ()> + 'static>(
 ) -> Result<Thread> {
     let failed = |source| Error::storage(format!("the thread `{name}` cannot be started"), source);
     let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    #[cfg(any(test, feature = "testing"))]
+    let clock = crate::clock::NodeClock::current();
     let run = move || {
+        #[cfg(any(test, feature = "testing"))]
+        clock.enter();
         let tasks = LocalSet::new();
         tasks.block_on(&runtime, async { (Box::pin(task()) as LocalBoxFuture<'static, ()>).await });
         drop(tasks);

@@ -24,6 +24,7 @@ use super::fabric::Fabric;
 use super::volume::Disks;
 use super::{ForgetfulDisk, Unsynced};
 use crate::client_server::Rules;
+use crate::clock::NodeClock;
 use crate::cluster::{Admission, Genesis, Invite, Role};
 use crate::consensus::member_id;
 use crate::error::{Error, Result};
@@ -82,6 +83,7 @@ pub(super) struct NodeHost {
     /// The invite with which the node joins. `None` for a founder.
     pub(super) invite: Option<Invite>,
     disks: Disks,
+    clock: NodeClock,
     /// Whether the node has ever run. A founder without disks that has run before has lost them.
     has_run: bool,
     node: Option<Arc<Node>>,
@@ -93,7 +95,14 @@ pub struct DirectoryCopy(Disks);
 
 impl NodeHost {
     fn new(invite: Option<Invite>) -> Self {
-        NodeHost { identity: Identity::generate(), invite, disks: Disks::new(), has_run: false, node: None }
+        NodeHost {
+            identity: Identity::generate(),
+            invite,
+            disks: Disks::new(),
+            clock: NodeClock::default(),
+            has_run: false,
+            node: None,
+        }
     }
 }
 
@@ -282,7 +291,7 @@ impl<S: Schema> Cluster<S> {
             return Ok(());
         }
         let node_parts = self.node_parts(host, rebuild).await?;
-        self.hosts[host].node = Some(Node::start(node_parts).await?);
+        self.hosts[host].node = Some(self.hosts[host].clock.clone().run(Node::start(node_parts)).await?);
         Ok(())
     }
 
@@ -295,7 +304,8 @@ impl<S: Schema> Cluster<S> {
         for &host in hosts {
             if self.hosts[host].node.is_none() {
                 let node_parts = self.node_parts(host, None).await?;
-                starts.push(async move { (host, Node::start(node_parts).await) });
+                let start = self.hosts[host].clock.clone().run(Node::start(node_parts));
+                starts.push(async move { (host, start.await) });
             }
         }
         let mut result = Ok(());

@@ -19,7 +19,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("entropy", &[]),
     ("error", &[]),
     ("level", &[]),
-    ("tasks", &[]),
+    ("tasks", &["clock"]),
     ("timing", &[]),
     ("schema", &[]),
     ("command", &["clock", "schema"]),
@@ -124,6 +124,9 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
 const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/clock.rs", "reads the system clock for the files below"),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
+    ("netabase/src/testing/cluster.rs", "gives each node of a test a clock of its own"),
+    ("netabase/src/testing/cluster/faults.rs", "sets that clock wrong"),
+    ("netabase/src/tasks/native.rs", "passes that clock on to the threads of the node"),
     ("netabase/src/schema/key/std_time.rs", "encodes a `SystemTime` as a key, and reads no clock"),
     (
         "netabase/src/command/entry.rs",

@@ -1,4 +1,4 @@
-//! Faults of the network between the nodes of a cluster, and of their disks.
+//! Faults of the network between the nodes of a cluster, and of their disks and clocks.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -78,6 +78,12 @@ impl<S: Schema> Cluster<S> {
         if let Some(messages) = self.network.messages() {
             messages.set_overtaking(per_thousand);
         }
+    }
+
+    /// Sets the clock of one node wrong by this many seconds, from now on and also after its restarts. A negative number sets it
+    /// back. This adds to [`skew_clock`](crate::testing::skew_clock). Reads still hide expired records by the clock of the process.
+    pub fn skew_clock_of(&self, host: usize, seconds: i64) {
+        self.hosts[host].clock.skew(seconds);
     }
 
     /// Removes about half of the eventually consistent records from a node's disk, as if it were damaged. Returns how many, where

@@ -44,6 +44,40 @@ async fn same_records(cluster: &Cluster<Board>, client: &Netabase<Board>) {
     .await;
 }
 
+/// Regression: the client refused the records of a member with a clock that was ahead, or its edits of them were ignored.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_replaces_what_was_read_whatever_the_clocks_say() -> netabase::Result<()> {
+    const DECADE_S: i64 = 10 * 365 * 86_400;
+    let (cluster, directory) = (Cluster::<Board>::start(3).await?, directory());
+    let client = cluster.client_with_copy(directory.path()).await?;
+    cluster.skew_clock_of(0, DECADE_S);
+    cluster.skew_clock_of(1, -DECADE_S);
+    cluster.node(0).put_records((0..3).map(|id| card(id, "Ideas"))).await?;
+    same_records(&cluster, &client).await;
+    client.put_record(card(0, "Doing")).await?;
+    client.remove_record::<Card>(1).await?;
+    cluster.node(1).put_record(card(2, "Done")).await?;
+    same_records(&cluster, &client).await;
+    assert_eq!(cluster.node(0).query(Card::all()).await?, [card(0, "Doing"), card(2, "Done")]);
+    client.shutdown().await?;
+    cluster.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_is_ahead_wins_over_a_later_concurrent_write() -> netabase::Result<()> {
+    let mut cluster = Cluster::<Board>::start(2).await?;
+    cluster.skew_clock_of(0, 86_400);
+    cluster.partition([&[0], &[1]]);
+    cluster.node(0).put_record(card(1, "Ahead")).await?;
+    cluster.crash(1).await;
+    cluster.restart(1).await?;
+    cluster.node(1).put_record(card(1, "Later")).await?;
+    cluster.heal();
+    same_records(&cluster, &cluster.node(1)).await;
+    assert_eq!(cluster.node(1).get_record(1).await?, Some(card(1, "Ahead")));
+    cluster.shutdown().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_works_offline_and_exchanges_its_writes_later() -> netabase::Result<()> {
     let (mut cluster, directory) = (Cluster::<Board>::start(3).await?, directory());

@@ -1,13 +1,13 @@
-//! Eventually consistent records: all nodes write during random faults, and have the same records afterwards. Clocks jump,
-//! and tombstones are dropped so early that nodes are often away for longer. The nodes that restart have a new version of one
-//! record type.
+//! Eventually consistent records: all nodes write during random faults, and have the same records afterwards. Clocks jump by
+//! years, and tombstones are dropped so early that nodes are often away for longer. The nodes that restart have a new version
+//! of one record type.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Random, in_own_process, keep_tombstones, skew_clock};
+use netabase::testing::{Cluster, Random, in_own_process, keep_tombstones};
 use netabase::{Counter, Netabase, NetabaseSchema, Record, Set};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
@@ -21,8 +21,9 @@ const POLLS: u64 = 3;
 const WRITES_BETWEEN: u64 = 60;
 /// For how long nodes keep tombstones: about as long as a fault takes.
 const TOMBSTONES_KEPT: Duration = Duration::from_millis(200);
-/// The greatest jump of the clocks. Nodes refuse records from more than a minute in the future.
-const CLOCK_JUMP_S: u64 = 40;
+const YEAR_S: i64 = 365 * 86_400;
+/// By how many seconds the clock of a node may be wrong.
+const SKEWS_S: [i64; 6] = [-20 * YEAR_S, -300, 0, 0, 300, 20 * YEAR_S];
 
 /// The last write wins.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
@@ -233,8 +234,9 @@ async fn run(seed: u64) -> usize {
     let (mut faults, mut lost) = (Vec::new(), None);
     for _ in 0..2 + random.below(3) {
         load.wait_for_more_writes().await;
-        // This also changes the clocks of the seeds that run in parallel.
-        skew_clock(random.below(CLOCK_JUMP_S).cast_signed());
+        for node in 0..NODES {
+            cluster.skew_clock_of(node, SKEWS_S[random.index(SKEWS_S.len())]);
+        }
         if lost.is_none() && random.below(3) == 0 {
             cluster.crash(copied).await;
             match old_copy.take().filter(|_| random.below(2) == 0) {
