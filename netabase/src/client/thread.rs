@@ -201,8 +201,8 @@ async fn open(
                 keypair: identity.keypair().clone(),
                 listen,
                 peers: target.members.clone(),
-                // Enough for any limit that the cluster may have.
                 key: None,
+                // Enough for any limit that the cluster may have.
                 limits: NetworkLimits {
                     sync_bytes_max: MESSAGE_BYTES_MAX,
                     client_bytes_max: client_server::frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX),

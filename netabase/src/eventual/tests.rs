@@ -5,6 +5,7 @@ mod backup;
 mod clocks;
 mod committer;
 mod merged;
+mod offline;
 mod pushed;
 mod removals;
 mod requests;

@@ -1,0 +1,144 @@
+//! Devices that meet rarely and restart often, with clocks that jump by years. `NETABASE_CLOCK_SEEDS` sets the number of seeds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::clocks::YEAR_S;
+use super::merged::{self, Post, all_rows, exchange, new_post};
+use super::{Node, fetch, put, record, remove};
+use crate::error::Result;
+use crate::eventual::local_copy::tombstones_kept;
+use crate::eventual::row::{Content, Generation, Row, Timestamp};
+use crate::schema::Key as _;
+use crate::testing::Random;
+
+const DEVICES: usize = 4;
+const STEPS: usize = 120;
+
+#[test]
+fn devices_with_wrong_clocks_end_equal_and_count_each_change_once() -> Result<()> {
+    let seeds = std::env::var("NETABASE_CLOCK_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(50);
+    let (first, _) = Random::from_environment();
+    println!("{seeds} seeds from {first} on");
+    (0..seeds).try_for_each(|seed| run(first.wrapping_add(seed)))
+}
+
+/// What the devices have acknowledged.
+#[derive(Default)]
+struct History {
+    /// The writes to notes that a device had read when it wrote the same key.
+    replaced: BTreeSet<(Timestamp, u64)>,
+    /// The keys of the notes that were stored, and whether one was ever removed.
+    notes: BTreeMap<u64, bool>,
+    /// Each like also inserts a tag of its own.
+    tags: BTreeSet<String>,
+    /// The generation for which each device has last changed the post.
+    generations: [Option<Generation>; DEVICES],
+}
+
+/// Returns the generation of the post, or the one that it would have.
+fn generation(node: &Node) -> Result<Generation> {
+    let of_row = |row: Row| match row.content {
+        Content::PlainFields { generation, .. } => Some(generation),
+        Content::Removal if row.record != record() => Some(row.timestamp),
+        _ => None,
+    };
+    Ok(all_rows(node)?.into_iter().find_map(of_row).unwrap_or_default())
+}
+
+impl History {
+    fn write_note(&mut self, node: &mut Node, id: u64, is_removal: bool) -> Result<Vec<Row>> {
+        let key = Bytes::from(id.to_bytes());
+        let read = all_rows(node)?.into_iter().find(|row| row.record == record() && row.key == key);
+        let rows = node.write(&if is_removal { remove(id) } else { put(id, &self.replaced.len().to_string()) })?;
+        if !rows.is_empty() {
+            self.replaced.extend(read.map(|row| (row.timestamp, row.sequence)));
+            *self.notes.entry(id).or_default() |= is_removal;
+        }
+        Ok(rows)
+    }
+
+    /// Likes the post, and creates it if necessary. With a title, also changes the plain fields.
+    fn like(&mut self, (node, device): (&mut Node, usize), title: Option<&str>, may_mix: bool) -> Result<Vec<Row>> {
+        let generation = Some(generation(node)?);
+        if std::mem::replace(&mut self.generations[device], generation) != generation && !may_mix {
+            // A contribution for one generation would replace that of the same writer for another one.
+            node.restart();
+        }
+        let tag = self.tags.len().to_string();
+        self.tags.insert(tag.clone());
+        let like = |post: &mut Post| {
+            post.likes.add(1);
+            post.tags.insert(tag.clone());
+            post.text = title.unwrap_or(&post.text).to_owned();
+        };
+        if node.post().is_some() {
+            return node.update(like);
+        }
+        let mut post = new_post("new", 0);
+        like(&mut post);
+        node.put(&post)
+    }
+}
+
+fn run(seed: u64) -> Result<()> {
+    let (mut random, mut history) = (Random::new(seed), History::default());
+    let (removes_post, may_mix) = (!seed.is_multiple_of(3), seed % 3 == 1);
+    let skew =
+        |random: &mut Random| [-60 * YEAR_S, -3 * YEAR_S, -300, 0, 0, 300, 3 * YEAR_S, 80 * YEAR_S][random.index(8)];
+    let mut nodes = [(); DEVICES].map(|()| Node::new(skew(&mut random)));
+    let mut pushes: Vec<(usize, Vec<Row>)> = Vec::new();
+    for step in 0..STEPS {
+        let device = random.index(DEVICES);
+        let other = (device + 1 + random.index(DEVICES - 1)) % DEVICES;
+        let (node, mut rows) = (&mut nodes[device], Vec::new());
+        match random.index(24) {
+            0..4 => rows = history.write_note(node, random.below(3), random.index(3) == 0)?,
+            4..6 => rows = history.like((node, device), None, may_mix)?,
+            6..8 => rows = history.like((node, device), Some(&step.to_string()), may_mix)?,
+            8..10 if removes_post => rows = node.write(&merged::remove())?,
+            10..12 => node.restart(),
+            12 => node.skew_s = skew(&mut random),
+            13 => drop(node.apply(|batch| batch.drop_tombstones(None, tombstones_kept()))?),
+            14 => node.drop_tombstones()?,
+            15..18 if !pushes.is_empty() => {
+                let (to, rows) = pushes.swap_remove(random.index(pushes.len()));
+                nodes[to].receive(&rows)?.expect("the rows are valid");
+            }
+            18 if random.index(3) == 0 => {
+                let [auditor, other] = nodes.get_disjoint_mut([device, other]).expect("two nodes");
+                auditor.audit(other)?;
+            }
+            _ => fetch(&mut nodes, other, device, [1, 3, 6, usize::MAX][random.index(4)])?,
+        }
+        pushes.extend((0..DEVICES).filter(|to| *to != device && !rows.is_empty()).map(|to| (to, rows.clone())));
+    }
+    let shown = nodes.iter().map(|node| Ok((generation(node)?, node.post()))).collect::<Result<Vec<_>>>()?;
+    for _ in 0..2 {
+        exchange(&mut nodes)?;
+    }
+
+    for node in &nodes {
+        assert_eq!((node.notes(), node.post()), (nodes[0].notes(), nodes[0].post()), "seed {seed}");
+        assert_eq!(node.content_hash(), nodes[0].content_hash(), "seed {seed}");
+    }
+    for row in all_rows(&nodes[0])?.iter().filter(|row| matches!(row.content, Content::Record(_))) {
+        assert!(!history.replaced.contains(&(row.timestamp, row.sequence)), "seed {seed}: {row:?} was replaced");
+    }
+    for (id, was_removed) in history.notes {
+        assert!(was_removed || nodes[0].notes().iter().any(|note| note.id == id), "seed {seed}: note {id} is lost");
+    }
+    let post = nodes[0].post();
+    let tags: BTreeSet<String> = post.iter().flat_map(|post| post.tags.iter().cloned()).collect();
+    assert_eq!(post.as_ref().map_or(0, |post| post.likes.value()), tags.len() as i64, "seed {seed}");
+    if !removes_post {
+        assert_eq!(tags, history.tags, "seed {seed}");
+    } else if post.is_some() && !may_mix {
+        let living = generation(&nodes[0])?;
+        for before in shown.into_iter().filter(|(generation, _)| *generation == living).filter_map(|(_, post)| post) {
+            assert!(before.tags.iter().all(|tag| tags.contains(tag)), "seed {seed}: {before:?} became {post:?}");
+        }
+    }
+    Ok(())
+}
