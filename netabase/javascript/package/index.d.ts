@@ -35,6 +35,11 @@ export interface Missed {
 }
 
 export interface Database {
+    /**
+     * Whether the browser has agreed to keep the copy of `offline`. If it has not, it may delete the copy, including the writes
+     * that no member has yet. The promise waits while the browser asks the user. Without `offline`, its value is `false`.
+     */
+    readonly persistent: Promise<boolean>;
     get<N extends Name>(type: N, key: Records[N]["key"]): Promise<Records[N]["record"] | null>;
     /**
      * Stores a record. Pass the record as you have read it in `before`: then, in fields that merge, only your changes count, and

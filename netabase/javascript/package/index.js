@@ -1,12 +1,22 @@
 // The npm package. Each tab has a worker, and one of these workers owns the database for all tabs:
 //
-//     Database ─▶ Calls ── call ──▶ BroadcastChannel ──▶ worker with the lock (netabase_worker.js) ─▶ members
-//                       ◀── answer ──                    the other workers wait for the lock
+//     Database ─▶ Calls ── call ──▶ BroadcastChannel ──▶ worker of the tab with the lock (netabase_worker.js) ─▶ members
+//                       ◀── answer ──                    the other tabs wait for the lock
 //
-// If the owner ends, the browser gives the lock to another worker. Then each tab sends its unfinished calls again.
+// If the owner ends or is frozen, another tab gets the lock (candidate.js). Then each tab sends its unfinished calls again.
+
+import { Candidate } from "./candidate.js";
+import { SILENCE_MAX_S, Watchdog } from "./watchdog.js";
+
+const WRITES = ["put", "remove"];
+/** The calls that wait for a change, for any time. */
+const WATCHES = ["nextChanges", "nextList", "endWatch"];
 
 /** Connects to a cluster with an invite for a client. All tabs that use the same `name` share one connection. */
 export async function connect(invite, { token, name = "netabase", offline = false } = {}) {
+    if (globalThis.isSecureContext === undefined) {
+        throw new Error("this package runs only in browsers, not in Node.js: call `connect` in the page, not on the server");
+    }
     if (!globalThis.isSecureContext) {
         throw new Error("browsers allow a database only on secure pages: use HTTPS, or localhost");
     }
@@ -18,21 +28,36 @@ export async function connect(invite, { token, name = "netabase", offline = fals
     try {
         await calls.make("open");
     } catch (error) {
-        if (!kept || !navigator.onLine) throw error;
+        calls.close(error.message);
+        if (!kept || !navigator.onLine || error.name === "TimeoutError") throw error;
         // The browser may have deleted the copy. Then a new invite is needed.
         localStorage.removeItem(database);
         return connect(invite, { token, name, offline });
     }
     if (offline) localStorage.setItem(database, used);
-    return new Database(calls);
+    return new Database(calls, offline ? persist() : Promise.resolve(false));
+}
+
+/**
+ * Asks the browser not to delete the files of this origin. Some browsers ask the user, who may never answer.
+ *
+ * @returns {Promise<boolean>} Whether the browser has agreed.
+ */
+async function persist() {
+    try {
+        return await navigator.storage.persist();
+    } catch {
+        return false;
+    }
 }
 
 class Database {
     #calls;
     #lastWrite = 0;
 
-    constructor(calls) {
+    constructor(calls, persistent) {
         this.#calls = calls;
+        this.persistent = persistent;
     }
 
     get(type, key) {
@@ -90,7 +115,9 @@ class Database {
 /** The calls of this tab to the owner of the database. */
 class Calls {
     tab = crypto.randomUUID();
-    #worker = new Worker(new URL("./netabase_worker.js", import.meta.url), { type: "module" });
+    #candidate;
+    #watchdog;
+    #hasCopy;
     #requests;
     #answers;
     /** The id of the worker that owns the database. */
@@ -98,7 +125,8 @@ class Calls {
     /** The unfinished calls by number. */
     #unfinished = new Map();
     #lastNumber = 0;
-    #releaseLock;
+    /** Releases the lock of this tab, and removes its listeners. */
+    #closing = new AbortController();
     #closedBecause = null;
 
     constructor(name, options) {
@@ -107,15 +135,23 @@ class Calls {
         this.#requests.onmessage = ({ data }) => this.#onRequest(data);
         this.#answers = new BroadcastChannel(ownName);
         this.#answers.onmessage = ({ data }) => this.#onAnswer(data);
-        this.#worker.onmessage = ({ data }) => this.close(data.failure);
-        this.#worker.onerror = ({ message = "its script did not load" }) => this.close(`the database has failed: ${message}`);
+        this.#hasCopy = options.copy !== undefined;
+        this.#candidate = new Candidate({ name, ...options }, () => this.#announce(), (reason) => this.close(reason));
+        this.#watchdog = new Watchdog(name, {
+            // The worker of this tab may take long to load, and is frozen only together with the tab.
+            isWaiting: () => !this.#candidate.hasLock && this.#waiting().length > 0,
+            ask: () => this.#requests.postMessage({ isQuestion: true }),
+            onSilence: () => this.#onSilence(),
+        });
 
-        // When the lock is free, the owner ends the watches of this tab. Also, Chromium does not freeze a tab with a lock.
-        const closed = new Promise((release) => (this.#releaseLock = release));
+        // When the lock is free, the owner ends the watches of this tab.
+        const { signal } = this.#closing;
+        const closed = new Promise((release) => signal.addEventListener("abort", release));
         navigator.locks.request(ownName, () => {
             if (this.#closedBecause) return;
-            this.#worker.postMessage({ name, ...options });
-            this.#requests.postMessage({ isQuestion: true });
+            globalThis.document?.addEventListener("freeze", () => this.#onFreeze(), { signal });
+            globalThis.document?.addEventListener("resume", () => this.#join(), { signal });
+            this.#join();
             return closed;
         });
     }
@@ -133,29 +169,89 @@ class Calls {
 
     close(reason) {
         this.#closedBecause ??= reason;
-        this.#worker.terminate();
+        this.#candidate.close();
+        this.#watchdog.stop();
         this.#requests.close();
         this.#answers.close();
-        this.#releaseLock();
+        this.#closing.abort();
         for (const { reject } of this.#unfinished.values()) reject(new Error(this.#closedBecause));
         this.#unfinished.clear();
+    }
+
+    #join() {
+        this.#candidate.compete();
+        this.#requests.postMessage({ isQuestion: true });
+    }
+
+    /** Tells all tabs if this one is the owner. */
+    #announce() {
+        const newOwner = this.#candidate.servingOwner;
+        if (newOwner) this.#broadcast({ newOwner });
+    }
+
+    /** @param {object} message A channel does not deliver it to its sender. */
+    #broadcast(message) {
+        this.#requests.postMessage(message);
+        this.#onRequest(message);
+    }
+
+    #onFreeze() {
+        const frozenOwner = this.#candidate.withdraw();
+        if (frozenOwner) this.#broadcast({ frozenOwner });
+    }
+
+    /** @param {string} owner */
+    #onFrozenOwner(owner) {
+        if (owner !== this.#owner) return;
+        this.#owner = null;
+        if (this.#hasCopy) return;
+        // The frozen worker may still send these writes. Only a copy detects each repeated write.
+        const writes = this.#waiting().filter(({ method }) => WRITES.includes(method));
+        this.#timeOut(writes, "the browser has frozen the tab with the connection");
+    }
+
+    #onSilence() {
+        const reason = `the tab that has the database open has not responded for ${SILENCE_MAX_S} s: show or close that tab`;
+        this.#timeOut(this.#waiting(), reason);
+    }
+
+    /** @returns {{number: number, method: string}[]} The unfinished calls, except for those of watches. */
+    #waiting() {
+        return [...this.#unfinished.values()].map(({ call }) => call).filter(({ method }) => !WATCHES.includes(method));
+    }
+
+    /**
+     * @param {{number: number, method: string}[]} calls
+     * @param {string} reason
+     */
+    #timeOut(calls, reason) {
+        for (const { number, method } of calls) {
+            const advice = WRITES.includes(method) ? ". The write may still take effect: read the record before you repeat it" : "";
+            this.#unfinished.get(number).reject(new DOMException(reason + advice, "TimeoutError"));
+            this.#unfinished.delete(number);
+        }
     }
 
     #send(call) {
         this.#requests.postMessage({ ...call, owner: this.#owner });
     }
 
-    /** Receives what owners announce, and ignores the calls of other tabs. */
-    #onRequest({ newOwner }) {
+    /** Receives questions and what owners announce, and ignores the calls of other tabs. */
+    #onRequest({ isQuestion, isRunning, newOwner, frozenOwner }) {
+        if (isQuestion) this.#announce();
+        if (isRunning) this.#watchdog.reset();
+        if (frozenOwner) this.#onFrozenOwner(frozenOwner);
         if (!newOwner || newOwner === this.#owner) return;
         this.#owner = newOwner;
         for (const { call } of this.#unfinished.values()) this.#send(call);
     }
 
-    #onAnswer({ number, value, error }) {
+    /** The workers of earlier releases do not name the owner. */
+    #onAnswer({ number, value, error, owner = this.#owner }) {
         const call = this.#unfinished.get(number);
-        // Two owners may have answered.
-        if (!call) return;
+        // A watch would repeat or skip changes if it took the answer of a former owner.
+        if (!call || owner !== this.#owner) return;
+        this.#watchdog.reset();
         this.#unfinished.delete(number);
         if (error === undefined) call.resolve(value);
         else call.reject(new Error(error));

@@ -1,69 +1,98 @@
-// The worker of a tab. It waits for the lock. Then it owns the database, and makes the calls of all tabs.
+// The worker of a tab. While the tab has the lock, it owns the database, and makes the calls of all tabs.
 
 import load, { connect } from "./netabase.js";
 
 /** How long a live list waits for further changes before it reads the records again. */
 const PAUSE_MS = 10;
 
-onmessage = async ({ data: { name, invite, token, copy } }) => {
+/** @type {Promise<object> | undefined} The connection. It remains while another tab owns the database. */
+let opened;
+/** @type {AbortController | undefined} Ends the current ownership. */
+let ownership;
+
+// The tab sends an id when it gets the lock, and `null` when it has released the lock.
+onmessage = async ({ data: { owner, name, ...settings } }) => {
+    ownership?.abort();
+    if (!owner) return;
+    const { signal } = (ownership = new AbortController());
+    const requests = new BroadcastChannel(name);
+    signal.addEventListener("abort", () => requests.close());
+    // The page cannot give this answer: Chromium delivers messages to a frozen page, but not to its worker.
+    requests.addEventListener("message", ({ data }) => data.isQuestion && requests.postMessage({ isRunning: true }));
     try {
-        await navigator.locks.request(name, async () => {
-            await load();
-            serve(name, await connect(invite, token, copy));
-            // The browser releases the lock when this worker ends.
-            await new Promise(() => {});
-        });
+        const connection = await (opened ??= open(settings));
+        if (!signal.aborted) serve({ name, owner, requests, signal }, connection);
     } catch (error) {
         postMessage({ failure: error.message });
     }
 };
 
-/** Answers the calls of all tabs. */
-function serve(name, connection) {
-    const owner = crypto.randomUUID();
+/** @param {{invite: string, token?: string, copy?: string}} settings */
+async function open({ invite, token, copy }) {
+    await load();
+    if (copy !== undefined) {
+        // The previous worker ends a moment after its tab has released the database. Until then, it has the file, and this lock.
+        await new Promise((granted, refused) => {
+            navigator.locks.request(`netabase-file/${copy}`, () => new Promise(() => granted())).catch(refused);
+        });
+    }
+    return connect(invite, token, copy);
+}
+
+/**
+ * Answers the calls of all tabs, until the signal aborts.
+ *
+ * @param {{name: string, owner: string, requests: BroadcastChannel, signal: AbortSignal}} ownership
+ * @param {object} connection
+ */
+function serve({ name, owner, requests, signal }, connection) {
     const sessions = new Map();
-    const requests = new BroadcastChannel(name);
-    const announce = () => requests.postMessage({ newOwner: owner });
     requests.onmessage = ({ data: call }) => {
-        if (call.isQuestion) announce();
         // A call to an earlier owner is sent again after the announcement.
         if (call.owner !== owner) return;
         const tabName = `${name}/${call.tab}`;
         if (!sessions.has(tabName)) {
-            sessions.set(tabName, new Session(connection, new BroadcastChannel(tabName)));
-            // The tab has this lock until it ends.
-            navigator.locks.request(tabName, () => {
-                sessions.get(tabName).end();
+            const session = new Session(connection, owner, new BroadcastChannel(tabName));
+            sessions.set(tabName, session);
+            const end = () => {
+                session.end();
                 sessions.delete(tabName);
-            });
+            };
+            // The tab has this lock until it ends.
+            navigator.locks.request(tabName, { signal }, () => {}).then(end, end);
         }
         sessions.get(tabName).answer(call);
     };
-    announce();
+    postMessage({ serving: owner });
 }
 
 /** Makes the calls of one tab. */
 class Session {
     #connection;
+    #owner;
+    /** `null` after the end. */
     #answers;
     /** The watches by id. Each one is a promise of an object with `next` and `end`. */
     #watches = new Map();
 
-    constructor(connection, answers) {
+    constructor(connection, owner, answers) {
         this.#connection = connection;
+        this.#owner = owner;
         this.#answers = answers;
     }
 
     async answer({ number, method, values }) {
         try {
             const value = await this.#make(method, JSON.parse(values));
-            this.#answers.postMessage({ number, value });
+            this.#answers?.postMessage({ owner: this.#owner, number, value });
         } catch (error) {
-            this.#answers.postMessage({ number, error: error.message });
+            this.#answers?.postMessage({ owner: this.#owner, number, error: error.message });
         }
     }
 
     end() {
+        this.#answers.close();
+        this.#answers = null;
         for (const id of this.#watches.keys()) this.#endWatch(id);
     }
 

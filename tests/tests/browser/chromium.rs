@@ -106,6 +106,26 @@ impl Chromium {
         self.send(json!({ "method": "Page.crash", "sessionId": tab.session })).map(drop)
     }
 
+    /// Freezes a tab and its workers, as a phone does in the background.
+    pub(crate) fn freeze(&mut self, tab: &Tab) -> Result<(), TestError> {
+        self.set_lifecycle(tab, "frozen")
+    }
+
+    pub(crate) fn resume(&mut self, tab: &Tab) -> Result<(), TestError> {
+        self.set_lifecycle(tab, "active")
+    }
+
+    fn set_lifecycle(&mut self, tab: &Tab, state: &str) -> Result<(), TestError> {
+        let parameters = json!({ "state": state });
+        self.call(json!({ "method": "Page.setWebLifecycleState", "params": parameters, "sessionId": tab.session }))
+            .map(drop)
+    }
+
+    /// Lets all pages store their files persistently. Without this, Chromium refuses it for a new site.
+    pub(crate) fn grant_persistence(&mut self) -> Result<(), TestError> {
+        self.ask("Browser.grantPermissions", &json!({ "permissions": ["durableStorage"] })).map(drop)
+    }
+
     /// Makes a call of the DevTools protocol, and returns its result.
     fn ask(&mut self, method: &str, parameters: &Value) -> Result<Value, TestError> {
         self.call(json!({ "method": method, "params": parameters }))

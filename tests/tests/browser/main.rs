@@ -6,6 +6,7 @@
 mod chromium;
 mod console;
 mod copy;
+mod lifecycle;
 #[path = "../../browser/src/memo.rs"]
 pub mod memo;
 mod page_server;

@@ -18,17 +18,17 @@ const TAB_KILLS: u64 = 6;
 const NOTES_OF_TAB_MAX: u64 = 1_000_000;
 
 /// Returns how to start the only member, always with the same address.
-fn member(dir: &Path) -> Result<netabase::Start<Records>, TestError> {
+pub(crate) fn member(dir: &Path) -> Result<netabase::Start<Records>, TestError> {
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr()).map_err(failed)?.port();
     Ok(Netabase::start().data_dir(dir.join("member")).listen(format!("/ip4/127.0.0.1/tcp/{port}/ws")))
 }
 
-async fn invite(member: &Netabase<Records>) -> Result<String, TestError> {
+pub(crate) async fn invite(member: &Netabase<Records>) -> Result<String, TestError> {
     member.invite(Role::Client).await.map(|invite| invite.to_string()).map_err(failed)
 }
 
 /// Returns how far a tab has counted, as far as this member has received it.
-async fn counted(member: &Netabase<Records>, tab: u64) -> u64 {
+pub(crate) async fn counted(member: &Netabase<Records>, tab: u64) -> u64 {
     let tally = member.get_record::<Tally>(tab).await.ok().flatten();
     tally.map_or(0, |tally| tally.count.value().unsigned_abs())
 }
