@@ -28,6 +28,7 @@ pages! {
     merged_fields: "merged-fields.md",
     clients: "clients.md",
     web_pages: "web-pages.md",
+    vite: "vite.md",
     tools: "tools.md",
     operations: "operations.md",
     deployment: "deployment.md",
