@@ -19,11 +19,11 @@ pub(super) struct Post {
     #[netabase(key)]
     id: u64,
     #[netabase(index)]
-    text: String,
+    pub(super) text: String,
     #[netabase(merge)]
     pub(super) likes: Counter,
     #[netabase(merge)]
-    tags: Set<String>,
+    pub(super) tags: Set<String>,
 }
 
 fn record() -> RecordId {
@@ -58,7 +58,7 @@ impl Node {
         self.commit(|batch| Ok(batch.replace(&stored, &write)?.expect("the record has not changed")))
     }
 
-    fn post(&self) -> Option<Post> {
+    pub(super) fn post(&self) -> Option<Post> {
         let view = self.copy.durable_view();
         let stored = view.record(record(), &Post::__VTABLE, &7_u64.to_bytes()).expect("it can be read");
         stored.map(|(_, value)| Post::__decode(&value).expect("it is a post"))
@@ -192,7 +192,7 @@ fn large_post() -> Post {
 }
 
 /// Returns everything that a node would send to an empty one.
-fn all_rows(node: &Node) -> Result<Vec<Row>> {
+pub(super) fn all_rows(node: &Node) -> Result<Vec<Row>> {
     Ok(page(&node.copy.durable_view(), &Vector::default(), false, (WriterId(0), 0), usize::MAX)?.rows)
 }
 
