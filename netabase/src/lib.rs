@@ -260,6 +260,7 @@ pub use schema::{
 #[cfg(feature = "handle")]
 pub use crate::{
     cluster::{Event, Role},
+    eventual::SyncProgress,
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, MemberStatus, Netabase, Page, PageToken, PeerStatus,
         QueryPlan, RecordStatus, Records, Status, Watch,

@@ -52,6 +52,11 @@ export interface Database {
         type: N,
         query?: Query<N, I>,
     ): Promise<Array<Records[N]["record"]>>;
+    /**
+     * Returns how far the copy has got with its last long fetch, for a progress bar: `done` of `total` writes, and their bytes.
+     * `null` without `offline`, and if there was no such fetch.
+     */
+    syncProgress(): Promise<{ peer: string; done: number; total: number; bytes: number } | null>;
     /** Yields the records that a query selects, and again after each change. */
     live<N extends Name, I extends keyof Records[N]["indexes"] = never>(
         type: N,

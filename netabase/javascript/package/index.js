@@ -76,6 +76,10 @@ class Database {
         return this.#calls.make("query", type, query);
     }
 
+    syncProgress() {
+        return this.#calls.make("syncProgress");
+    }
+
     async *watch(type, query = {}, after = null) {
         // Another owner continues after this change. If it cannot, it reports that changes were missed, and starts again.
         let last = after && { cursor: after };

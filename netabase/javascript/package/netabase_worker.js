@@ -106,7 +106,7 @@ class Session {
                 return this.#nextList(...values);
             case "endWatch":
                 return this.#endWatch(...values);
-            default: // `get`, `put`, `remove` or `query`
+            default: // `get`, `put`, `remove`, `query` or `syncProgress`
                 return this.#connection[method](...values);
         }
     }

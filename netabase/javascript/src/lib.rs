@@ -109,6 +109,12 @@ impl Connection {
         to_js(&self.0.query(&record_type, &from_js::<JsonQuery>(&query)?).await?)
     }
 
+    /// Returns how far the copy has got with its last long fetch, or `null`.
+    #[wasm_bindgen(js_name = syncProgress)]
+    pub fn sync_progress(&self) -> Result<JsValue, JsError> {
+        to_js(&self.0.sync_progress())
+    }
+
     /// Starts a watch, after a cursor or with the current records. `query.after` is the record of the cursor.
     pub async fn watch(&self, record_type: String, query: JsValue, after: JsValue) -> Result<Changes, JsError> {
         let after: Option<Cursor> = from_js::<Option<String>>(&after)?.map(|cursor| cursor.parse()).transpose()?;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::shared::{CurrentMember, Shared};
-use crate::client_server::message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError};
+use crate::client_server::message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
 use crate::cluster::ErrorFactory;
 use crate::entropy;
 use crate::error::{Error, Result};
@@ -121,6 +122,16 @@ impl Shared {
         ask_node(&self.network, peer, request, timeout).await
     }
 
+    /// Greets a member. On a slow link, the greeting waits behind other messages.
+    pub(super) async fn greet_peer(
+        &self,
+        peer: libp2p::PeerId,
+        silence_max: Duration,
+    ) -> Result<Welcome, RequestFailure> {
+        let payload = codec::encode(&self.hello()).map_err(|_| RequestFailure::NotSent)?;
+        decode(self.network.request_until_silent(peer, Channel::Client, payload.into(), silence_max).await)
+    }
+
     /// Sends a request that may be repeated, to one member after the other, until the call times out.
     pub(super) async fn read<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
         self.read_within(self.timeout, request).await.map_err(|failure| self.read_error(failure))
@@ -196,7 +207,11 @@ pub(super) async fn ask_node<T: DeserializeOwned>(
     timeout: Duration,
 ) -> Result<T, RequestFailure> {
     let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
-    match network.request(peer, Channel::Client, payload.into(), timeout).await {
+    decode(network.request(peer, Channel::Client, payload.into(), timeout).await)
+}
+
+fn decode<T: DeserializeOwned>(answer: Result<Bytes, RequestError>) -> Result<T, RequestFailure> {
+    match answer {
         // The member did receive the request, even if its answer cannot be decoded.
         Ok(bytes) => match codec::decode::<Result<T, ServerError>>(&bytes) {
             Ok(answer) => answer.map_err(RequestFailure::ServerError),

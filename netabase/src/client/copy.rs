@@ -21,7 +21,7 @@ use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::event::Hub;
-use crate::eventual::{EventualParts, EventualThreads, ExchangedRecords, Peers};
+use crate::eventual::{EventualParts, EventualThreads, ExchangedRecords, Peers, SyncProgress};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
 use crate::network::{ClusterId, Identity};
 use crate::schema::{Catalog, RecordId, codec};
@@ -187,6 +187,7 @@ impl ClientCopy {
         })?;
         #[cfg(feature = "native")]
         let disk = Arc::clone(&files.disk);
+        let progress_bus = Arc::clone(&shared.event_bus);
         let (refused_bus, repaired_bus) = (Arc::clone(&shared.event_bus), Arc::clone(&shared.event_bus));
         let threads = EventualThreads::open(EventualParts {
             cluster: shared.target.cluster,
@@ -200,6 +201,9 @@ impl ClientCopy {
             network: shared.network.clone(),
             peers: Arc::new(Peers::all()),
             report_refused: Box::new(move |peer, reason| refused_bus.publish(&Event::RecordsRefused { peer, reason })),
+            report_progress: Box::new(move |SyncProgress { peer, done, total, bytes }| {
+                progress_bus.publish(&Event::SyncProgressed { peer, done, total, bytes });
+            }),
             report_repaired: Box::new(move |peer, records| {
                 repaired_bus.publish(&Event::RecordsRepaired { peer, records });
             }),

@@ -26,7 +26,7 @@ use crate::network::{NetworkEvent, RestrictedPeers};
 use crate::tasks;
 use crate::tasks::time::{self, Instant};
 
-/// How often the member is greeted, and how long it may take to answer.
+/// How often the member is greeted, and how long it may be silent before it answers.
 const HELLO_EVERY: Duration = Duration::from_millis(500);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this many greetings in a row without a leader, the client looks for a member that has one. It does so at once if the
@@ -114,7 +114,7 @@ impl MemberSelector {
             if !self.shared.network.is_connected(peer) {
                 continue;
             }
-            match self.shared.ask_peer::<Welcome>(peer, &self.shared.hello(), HELLO_TIMEOUT).await {
+            match self.shared.greet_peer(peer, HELLO_TIMEOUT).await {
                 Ok(welcome) => {
                     let Some(vtable) = with_other_consistency(&self.shared.catalog, &welcome.consistencies()) else {
                         return Some((peer, welcome));
@@ -187,8 +187,12 @@ impl MemberSelector {
                 () = shared.leader_missing.notified() => true,
                 () = time::sleep(HELLO_EVERY) => false,
             };
-            // `ask` leaves the member if it does not answer.
-            let Ok(welcome) = shared.ask::<Welcome>(member, &shared.hello(), HELLO_TIMEOUT).await else {
+            let welcome = tokio::select! {
+                biased;
+                welcome = shared.greet_peer(peer, HELLO_TIMEOUT) => welcome,
+                () = shared.left(member) => return,
+            };
+            let Ok(welcome) = welcome else {
                 shared.leave(member);
                 continue;
             };
@@ -217,7 +221,7 @@ impl MemberSelector {
             if *peer == current || !self.shared.network.is_connected(*peer) {
                 continue;
             }
-            let welcome = self.shared.ask_peer::<Welcome>(*peer, &self.shared.hello(), HELLO_TIMEOUT).await;
+            let welcome = self.shared.greet_peer(*peer, HELLO_TIMEOUT).await;
             if welcome.is_ok_and(|welcome| welcome.leader.is_some()) {
                 self.members[..=index].rotate_right(1);
                 return true;

@@ -78,6 +78,18 @@ pub enum Event {
         /// The number of restored records.
         records: u64,
     },
+    /// This node or client is fetching many eventually consistent records. Reported four times per second at most, and at the
+    /// end. [`SyncProgress`](crate::SyncProgress) has the details.
+    SyncProgressed {
+        /// The node or client that sends the records.
+        peer: PeerId,
+        /// The writes that have arrived. Equal to `total` at the end.
+        done: u64,
+        /// The writes that were missing.
+        total: u64,
+        /// The approximate size of the records that have arrived.
+        bytes: u64,
+    },
     /// This node refused peers that do not belong to its cluster or private network.
     StrangersRefused {
         /// The number of refusals since the node started.

@@ -15,9 +15,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
 use super::local_copy::{Batch, LocalCopy, Received, RefusedRow, load_unread, tombstones_kept};
-use super::message::{Page, Then};
+use super::message::Page;
 use super::row::{Row, Vector};
 use crate::command::{Outcome, RequestId, Write};
 use crate::error::{Error, Result};
@@ -78,6 +79,8 @@ enum Request {
     },
     Receive {
         page: Page,
+        checkpoints: Option<Bytes>,
+        can_wait: bool,
         done: oneshot::Sender<Result<Received>>,
     },
     EndFetch {
@@ -141,9 +144,10 @@ impl EventualRecords {
         self.request(|done| Request::BeginFetch { done }).await
     }
 
-    /// Stores a page of another node, and with the last one its vector.
-    pub(super) async fn receive(&self, page: Page) -> Result<Received> {
-        self.request(|done| Request::Receive { page, done }).await
+    /// Stores a page of another node, and with the last one its vector. Stores the row `checkpoints` unless a row is
+    /// refused. With `can_wait`, returns before the page is durable.
+    pub(super) async fn receive(&self, page: Page, checkpoints: Option<Bytes>, can_wait: bool) -> Result<Received> {
+        self.request(|done| Request::Receive { page, checkpoints, can_wait, done }).await
     }
 
     /// Ends a fetch, whether or not all pages have arrived.
@@ -386,10 +390,9 @@ struct CleanupPass {
 type Answer = Box<dyn FnOnce(Option<&Error>)>;
 
 impl Request {
-    /// Returns whether the request may be answered before its changes are durable: the last page follows later, and makes
-    /// all of them durable.
+    /// Returns whether the request may be answered before its changes are durable: a later page makes them durable.
     fn can_wait(&self) -> bool {
-        matches!(self, Request::Receive { page: Page { then: Then::Continue(_), .. }, .. })
+        matches!(self, Request::Receive { can_wait: true, .. })
     }
 
     /// Applies the request. An error means that the rows cannot be read.
@@ -415,7 +418,13 @@ impl Request {
                     let _ = done.send(Err(Error::Storage { reason, source: None }));
                 }),
             },
-            Request::Receive { page, done } => answer(done, batch.receive(&page)?),
+            Request::Receive { page, checkpoints, done, .. } => {
+                let received = batch.receive(&page)?;
+                if let Some(row) = checkpoints.filter(|_| received.refused.is_none()) {
+                    batch.put_meta(META_CHECKPOINTS, row);
+                }
+                answer(done, received)
+            }
             Request::EndFetch { done } => {
                 batch.end_fetch();
                 answer(done, ())

@@ -10,7 +10,8 @@
 //! - Only the nodes and clients of [`Peers`] can send or fetch records.
 //! - This node takes no records from a peer whose record types conflict with its own (`schemas.rs`).
 //! - All pages of a fetch come from one view of the sender. Its vector is adopted together with the last page.
-//! - There is one fetch at a time, so memory use is bounded.
+//! - There is one fetch at a time, so memory use is bounded (`fetcher.rs`).
+//! - A request times out after silence, not because a message is large.
 //! - A node that lacks old removals fetches them before it sends its records. If both nodes lack some, one has to begin.
 
 use std::collections::HashMap;
@@ -19,53 +20,40 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use libp2p::PeerId;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::audit::{Audit, AuditInbound};
 use super::committer::{EventualRecords, PushResult};
-use super::local_copy::{RefusedRow, load_vector, load_vector_and_rest, page, start_session};
-use super::message::{Answer, Message, Request, SessionStart, Then, WritePosition};
+use super::local_copy::{RefusedRow, load_vector, load_vector_and_rest, start_session};
+use super::message::{Answer, Checkpoint, Message, Request};
 use super::peers::Peers;
+use super::progress::{Progress, ReportProgress};
 use super::pushed::Pushed;
-use super::row::{Row, Vector, WriterId};
+use super::row::{Row, Vector};
 use super::schemas::Pushers;
-use crate::entropy;
+use super::session::Session;
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply, RequestError};
 use crate::schema::codec;
-use crate::storage::View;
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 use crate::tasks::{self, Thread};
 
-/// How often this node asks a peer for missing writes, in case a push was lost.
-const FETCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Short, since this node asks no other peer in the meantime.
+/// How long a peer may be silent before it answers a comparison. Short, since this node asks no other peer in the meantime.
 pub(super) const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Enough for a message of `PAGE_BYTES` over a slow link.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The size of a message. The last row may exceed it.
-const PAGE_BYTES: usize = 256 << 10;
-/// How long the view of a fetch is kept after its last page.
+/// How long a node may be silent before it answers a message with rows.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// How long the view of a fetch is kept after its last page has crossed the link.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
-/// For how long, and how often, the request for a page is repeated after the connection was lost.
-const RETRY_TIME: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long it is kept at most without a request.
+const SESSION_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// The maximum number of pushes that are being stored.
 const PUSHES_MAX: usize = 64;
-/// How long a peer is not asked again after a fetch that brought nothing new, although the peer sent rows.
-const FETCH_PAUSE: Duration = Duration::from_secs(5);
 /// The maximum number of requests that wait for the answer to an earlier one of an audit.
 const AUDIT_REQUESTS_MAX: usize = 64;
 /// How long the end of the thread waits for an audit that is reading.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client may take to send a page. Short, since this node fetches from one peer at a time.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often refused rows are reported.
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The parts that the exchange uses.
 pub(super) struct ExchangeParts {
@@ -78,6 +66,8 @@ pub(super) struct ExchangeParts {
     pub(super) reads: Arc<RwLock<()>>,
     pub(super) report_refused: ReportRefused,
     pub(super) report_repaired: ReportRepaired,
+    pub(super) progress: Arc<Progress>,
+    pub(super) report_progress: ReportProgress,
 }
 
 /// Reports that this node cannot store the records of a peer, and why.
@@ -137,7 +127,7 @@ async fn run(
     }
 }
 
-/// Why a fetch from a peer ended early. The next one starts again.
+/// Why a fetch from a peer ended early. The next one continues at its checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("the peer does not answer: {0}")]
@@ -161,22 +151,6 @@ pub(super) enum FetchError {
 }
 
 impl ExchangeParts {
-    /// Pushes new writes of this node to all peers. If a push is lost, the peer fetches the rows later.
-    async fn push(&self, mut own_rows: mpsc::Receiver<Vec<Row>>) {
-        let mut pushed = Pushed::default();
-        while let Some(rows) = own_rows.recv().await {
-            for rows in messages(rows) {
-                let short = pushed.shorten(&rows).and_then(|request| self.encode(request).ok());
-                let Ok(payload) = self.encode(Request::Push { rows }) else { continue };
-                for peer in self.peers.receivers(&self.network) {
-                    let short = short.as_ref().filter(|_| self.network.level_with(peer) >= Some(Level::SECOND));
-                    let payload = short.unwrap_or(&payload);
-                    drop(self.network.request(peer, Channel::Records, payload.clone(), REQUEST_TIMEOUT));
-                }
-            }
-        }
-    }
-
     /// Serves the requests of other nodes. `behind` gets the peers that have writes which this node lacks.
     async fn serve(
         &self,
@@ -192,7 +166,10 @@ impl ExchangeParts {
             let request = tokio::select! {
                 // A view keeps the space of all rows that are replaced later.
                 _ = interval.tick() => {
-                    sessions.retain(|_, session| session.used_at.elapsed() < SESSION_TIMEOUT);
+                    sessions.retain(|peer, session| {
+                        let is_busy = self.network.has_moved_within(*peer, SESSION_TIMEOUT);
+                        session.used_at.elapsed() < if is_busy { SESSION_TIME_MAX } else { SESSION_TIMEOUT }
+                    });
                     continue;
                 }
                 Some(stored) = pushes.next(), if !pushes.is_empty() => {
@@ -240,32 +217,27 @@ impl ExchangeParts {
                     send(reply, &Answer::Compared { are_same });
                 }
                 Request::Fetch { id, above, dropped } => {
-                    let view = self.records.durable_view();
-                    let Ok(own) = load_vector(&view) else { return };
-                    self.peers.note_received(from, own.count_common(&above));
-                    if self.peers.is_client(from) && !own.covers_all(&above) {
-                        // Nodes ask each other in turn, but there may be many clients.
-                        let _ = behind.try_send(from);
-                    }
                     sessions.remove(&from);
-                    let Ok(start) = start_session(&view, &above, &dropped) else { return };
-                    let Some(start) = start else {
-                        let _ = behind.try_send(from);
-                        send(reply, &Answer::Behind);
-                        continue;
-                    };
-                    let session = Session { id, view, above, is_complete: start.is_complete, used_at: Instant::now() };
-                    if session.send_page(Some(start), (WriterId(0), 0), reply) {
-                        sessions.insert(from, session);
-                    }
+                    sessions.extend(self.start_session(from, id, [&above, &dropped], None, reply, behind));
+                }
+                Request::Resume { id, above, dropped, checkpoints } => {
+                    sessions.remove(&from);
+                    sessions.extend(self.start_session(
+                        from,
+                        id,
+                        [&above, &dropped],
+                        Some(&checkpoints),
+                        reply,
+                        behind,
+                    ));
                 }
                 // After a delayed `Fetch`, the session has another view, and the rest of its pages would not suffice.
                 Request::Continue { id, from: position } => match sessions.get_mut(&from) {
                     // The session also stays after the last page, in case the answer is lost.
-                    Some(session) if session.id == id => {
-                        session.used_at = Instant::now();
-                        session.send_page(None, position, reply);
-                    }
+                    Some(session) if session.id == id => match session.page(position) {
+                        Ok(page) => send(reply, &Answer::Page(page)),
+                        Err(error) => reply.refuse(error.to_string()),
+                    },
                     _ => send(reply, &Answer::Expired),
                 },
                 // If the queue is full, the request is refused.
@@ -274,96 +246,36 @@ impl ExchangeParts {
         }
     }
 
-    /// Fetches missing writes: from the peers in `gaps`, and regularly from all peers in turn.
-    async fn fetch(&self, mut gaps: mpsc::Receiver<PeerId>) {
-        let mut due = Instant::now();
-        let (mut turn, mut reported_at) = (0, None::<Instant>);
-        let mut paused: HashMap<PeerId, Instant> = HashMap::new();
-        loop {
-            let (peer, is_behind) = tokio::select! {
-                gap = gaps.recv() => (gap, true),
-                () = time::sleep_until(due) => {
-                    due = Instant::now() + FETCH_INTERVAL;
-                    turn += 1;
-                    let connected = self.peers.connected(&self.network);
-                    (connected.get(turn % connected.len().max(1)).copied(), false)
-                }
-            };
-            paused.retain(|_, since| since.elapsed() < FETCH_PAUSE);
-            let Some(peer) = peer.filter(|peer| !paused.contains_key(peer)) else { continue };
-            let fetched = self.fetch_from(peer, is_behind).await;
-            let is_slow = matches!(fetched, Err(FetchError::Network(_))) && self.peers.is_client(peer);
-            if is_slow
-                || matches!(fetched, Err(FetchError::Refused(_) | FetchError::OtherSchema { .. } | FetchError::Known))
-            {
-                paused.insert(peer, Instant::now());
+    /// Answers a fetch. Returns its session if more pages follow.
+    fn start_session(
+        &self,
+        peer: PeerId,
+        id: u64,
+        [above, dropped]: [&Vector; 2],
+        checkpoints: Option<&[Checkpoint]>,
+        reply: Reply,
+        behind: &mpsc::Sender<PeerId>,
+    ) -> Option<(PeerId, Session)> {
+        let start = || {
+            let view = self.records.durable_view();
+            let own = load_vector(&view)?;
+            self.peers.note_received(peer, own.count_common(above));
+            let start = start_session(&view, above, dropped)?;
+            // Nodes ask each other in turn, but there may be many clients.
+            if start.is_none() || self.peers.is_client(peer) && !own.covers_all(above) {
+                let _ = behind.try_send(peer);
             }
-            let refused = match fetched {
-                Ok(()) => continue,
-                Err(FetchError::Refused(refused)) => refused.to_string(),
-                Err(error @ FetchError::OtherSchema { .. }) => error.to_string(),
-                Err(error) => {
-                    tracing::debug!(%peer, %error, "a fetch of records ended early");
-                    continue;
-                }
-            };
-            if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) {
-                reported_at = Some(Instant::now());
-                tracing::warn!(%peer, %refused, "this node cannot store a record of another node");
-                (self.report_refused)(peer, refused);
+            start.map_or(Ok((Answer::Behind, None)), |start| Session::start(id, view, start, above, checkpoints))
+        };
+        match start() {
+            Ok((answer, session)) => {
+                send(reply, &answer);
+                Some((peer, session?))
             }
-        }
-    }
-
-    /// Fetches the writes that this node lacks. Unless it `is_behind`, asks first whether there are any.
-    async fn fetch_from(&self, peer: PeerId, is_behind: bool) -> Result<(), FetchError> {
-        if !is_behind && self.are_same(peer, &load_vector(&self.records.durable_view())?).await? {
-            return Ok(());
-        }
-        self.compare_schemas(peer).await?;
-        let (above, dropped) = self.records.begin_fetch().await?;
-        let fetched = self.fetch_pages(peer, above, dropped).await;
-        self.records.end_fetch().await?;
-        fetched
-    }
-
-    async fn fetch_pages(&self, peer: PeerId, above: Vector, dropped: Vector) -> Result<(), FetchError> {
-        let id = u64::from_be_bytes(entropy::bytes());
-        let mut answer = self.request_page(peer, Request::Fetch { id, above, dropped }).await?;
-        let (mut has_rows, mut is_new, mut refused) = (false, false, None);
-        let mut position = (WriterId(0), 0);
-        loop {
-            let page = match answer {
-                Answer::Page(page) => page,
-                Answer::Expired => return Ok(()),
-                Answer::Behind => return Err(FetchError::Behind),
-                _ => return Err(FetchError::Invalid),
-            };
-            has_rows |= !page.rows.is_empty();
-            let next_page = match page.then {
-                // Otherwise a peer could occupy the only fetch of this node forever.
-                Then::Continue(from) if from <= position || (page.rows.is_empty() && page.held.is_empty()) => {
-                    return Err(FetchError::Invalid);
-                }
-                Then::Continue(from) => {
-                    position = from;
-                    Some(self.request_page(peer, Request::Continue { id, from }))
-                }
-                Then::Adopt(_) => None,
-            };
-            // The next page arrives while this one is being stored.
-            let (received, next_page) = tokio::join!(self.records.receive(page), OptionFuture::from(next_page));
-            let received = received?;
-            is_new |= received.is_new;
-            refused = refused.or(received.refused);
-            let Some(next_page) = next_page else {
-                return match refused {
-                    Some(refused) => Err(FetchError::Refused(refused)),
-                    None if has_rows && !is_new => Err(FetchError::Known),
-                    None => Ok(()),
-                };
-            };
-            answer = next_page?;
+            Err(error) => {
+                reply.refuse(error.to_string());
+                None
+            }
         }
     }
 
@@ -375,25 +287,13 @@ impl ExchangeParts {
         }
     }
 
-    /// Requests a page. If the connection is lost in the middle of a fetch, repeats the request for a while.
-    async fn request_page(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
-        let is_first = matches!(request, Request::Fetch { .. });
-        let timeout = if self.peers.is_client(peer) { CLIENT_TIMEOUT } else { REQUEST_TIMEOUT };
-        let (payload, began) = (self.encode(request)?, Instant::now());
-        loop {
-            match self.request(peer, &payload, timeout).await {
-                Err(FetchError::Network(RequestError::NotConnected | RequestError::ConnectionLost))
-                    if !is_first && began.elapsed() < RETRY_TIME =>
-                {
-                    time::sleep(RETRY_INTERVAL).await;
-                }
-                answer => return answer,
-            }
-        }
-    }
-
-    pub(super) async fn request(&self, peer: PeerId, payload: &Bytes, timeout: Duration) -> Result<Answer, FetchError> {
-        let answer = self.network.request(peer, Channel::Records, payload.clone(), timeout).await?;
+    pub(super) async fn request(
+        &self,
+        peer: PeerId,
+        payload: &Bytes,
+        silence_max: Duration,
+    ) -> Result<Answer, FetchError> {
+        let answer = self.network.request_until_silent(peer, Channel::Records, payload.clone(), silence_max).await?;
         codec::decode(&answer).map_err(|_| FetchError::Invalid)
     }
 
@@ -419,49 +319,6 @@ impl ExchangeParts {
             }
         }
     }
-}
-
-/// The view from which a peer fetches its pages.
-struct Session {
-    id: u64,
-    view: View,
-    above: Vector,
-    is_complete: bool,
-    used_at: Instant,
-}
-
-impl Session {
-    /// Sends a page, with `start` if it is the first one. Returns whether another one follows.
-    fn send_page(&self, start: Option<SessionStart>, from: WritePosition, reply: Reply) -> bool {
-        match page(&self.view, &self.above, self.is_complete, from, PAGE_BYTES) {
-            Ok(mut page) => {
-                page.start = start;
-                let has_next = matches!(page.then, Then::Continue(_));
-                send(reply, &Answer::Page(page));
-                has_next
-            }
-            Err(error) => {
-                reply.refuse(error.to_string());
-                false
-            }
-        }
-    }
-}
-
-/// Splits rows into messages of a limited size.
-fn messages(rows: Vec<Row>) -> Vec<Vec<Row>> {
-    let (mut messages, mut message, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for row in rows {
-        bytes += row.bytes();
-        message.push(row);
-        if bytes >= PAGE_BYTES {
-            messages.push(std::mem::take(&mut message));
-            bytes = 0;
-        }
-    }
-    messages.push(message);
-    messages.retain(|message| !message.is_empty());
-    messages
 }
 
 pub(super) fn send(reply: Reply, answer: &Answer) {

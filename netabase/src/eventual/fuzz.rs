@@ -276,7 +276,8 @@ impl CheckedCopy {
             Request::Push { rows } if is_modelled(&rows) => self.push(&rows),
             Request::Fetch { above, dropped, .. } => drop(self.start_session(above, &dropped)),
             Request::Continue { from, .. } => drop(self.pages(&self.above, from)),
-            Request::Push { .. } | Request::PushPatches { .. } | Request::Compare { .. } | Request::Schema => {}
+            Request::Push { .. } | Request::PushPatches { .. } | Request::Compare { .. } => {}
+            Request::Schema | Request::Resume { .. } => {}
             Request::Audit(request) => self.audit(&request),
         }
     }
@@ -297,7 +298,7 @@ impl CheckedCopy {
     /// Handles the answer of a member to a fetch of this node.
     pub(crate) fn answer(&mut self, bytes: &[u8]) {
         match codec::decode(bytes) {
-            Ok(Answer::Page(page)) if is_modelled(&page.rows) => self.receive(page),
+            Ok(Answer::Page(page) | Answer::FirstPage { page, .. }) if is_modelled(&page.rows) => self.receive(page),
             Ok(Answer::Audit(answer)) => self.audit_answer(answer),
             _ => {}
         }

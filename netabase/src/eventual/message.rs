@@ -33,6 +33,15 @@ pub(super) enum Request {
     /// Like `Push`. A contribution with a patch has no changes: the patch makes them from those of the previous contribution
     /// (`pushed.rs`). From protocol level 2 on.
     PushPatches { rows: Vec<(Row, Option<Patch>)> },
+    /// Like `Fetch`, without the rows that earlier fetches have brought. From protocol level 2 on.
+    Resume { id: u64, above: Vector, dropped: Vector, checkpoints: Vec<Checkpoint> },
+}
+
+/// The requester has all rows before `next` of a view with this vector (`checkpoint.rs`).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    pub(super) vector: Vector,
+    pub(super) next: WritePosition,
 }
 
 /// The number of a write: its writer and its sequence.
@@ -54,6 +63,12 @@ pub(super) enum Answer {
     Audit(AuditAnswer),
     /// The eventually consistent record types of the sender.
     Schema(Summary),
+    /// The answer to `Resume` if more pages follow: with the vector of the view, and whether it has rows that are not covered.
+    FirstPage {
+        page: Page,
+        vector: Vector,
+        has_rest: bool,
+    },
 }
 
 /// Rows from one view of the sender.

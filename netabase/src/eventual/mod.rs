@@ -23,11 +23,13 @@
 //! `tests/tests/simulation/sync_model.rs` checks the protocol in every order of messages.
 
 mod audit;
+mod checkpoint;
 mod committer;
 mod content_hash;
 #[cfg(feature = "dht")]
 mod current_version;
 mod exchange;
+mod fetcher;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
 mod layout;
@@ -35,9 +37,12 @@ mod local_copy;
 mod message;
 mod patch;
 mod peers;
+mod progress;
 mod pushed;
+mod pushes;
 mod row;
 mod schemas;
+mod session;
 #[cfg(test)]
 mod tests;
 mod threads;
@@ -53,4 +58,5 @@ pub(crate) use self::local_copy::lose_records;
 #[cfg(feature = "client")]
 pub(crate) use self::peers::ClusterNodes;
 pub(crate) use self::peers::Peers;
+pub use self::progress::SyncProgress;
 pub(crate) use self::threads::{EventualParts, EventualThreads, ExchangedRecords, MESSAGE_BYTES_MAX};

@@ -2,6 +2,7 @@
 
 mod audit;
 mod backup;
+mod checkpoints;
 mod clocks;
 mod committer;
 mod merged;
@@ -9,6 +10,8 @@ mod offline;
 mod pushed;
 mod removals;
 mod requests;
+#[cfg(feature = "paxos")]
+mod slow_links;
 mod versions;
 
 use std::sync::Arc;

@@ -10,6 +10,7 @@ use super::committer::{Committer, EventualRecords, WriteRefusal};
 use super::exchange::{Exchange, ExchangeParts, ReportRefused, ReportRepaired};
 use super::local_copy::load_vector;
 use super::peers::Peers;
+use super::progress::{Progress, ReportProgress, SyncProgress};
 use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
@@ -35,6 +36,7 @@ pub(crate) struct EventualParts {
     pub(crate) peers: Arc<Peers>,
     pub(crate) report_refused: ReportRefused,
     pub(crate) report_repaired: ReportRepaired,
+    pub(crate) report_progress: ReportProgress,
 }
 
 #[derive(Debug)]
@@ -50,6 +52,7 @@ pub(crate) struct ExchangedRecords {
     pub(crate) records: EventualRecords,
     peers: Arc<Peers>,
     audits: AuditQueue,
+    progress: Arc<Progress>,
 }
 
 impl ExchangedRecords {
@@ -57,6 +60,11 @@ impl ExchangedRecords {
     /// when it last asked. `None` if it has not asked yet.
     pub(crate) fn missing_writes(&self, network: &Network) -> Result<SortedMap<PeerId, Option<u64>>> {
         Ok(self.peers.missing(&load_vector(&self.records.durable_view())?, network))
+    }
+
+    /// Returns the progress of the last fetch that had several pages.
+    pub(crate) fn progress(&self) -> Option<SyncProgress> {
+        self.progress.get()
     }
 
     /// Compares the records with those of all connected nodes, one after the other.
@@ -75,7 +83,8 @@ impl EventualThreads {
         let (audits, audit_requests) = mpsc::channel(1);
         let (committer, own_rows) = Committer::open(engine, refusal, catalog, record_bytes_max)?;
         let records = committer.records().clone();
-        let exchanged = ExchangedRecords { records: records.clone(), peers: Arc::clone(&peers), audits };
+        let exchanged =
+            ExchangedRecords { records: records.clone(), peers: Arc::clone(&peers), audits, progress: Arc::default() };
         let (report_refused, report_repaired) = (parts.report_refused, parts.report_repaired);
         let parts = ExchangeParts {
             cluster,
@@ -86,6 +95,8 @@ impl EventualThreads {
             reads: Arc::default(),
             report_refused,
             report_repaired,
+            progress: Arc::clone(&exchanged.progress),
+            report_progress: parts.report_progress,
         };
         let exchange = Exchange::open(parts, own_rows, audit_requests)?;
         Ok(EventualThreads { exchange, committer, records: exchanged })

@@ -159,6 +159,16 @@ impl<S: Schema> Netabase<S> {
 }
 
 impl JsonRecords {
+    /// Returns the progress of the last long fetch, as [`Netabase::sync_progress`] does.
+    #[must_use]
+    pub fn sync_progress(&self) -> Option<crate::SyncProgress> {
+        match &self.source {
+            JsonSource::Running(origin) => origin.exchanged("sync_progress").ok()?.progress(),
+            #[cfg(feature = "tools")]
+            JsonSource::Stopped(_) => None,
+        }
+    }
+
     /// Names the next write, as [`Netabase::request_id`] does: a repetition under the same id returns the outcome of the first
     /// call. For records with `consistency = "eventual"`, this works on a node and on a client with its own copy, and for a week.
     ///

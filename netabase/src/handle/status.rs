@@ -8,11 +8,13 @@ pub(super) use self::client::of_client;
 pub(super) use self::cluster::of_member;
 #[cfg(feature = "native")]
 pub(super) use self::private_network::of_private_node;
+use super::Netabase;
 use crate::cluster::Role;
+use crate::eventual::SyncProgress;
 use crate::network::Refused;
 #[cfg(feature = "paxos")]
 use crate::node::Recovery;
-use crate::schema::{Catalog, RecordId};
+use crate::schema::{Catalog, RecordId, Schema};
 
 #[cfg(feature = "client")]
 mod client;
@@ -89,9 +91,23 @@ pub struct Status {
     /// The number of eventually consistent records that a program with other record types or versions has written. This
     /// node stores them and sends them to others, but cannot read them until it runs such a program. Always 0 on a client.
     pub unread_records: u64,
+    /// The result of [`Netabase::sync_progress`](crate::Netabase::sync_progress). On a client, it is about its own copy.
+    pub sync_progress: Option<SyncProgress>,
     /// The record types of this program, sorted by name, each with its version. See
     /// [upgrades](crate::NetabaseSchema#versions).
     pub records: Vec<RecordStatus>,
+}
+
+impl<S: Schema> Netabase<S> {
+    /// Returns how far this node, or the copy of this client, has got with its last long fetch of eventually consistent records.
+    /// [`Event::SyncProgressed`](crate::Event::SyncProgressed) reports changes. This call needs no connection.
+    ///
+    /// `None` if there was no such fetch since the start. A fetch of a few kilobytes is not reported, nor one from a node
+    /// with protocol level 1.
+    #[must_use]
+    pub fn sync_progress(&self) -> Option<SyncProgress> {
+        self.origin.exchanged("sync_progress").ok()?.progress()
+    }
 }
 
 impl Status {

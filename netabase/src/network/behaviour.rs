@@ -68,7 +68,7 @@ impl PaxosBehaviour {
         connection: ConnectionId,
         from: Option<&Multiaddr>,
     ) -> Result<Handler, ConnectionDenied> {
-        let limits = self.directory.limits();
+        let (limits, transfer) = (self.directory.limits(), self.directory.new_transfers.take(peer));
         let Some(peer_limits) = self.directory.admit(peer).and_then(|admitted| admitted.for_connection(limits)) else {
             let refused = self.directory.refusals().count(RefusalReason::Stranger);
             if let Some(from) = from {
@@ -98,10 +98,11 @@ impl PaxosBehaviour {
             }
             return Err(ConnectionDenied::new(DenyReason::Connections(peer)));
         }
-        let (outbound, queues) = OutboundQueues::open();
+        let (mut outbound, queues) = OutboundQueues::open();
+        outbound.transfer = Arc::clone(&transfer);
         let level = outbound.level.clone();
         self.opening.insert(connection, outbound);
-        Ok(Handler::new(peer, &self.directory, peer_limits, queues, &level, &self.events))
+        Ok(Handler::new(peer, &self.directory, peer_limits, queues, &level, transfer, &self.events))
     }
 }
 

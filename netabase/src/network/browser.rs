@@ -10,14 +10,14 @@ use libp2p::{
         transport::{Boxed, timeout::TransportTimeout},
         upgrade::Version,
     },
-    noise, websocket_websys,
+    websocket_websys,
 };
 
-use super::muxer::Yamux;
+use super::{metered::MeteredNoise, muxer::Yamux};
 
 /// Encrypts the connections like those over TCP, so the page need not trust a proxy or a certificate.
 pub(super) fn transport(
-    noise: noise::Config,
+    noise: MeteredNoise,
     muxer: Yamux,
     handshake_timeout: Duration,
 ) -> Boxed<(PeerId, StreamMuxerBox)> {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     limits::{READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_DIRECT_BYTES},
-    protocol::{COUNTED_BYTES, HEADER_BYTES, KIND_REFUSED, KIND_REQUEST, KIND_RESPONSE, REFUSAL_BYTES_MAX},
+    protocol::{COUNTED_BYTES, HEADER_BYTES, KIND_REFUSED, KIND_REQUEST, KIND_RESPONSE, RECEIPT_ID, REFUSAL_BYTES_MAX},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +44,10 @@ pub(super) struct Frame {
     pub(super) id: u64,
     pub(super) kind: FrameKind,
     pub(super) payload: Bytes,
+}
+
+impl Frame {
+    pub(super) const RECEIPT: Frame = Frame { id: RECEIPT_ID, kind: FrameKind::Response, payload: Bytes::new() };
 }
 
 /// The peer broke the protocol: its connection is closed.

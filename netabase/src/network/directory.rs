@@ -24,6 +24,7 @@ use super::{
     protocol::Channel,
     refused::{RefusalCounters, RefusalReason},
     strangers::StrangerLimits,
+    transfer::{NewTransfers, Transfer},
 };
 use crate::level::Level;
 use crate::tasks::time::Instant;
@@ -49,6 +50,7 @@ pub(super) type OutboundReceivers = PerChannel<mpsc::Receiver<Outgoing>>;
 pub(super) struct OutboundQueues {
     queues: PerChannel<(mpsc::Sender<Outgoing>, Arc<InFlightLimit>)>,
     pub(super) level: PeerLevel,
+    pub(super) transfer: Arc<Transfer>,
 }
 
 impl OutboundQueues {
@@ -60,7 +62,7 @@ impl OutboundQueues {
             (sender, InFlightLimit::new(OUTBOUND_QUEUE_MAX, OUTBOUND_QUEUE_BYTES_MAX))
         });
         let receivers = receivers.map(|receiver| receiver.expect("the loop above creates a queue for every channel"));
-        (OutboundQueues { queues, level: PeerLevel::new(Level::of_program()) }, receivers)
+        (OutboundQueues { queues, level: PeerLevel::new(Level::of_program()), transfer: Arc::default() }, receivers)
     }
 
     fn is_open(&self) -> bool {
@@ -98,7 +100,13 @@ impl Peer {
     }
 
     fn is_silent(&self, now: Instant) -> bool {
-        self.silent_since().is_some_and(|since| now.saturating_duration_since(since) >= SILENCE_MAX)
+        let is_old = |at: Instant| now.saturating_duration_since(at) >= SILENCE_MAX;
+        self.silent_since().is_some_and(is_old) && self.moved_at().is_none_or(is_old)
+    }
+
+    /// All connections count, since they share the link.
+    fn moved_at(&self) -> Option<Instant> {
+        self.connections.iter().filter_map(|(_, outbound)| outbound.transfer.moved_at()).max()
     }
 }
 
@@ -121,6 +129,7 @@ pub(super) struct Directory {
     listen_addresses: RwLock<Vec<Multiaddr>>,
     refusals: RefusalCounters,
     pub(super) strangers: StrangerLimits,
+    pub(super) new_transfers: Arc<NewTransfers>,
     routes: Arc<Routes>,
 }
 
@@ -136,6 +145,7 @@ impl Directory {
             listen_addresses: RwLock::default(),
             refusals: RefusalCounters::default(),
             strangers: StrangerLimits::new(limits.strangers_per_second_max, Instant::now()),
+            new_transfers: Arc::default(),
             routes: Arc::default(),
         })
     }
@@ -213,7 +223,15 @@ impl Directory {
         self.peers().get(&peer).map_or(0, |peer| peer.connections.len())
     }
 
-    /// Whether the peer has answered nothing for `SILENCE_MAX`.
+    /// Whether a ping may be waiting behind a message that crosses this connection.
+    pub(super) fn delays_pings(&self, peer: PeerId, connection: ConnectionId, now: Instant) -> bool {
+        let is_busy = |(id, outbound): &(ConnectionId, OutboundQueues)| {
+            *id == connection && outbound.transfer.has_moved_within(self.limits.ping_timeout, now)
+        };
+        self.peers().get(&peer).is_some_and(|peer| peer.connections.iter().any(is_busy))
+    }
+
+    /// Whether the peer has answered nothing for `SILENCE_MAX`, and no message is crossing the link.
     pub(super) fn is_silent(&self, peer: PeerId, now: Instant) -> bool {
         self.peers().get(&peer).is_some_and(|peer| peer.is_silent(now))
     }
@@ -293,6 +311,10 @@ impl Transport for Directory {
         if let Some(peer_limits) = self.peer_limits(*peer) {
             peer_limits.count_bad_message(Instant::now());
         }
+    }
+
+    fn moved_at(&self, peer: PeerId) -> Option<Instant> {
+        self.peers().get(&peer)?.moved_at()
     }
 
     fn note_answer(&self, peer: &PeerId, answered: bool) {

@@ -333,7 +333,8 @@ impl Driver {
             }
             SwarmEvent::Behaviour(BehaviourEvent::Paxos(ClosedForViolation(peer))) => self.on_lost(peer),
             SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event { peer, connection, result: Err(error) }))
-                if !matches!(error, ping::Failure::Unsupported) =>
+                if !matches!(error, ping::Failure::Unsupported)
+                    && !self.directory.delays_pings(peer, connection, Instant::now()) =>
             {
                 tracing::info!(%peer, %error, "closing a connection: it does not answer pings");
                 self.close(peer, connection);

@@ -4,7 +4,7 @@
 //! `request` queues the request immediately, in the order of the calls; the future only waits for the answer. It always
 //! resolves: with the answer, when the connection is lost, or at the timeout.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
@@ -15,7 +15,7 @@ use super::discovery::DhtHandle;
 use super::{
     directory::{AllowedPeers, RestrictedPeers},
     inbound::NetworkEvent,
-    limits::ROUTE_QUEUE_MAX,
+    limits::{ROUTE_QUEUE_MAX, TRANSFER_TIME_MAX},
     protocol::Channel,
     refused::{RefusalCounters, RefusalReason},
 };
@@ -61,6 +61,8 @@ pub(crate) trait Transport: Send + Sync {
     fn refusals(&self) -> &RefusalCounters;
     /// Counts a bad message of this peer. A peer that sends too many of them is read slowly.
     fn report_bad_message(&self, peer: &PeerId, reason: RefusalReason);
+    /// Returns when a part of a message last crossed the link to this peer, in either direction (`transfer.rs`).
+    fn moved_at(&self, peer: PeerId) -> Option<Instant>;
     /// Records whether the peer has answered a request in time. A connection that brings no answers is replaced.
     fn note_answer(&self, peer: &PeerId, answered: bool);
     /// From now on, puts the requests of this channel into this queue. Before, they arrive with all other requests.
@@ -103,11 +105,43 @@ impl Network {
         payload: Bytes,
         timeout: Duration,
     ) -> impl Future<Output = RequestResult> + Send + use<> {
-        let deadline = Instant::now() + timeout;
+        self.request_within(to, channel, payload, timeout, timeout)
+    }
+
+    /// Like [`request`](Self::request), but waits while messages are crossing a slow link, for `TRANSFER_TIME_MAX` at most.
+    pub(crate) fn request_until_silent(
+        &self,
+        to: PeerId,
+        channel: Channel,
+        payload: Bytes,
+        silence_max: Duration,
+    ) -> impl Future<Output = RequestResult> + Send + use<> {
+        self.request_within(to, channel, payload, silence_max, TRANSFER_TIME_MAX)
+    }
+
+    fn request_within(
+        &self,
+        to: PeerId,
+        channel: Channel,
+        payload: Bytes,
+        silence_max: Duration,
+        timeout: Duration,
+    ) -> impl Future<Output = RequestResult> + Send + use<> {
+        let began = Instant::now();
+        let (mut due, deadline) = (began + silence_max, began + timeout);
         let sent = self.transport.send(to, channel, payload, deadline);
         let transport = Arc::clone(&self.transport);
         async move {
-            match time::timeout_at(deadline, sent?).await {
+            let mut answer = pin!(sent?);
+            let answer = loop {
+                let answer = time::timeout_at(due, &mut answer).await;
+                let moved_at = answer.is_err().then(|| transport.moved_at(to)).flatten();
+                match moved_at.map(|at| deadline.min(at + silence_max)) {
+                    Some(later) if later > due => due = later,
+                    _ => break answer,
+                }
+            };
+            match answer {
                 Ok(Ok(result)) => {
                     // Only these count as a sign of life: between nodes, heartbeats and the regular exchange of records, and at
                     // clients, their only channel. There are always some. Other errors come from this node itself, for example when a connection is dead.
@@ -124,6 +158,11 @@ impl Network {
                 }
             }
         }
+    }
+
+    /// Returns whether a part of a message has crossed the link to this peer within this time.
+    pub(crate) fn has_moved_within(&self, peer: PeerId, time: Duration) -> bool {
+        self.transport.moved_at(peer).is_some_and(|at| at.elapsed() < time)
     }
 
     pub(crate) fn peer_id(&self) -> PeerId {

@@ -26,13 +26,16 @@ use super::{
     handle::RequestError,
     inbound::NetworkEvent,
     inlet::{Inlet, Source},
+    limits::RECEIPT_INTERVAL,
     outlet::{Outlet, OutletAction},
     peer_level::PeerLevel,
     peer_limits::PeerLimits,
     protocol::Channel,
     refused::RefusalReason,
     substream::SubstreamError,
+    transfer::Transfer,
 };
+use crate::level::Level;
 use crate::tasks::time::Instant;
 
 /// The peer broke the protocol: its connection must be closed.
@@ -73,6 +76,10 @@ pub(super) struct Handler {
     sources: PerChannel<Source>,
     inlets: PerChannel<Option<Inlet<Stream>>>,
     outlets: PerChannel<Outlet<Stream>>,
+    level: PeerLevel,
+    transfer: Arc<Transfer>,
+    /// The earliest time for the next receipt.
+    receipt_due: Instant,
     /// The violation to report at the next poll, with its channel.
     unreported: Option<(Channel, ViolationKind)>,
     /// Set once a violation was reported. Then nothing is read or written any more.
@@ -86,6 +93,7 @@ impl Handler {
         peer_limits: Arc<PeerLimits>,
         queues: OutboundReceivers,
         level: &PeerLevel,
+        transfer: Arc<Transfer>,
         events: &mpsc::Sender<NetworkEvent>,
     ) -> Self {
         let limits = directory.limits();
@@ -94,6 +102,7 @@ impl Handler {
             peer,
             connection,
             level: level.clone(),
+            transfer: Arc::clone(&transfer),
             channel,
             payload_bytes_max: limits.payload_bytes_max(channel),
             peer_limits: Arc::clone(&peer_limits),
@@ -103,9 +112,33 @@ impl Handler {
         let mut queues = queues.into_iter();
         let outlets = Channel::ALL.map(|channel| {
             let queue = queues.next().expect("a queue for every channel");
-            Outlet::new(channel, limits.payload_bytes_max(channel), queue, level.clone())
+            Outlet::new(channel, limits.payload_bytes_max(channel), queue, level.clone(), Arc::clone(&transfer))
         });
-        Handler { peer_limits, sources, inlets: array::from_fn(|_| None), outlets, unreported: None, violated: false }
+        Handler {
+            peer_limits,
+            sources,
+            inlets: array::from_fn(|_| None),
+            outlets,
+            level: level.clone(),
+            transfer,
+            receipt_due: Instant::now(),
+            unreported: None,
+            violated: false,
+        }
+    }
+
+    /// Tells the peer that its message is arriving. This needs no timer: each further part causes a poll.
+    fn queue_receipt(&mut self) {
+        if !self.transfer.take_needs_receipt() || self.level.common() < Level::SECOND {
+            return;
+        }
+        let now = Instant::now();
+        if now >= self.receipt_due
+            && (self.inlets.iter_mut().flatten().any(Inlet::queue_receipt)
+                || self.outlets.iter_mut().any(Outlet::queue_receipt))
+        {
+            self.receipt_due = now + RECEIPT_INTERVAL;
+        }
     }
 
     /// Ends all requests and substreams of this connection.
@@ -147,6 +180,7 @@ impl ConnectionHandler for Handler {
         if let Some((channel, kind)) = self.unreported.take() {
             return self.report_violation(channel, kind);
         }
+        self.queue_receipt();
         for channel in Channel::ALL {
             // The role of the peer may have changed since it opened the stream. Its next stream ends the connection.
             if self.inlets[channel.index()].is_some() && !self.peer_limits.may_use(channel) {

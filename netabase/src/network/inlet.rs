@@ -30,6 +30,7 @@ use super::{
     protocol::{Channel, REFUSAL_BYTES_MAX},
     refused::RefusalReason,
     substream::{Substream, SubstreamError},
+    transfer::Transfer,
 };
 use crate::level::Level;
 use crate::tasks::time::{Instant, Sleep, sleep_until};
@@ -40,6 +41,7 @@ pub(super) struct Source {
     pub(super) peer: PeerId,
     pub(super) connection: u64,
     pub(super) level: PeerLevel,
+    pub(super) transfer: Arc<Transfer>,
     pub(super) channel: Channel,
     pub(super) payload_bytes_max: usize,
     pub(super) peer_limits: Arc<PeerLimits>,
@@ -66,7 +68,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
     pub(super) fn new(stream: S, source: Source) -> Self {
         // There is always room: every answer holds a permit, and there are no more permits than this.
         let (answer, answers) = mpsc::channel(UNANSWERED_MAX);
-        let substream = Substream::new(stream, source.payload_bytes_max);
+        let substream = Substream::new(stream, source.payload_bytes_max, Arc::clone(&source.transfer));
         Inlet {
             source,
             substream,
@@ -81,6 +83,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
         }
     }
 
+    /// See [`Substream::queue_receipt`].
+    pub(super) fn queue_receipt(&mut self) -> bool {
+        self.substream.queue_receipt()
+    }
+
     /// Ready only with the error that ends the substream.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SubstreamError> {
         let written = self
@@ -91,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
             Poll::Ready(Ok(())) => self.unread_timeout.stop(),
             Poll::Pending => {
                 let timeout = self.source.directory.limits().slow_reader_timeout;
-                if self.unread_timeout.poll_expired(self.substream.written(), timeout, cx).is_ready() {
+                if self.unread_timeout.poll_expired(self.substream.progress(), timeout, cx).is_ready() {
                     return Poll::Ready(SubstreamError::Unread);
                 }
             }
@@ -182,7 +189,7 @@ impl<S> Inlet<S> {
 /// Detects a peer that does not read its answers.
 #[derive(Default)]
 struct UnreadTimeout {
-    /// The bytes written so far, and the time by which the peer must have read more. `None` if everything is written.
+    /// The progress so far, and the time by which the peer must have read more. `None` if everything is written.
     waiting: Option<(u64, Instant)>,
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -194,12 +201,12 @@ impl UnreadTimeout {
     }
 
     /// Ready if the peer has read nothing for `timeout`.
-    fn poll_expired(&mut self, written: u64, timeout: Duration, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_expired(&mut self, progress: u64, timeout: Duration, cx: &mut Context<'_>) -> Poll<()> {
         let deadline = match self.waiting {
-            Some((before, deadline)) if before == written => deadline,
+            Some((before, deadline)) if before == progress => deadline,
             _ => {
                 let deadline = Instant::now() + timeout;
-                self.waiting = Some((written, deadline));
+                self.waiting = Some((progress, deadline));
                 deadline
             }
         };

@@ -41,6 +41,12 @@ pub(crate) const BAD_MESSAGES_BURST: u32 = 2048;
 pub(crate) const BAD_MESSAGES_PER_SECOND: u32 = 256;
 /// Addresses of strangers that have a rate limit of their own. All others share one.
 pub(crate) const STRANGER_ADDRESSES_MAX: usize = 1024;
+/// The size of the WebSocket messages that this side sends. They arrive whole, so large ones would look like silence.
+pub(crate) const WEBSOCKET_MESSAGE_BYTES: usize = 4 << 10;
+/// The least time between two receipts on a connection (`transfer.rs`).
+pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a request may wait behind other messages. In this time, 2 MB cross a link of 32 kbit/s.
+pub(crate) const TRANSFER_TIME_MAX: Duration = Duration::from_secs(600);
 /// Frames handled per poll, before other substreams and connections get their turn.
 pub(crate) const FRAMES_PER_POLL: usize = 256;
 
@@ -87,8 +93,8 @@ pub struct NetworkLimits {
     pub(crate) pending_incoming_max: u32,
     pub(crate) pending_outgoing_max: u32,
     pub(crate) handshake_timeout: Duration,
-    /// The interval of pings to each peer. A connection whose ping gets no answer within `ping_timeout` is closed. This
-    /// detects a machine that disappeared without closing its connections.
+    /// The interval of pings to each peer. A connection whose ping gets no answer within `ping_timeout` is closed, unless
+    /// a message is crossing it. This detects a machine that disappeared without closing its connections.
     pub(crate) ping_interval: Duration,
     pub(crate) ping_timeout: Duration,
     /// The pause before a failed dial is repeated. It doubles from `redial_min` to `redial_max`.

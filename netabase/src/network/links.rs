@@ -32,10 +32,10 @@ use libp2p::{
         upgrade::Version,
     },
     multiaddr::Protocol,
-    noise,
 };
 
 use super::faults::{Faults, PartitionMode};
+use super::metered::MeteredNoise;
 use super::muxer::Yamux;
 use super::tcp::Tcp;
 use faulty_stream::{FaultyStream, Wakers};
@@ -59,6 +59,9 @@ struct State {
     /// The number of streams so far. Those up to `stalled` carry nothing any more.
     streams: u64,
     stalled: u64,
+    /// The limits of each connection, per direction.
+    bytes_per_second: Option<u64>,
+    bytes_max: Option<u64>,
     /// The wakers of all open streams; woken when something changes.
     waiting: Vec<Weak<Wakers>>,
 }
@@ -82,6 +85,8 @@ impl Links {
             cut_off: HashSet::new(),
             streams: 0,
             stalled: 0,
+            bytes_per_second: None,
+            bytes_max: None,
             waiting: Vec::new(),
         };
         Links { state: Arc::new(Mutex::new(state)) }
@@ -128,6 +133,16 @@ impl Links {
         self.change(|state| state.faults.set_delay(delay));
     }
 
+    /// Limits the rate of each connection, in each direction.
+    pub(crate) fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
+        self.change(|state| state.bytes_per_second = bytes_per_second);
+    }
+
+    /// Resets each connection when one side has read this many bytes under this limit.
+    pub(crate) fn set_bytes_max(&self, bytes_max: Option<u64>) {
+        self.change(|state| state.bytes_max = bytes_max);
+    }
+
     /// Cuts a peer off until it starts again: its connections are closed and it cannot be dialled.
     pub(crate) fn cut(&self, peer: PeerId) {
         self.change(|state| {
@@ -140,7 +155,7 @@ impl Links {
     pub(super) fn transport(
         &self,
         me: PeerId,
-        security: noise::Config,
+        security: MeteredNoise,
         muxer: Yamux,
         handshake_timeout: Duration,
     ) -> Boxed<(PeerId, StreamMuxerBox)> {
@@ -175,7 +190,8 @@ impl Links {
     }
 
     fn delays(&self) -> bool {
-        self.lock().faults.delays()
+        let state = self.lock();
+        state.faults.delays() || state.bytes_per_second.is_some()
     }
 
     fn draw_delay(&self) -> Duration {

@@ -16,6 +16,8 @@
 //! - Other peers are not delayed.
 
 mod address;
+#[cfg(any(test, feature = "testing"))]
+mod bandwidth;
 mod behaviour;
 #[cfg(target_family = "wasm")]
 mod browser;
@@ -43,6 +45,7 @@ mod limits;
 #[cfg(any(test, feature = "testing"))]
 mod links;
 mod listen;
+mod metered;
 mod muxer;
 #[cfg(feature = "nat")]
 mod nat;
@@ -61,6 +64,7 @@ mod substream;
 mod swarm;
 #[cfg(not(target_family = "wasm"))]
 mod tcp;
+mod transfer;
 #[cfg(feature = "websocket")]
 mod websocket;
 
@@ -92,6 +96,7 @@ pub(crate) use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
 /// For tests: fault injection on sockets, and the types that the in-memory transport of `testing` needs.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use {
+    bandwidth::Pacer,
     directory::AllowedPeers,
     faults::{Faults, PartitionMode},
     handle::{RequestResult, Transport},

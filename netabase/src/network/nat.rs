@@ -26,7 +26,7 @@ use std::{num::NonZeroU32, sync::Arc, time::Duration};
 use libp2p::{
     Multiaddr, PeerId,
     core::{Transport as _, muxing::StreamMuxerBox, transport::Boxed, upgrade::Version},
-    dcutr, noise,
+    dcutr,
     relay::{self, client::Transport as RelayTransport},
     swarm::NetworkBehaviour,
 };
@@ -38,7 +38,7 @@ pub(super) use self::{
 };
 #[cfg(feature = "websocket")]
 use super::websocket::with_websocket;
-use super::{directory::Directory, muxer::Yamux, tcp::Tcp};
+use super::{directory::Directory, metered::MeteredNoise, muxer::Yamux, tcp::Tcp};
 
 /// Nodes that can reserve a place at one relay.
 const RESERVATIONS_MAX: usize = 256;
@@ -101,11 +101,7 @@ fn is_node(directory: &Directory, peer: PeerId) -> bool {
 
 /// Returns TCP that also dials through relays. Both kinds of connections have the same encryption, so a relay cannot read
 /// what it forwards.
-pub(super) fn transport(
-    relayed: RelayTransport,
-    noise: noise::Config,
-    muxer: Yamux,
-) -> Boxed<(PeerId, StreamMuxerBox)> {
+pub(super) fn transport(relayed: RelayTransport, noise: MeteredNoise, muxer: Yamux) -> Boxed<(PeerId, StreamMuxerBox)> {
     let tcp = Tcp::with_port_reuse();
     #[cfg(feature = "websocket")]
     let tcp = with_websocket(tcp);

@@ -6,6 +6,7 @@
 
 use std::{
     collections::HashMap,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -20,6 +21,7 @@ use super::{
     peer_level::PeerLevel,
     protocol::Channel,
     substream::{Substream, SubstreamError},
+    transfer::Transfer,
 };
 use crate::tasks::time::Instant;
 
@@ -40,6 +42,7 @@ pub(super) struct Outlet<S> {
     state: State<S>,
     awaited: AwaitedAnswers,
     level: PeerLevel,
+    transfer: Arc<Transfer>,
 }
 
 #[derive(Debug)]
@@ -60,8 +63,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
         payload_bytes_max: usize,
         queue: mpsc::Receiver<Outgoing>,
         level: PeerLevel,
+        transfer: Arc<Transfer>,
     ) -> Self {
-        Outlet { channel, payload_bytes_max, queue, state: State::Closed, awaited: AwaitedAnswers::default(), level }
+        Outlet {
+            channel,
+            payload_bytes_max,
+            queue,
+            state: State::Closed,
+            awaited: AwaitedAnswers::default(),
+            level,
+            transfer,
+        }
     }
 
     pub(super) fn on_opened(&mut self, stream: S) {
@@ -69,7 +81,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
             State::Opening(first) => first.take(),
             State::Closed | State::Open { .. } => None,
         };
-        self.state = State::Open { substream: Substream::new(stream, self.payload_bytes_max), first };
+        self.state = State::Open {
+            substream: Substream::new(stream, self.payload_bytes_max, Arc::clone(&self.transfer)),
+            first,
+        };
     }
 
     /// Ends all waiting requests with this error, since no substream could be opened.
@@ -79,6 +94,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
         }
         while let Ok(outgoing) = self.queue.try_recv() {
             let _ = outgoing.requester.send(Err(error.clone()));
+        }
+    }
+
+    /// See [`Substream::queue_receipt`].
+    pub(super) fn queue_receipt(&mut self) -> bool {
+        match &mut self.state {
+            State::Open { substream, .. } => substream.queue_receipt(),
+            State::Closed | State::Opening(_) => false,
         }
     }
 

@@ -79,6 +79,9 @@ pub(crate) const KIND_REQUEST: u8 = 1;
 pub(crate) const KIND_RESPONSE: u8 = 2;
 pub(crate) const KIND_REFUSED: u8 = 3;
 
+/// An empty response with this id is a receipt (`transfer.rs`). Requests are numbered from 1.
+pub(crate) const RECEIPT_ID: u64 = 0;
+
 /// The greatest length of the reason in a refusal; longer reasons are truncated.
 pub(crate) const REFUSAL_BYTES_MAX: usize = 1024;
 

@@ -3,12 +3,15 @@
 use std::{
     io,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use futures::{AsyncRead, AsyncWrite};
 
 use super::codec::{Frame, FrameCodec, FrameError};
+use super::limits::FRAMES_PER_POLL;
+use super::transfer::Transfer;
 
 /// Why a substream ended.
 #[derive(Debug, thiserror::Error)]
@@ -32,17 +35,30 @@ pub(super) struct Substream<S> {
     /// Whether written bytes wait for a flush.
     unflushed: bool,
     written: u64,
+    transfer: Arc<Transfer>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Substream<S> {
-    pub(super) fn new(stream: S, payload_bytes_max: usize) -> Self {
-        Substream { stream, codec: FrameCodec::new(payload_bytes_max), unflushed: false, written: 0 }
+    pub(super) fn new(stream: S, payload_bytes_max: usize, transfer: Arc<Transfer>) -> Self {
+        Substream { stream, codec: FrameCodec::new(payload_bytes_max), unflushed: false, written: 0, transfer }
     }
 
     pub(super) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame, SubstreamError>> {
+        let (mut receipts, mut has_read) = (0, false);
         loop {
-            if let Some(frame) = self.codec.decode()? {
-                return Poll::Ready(Ok(frame));
+            match self.codec.decode()? {
+                Some(frame) if frame == Frame::RECEIPT => {
+                    self.transfer.on_receipt();
+                    receipts += 1;
+                    if receipts == FRAMES_PER_POLL {
+                        cx.waker().wake_by_ref();
+                        return Poll::Pending;
+                    }
+                    continue;
+                }
+                Some(frame) => return Poll::Ready(Ok(frame)),
+                None if has_read && self.codec.is_within_frame() => self.transfer.on_part(),
+                None => {}
             }
             match ready!(Pin::new(&mut self.stream).poll_read(cx, self.codec.read_buffer()))? {
                 0 if self.codec.is_within_frame() => {
@@ -51,12 +67,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Substream<S> {
                 0 => return Poll::Ready(Err(SubstreamError::Closed)),
                 bytes => self.codec.filled(bytes),
             }
+            has_read = true;
         }
     }
 
-    /// Returns the number of bytes written so far. While it grows, the peer is reading.
-    pub(super) fn written(&self) -> u64 {
-        self.written
+    /// Returns a number that grows while the peer is reading. On a slow link, nothing can be written for long.
+    pub(super) fn progress(&self) -> u64 {
+        self.written + self.transfer.steps()
+    }
+
+    /// Adds a receipt to the next write. Returns `false` if there is no room.
+    pub(super) fn queue_receipt(&mut self) -> bool {
+        let has_room = self.codec.has_room();
+        if has_room {
+            self.codec.encode(Frame::RECEIPT);
+        }
+        has_room
     }
 
     /// Writes all frames that `next` returns, then flushes once. `next` is called only while the buffer has room. It

@@ -27,7 +27,7 @@ use super::nat::{self, NatBehaviour};
 use super::websocket::with_websocket;
 use super::{
     behaviour::PaxosBehaviour, directory::Directory, inbound::NetworkEvent, key::NetworkKey, limits::NetworkLimits,
-    muxer::Yamux, start::Sockets,
+    metered::MeteredNoise, muxer::Yamux, start::Sockets,
 };
 #[cfg(not(target_family = "wasm"))]
 use super::{resolve::Resolving, tcp::Tcp};
@@ -80,6 +80,7 @@ pub(super) fn build(
         Some(key) => noise.with_prologue(key.prologue()),
         None => noise,
     };
+    let noise = MeteredNoise { noise, transfers: Arc::clone(&directory.new_transfers) };
     let muxer = Yamux::new(limits.streams_max as usize);
     #[cfg_attr(not(feature = "nat"), expect(unused_mut, reason = "only hole punching adds a behaviour"))]
     let mut behaviour = Behaviour::new(directory.clone(), events);

@@ -7,7 +7,7 @@ use super::space;
 use crate::cluster::Event;
 use crate::error::Result;
 use crate::event::EventBus;
-use crate::eventual::{EventualParts, EventualThreads, Peers};
+use crate::eventual::{EventualParts, EventualThreads, Peers, SyncProgress};
 use crate::network::{ClusterId, Network};
 use crate::schema::Catalog;
 
@@ -21,6 +21,7 @@ pub(super) fn open(
     event_bus: &Arc<EventBus<Event>>,
 ) -> Result<EventualThreads> {
     let engine = disk.open_eventual_store()?;
+    let progress_bus = Arc::clone(event_bus);
     let (refused_bus, repaired_bus) = (Arc::clone(event_bus), Arc::clone(event_bus));
     EventualThreads::open(EventualParts {
         cluster,
@@ -31,6 +32,9 @@ pub(super) fn open(
         network: network.clone(),
         peers: Arc::new(peers),
         report_refused: Box::new(move |peer, reason| refused_bus.publish(&Event::RecordsRefused { peer, reason })),
+        report_progress: Box::new(move |SyncProgress { peer, done, total, bytes }| {
+            progress_bus.publish(&Event::SyncProgressed { peer, done, total, bytes });
+        }),
         report_repaired: Box::new(move |peer, records| {
             repaired_bus.publish(&Event::RecordsRepaired { peer, records });
         }),

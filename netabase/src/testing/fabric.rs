@@ -365,6 +365,11 @@ impl Transport for FabricLink {
         &self.refusals
     }
 
+    /// Messages of the fabric arrive whole.
+    fn moved_at(&self, _peer: PeerId) -> Option<Instant> {
+        None
+    }
+
     /// Does nothing: a connection of the fabric never hangs, so no answer has to prove that it works.
     fn note_answer(&self, _peer: &PeerId, _answered: bool) {}
 

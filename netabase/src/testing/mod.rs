@@ -15,6 +15,8 @@
 //! - [`delay_messages`](Cluster::delay_messages): in memory, each message is delayed. Over sockets, each chunk that is
 //!   read from a stream is delayed.
 //! - Lost, duplicated and reordered messages exist in memory only, since TCP prevents them.
+//! - [`limit_bandwidth`](Cluster::limit_bandwidth) and [`cut_connections_after`](Cluster::cut_connections_after) work over
+//!   sockets only. [`SlowLink`] has these faults for private networks.
 
 #[cfg(feature = "paxos")]
 mod check;
@@ -35,6 +37,8 @@ pub mod linearize;
 #[cfg(feature = "paxos")]
 mod own_process;
 mod random;
+#[cfg(feature = "native")]
+mod slow_link;
 #[cfg(feature = "paxos")]
 mod volume;
 
@@ -45,6 +49,8 @@ pub use disk::{ForgetfulDisk, Unsynced};
 #[doc(hidden)]
 pub use own_process::in_own_process;
 pub use random::Random;
+#[cfg(feature = "native")]
+pub use slow_link::SlowLink;
 #[cfg(any(all(test, feature = "paxos"), feature = "fuzzing"))]
 pub(crate) use volume::Disks;
 

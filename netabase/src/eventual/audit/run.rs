@@ -103,7 +103,9 @@ impl ExchangeParts {
         let mut sessions = Sessions::default();
         loop {
             let request = time::timeout(SESSION_TIMEOUT, requests.recv()).await;
-            self.report(sessions.end_unused(Instant::now()));
+            self.report(
+                sessions.end_unused(Instant::now(), |peer| self.network.has_moved_within(peer, SESSION_TIMEOUT)),
+            );
             match request {
                 Err(_elapsed) => {}
                 Ok(None) => return,
@@ -186,7 +188,8 @@ struct Audited<'p> {
 impl Audited<'_> {
     async fn ask_once(&self, request: AuditRequest) -> Result<AuditAnswer, AuditError> {
         let payload = self.parts.encode(Request::Audit(request)).map_err(|_| AuditError::Invalid)?;
-        let answer = self.parts.network.request(self.peer, Channel::Records, payload, REQUEST_TIMEOUT).await?;
+        let answer =
+            self.parts.network.request_until_silent(self.peer, Channel::Records, payload, REQUEST_TIMEOUT).await?;
         match codec::decode(&answer) {
             Ok(Answer::Audit(answer)) => Ok(answer),
             _ => Err(AuditError::Invalid),

@@ -122,10 +122,10 @@ impl Sessions {
         Some((peer, session.repaired))
     }
 
-    /// Ends the audit if its peer sends no more requests, or takes too long.
-    pub(super) fn end_unused(&mut self, now: Instant) -> Option<EndedAudit> {
+    /// Ends the audit if its peer sends no more requests, or takes too long. The link of a busy peer is still carrying a message.
+    pub(super) fn end_unused(&mut self, now: Instant, is_busy: impl Fn(PeerId) -> bool) -> Option<EndedAudit> {
         let is_over = |session: &&Session| {
-            now.duration_since(session.used_at) >= SESSION_TIMEOUT
+            now.duration_since(session.used_at) >= SESSION_TIMEOUT && !is_busy(session.peer)
                 || now.duration_since(session.started_at) >= AUDIT_TIMEOUT
         };
         let peer = self.session.as_ref().filter(is_over)?.peer;

@@ -262,6 +262,7 @@ async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
         peers: Arc::new(Peers::all()),
         report_refused: Box::new(|_, _| ()),
         report_repaired: Box::new(|_, _| ()),
+        report_progress: Box::new(|_| ()),
     })?;
     let ask = async |request| {
         let message = codec::encode(&Message { cluster, request: Request::Audit(request) }).expect("it can be encoded");

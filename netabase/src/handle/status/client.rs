@@ -51,6 +51,7 @@ pub(in crate::handle) async fn of_client(client: &Shared) -> Result<Status> {
         differs: None,
         peers: Vec::new(),
         unread_records: 0,
+        sync_progress: client.copy.get().and_then(|copy| copy.exchanged().ok()?.progress()),
         records: known(&client.catalog)
             .map(|(record, name, newest)| RecordStatus {
                 name,

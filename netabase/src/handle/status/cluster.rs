@@ -57,6 +57,7 @@ pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
         recovery: node.recovery.clone(),
         differs: local_status.differs,
         peers: eventual.as_ref().map(|records| peers(records, &node.network)).transpose()?.unwrap_or_default(),
+        sync_progress: eventual.as_ref().and_then(|exchanged| exchanged.progress()),
         unread_records: eventual.as_ref().map_or(Ok(0), |exchanged| exchanged.records.unread())?,
         records: records(&node.catalog, &replica),
     })

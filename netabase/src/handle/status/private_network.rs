@@ -57,6 +57,7 @@ pub(in crate::handle) fn of_private_node(node: &PrivateNode) -> Result<Status> {
         recovery: None,
         differs: None,
         peers: peers(&exchanged, &node.network)?,
+        sync_progress: exchanged.progress(),
         unread_records: records.unread()?,
         records: known(&node.catalog).map(record_status).collect(),
     })

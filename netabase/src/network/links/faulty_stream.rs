@@ -17,7 +17,7 @@ use libp2p::PeerId;
 use tokio::time::{Instant, Sleep};
 
 use super::{LinkState, Links};
-use crate::network::tcp::TcpStream;
+use crate::network::{Pacer, tcp::TcpStream};
 
 /// The greatest number of delayed bytes. Beyond it the sender waits, as with a full TCP window.
 const DELAYED_BYTES_MAX: usize = 4 << 20;
@@ -56,6 +56,9 @@ pub(super) struct FaultyStream {
     /// Whether `delayed` has its last piece.
     ended: bool,
     timer: Pin<Box<Sleep>>,
+    pacer: Pacer,
+    /// The bytes that were read while there was a limit for them.
+    counted_bytes: u64,
 }
 
 impl FaultyStream {
@@ -79,6 +82,8 @@ impl FaultyStream {
             delayed_bytes: 0,
             ended: false,
             timer,
+            pacer: Pacer::default(),
+            counted_bytes: 0,
         }
     }
 
@@ -100,13 +105,15 @@ impl FaultyStream {
 
     /// Reads what has arrived and assigns a delay to it.
     fn read_delayed(&mut self, cx: &mut Context<'_>) {
-        let mut chunk = [0; CHUNK_BYTES];
+        let (mut chunk, rate) = ([0; CHUNK_BYTES], self.links.lock().bytes_per_second);
+        let chunk = &mut chunk[..rate.map_or(CHUNK_BYTES, |_| Pacer::PIECE_BYTES)];
         while !self.ended && self.delayed_bytes < DELAYED_BYTES_MAX {
-            let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, &mut chunk) else { break };
+            let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, chunk) else { break };
             let piece = read.map(|read| Bytes::copy_from_slice(&chunk[..read])).map_err(|error| error.kind());
             self.ended = piece.as_ref().map_or(true, Bytes::is_empty);
-            self.delayed_bytes += piece.as_ref().map_or(0, Bytes::len);
-            let due = Instant::now() + self.links.draw_delay();
+            let bytes = piece.as_ref().map_or(0, Bytes::len);
+            self.delayed_bytes += bytes;
+            let due = rate.map_or_else(Instant::now, |rate| self.pacer.send(bytes, rate)) + self.links.draw_delay();
             let due = self.delayed.back().map_or(due, |(last, _)| due.max(*last));
             self.delayed.push_back((due, piece));
         }
@@ -147,11 +154,18 @@ impl AsyncRead for FaultyStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         self.wakers.reader.register(cx.waker());
         ready!(poll_link(self.incoming()))?;
-        if self.delayed.is_empty() && !self.links.delays() {
-            Pin::new(&mut self.stream).poll_read(cx, buffer)
-        } else {
-            self.poll_delayed(cx, buffer)
+        let left = self.links.lock().bytes_max.map(|bytes_max| bytes_max.saturating_sub(self.counted_bytes));
+        if left == Some(0) {
+            return poll_link(LinkState::Closed).map_ok(|()| 0);
         }
+        let length = left.and_then(|left| usize::try_from(left).ok()).unwrap_or(usize::MAX).min(buffer.len());
+        let read = ready!(if self.delayed.is_empty() && !self.links.delays() {
+            Pin::new(&mut self.stream).poll_read(cx, &mut buffer[..length])
+        } else {
+            self.poll_delayed(cx, &mut buffer[..length])
+        })?;
+        self.counted_bytes += left.map_or(0, |_| read as u64);
+        Poll::Ready(Ok(read))
     }
 }
 

@@ -34,7 +34,11 @@ async fn only_nodes_can_reserve_a_place() {
     for access in [Access::Only(&[Channel::Client]), Access::Former, Access::Node] {
         node.network.set_allowed_peers(vec![(peer_id, Vec::new())], &RestrictedPeers::from([(peer_id, access)]));
         let (relayed, behaviour) = relay::client::new(peer_id);
-        let transport = nat::transport(relayed, noise::Config::new(&peer).unwrap(), muxer::Yamux::new(64));
+        let noise = crate::network::metered::MeteredNoise {
+            noise: noise::Config::new(&peer).unwrap(),
+            transfers: Default::default(),
+        };
+        let transport = nat::transport(relayed, noise, muxer::Yamux::new(64));
         let mut swarm = Swarm::new(transport, behaviour, peer_id, config());
         // The relay client dials from the listening port.
         swarm.listen_on(TCP.parse().unwrap()).unwrap();

@@ -20,12 +20,12 @@ use soketto::{
     connection::{Builder, Error, Receiver, Sender},
 };
 
+use crate::network::limits::WEBSOCKET_MESSAGE_BYTES;
+
 use crate::network::tcp::TcpStream;
 
 /// The greatest message of a peer. A browser sends the write buffer of noise as one message, which has up to 192 KiB.
 const RECEIVED_BYTES_MAX: usize = 256 << 10;
-/// The greatest message of this node.
-const SENT_BYTES_MAX: usize = 64 << 10;
 
 pub(super) type Socket = BufReader<BufWriter<TcpStream>>;
 
@@ -68,7 +68,7 @@ impl AsyncWrite for WebSocketStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.as_mut().poll_flush(cx))?;
         let mut sender = self.sender.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let length = bytes.len().min(SENT_BYTES_MAX);
+        let length = bytes.len().min(WEBSOCKET_MESSAGE_BYTES);
         let message = bytes[..length].to_vec();
         self.sending = Some(Box::pin(async move {
             sender.send_binary_mut(message).await?;

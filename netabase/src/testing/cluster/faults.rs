@@ -43,13 +43,31 @@ impl<S: Schema> Cluster<S> {
         self.network.heal();
     }
 
-    /// Ends all faults of the network: partitions, cuts, and lost, delayed, duplicated and reordered messages.
+    /// Ends all faults of the network: partitions, cuts, limits, and lost, delayed, duplicated and reordered messages.
     pub fn calm(&mut self) {
         self.heal();
         self.lose_messages(0);
         self.delay_messages(Duration::ZERO..Duration::ZERO);
         self.double_messages(0);
         self.reorder_messages(0);
+        self.limit_bandwidth(None);
+        self.cut_connections_after(None);
+    }
+
+    /// Sets how many bytes per second each connection of a node or a client carries, in each direction. `None` ends the limit.
+    /// Has no effect in memory.
+    pub fn limit_bandwidth(&self, bytes_per_second: Option<u64>) {
+        if let Some(streams) = self.network.streams() {
+            streams.set_bandwidth(bytes_per_second);
+        }
+    }
+
+    /// Resets each connection after it has carried this many bytes in one direction. Nodes and clients then connect again.
+    /// `None` ends the limit. Has no effect in memory.
+    pub fn cut_connections_after(&self, bytes: Option<u64>) {
+        if let Some(streams) = self.network.streams() {
+            streams.set_bytes_max(bytes);
+        }
     }
 
     /// Loses this many of a thousand messages. Has no effect over sockets.

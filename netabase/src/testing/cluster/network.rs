@@ -97,6 +97,14 @@ impl TestNetwork {
         }
     }
 
+    /// Returns the network for faults of streams of bytes. `None` in memory, where there are only messages.
+    pub(super) fn streams(&self) -> Option<&Links> {
+        match self {
+            TestNetwork::Memory(_) => None,
+            TestNetwork::Sockets(links) => Some(links),
+        }
+    }
+
     #[cfg(test)]
     pub(super) fn fabric(&self) -> &Fabric {
         self.messages().expect("the cluster runs in memory")

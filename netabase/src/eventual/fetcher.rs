@@ -1,0 +1,220 @@
+//! Fetches the writes that this node lacks, from one peer at a time.
+//!
+//! A fetch that can be resumed ends after its turn if there are other peers. So a slow peer does not keep this node from
+//! fetching at fast ones.
+
+use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
+
+use futures::future::OptionFuture;
+use libp2p::PeerId;
+use tokio::sync::mpsc;
+
+use super::checkpoint::{Checkpoints, Reached, skipped};
+use super::exchange::{ExchangeParts, FetchError, SILENCE_MAX};
+use super::local_copy::load_vector;
+use super::message::{Answer, Request, Then};
+use super::row::{Vector, WriterId};
+use crate::entropy;
+use crate::level::Level;
+use crate::network::RequestError;
+use crate::tasks::time::{self, Instant};
+
+/// How often this node asks a peer for missing writes, in case a push was lost.
+const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time, a fetch lets other peers have their turn.
+const TURN_TIME: Duration = Duration::from_secs(20);
+/// How often pages are made durable: a crash loses the others.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// For how long, and how often, the request for a page is repeated after the connection was lost.
+const RETRY_TIME: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a peer is not asked again after a fetch that brought nothing new, although the peer sent rows.
+const FETCH_PAUSE: Duration = Duration::from_secs(5);
+/// How long a client may be silent before it sends a page. Short, since this node fetches from one peer at a time.
+const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// How often refused rows are reported.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How a fetch without an error has ended.
+#[derive(Debug)]
+enum Fetched {
+    All,
+    /// The peer has more pages.
+    Part,
+}
+
+impl ExchangeParts {
+    /// Fetches missing writes: from the peers in `gaps`, and regularly from all peers in turn.
+    pub(super) async fn fetch(&self, mut gaps: mpsc::Receiver<PeerId>) {
+        let mut due = Instant::now();
+        let (mut turn, mut reported_at) = (0, None::<Instant>);
+        let mut paused: HashMap<PeerId, Instant> = HashMap::new();
+        let (mut unfinished, mut has_yielded) = (VecDeque::new(), false);
+        loop {
+            let (peer, is_behind) = tokio::select! {
+                gap = gaps.recv() => (gap, true),
+                // After a turn, another peer comes first.
+                () = std::future::ready(()), if !unfinished.is_empty() && !has_yielded => (unfinished.pop_front(), true),
+                () = time::sleep_until(due) => {
+                    due = Instant::now() + FETCH_INTERVAL;
+                    turn += 1;
+                    let mut connected = self.peers.connected(&self.network);
+                    connected.retain(|peer| !unfinished.contains(peer));
+                    (connected.get(turn % connected.len().max(1)).copied(), false)
+                }
+            };
+            has_yielded = false;
+            paused.retain(|_, since| since.elapsed() < FETCH_PAUSE);
+            let Some(peer) = peer.filter(|peer| !paused.contains_key(peer)) else { continue };
+            unfinished.retain(|other| *other != peer);
+            let others_wait = || {
+                !gaps.is_empty()
+                    || !unfinished.is_empty()
+                    || self.peers.connected(&self.network).iter().any(|other| *other != peer)
+            };
+            let fetched = self.fetch_from(peer, is_behind, others_wait).await;
+            let is_slow = matches!(fetched, Err(FetchError::Network(_))) && self.peers.is_client(peer);
+            if is_slow
+                || matches!(fetched, Err(FetchError::Refused(_) | FetchError::OtherSchema { .. } | FetchError::Known))
+            {
+                paused.insert(peer, Instant::now());
+            }
+            let refused = match fetched {
+                Ok(Fetched::All) => continue,
+                Ok(Fetched::Part) => {
+                    unfinished.push_back(peer);
+                    has_yielded = true;
+                    continue;
+                }
+                Err(FetchError::Refused(refused)) => refused.to_string(),
+                Err(error @ FetchError::OtherSchema { .. }) => error.to_string(),
+                Err(error) => {
+                    tracing::debug!(%peer, %error, "a fetch of records ended early");
+                    continue;
+                }
+            };
+            if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) {
+                reported_at = Some(Instant::now());
+                tracing::warn!(%peer, %refused, "this node cannot store a record of another node");
+                (self.report_refused)(peer, refused);
+            }
+        }
+    }
+
+    /// Fetches the writes that this node lacks. Unless it `is_behind`, asks first whether there are any.
+    async fn fetch_from(
+        &self,
+        peer: PeerId,
+        is_behind: bool,
+        others_wait: impl Fn() -> bool,
+    ) -> Result<Fetched, FetchError> {
+        if !is_behind && self.are_same(peer, &load_vector(&self.records.durable_view())?).await? {
+            return Ok(Fetched::All);
+        }
+        self.compare_schemas(peer).await?;
+        let (above, dropped) = self.records.begin_fetch().await?;
+        let fetched = self.fetch_pages(peer, above, dropped, others_wait).await;
+        self.records.end_fetch().await?;
+        fetched
+    }
+
+    async fn fetch_pages(
+        &self,
+        peer: PeerId,
+        above: Vector,
+        dropped: Vector,
+        others_wait: impl Fn() -> bool,
+    ) -> Result<Fetched, FetchError> {
+        let id = u64::from_be_bytes(entropy::bytes());
+        let mut stored = Checkpoints::load(&self.records.view(), &above)?;
+        let checkpoints = stored.for_peer(peer);
+        let request = if self.network.level_with(peer) >= Some(Level::SECOND) {
+            Request::Resume { id, above: above.clone(), dropped, checkpoints: checkpoints.clone() }
+        } else {
+            Request::Fetch { id, above: above.clone(), dropped }
+        };
+        let mut position = (WriterId(0), 0);
+        // Only a fetch with several pages has a checkpoint.
+        let (mut answer, mut reached, mut arrived) = match self.request_page(peer, request).await? {
+            Answer::FirstPage { page, vector, has_rest } => {
+                let arrived = skipped(&above, &checkpoints, &vector);
+                (Answer::Page(page), Some(Reached::new(peer, vector, has_rest, position)), arrived)
+            }
+            answer => (answer, None, Vector::default()),
+        };
+        let (mut has_rows, mut is_new, mut refused) = (false, false, None);
+        let (began, mut flushed_at) = (Instant::now(), Instant::now());
+        loop {
+            let page = match answer {
+                Answer::Page(page) => page,
+                Answer::Expired => return Ok(Fetched::All),
+                Answer::Behind => return Err(FetchError::Behind),
+                _ => return Err(FetchError::Invalid),
+            };
+            has_rows |= !page.rows.is_empty();
+            let bytes = page.rows.iter().map(|row| row.bytes() as u64).sum();
+            position = match &page.then {
+                // Otherwise a peer could occupy the only fetch of this node forever.
+                Then::Continue(from) if *from <= position || (page.rows.is_empty() && page.held.is_empty()) => {
+                    return Err(FetchError::Invalid);
+                }
+                Then::Continue(from) => *from,
+                Then::Adopt(vector) => {
+                    let vector = vector.clone();
+                    let received = self.records.receive(page, None, false).await?;
+                    if let Some(refused) = refused.or(received.refused) {
+                        return Err(FetchError::Refused(refused));
+                    }
+                    self.progress.on_last_page(&vector, bytes).into_iter().for_each(&self.report_progress);
+                    let is_known = has_rows && !is_new && !received.is_new;
+                    return if is_known { Err(FetchError::Known) } else { Ok(Fetched::All) };
+                }
+            };
+            let checkpoints = reached.as_mut().filter(|_| refused.is_none()).and_then(|reached| {
+                reached.checkpoint.next = position;
+                stored.add(reached)
+            });
+            // Without a new row, the next turn might end at the same position.
+            let is_over = checkpoints.is_some() && is_new && began.elapsed() >= TURN_TIME && others_wait();
+            let can_wait = flushed_at.elapsed() < FLUSH_INTERVAL;
+            let next_page = (!is_over).then(|| self.request_page(peer, Request::Continue { id, from: position }));
+            let store = async {
+                let received = self.records.receive(page, checkpoints, can_wait).await?;
+                if !can_wait {
+                    flushed_at = Instant::now();
+                }
+                if let Some(Reached { checkpoint, .. }) = &reached {
+                    checkpoint.raise(&mut arrived);
+                    let progress = self.progress.on_page(peer, [&above, &arrived, &checkpoint.vector], bytes);
+                    progress.into_iter().for_each(&self.report_progress);
+                }
+                Ok::<_, FetchError>(received)
+            };
+            // The next page arrives while this one is being stored.
+            let (received, next_page) = tokio::join!(store, OptionFuture::from(next_page));
+            let received = received?;
+            is_new |= received.is_new;
+            refused = refused.or(received.refused);
+            let Some(next_page) = next_page else { return Ok(Fetched::Part) };
+            answer = next_page?;
+        }
+    }
+
+    /// Requests a page. If the connection is lost in the middle of a fetch, repeats the request for a while.
+    async fn request_page(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
+        let is_first = matches!(request, Request::Fetch { .. } | Request::Resume { .. });
+        let silence_max = if self.peers.is_client(peer) { CLIENT_SILENCE_MAX } else { SILENCE_MAX };
+        let (payload, began) = (self.encode(request)?, Instant::now());
+        loop {
+            match self.request(peer, &payload, silence_max).await {
+                Err(FetchError::Network(RequestError::NotConnected | RequestError::ConnectionLost))
+                    if !is_first && began.elapsed() < RETRY_TIME =>
+                {
+                    time::sleep(RETRY_INTERVAL).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+}
