@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// A common part is found if it contains a whole block of the old bytes.
 const BLOCK_BYTES: usize = 16;
+/// Within this distance from the end of a common part, the next one is also searched at every position.
+const NEAR_BYTES: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Patch {
@@ -26,21 +28,26 @@ struct Step {
 impl Patch {
     /// Returns the patch from `old` to `new`, in time that grows with their lengths.
     pub(super) fn between(old: &[u8], new: &Bytes) -> Patch {
-        // Of equal blocks, the first one stays: in a repetitive text, it has the longest continuation.
+        // Of equal blocks, the first one stays.
         let blocks = old.chunks_exact(BLOCK_BYTES).enumerate().rev();
         let blocks: HashMap<&[u8], usize> = blocks.map(|(index, block)| (block, index * BLOCK_BYTES)).collect();
-        let (mut steps, mut done, mut at) = (Vec::new(), 0, 0);
+        let (mut steps, mut done, mut at, mut old_end) = (Vec::new(), 0, 0, 0_usize);
         while let Some(block) = new.get(at..at + BLOCK_BYTES) {
-            let Some(&start) = blocks.get(block) else {
+            // In a repetitive text, the first equal block can have a short continuation.
+            let near =
+                if at - done < NEAR_BYTES { old_end.saturating_sub(NEAR_BYTES)..old_end + NEAR_BYTES } else { 0..0 };
+            let near = near.filter(|start| old.get(*start..start + BLOCK_BYTES) == Some(block));
+            let starts = near.chain(blocks.get(block).copied());
+            let longest = starts.map(|start| (common(old[start..].iter(), new[at..].iter()), start)).max();
+            let Some((after, start)) = longest else {
                 at += 1;
                 continue;
             };
             let before = common(old[..start].iter().rev(), new[done..at].iter().rev());
-            let after = common(old[start..].iter(), new[at..].iter());
             let inserted = new.slice(done..at - before);
             steps.push(Step { inserted, start: (start - before) as u64, length: (before + after) as u64 });
             at += after;
-            done = at;
+            (done, old_end) = (at, start + after);
         }
         if done < new.len() {
             steps.push(Step { inserted: new.slice(done..), start: 0, length: 0 });

@@ -76,7 +76,11 @@ fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
 fn a_patch_needs_the_previous_contribution() -> Result<()> {
     let (mut copy, mut sent) = (open()?, Pushed::default());
     let mut pushes = Vec::new();
-    for text in ["some words".repeat(100), "one".to_owned(), "two".to_owned()] {
+    for text in [
+        "some words".repeat(100),
+        "a second part, which only the later contributions have".to_owned(),
+        "two".to_owned(),
+    ] {
         let before = copy.views().view();
         let rows = edit(&mut copy, |body| body.push_str(&text))?;
         pushes.push((before, codec::encode(&sent.shorten(&rows)).expect("it can be encoded"), rows));
