@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use super::checkpoint::{Checkpoints, Reached, skipped};
 use super::exchange::{ExchangeParts, FetchError, SILENCE_MAX};
+use super::future_rows;
 use super::local_copy::load_vector;
 use super::message::{Answer, Request, Then};
 use super::row::{Vector, WriterId};
@@ -129,10 +130,11 @@ impl ExchangeParts {
         let id = u64::from_be_bytes(entropy::bytes());
         let mut stored = Checkpoints::load(&self.records.view(), &above)?;
         let checkpoints = stored.for_peer(peer);
-        let request = if self.network.level_with(peer) >= Some(Level::SECOND) {
-            Request::Resume { id, above: above.clone(), dropped, checkpoints: checkpoints.clone() }
-        } else {
+        let is_first_level = self.network.level_with(peer) < Some(Level::SECOND);
+        let request = if is_first_level {
             Request::Fetch { id, above: above.clone(), dropped }
+        } else {
+            Request::Resume { id, above: above.clone(), dropped, checkpoints: checkpoints.clone() }
         };
         let mut position = (WriterId(0), 0);
         // Only a fetch with several pages has a checkpoint.
@@ -146,7 +148,7 @@ impl ExchangeParts {
         let (mut has_rows, mut is_new, mut refused) = (false, false, None);
         let (began, mut flushed_at) = (Instant::now(), Instant::now());
         loop {
-            let page = match answer {
+            let mut page = match answer {
                 Answer::Page(page) => page,
                 Answer::Expired => return Ok(Fetched::All),
                 Answer::Behind => return Err(FetchError::Behind),
@@ -154,14 +156,20 @@ impl ExchangeParts {
             };
             has_rows |= !page.rows.is_empty();
             let bytes = page.rows.iter().map(|row| row.bytes() as u64).sum();
+            let is_empty = page.rows.is_empty() && page.held.is_empty();
+            if is_first_level {
+                refused = refused.or(future_rows::remove(&mut page.rows));
+            }
             position = match &page.then {
                 // Otherwise a peer could occupy the only fetch of this node forever.
-                Then::Continue(from) if *from <= position || (page.rows.is_empty() && page.held.is_empty()) => {
-                    return Err(FetchError::Invalid);
-                }
+                Then::Continue(from) if *from <= position || is_empty => return Err(FetchError::Invalid),
                 Then::Continue(from) => *from,
                 Then::Adopt(vector) => {
                     let vector = vector.clone();
+                    if refused.is_some() {
+                        // The vector would cover the refused row.
+                        page.then = Then::Continue(position);
+                    }
                     let received = self.records.receive(page, None, false).await?;
                     if let Some(refused) = refused.or(received.refused) {
                         return Err(FetchError::Refused(refused));

@@ -8,7 +8,7 @@
 //! - If this node has received a write, and has neither that write nor a later one to its key, the record was removed and
 //!   the tombstone was dropped. Otherwise the disk has lost the row, and an audit restores it (`local_copy/repair.rs`).
 //! - A write of this node has a greater timestamp than the write that it replaces, whatever the clocks say. So no row is
-//!   refused for its time.
+//!   refused here for its time.
 //! - A writer has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
@@ -98,6 +98,8 @@ pub(super) struct LocalCopy {
 /// Why a row of another node was refused. Nothing of it was stored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RefusedRow {
+    #[error("an earlier release wrote it more than a minute in the future: compare the clocks, or upgrade that node")]
+    FromFuture,
     #[error("it takes {bytes} bytes, and {bytes_max} are allowed: raise `Limits::record_bytes_max` on every node")]
     TooLarge { bytes: usize, bytes_max: usize },
     #[error("it is invalid: {0}")]

@@ -30,6 +30,7 @@ mod content_hash;
 mod current_version;
 mod exchange;
 mod fetcher;
+mod future_rows;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
 mod layout;

@@ -13,6 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use libp2p::PeerId;
 
 use super::exchange::{COMPARE_TIMEOUT, ExchangeParts, FetchError};
+use super::future_rows;
 use super::message::{Answer, Request};
 use super::row::{Row, Vector, WriterId};
 use crate::command::truncate_reason;
@@ -31,7 +32,7 @@ struct Pusher {
 impl Pushers {
     /// Returns whether these rows may be stored. If not, the next comparison with the peer counts for their writer.
     pub(super) fn admit(&self, peer: PeerId, level: Level, rows: &[Row]) -> bool {
-        let Some(row) = rows.first().filter(|_| level >= Level::SECOND) else { return true };
+        let Some(row) = rows.first().filter(|_| level >= Level::SECOND) else { return !future_rows::are_among(rows) };
         let new = Pusher { writer: row.timestamp.writer, has_same_schema: false };
         let mut pushers = self.lock();
         let pusher = pushers.entry(peer).or_insert(new);

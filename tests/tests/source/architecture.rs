@@ -123,6 +123,7 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
 /// Files that may read the system clock, each with the reason. A clock can be set back, so no order may depend on it.
 const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/clock.rs", "reads the system clock for the files below"),
+    ("netabase/src/eventual/future_rows.rs", "the first protocol level refuses rows from the future"),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
     ("netabase/src/testing/cluster.rs", "gives each node of a test a clock of its own"),
     ("netabase/src/testing/cluster/faults.rs", "sets that clock wrong"),
