@@ -122,12 +122,15 @@ impl Shared {
         ask_node(&self.network, peer, request, timeout).await
     }
 
-    /// Greets a member. On a slow link, the greeting waits behind other messages.
+    /// Greets a member. If this client has a copy, the greeting may wait behind its records on a slow link.
     pub(super) async fn greet_peer(
         &self,
         peer: libp2p::PeerId,
         silence_max: Duration,
     ) -> Result<Welcome, RequestFailure> {
+        if self.copy.get().is_none() {
+            return self.ask_peer(peer, &self.hello(), silence_max).await;
+        }
         let payload = codec::encode(&self.hello()).map_err(|_| RequestFailure::NotSent)?;
         decode(self.network.request_until_silent(peer, Channel::Client, payload.into(), silence_max).await)
     }

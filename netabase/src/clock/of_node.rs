@@ -22,7 +22,7 @@ impl NodeClock {
 
     /// Returns by how many seconds the clock of this thread is wrong.
     pub(super) fn skew_s() -> i64 {
-        CURRENT.try_with(|clock| clock.borrow().0.load(Ordering::Relaxed)).unwrap_or(0)
+        CURRENT.try_with(|current| current.borrow().0.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     pub(crate) fn skew(&self, seconds: i64) {

@@ -280,11 +280,17 @@ impl ExchangeParts {
     }
 
     pub(super) async fn are_same(&self, peer: PeerId, own: &Vector) -> Result<bool, FetchError> {
-        let payload = self.encode(Request::Compare { vector: own.hash() })?;
-        match self.request(peer, &payload, COMPARE_TIMEOUT).await? {
+        match self.compare(peer, Request::Compare { vector: own.hash() }).await? {
             Answer::Compared { are_same } => Ok(are_same),
             _ => Err(FetchError::Invalid),
         }
+    }
+
+    /// Sends a small request. It does not wait long behind a large message, since this node asks no other peer meanwhile.
+    pub(super) async fn compare(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
+        let payload = self.encode(request)?;
+        let answer = time::timeout(SILENCE_MAX, self.request(peer, &payload, COMPARE_TIMEOUT)).await;
+        answer.map_err(|_| RequestError::Timeout)?
     }
 
     pub(super) async fn request(

@@ -146,7 +146,8 @@ impl ExchangeParts {
             answer => (answer, None, Vector::default()),
         };
         let (mut has_rows, mut is_new, mut refused) = (false, false, None);
-        let (began, mut flushed_at) = (Instant::now(), Instant::now());
+        let (mut turn_began, mut flushed_at) = (None, Instant::now());
+        let resumes_at = checkpoints.iter().map(|checkpoint| checkpoint.next).max();
         loop {
             let mut page = match answer {
                 Answer::Page(page) => page,
@@ -183,8 +184,13 @@ impl ExchangeParts {
                 reached.checkpoint.next = position;
                 stored.add(reached)
             });
-            // Without a new row, the next turn might end at the same position.
-            let is_over = checkpoints.is_some() && is_new && began.elapsed() >= TURN_TIME && others_wait();
+            // A turn that ended before the last one did would make no progress. And if the checkpoint counts only at this
+            // peer, each other one would send the same rows again.
+            if is_new && Some(position) > resumes_at && reached.as_ref().is_some_and(|reached| !reached.has_rest) {
+                turn_began.get_or_insert_with(Instant::now);
+            }
+            let has_had_turn = turn_began.is_some_and(|began| began.elapsed() >= TURN_TIME);
+            let is_over = checkpoints.is_some() && has_had_turn && others_wait();
             let can_wait = flushed_at.elapsed() < FLUSH_INTERVAL;
             let next_page = (!is_over).then(|| self.request_page(peer, Request::Continue { id, from: position }));
             let store = async {

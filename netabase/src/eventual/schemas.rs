@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use libp2p::PeerId;
 
-use super::exchange::{COMPARE_TIMEOUT, ExchangeParts, FetchError};
+use super::exchange::{ExchangeParts, FetchError};
 use super::future_rows;
 use super::message::{Answer, Request};
 use super::row::{Row, Vector, WriterId};
@@ -59,7 +59,7 @@ impl ExchangeParts {
             }
         }
         let writer = self.pushers.lock().get(&peer).map(|pusher| pusher.writer);
-        let Answer::Schema(theirs) = self.request(peer, &self.encode(Request::Schema)?, COMPARE_TIMEOUT).await? else {
+        let Answer::Schema(theirs) = self.compare(peer, Request::Schema).await? else {
             return Err(FetchError::Invalid);
         };
         if let Some((ours, theirs)) = self.records.catalog().summary().difference(&theirs) {

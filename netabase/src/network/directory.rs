@@ -101,7 +101,9 @@ impl Peer {
 
     fn is_silent(&self, now: Instant) -> bool {
         let is_old = |at: Instant| now.saturating_duration_since(at) >= SILENCE_MAX;
-        self.silent_since().is_some_and(is_old) && self.moved_at().is_none_or(is_old)
+        // Requests use this connection. Another one that works must not hide that it is dead.
+        let moved_at = self.newest_open().and_then(|(_, outbound)| outbound.transfer.moved_at());
+        self.silent_since().is_some_and(is_old) && moved_at.is_none_or(is_old)
     }
 
     /// All connections count, since they share the link.
