@@ -41,7 +41,7 @@ use crate::tasks::time;
 use crate::tasks::{self, Thread};
 
 /// How long a peer may be silent before it answers a comparison. Short, since this node asks no other peer in the meantime.
-pub(super) const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node may be silent before it answers a message with rows.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How long the view of a fetch is kept after its last page has crossed the link.
