@@ -100,26 +100,26 @@ async fn a_client_stays_while_large_records_cross() -> Result {
 
 /// Regression: a page of 256 KiB had to arrive within ten seconds, so nothing ever did.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes 90 seconds"]
+#[ignore = "takes 90 seconds: `.ci/long` runs it"]
 async fn small_records_cross_32_kbit_between_nodes() -> Result {
     cross_between_nodes(4_000, [items(0..300, 1_000), items(300..600, 1_000)]).await
 }
 
 /// The sender gets nothing but receipts for longer than its timeouts for pings and for slow readers.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes 90 seconds"]
+#[ignore = "takes 90 seconds: `.ci/long` runs it"]
 async fn a_large_record_crosses_32_kbit_between_nodes() -> Result {
     cross_between_nodes(4_000, [items(0..1, 300_000), Vec::new()]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes three minutes"]
+#[ignore = "takes three minutes: `.ci/long` runs it"]
 async fn small_records_cross_32_kbit_with_a_client() -> Result {
     cross_with_client(4_000, [items(0..300, 1_000), items(300..600, 1_000)]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes three minutes"]
+#[ignore = "takes three minutes: `.ci/long` runs it"]
 async fn large_records_cross_32_kbit_with_a_client() -> Result {
     cross_with_client(4_000, [items(0..1, 300_000), items(1..2, 300_000)]).await
 }
@@ -183,7 +183,7 @@ async fn a_client_syncs_in_both_directions_although_each_connection_is_cut() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes 30 seconds"]
+#[ignore = "takes 30 seconds: `.ci/long` runs it"]
 async fn a_slow_peer_lets_a_fast_one_have_its_turn() -> Result {
     let (directory, key) = (tempfile::tempdir()?, NetworkKey::generate()?);
     let (slow, fast) = (start(directory.path(), "s", &key, &[]).await?, start(directory.path(), "f", &key, &[]).await?);

@@ -1,0 +1,5 @@
+// The recommended rules of ESLint, for `.ci/javascript`.
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [js.configs.recommended, { languageOptions: { globals: { ...globals.browser, ...globals.node } } }];
