@@ -1,5 +1,5 @@
 //! The thread that changes the copy of a node or a client. It commits all writes that wait in one batch, with one disk
-//! sync. While no request waits, it drops old tombstones and requests. In a web page, it is a task.
+//! sync. While no request waits, it drops old tombstones and requests, and stores folds. In a web page, it is a task.
 //!
 //! Invariants:
 //! - A call returns after its batch is durable. Only pages of another node may wait for the next ones: after a power cut,
@@ -38,6 +38,10 @@ const QUEUE_MAX: usize = 1_024;
 const UNSENT_MAX: usize = 256;
 /// How soon the thread tries again to drop old rows, after a fetch or a full disk has prevented it.
 const DROP_RETRY: Duration = Duration::from_secs(1);
+/// The thread stores folds when it ends, and after this long without a request: an app may be killed.
+const FOLD_DELAY: Duration = Duration::from_secs(3);
+/// The minimum time between two such pauses. The fold of a text is at least as large as the text.
+const FOLD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The copy, for the handle and the exchange. Cheap to clone.
 #[derive(Clone)]
@@ -280,7 +284,9 @@ impl CommitterThread {
     async fn serve(&mut self, mut queue: mpsc::Receiver<Request>, mut closed: oneshot::Receiver<()>) -> Result<()> {
         let mut requests = Vec::new();
         let mut pass = CleanupPass { next: None, due: Instant::now() };
+        let mut next_fold = Instant::now();
         loop {
+            let fold_due = next_fold.max(Instant::now() + FOLD_DELAY);
             tokio::select! {
                 // First, since there may always be more requests.
                 biased;
@@ -292,6 +298,11 @@ impl CommitterThread {
                     self.clean_up(&mut pass).await?;
                     continue;
                 }
+                () = time::sleep_until(fold_due), if self.copy.has_new_folds() => {
+                    next_fold = Instant::now() + FOLD_INTERVAL;
+                    self.store_folds().await?;
+                    continue;
+                }
             }
             if let Some(reason) = (self.refusal)() {
                 for request in requests.drain(..) {
@@ -300,6 +311,16 @@ impl CommitterThread {
                 continue;
             }
             self.commit(&mut requests).await?;
+        }
+        self.store_folds().await
+    }
+
+    /// Stores the new folds unless the disk is full, and makes all installed batches durable.
+    async fn store_folds(&mut self) -> Result<()> {
+        if self.copy.has_new_folds() && (self.refusal)().is_none() {
+            let mut batch = self.copy.begin();
+            batch.store_folds();
+            batch.install()?;
         }
         self.flush(Vec::new()).await
     }

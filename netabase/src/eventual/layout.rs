@@ -17,6 +17,7 @@
 //! request      [0x13][request id 16]                 -> [milliseconds BE8][round BE8][1: the record existed before]
 //! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           only with `merge_fields`
 //! revived      [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
+//! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
 //!
 //! timestamp and generation: [time BE8][writer BE8]
 //! ```
@@ -41,6 +42,7 @@ const SPACE_FINISH: u8 = 0x12;
 const SPACE_REQUEST: u8 = 0x13;
 const SPACE_FIELD_TIMES: u8 = 0x14;
 const SPACE_REVIVED: u8 = 0x15;
+const SPACE_FOLD: u8 = 0x16;
 
 pub(super) fn timestamp_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_TIMESTAMP, record, &[key])
@@ -202,6 +204,10 @@ pub(super) fn revived_value(now_ms: u64, round: u64) -> Bytes {
 pub(super) fn split_revived_value(row: &[u8]) -> Option<(u64, u64)> {
     let (made_ms, rest) = split_number(row)?;
     Some((made_ms, split_number_value(rest)?))
+}
+
+pub(super) fn fold_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_FOLD, record, &[key])
 }
 
 pub(super) fn time_value(time: HybridTime) -> Bytes {

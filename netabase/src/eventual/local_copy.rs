@@ -16,9 +16,11 @@ mod convert;
 mod fetch;
 mod fields;
 mod finish;
+mod folds;
 mod gap;
 mod generations;
 mod in_order;
+mod join;
 #[cfg(any(test, feature = "testing"))]
 mod lost;
 mod merged;
@@ -40,6 +42,7 @@ use bytes::Bytes;
 use self::fetch::Fetch;
 pub(super) use self::fetch::Received;
 use self::finish::Finish;
+use self::folds::FoldKey;
 use self::gap::Gap;
 pub(super) use self::generations::revived_records;
 #[cfg(any(test, feature = "testing"))]
@@ -100,6 +103,7 @@ pub(super) struct LocalCopy {
     /// The greatest sequence of each writer in a write row, for the writers that were looked up.
     last_stored: BTreeMap<WriterId, u64>,
     recent_joins: RecentJoins,
+    fold_key: Option<FoldKey>,
     /// Whether the copy may have rows with field times.
     has_field_times: bool,
 }
@@ -155,6 +159,7 @@ impl LocalCopy {
             unflushed: 0,
             last_stored: BTreeMap::new(),
             recent_joins: RecentJoins::default(),
+            fold_key: FoldKey::load(&store)?,
             has_field_times: view.scan_prefix(&layout::field_times_prefix())?.next().is_some(),
             store,
         };
@@ -187,6 +192,11 @@ impl LocalCopy {
         self.finish.is_some()
     }
 
+    /// Returns whether [`Batch::store_folds`] would store one.
+    pub(super) fn has_new_folds(&self) -> bool {
+        self.recent_joins.has_new_folds()
+    }
+
     /// Starts a batch of changes. If a changed batch is dropped, the copy must be dropped, too: its vector may already
     /// cover discarded rows.
     pub(super) fn begin(&mut self) -> Batch<'_> {
@@ -202,6 +212,7 @@ impl LocalCopy {
             unflushed: &mut self.unflushed,
             last_stored: &mut self.last_stored,
             recent_joins: &mut self.recent_joins,
+            fold_key: &mut self.fold_key,
             has_field_times: &mut self.has_field_times,
             catalog: &self.catalog,
             write_rules: &self.write_rules,
@@ -257,6 +268,7 @@ pub(super) struct Batch<'c> {
     unflushed: &'c mut u64,
     last_stored: &'c mut BTreeMap<WriterId, u64>,
     recent_joins: &'c mut RecentJoins,
+    fold_key: &'c mut Option<FoldKey>,
     has_field_times: &'c mut bool,
     catalog: &'c Catalog,
     write_rules: &'c WriteRules,
@@ -366,6 +378,7 @@ impl Batch<'_> {
         if !self.is_changed {
             return Ok(Vec::new());
         }
+        self.confirm_folds();
         *self.round = self.next_round();
         *self.unflushed += 1;
         self.draft.install(*self.round)?;
@@ -399,6 +412,9 @@ impl Batch<'_> {
         if let Content::Contribution(contribution) = content {
             let row_key = layout::contribution_key(record, key, writer);
             changes.put(row_key, layout::contribution_value(sequence, contribution));
+            if self.fold_key.is_some() {
+                changes.remove(layout::fold_key(record, key));
+            }
         } else {
             let write = CurrentWrite { timestamp: *timestamp, sequence, generation: content.generation(), original };
             let row_key = layout::timestamp_key(record, key);

@@ -6,6 +6,7 @@ mod checkpoints;
 mod clocks;
 mod committer;
 mod fields;
+mod folds;
 mod generations;
 mod merged;
 mod offline;
@@ -76,6 +77,14 @@ impl Node {
 
     fn restart(&mut self) {
         self.copy = open(&self.disk);
+    }
+
+    fn store_folds(&mut self) -> Result<()> {
+        let store = |batch: &mut Batch<'_>| {
+            batch.store_folds();
+            Ok(())
+        };
+        self.apply(store).map(drop)
     }
 
     /// Writes, and returns the row to push.

@@ -34,7 +34,7 @@ pub(crate) async fn compare(directory: &Path, starts: u64) -> Result {
         new.push(measure(start(&name).await?, 1).await?);
         old.push(measure(start("old").await?, starts + turn * (WRITES + 1)).await?);
     }
-    println!("\nCPU µs, medians of {TURNS} turns   first write   later writes");
+    println!("\nCPU µs, medians of {TURNS} turns   first write   later writes   shutdown");
     for (starts, turns) in [(1, new), (starts, old)] {
         let median = |column: usize| {
             let mut times: Vec<Duration> = turns.iter().map(|turn| turn[column]).collect();
@@ -42,25 +42,26 @@ pub(crate) async fn compare(directory: &Path, starts: u64) -> Result {
             times[times.len() / 2]
         };
         println!(
-            "after {starts:>6} starts {:>22.0} {:>14.0}",
+            "after {starts:>6} starts {:>22.0} {:>14.0} {:>10.0}",
             micros(median(0), 1),
-            micros(median(1), WRITES as usize)
+            micros(median(1), WRITES as usize),
+            micros(median(2), 1)
         );
     }
     Ok(())
 }
 
-/// Returns the CPU time of the first write, and that of all later ones.
-async fn measure(db: Netabase<Note>, first: u64) -> Result<[Duration; 2]> {
+/// Returns the CPU time of the first write, of all later ones, and of the shutdown, which stores the fold.
+async fn measure(db: Netabase<Note>, first: u64) -> Result<[Duration; 3]> {
     let began = cpu_time();
     write(&db, first).await?;
     let after_first = cpu_time();
     for number in 1..=WRITES {
         write(&db, first + number).await?;
     }
-    let times = [after_first - began, cpu_time() - after_first];
+    let after_all = cpu_time();
     db.shutdown().await?;
-    Ok(times)
+    Ok([after_first - began, after_all - after_first, cpu_time() - after_all])
 }
 
 async fn write(db: &Netabase<Note>, number: u64) -> Result {

@@ -50,6 +50,8 @@ impl Batch<'_> {
             }
         }
         if !changes.rows.is_empty() {
+            // Also without a key for folds: a restored copy has none, and the fold has the text of the record.
+            changes.remove(layout::fold_key(record, key));
             self.draft.write(changes);
             self.is_changed = true;
             self.raise_dropped_until(generation.time);

@@ -13,8 +13,8 @@
 
 use bytes::Bytes;
 
+use super::join::Join;
 use super::pages::read_content;
-use super::recent_joins::Join;
 use super::unread::Effect;
 use super::{Batch, damaged, stored_value};
 use crate::command::{Outcome, Refusal, Write};
@@ -61,7 +61,10 @@ impl Batch<'_> {
         let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
         let mut join = self.take_join(fields, record, &key, generation)?;
         let own_write = OwnWrite { writer: self.writer.0, sequence: self.next_sequence(), is_update };
-        let joined = join.fields.contribute(write.payload(), own_write).and_then(|own| {
+        let own = self.change_join(&mut join, (record, &key), self.writer, |join| {
+            join.fields.contribute(write.payload(), own_write)
+        })?;
+        let joined = own.and_then(|own| {
             check_size(own.as_ref())?;
             let value = join.fields.value(&plain)?;
             if own.is_some() {
@@ -85,7 +88,7 @@ impl Batch<'_> {
         let mut effect = Effect::of_plain(changes, &plain);
         // First the contribution: other nodes then show a new record with its merged fields.
         if let Some(own) = own {
-            join.note_size(self.writer, own.len());
+            join.note_change(self.writer, own.len());
             let content = Content::Contribution(Contribution { generation, changes: own });
             let effect = Effect { changes: std::mem::take(&mut effect.changes), original: None };
             self.store_own(self.next_row(record, key.clone(), HybridTime::default(), content), effect)?;
@@ -106,7 +109,10 @@ impl Batch<'_> {
             return Ok(());
         };
         let mut join = self.take_join(fields, row.record, &row.key, generation)?;
-        join.receive(row.timestamp.writer, row.sequence, contribution);
+        let writer = row.timestamp.writer;
+        self.change_join(&mut join, (row.record, &row.key), writer, |join| {
+            join.receive(writer, row.sequence, contribution);
+        })?;
         self.recent_joins.put(row.record, &row.key, join);
         Ok(())
     }
@@ -122,10 +128,32 @@ impl Batch<'_> {
         if let Some(join) = self.recent_joins.take(record, key, Some(generation)) {
             return Ok(join);
         }
-        let mut join = self.load_join(fields, record, key, generation)?;
+        let mut join = match self.read_fold(fields, record, key, generation)? {
+            Some(join) => join,
+            None => self.load_join(fields, record, key, generation)?,
+        };
         // This starts the history of each text with the stored version. An error shows again when the record is joined.
         let _ = join.fields.value(&[]);
         Ok(join)
+    }
+
+    /// Changes the contribution of a writer in a join. Reads the folded contributions if that needs them.
+    fn change_join<T>(
+        &self,
+        join: &mut Join,
+        (record, key): (RecordId, &[u8]),
+        writer: WriterId,
+        change: impl FnOnce(&mut Join) -> T,
+    ) -> Result<T> {
+        let unfold = |join: &mut Join| -> Result<()> {
+            if join.must_unfold(writer) {
+                join.unfold(&self.contributions(record, key)?);
+            }
+            Ok(())
+        };
+        unfold(join)?;
+        let changed = change(join);
+        unfold(join).map(|()| changed)
     }
 
     /// Joins the stored contributions to a record.

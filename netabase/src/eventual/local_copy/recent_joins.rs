@@ -4,66 +4,25 @@
 //! Invariant: a join has exactly the stored contributions to its record. It is taken out for a change, and is put back only if
 //! the change is stored.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 
-use crate::eventual::row::{Contribution, Generation, WriterId};
+use super::folds::WRITERS_MIN;
+use super::join::{Fold, Join};
+use crate::eventual::row::Generation;
 use crate::schema::RecordId;
-use crate::schema::merge::{JoinedFields, NewMergedFields};
 
-/// The maximum size of all joins, by the sizes below. The last one may exceed it.
+/// The maximum size of all joins. The last one may exceed it.
 const JOINS_BYTES_MAX: usize = 32 << 20;
-/// The approximate memory of a join, of each of its contributions, and of each byte in one.
-const JOIN_BYTES: usize = 2 << 10;
-const CONTRIBUTION_BYTES: usize = 256;
-const MEMORY_PER_BYTE: usize = 6;
-/// The approximate memory of one change in the history of a text, and of the longest history.
-const CHANGE_BYTES: usize = 128;
-const HISTORY_BYTES_MAX: usize = 1 << 20;
-
-/// The contributions to one generation of a record.
-pub(super) struct Join {
-    generation: Generation,
-    pub(super) fields: JoinedFields,
-    sizes: BTreeMap<WriterId, usize>,
-    contribution_bytes: usize,
-    history_bytes: usize,
-}
-
-impl Join {
-    pub(super) fn new(fields: NewMergedFields, generation: Generation) -> Self {
-        let fields = JoinedFields::new(fields);
-        Join { generation, fields, sizes: BTreeMap::new(), contribution_bytes: 0, history_bytes: 0 }
-    }
-
-    pub(super) fn receive(&mut self, writer: WriterId, sequence: u64, contribution: &Contribution) {
-        if contribution.generation == self.generation {
-            self.fields.receive(writer.0, &contribution.changes);
-        } else {
-            self.fields.exclude(writer.0, sequence);
-        }
-        self.note_size(writer, contribution.changes.len());
-    }
-
-    /// Records the size of the contribution that a writer has now.
-    pub(super) fn note_size(&mut self, writer: WriterId, bytes: usize) {
-        let bytes = CONTRIBUTION_BYTES + MEMORY_PER_BYTE * bytes;
-        self.contribution_bytes += bytes;
-        self.contribution_bytes -= self.sizes.insert(writer, bytes).unwrap_or(0);
-        self.history_bytes = HISTORY_BYTES_MAX.min(self.history_bytes + CHANGE_BYTES);
-    }
-
-    fn bytes(&self) -> usize {
-        JOIN_BYTES + self.contribution_bytes + self.history_bytes
-    }
-}
 
 #[derive(Default)]
 pub(super) struct RecentJoins {
     /// Each with the number of its last use.
     joins: HashMap<(RecordId, Bytes), (u64, Join)>,
     by_use: BTreeMap<u64, (RecordId, Bytes)>,
+    /// The uses of the joins that need a new fold.
+    to_fold: BTreeSet<u64>,
     bytes: usize,
 }
 
@@ -72,6 +31,7 @@ impl RecentJoins {
     pub(super) fn take(&mut self, record: RecordId, key: &Bytes, generation: Option<Generation>) -> Option<Join> {
         let (used, join) = self.joins.remove(&(record, key.clone()))?;
         self.by_use.remove(&used);
+        self.to_fold.remove(&used);
         self.bytes -= join.bytes();
         Some(join).filter(|join| Some(join.generation) == generation)
     }
@@ -87,6 +47,20 @@ impl RecentJoins {
         let (key, used) = (Bytes::copy_from_slice(key), self.by_use.keys().next_back().map_or(0, |last| last + 1));
         self.bytes += join.bytes();
         self.by_use.insert(used, (record, key.clone()));
+        self.to_fold.extend((join.writers_to_fold() >= WRITERS_MIN).then_some(used));
         self.joins.insert((record, key), (used, join));
+    }
+
+    pub(super) fn has_new_folds(&self) -> bool {
+        !self.to_fold.is_empty()
+    }
+
+    /// Returns the new folds. The caller must store them.
+    pub(super) fn folds(&mut self) -> Vec<(RecordId, Bytes, Fold)> {
+        let fold = |used| {
+            let record = self.by_use.get(&used)?;
+            Some((record.0, record.1.clone(), self.joins.get_mut(record)?.1.fold()?))
+        };
+        std::mem::take(&mut self.to_fold).into_iter().filter_map(fold).collect()
     }
 }

@@ -153,7 +153,12 @@ fn run(seed: u64) -> Result<()> {
             4..6 => rows = history.like((node, device), None, may_mix)?,
             6..8 => rows = history.like((node, device), Some(&step.to_string()), may_mix)?,
             8..10 if removes_post => rows = node.write(&merged::remove())?,
-            10..12 => node.restart(),
+            10..12 => {
+                if random.index(4) > 0 {
+                    node.store_folds()?;
+                }
+                node.restart();
+            }
             12 => node.skew_s = skew(&mut random),
             13 => drop(node.apply(|batch| batch.drop_tombstones(None, tombstones_kept()))?),
             14 => node.drop_tombstones()?,

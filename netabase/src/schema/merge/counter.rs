@@ -93,6 +93,8 @@ pub struct JoinedCounter {
 impl Joined<Counter> for JoinedCounter {
     /// The sum of what the writer has added.
     type Contribution = i64;
+    /// The sum of all contributions.
+    type Fold = i128;
 
     fn receive(&mut self, writer: u64, added: i64) {
         self.sum += i128::from(added) - i128::from(self.contributions.insert(writer, added).unwrap_or(0));
@@ -105,6 +107,18 @@ impl Joined<Counter> for JoinedCounter {
     fn value(&mut self) -> Counter {
         let value = i64::try_from(self.sum).unwrap_or(if self.sum < 0 { i64::MIN } else { i64::MAX });
         Counter { value, added: 0 }
+    }
+
+    fn fold(&mut self, _writers: &[u64]) -> i128 {
+        self.sum
+    }
+
+    fn of_fold(sum: i128) -> Self {
+        JoinedCounter { contributions: BTreeMap::new(), sum }
+    }
+
+    fn forget_fold(&mut self) {
+        self.sum = self.contributions.values().map(|added| i128::from(*added)).sum();
     }
 }
 

@@ -26,6 +26,8 @@ pub struct OwnWrite {
 pub trait Joined<F>: Default + Send + 'static {
     /// Everything that one writer has changed.
     type Contribution: Default + Serialize + DeserializeOwned;
+    /// What later contributions of other writers need of the earlier ones.
+    type Fold: Serialize + DeserializeOwned;
 
     fn encode(contribution: &mut Self::Contribution) -> Result<Bytes, String> {
         encode(contribution)
@@ -48,6 +50,20 @@ pub trait Joined<F>: Default + Send + 'static {
 
     /// Returns the value to which all contributions add up.
     fn value(&mut self) -> F;
+
+    /// Folds all contributions. `writers` has their writers, in ascending order.
+    fn fold(&mut self, writers: &[u64]) -> Self::Fold;
+
+    /// The caller must call `forget_fold` before it replaces a contribution in the fold.
+    fn of_fold(fold: Self::Fold) -> Self;
+
+    /// Returns whether `value` and `contribute` need all contributions.
+    fn must_unfold(&self) -> bool {
+        false
+    }
+
+    /// The caller must then pass the contributions in the fold to `receive`.
+    fn forget_fold(&mut self) {}
 }
 
 /// A [`Joined`] with encoded values, for code that does not know the type.
@@ -63,6 +79,14 @@ pub trait JoinedField: Send {
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String>;
 
     fn value(&mut self) -> Result<Bytes, String>;
+
+    fn fold(&mut self, writers: &[u64]) -> Result<Bytes, String>;
+
+    fn read_fold(&mut self, fold: &[u8]) -> Result<(), String>;
+
+    fn must_unfold(&self) -> bool;
+
+    fn forget_fold(&mut self);
 }
 
 pub(super) struct Encoded<F: Merge>(pub(super) F::Joined);
@@ -89,6 +113,22 @@ impl<F: Merge> JoinedField for Encoded<F> {
 
     fn value(&mut self) -> Result<Bytes, String> {
         encode(&self.0.value())
+    }
+
+    fn fold(&mut self, writers: &[u64]) -> Result<Bytes, String> {
+        encode(&self.0.fold(writers))
+    }
+
+    fn read_fold(&mut self, fold: &[u8]) -> Result<(), String> {
+        decode(fold).map(|fold| self.0 = F::Joined::of_fold(fold))
+    }
+
+    fn must_unfold(&self) -> bool {
+        self.0.must_unfold()
+    }
+
+    fn forget_fold(&mut self) {
+        self.0.forget_fold();
     }
 }
 
@@ -134,6 +174,27 @@ impl JoinedFields {
             let fields: Result<Vec<Bytes>, String> = self.0.iter_mut().map(|field| field.value()).collect();
             value::joined(plain, &fields?).map(Bytes::from)
         })
+    }
+
+    /// Returns the fold of each field.
+    pub(crate) fn fold(&mut self, writers: &[u64]) -> Result<Vec<Bytes>, String> {
+        catch_panic(|| self.0.iter_mut().map(|field| field.fold(writers)).collect())
+    }
+
+    /// Replaces all contributions by a fold. After an error, `self` must be dropped.
+    pub(crate) fn read_fold(&mut self, folds: &[Bytes]) -> Result<(), String> {
+        if folds.len() != self.0.len() {
+            return Err("the fold has other fields".to_owned());
+        }
+        catch_panic(|| self.0.iter_mut().zip(folds).try_for_each(|(field, fold)| field.read_fold(fold)))
+    }
+
+    pub(crate) fn must_unfold(&self) -> bool {
+        self.0.iter().any(|field| field.must_unfold())
+    }
+
+    pub(crate) fn forget_fold(&mut self) {
+        self.0.iter_mut().for_each(|field| field.forget_fold());
     }
 }
 

@@ -92,27 +92,34 @@ impl<T: Ord + Clone> JoinedSet<T> {
         first.map(|(_, (element, _))| element)
     }
 
-    fn all_elements(&self) -> BTreeSet<T> {
+    /// Calls `visit` with each insertion that no writer has removed: its writer, its element and its sequence.
+    fn visit_insertions(&self, mut visit: impl FnMut(u64, &T, u64)) {
         // Each start of a node is a writer. Comparing each one with all others would take the square of their number.
         let mut removers = BTreeMap::<u64, Vec<&SetContribution<T>>>::new();
         for contribution in self.contributions.values() {
             contribution.removed.keys().for_each(|writer| removers.entry(*writer).or_default().push(contribution));
         }
-        let mut elements = BTreeSet::new();
         for (writer, contribution) in &self.contributions {
             let removers = removers.get(writer).map_or(&[][..], Vec::as_slice);
             for (element, sequence) in &contribution.inserted {
                 if !removers.iter().any(|other| other.has_removed(*writer, element, *sequence)) {
-                    elements.insert(element.clone());
+                    visit(*writer, element, *sequence);
                 }
             }
         }
+    }
+
+    fn all_elements(&self) -> BTreeSet<T> {
+        let mut elements = BTreeSet::new();
+        self.visit_insertions(|_, element, _| _ = elements.insert(element.clone()));
         elements
     }
 }
 
 impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<T>> for JoinedSet<T> {
     type Contribution = SetContribution<T>;
+    /// The insertions that no writer has removed, and the removals of insertions whose writers are still missing.
+    type Fold = BTreeMap<u64, SetContribution<T>>;
 
     fn receive(&mut self, writer: u64, new: SetContribution<T>) {
         let nothing = SetContribution::default();
@@ -162,5 +169,24 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<
         // Not earlier: after a panic of the user's `Ord`, the next call must fail, too.
         self.touched.clear();
         Set { elements: self.elements.clone(), changes: BTreeMap::new() }
+    }
+
+    fn fold(&mut self, writers: &[u64]) -> Self::Fold {
+        let mut fold = Self::Fold::new();
+        self.visit_insertions(|writer, element, sequence| {
+            fold.entry(writer).or_default().inserted.insert(element.clone(), sequence);
+        });
+        for (writer, contribution) in &self.contributions {
+            for (of, elements) in contribution.removed.iter().filter(|(of, _)| writers.binary_search(of).is_err()) {
+                fold.entry(*writer).or_default().removed.insert(*of, elements.clone());
+            }
+        }
+        fold
+    }
+
+    fn of_fold(contributions: Self::Fold) -> Self {
+        let mut set = JoinedSet { contributions, ..JoinedSet::default() };
+        set.elements = set.all_elements();
+        set
     }
 }

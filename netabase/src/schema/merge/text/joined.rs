@@ -82,6 +82,7 @@ impl JoinedText {
 
 impl Joined<Text> for JoinedText {
     type Contribution = TextContribution;
+    type Fold = Order;
 
     fn encode(contribution: &mut TextContribution) -> Result<Bytes, String> {
         contribution.encode().map_err(|error| error.to_string())
@@ -114,5 +115,22 @@ impl Joined<Text> for JoinedText {
     fn value(&mut self) -> Text {
         self.update();
         Text::unchanged(self.order.text().to_owned())
+    }
+
+    fn fold(&mut self, _writers: &[u64]) -> Order {
+        self.update();
+        self.order.clone()
+    }
+
+    fn of_fold(order: Order) -> Self {
+        JoinedText { order, ..JoinedText::default() }
+    }
+
+    fn must_unfold(&self) -> bool {
+        self.is_outdated
+    }
+
+    fn forget_fold(&mut self) {
+        self.is_outdated = true;
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use super::characters::{count, take};
 use super::contribution::{Character, Place, TextContribution};
+use super::order::RUN_CHARACTERS_MAX;
 use super::ranges::Ranges;
 
-/// The maximum number of inserted and removed characters. For more, the tree is faster.
-const CHARACTERS_MAX: u64 = 64;
+/// The maximum number of inserted strings and removed characters. For more, the tree is faster.
+const STEPS_MAX: u64 = 64;
 
 pub(super) struct Keystrokes<'c> {
     /// The first character of each string, and its place.
@@ -48,7 +49,8 @@ impl<'c> Keystrokes<'c> {
         }
         let mut text = new.text.strip_prefix(&*old.text_without(&dropped))?;
         let changed = removed.iter().map(|(_, numbers)| numbers.end - numbers.start);
-        let is_small = changed.fold(count(text), u64::saturating_add) <= CHARACTERS_MAX;
+        let steps = changed.fold((new.blocks.len() - old.blocks.len()) as u64, u64::saturating_add);
+        let is_small = steps <= STEPS_MAX && count(text) <= RUN_CHARACTERS_MAX;
         (is_small && count(text) == new.length() - length).then_some(())?;
 
         let (mut inserted, mut number) = (Vec::new(), length);

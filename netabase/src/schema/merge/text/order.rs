@@ -5,14 +5,17 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use super::characters::{count, take};
 use super::contribution::{Author, Character, Place};
 
 /// The maximum number of characters in a run with text. A position in the text is found by counting from the start of its run.
 pub(super) const RUN_CHARACTERS_MAX: u64 = 1_024;
 
-#[derive(Clone, Default)]
-pub(super) struct Order {
+#[doc(hidden)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Order {
     runs: Vec<Run>,
     text: String,
     /// The authors of the characters to which contributions refer, but which none has.
@@ -21,7 +24,7 @@ pub(super) struct Order {
 
 /// Consecutive characters of one author. Either all of them are removed or none. All but the first one lack left children, and
 /// all but the last one have right children.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Run {
     pub(super) author: Author,
     pub(super) numbers: Range<u64>,

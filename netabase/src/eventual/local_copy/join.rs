@@ -1,0 +1,115 @@
+//! The contributions to one generation of a record, joined in memory.
+//!
+//! A join that was read from a fold (`folds.rs`) has only the sum of the contributions in it. It must get them back before one
+//! of them is replaced, and when a text needs its tree.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::eventual::row::{Contribution, Generation, WriterId};
+use crate::schema::merge::{JoinedFields, NewMergedFields};
+
+/// The approximate memory of a join, of each of its contributions, and of each byte in one.
+const JOIN_BYTES: usize = 2 << 10;
+const CONTRIBUTION_BYTES: usize = 256;
+const MEMORY_PER_BYTE: usize = 6;
+/// The approximate memory of one change in the history of a text, and of the longest history.
+const CHANGE_BYTES: usize = 128;
+const HISTORY_BYTES_MAX: usize = 1 << 20;
+
+pub(super) struct Join {
+    pub(super) generation: Generation,
+    pub(super) fields: JoinedFields,
+    /// The writers whose contributions are folded, in ascending order.
+    folded: Vec<u64>,
+    /// The memory of the contribution of each other writer.
+    sizes: BTreeMap<WriterId, usize>,
+    contribution_bytes: usize,
+    history_bytes: usize,
+    /// Another program may be able to read an invalid contribution, so no fold may leave it out.
+    has_invalid: bool,
+    /// Whether the stored fold has all contributions.
+    is_stored: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Fold {
+    pub(super) generation: Generation,
+    writers: Vec<u64>,
+    fields: Vec<Bytes>,
+}
+
+impl Join {
+    pub(super) fn new(fields: NewMergedFields, generation: Generation) -> Self {
+        Join {
+            generation,
+            fields: JoinedFields::new(fields),
+            folded: Vec::new(),
+            sizes: BTreeMap::new(),
+            contribution_bytes: 0,
+            history_bytes: 0,
+            has_invalid: false,
+            is_stored: false,
+        }
+    }
+
+    /// Returns `None` if this program cannot read the fold.
+    pub(super) fn of_fold(fields: NewMergedFields, fold: Fold) -> Option<Self> {
+        let mut join = Join { folded: fold.writers, is_stored: true, ..Join::new(fields, fold.generation) };
+        join.contribution_bytes = MEMORY_PER_BYTE * fold.fields.iter().map(Bytes::len).sum::<usize>();
+        join.fields.read_fold(&fold.fields).ok().map(|()| join)
+    }
+
+    pub(super) fn receive(&mut self, writer: WriterId, sequence: u64, contribution: &Contribution) {
+        if contribution.generation == self.generation {
+            self.has_invalid |= !self.fields.receive(writer.0, &contribution.changes);
+        } else {
+            self.fields.exclude(writer.0, sequence);
+        }
+        self.note_change(writer, contribution.changes.len());
+    }
+
+    /// Records that a writer has a new contribution of this size.
+    pub(super) fn note_change(&mut self, writer: WriterId, bytes: usize) {
+        let bytes = CONTRIBUTION_BYTES + MEMORY_PER_BYTE * bytes;
+        self.contribution_bytes += bytes;
+        self.contribution_bytes -= self.sizes.insert(writer, bytes).unwrap_or(0);
+        self.history_bytes = HISTORY_BYTES_MAX.min(self.history_bytes + CHANGE_BYTES);
+        self.is_stored = false;
+    }
+
+    /// Returns whether the join needs the folded contributions for its value, or for the next change by this writer.
+    pub(super) fn must_unfold(&self, writer: WriterId) -> bool {
+        !self.folded.is_empty() && (self.folded.binary_search(&writer.0).is_ok() || self.fields.must_unfold())
+    }
+
+    /// Replaces the fold by its contributions, which are among these.
+    pub(super) fn unfold(&mut self, contributions: &[(WriterId, u64, Contribution)]) {
+        let folded = std::mem::take(&mut self.folded);
+        self.fields.forget_fold();
+        for (writer, sequence, contribution) in contributions {
+            if folded.binary_search(&writer.0).is_ok() {
+                self.receive(*writer, *sequence, contribution);
+            }
+        }
+    }
+
+    /// Returns the number of writers that a new fold would have. Zero if there is no need for one.
+    pub(super) fn writers_to_fold(&self) -> usize {
+        if self.is_stored || self.has_invalid { 0 } else { self.folded.len() + self.sizes.len() }
+    }
+
+    /// Returns the fold of all contributions. The caller must store it.
+    pub(super) fn fold(&mut self) -> Option<Fold> {
+        let mut writers: Vec<u64> = self.folded.iter().copied().chain(self.sizes.keys().map(|it| it.0)).collect();
+        writers.sort();
+        self.is_stored = true;
+        Some(Fold { generation: self.generation, fields: self.fields.fold(&writers).ok()?, writers })
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        JOIN_BYTES + self.contribution_bytes + self.history_bytes
+    }
+}
