@@ -3,14 +3,11 @@
 //! Clocks differ between machines and may be set back, so nothing else may depend on them.
 //! `tests/tests/source/architecture.rs` lists the modules that may read the clock, and why.
 
-#[cfg(any(test, feature = "testing"))]
-mod of_node;
-
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use self::of_node::NodeClock;
+use crate::simulated::{Host, World};
 
 /// Seconds that tests add to the clock of this process.
 static SKEW_S: AtomicI64 = AtomicI64::new(0);
@@ -27,12 +24,16 @@ pub(crate) fn now() -> SystemTime {
     #[cfg(test)]
     let skew_s = skew_s + THREAD_SKEW_S.get();
     #[cfg(any(test, feature = "testing"))]
-    let skew_s = skew_s.saturating_add(NodeClock::skew_s());
+    let skew_s = skew_s.saturating_add(Host::skew_s());
     skewed(system_time(), skew_s)
 }
 
 #[cfg(not(target_family = "wasm"))]
 fn system_time() -> SystemTime {
+    #[cfg(any(test, feature = "testing"))]
+    if let Some(world) = World::current() {
+        return world.now();
+    }
     SystemTime::now()
 }
 

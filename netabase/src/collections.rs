@@ -1,6 +1,6 @@
-//! An ordered map for few entries, such as one per member or per record type.
+//! Hash maps whose order a simulation can repeat, and an ordered map for few entries, such as one per member or per record type.
 //!
-//! It has the encoding of a `BTreeMap`, and those of its methods that this crate needs. The compiler generates the code of
+//! The ordered map has the encoding of a `BTreeMap`, and those of its methods that this crate needs. The compiler generates the code of
 //! a map again for each pair of types, and a `BTreeMap` has about ten times as much of it. In return, an insertion moves all
 //! greater entries, so a map that can have many thousands of entries in random order must be a `BTreeMap`.
 
@@ -10,6 +10,16 @@ use std::marker::PhantomData;
 
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+#[cfg(all(feature = "handle", not(any(test, feature = "testing"))))]
+type HashKeys = std::hash::RandomState;
+#[cfg(any(test, feature = "testing"))]
+use crate::simulated::HashKeys;
+
+#[cfg(feature = "handle")]
+pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
+#[cfg(feature = "handle")]
+pub(crate) type HashSet<T> = std::collections::HashSet<T, HashKeys>;
 
 /// A map in a sorted vector.
 #[derive(Clone, PartialEq, Eq)]
@@ -218,10 +228,7 @@ impl<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>> Visitor<'de> for MapVi
 
 /// Removes the unused values from a full map. Called before each insert, it takes constant time on average.
 #[cfg(feature = "client")]
-pub(crate) fn prune<K: Eq + std::hash::Hash, V>(
-    map: &mut std::collections::HashMap<K, V>,
-    is_used: impl Fn(&V) -> bool,
-) {
+pub(crate) fn prune<K: Eq + std::hash::Hash, V>(map: &mut HashMap<K, V>, is_used: impl Fn(&V) -> bool) {
     if map.len() == map.capacity() {
         map.retain(|_, value| is_used(value));
         // So the next pass is as far away as this one was long.

@@ -4,7 +4,7 @@
 /// address.
 pub(crate) fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    if let Err(error) = getrandom::fill(&mut bytes) {
+    if let Err(error) = fill(&mut bytes) {
         tracing::warn!(%error, "the operating system provides no random bytes: deriving ids from the clock");
         let mut hasher = blake3::Hasher::new_derive_key("netabase entropy v1");
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -20,7 +20,16 @@ pub(crate) fn bytes<const N: usize>() -> [u8; N] {
 /// guessed.
 pub(crate) fn secret<const N: usize>() -> Option<[u8; N]> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).ok().map(|()| bytes)
+    fill(&mut bytes).ok().map(|()| bytes)
+}
+
+fn fill(bytes: &mut [u8]) -> Result<(), getrandom::Error> {
+    #[cfg(any(test, feature = "testing"))]
+    if let Some(world) = crate::simulated::World::current() {
+        world.fill(bytes);
+        return Ok(());
+    }
+    getrandom::fill(bytes)
 }
 
 /// Returns a random number from 0 to 1.

@@ -227,6 +227,8 @@ mod node;
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg(any(test, feature = "testing"))]
+mod simulated;
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 #[cfg(all(feature = "client", not(feature = "native"), not(target_family = "wasm")))]

@@ -1,9 +1,13 @@
 //! Starts threads with a runtime of their own, and tasks and blocking work on them. Also has the timers.
 //!
 //! A web page has one thread, which must not block. There, `browser.rs` replaces threads by tasks and has other timers.
+//! `simulated.rs` does the same for a simulation.
 //!
 //! All of them are boxed first. So tokio's code for a task is compiled once, and not once for each call, which takes a tenth of
 //! the time in which this crate is built.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use futures::future::LocalBoxFuture;
 use tokio::sync::{mpsc, oneshot};
@@ -13,11 +17,15 @@ use tokio::task::JoinHandle;
 mod browser;
 #[cfg(not(target_family = "wasm"))]
 mod native;
+#[cfg(any(test, feature = "testing"))]
+mod simulated;
 
 #[cfg(target_family = "wasm")]
 pub(crate) use self::browser::{Thread, spawn, spawn_blocking, spawn_thread, time};
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use self::native::{Thread, spawn, spawn_blocking, spawn_thread, time};
+#[cfg(feature = "paxos")]
+pub(crate) use self::native::{spawn_in_background, wait_for_progress};
 
 /// Returns a value for the future of a call, and a function that tells the call's tasks whether that value still exists.
 #[cfg(feature = "paxos")]
@@ -27,10 +35,52 @@ pub(crate) fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static)
     (caller, move || weak.strong_count() > 0)
 }
 
+/// A task that was started. It continues if this is dropped. Resolves with `None` if it panicked or was aborted.
+#[derive(Debug)]
+pub(crate) enum Task<T> {
+    Real(JoinHandle<T>),
+    #[cfg(any(test, feature = "testing"))]
+    Simulated(simulated::Task<T>),
+}
+
+#[cfg(feature = "paxos")]
+impl<T> Task<T> {
+    pub(crate) fn abort(&self) {
+        match self {
+            Task::Real(task) => task.abort(),
+            #[cfg(any(test, feature = "testing"))]
+            Task::Simulated(task) => task.abort.abort(),
+        }
+    }
+}
+
+impl<T> Future for Task<T> {
+    type Output = Option<T>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
+        match &mut *self {
+            Task::Real(task) => Pin::new(task).poll(context).map(Result::ok),
+            #[cfg(any(test, feature = "testing"))]
+            Task::Simulated(task) => Pin::new(&mut task.result).poll(context).map(Result::ok),
+        }
+    }
+}
+
 /// Starts a task on the current thread.
-pub(crate) fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -> JoinHandle<T> {
+pub(crate) fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -> Task<T> {
     let task: LocalBoxFuture<'static, T> = Box::pin(task);
-    tokio::task::spawn_local(task)
+    #[cfg(any(test, feature = "testing"))]
+    if let Some(world) = crate::simulated::World::current() {
+        return Task::Simulated(simulated::spawn(&world, task));
+    }
+    Task::Real(tokio::task::spawn_local(task))
+}
+
+/// Marks a place before or after which this thread waits for its disk. In a simulation, time passes here and other tasks run.
+#[cfg_attr(not(any(test, feature = "testing")), expect(clippy::unused_async, reason = "a real disk blocks by itself"))]
+pub(crate) async fn wait_for_disk() {
+    #[cfg(any(test, feature = "testing"))]
+    simulated::wait_for_disk().await;
 }
 
 /// Waits for the answer to a request in this queue. Returns `None` if the task that reads the queue has ended.

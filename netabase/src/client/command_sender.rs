@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use web_time::Instant;
 
 use super::SUBMITS_MAX;
 use super::ask::{RequestFailure, repeated_error};
@@ -21,6 +20,7 @@ use crate::client_server::message::{CommandStatus, Request, ServerError, Submitt
 use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX, Command};
 use crate::machine::{CommandAnswer, WriteReply};
+use crate::tasks::time::Instant;
 use crate::tasks::{self, time};
 
 /// How long a member may take to report outcomes. It is longer than the member itself waits for them.
@@ -68,6 +68,7 @@ impl CommandSender {
                 self.send(member);
             }
             tokio::select! {
+                biased;
                 Ok(()) = connection.changed() => {}
                 () = self.shared.submitter.woken() => {}
                 () = self.returned.notified() => {}

@@ -8,7 +8,6 @@
 //!
 //! Linearizable gets have a queue of their own: without a quorum they wait, and must not delay the others.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::ask::ReadFailure;
 use super::read::{MemberReader, first_keys};
+use crate::collections::HashMap;
 use crate::schema::RecordId;
 use crate::tasks;
 
@@ -50,7 +50,7 @@ pub(super) async fn run(reader: MemberReader, mut queue: mpsc::Receiver<PendingG
         if queue.recv_many(&mut gets, QUEUE_GETS).await == 0 {
             return;
         }
-        let mut batches: HashMap<RecordId, Batch> = HashMap::new();
+        let mut batches: HashMap<RecordId, Batch> = HashMap::default();
         // The others have given up.
         for get in gets.drain(..).filter(|get| !get.value.is_closed()) {
             batches.entry(get.record).or_default().push(get);

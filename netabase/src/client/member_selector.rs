@@ -8,7 +8,6 @@
 //!   accepted it for the timeout of a call.
 //! - This module does not decide about requests that were in progress at a member.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use super::copy::KnownCluster;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::client_server::message::{ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, MembersFile};
+use crate::collections::HashSet;
 use crate::entropy;
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
@@ -99,6 +99,7 @@ impl MemberSelector {
                     self.refuse_calls_if_refused();
                     let jitter = 0.5 + entropy::fraction();
                     tokio::select! {
+                        biased;
                         () = time::sleep(pause.mul_f64(jitter)) => {}
                         open = connected(&mut self.events) => if !open { return },
                     }
@@ -147,7 +148,7 @@ impl MemberSelector {
 
     fn on_permanent_refusal(&mut self, peer: PeerId, error: ErrorFactory) {
         self.shared.set_unavailable_error(Some(Arc::clone(&error)));
-        let first = || Refusals { since: Instant::now(), members: HashSet::new(), error };
+        let first = || Refusals { since: Instant::now(), members: HashSet::default(), error };
         self.refusals.get_or_insert_with(first).members.insert(peer);
     }
 

@@ -12,7 +12,6 @@
 //! - No result that depends on a wrong prediction is returned or committed: the closure runs again with the right one.
 //! - What the member keeps for a run is used by that run only, and only until the client leaves the member.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -26,6 +25,7 @@ use super::nesting::is_nested;
 use super::read::rest;
 use super::shared::{CurrentMember, Shared};
 use crate::client_server::message::{LeaseRef, Page, Request, ServerError, Step, StepResult};
+use crate::collections::HashMap;
 use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};

@@ -181,6 +181,7 @@ async fn run(
     let member_selector = MemberSelector::new(Arc::clone(&shared), events, members_file);
     let _ = ready.send(Ok(Arc::clone(&shared)));
     tokio::select! {
+        biased;
         () = async { let _ = opened.await; member_selector.run().await } => {}
         // This also resolves when the last handle is dropped.
         _ = stopped => {}

@@ -11,11 +11,10 @@
 //! - A write to a record on which the nodes agree is applied only if the record is still the one that the rule has seen.
 
 use std::any::Any;
-use std::collections::HashMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
@@ -23,9 +22,11 @@ use super::Permission;
 use super::message::ServerError;
 use super::read::record_vtable;
 use super::serve::ClientRequestHandler;
+use crate::collections::HashMap;
 use crate::command::{Action, Command, Refusal, Transaction};
 use crate::machine::OpenTransaction;
 use crate::schema::RecordId;
+use crate::tasks::time::Instant;
 
 /// How long a client stays logged in after its last greeting. Clients greet their member every half second.
 const LOGIN_DURATION: Duration = Duration::from_secs(10);
@@ -116,7 +117,7 @@ pub(super) struct Logins {
 
 impl Logins {
     pub(super) fn new(rules: Option<Arc<Rules>>) -> Self {
-        Logins { rules, users: HashMap::new() }
+        Logins { rules, users: HashMap::default() }
     }
 
     pub(super) fn has_rules(&self) -> bool {

@@ -4,7 +4,7 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -14,6 +14,7 @@ use tokio::sync::{Mutex, mpsc};
 use super::message::ServerError;
 use super::tools::WriteBackup;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// How many chunks of 1 MiB wait for the client.
 const CHUNKS_MAX: usize = 2;

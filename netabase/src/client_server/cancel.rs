@@ -4,7 +4,6 @@
 //! request has not created its lease yet.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 
 use libp2p::PeerId;
@@ -12,6 +11,7 @@ use tokio::sync::watch;
 
 use super::message::Request;
 use super::tool_message::{AdminRequest, BACKUP_LEASE, ToolRequest};
+use crate::collections::HashMap;
 use crate::schema::codec;
 
 /// Decodes a request, with the id by which its client can release it. Returns `None` if it is invalid.

@@ -5,15 +5,16 @@
 //! - Every lease ends by itself, since the store's file must keep everything that it shows. A transaction ends after 5
 //!   s, as on a node. A read snapshot ends 5 s after its last use, and after a minute at the latest.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::LEASES_MAX;
 use super::message::{LeaseRef, ServerError};
 use super::transact::TransactionRun;
+use crate::collections::HashMap;
 use crate::storage::View;
+use crate::tasks::time::Instant;
 
 /// The most leases of all clients together.
 const ALL_MAX: usize = 1_024;

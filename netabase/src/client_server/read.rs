@@ -1,7 +1,6 @@
 //! Reads for clients, from the newest view or from a leased one.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
@@ -18,6 +17,7 @@ use crate::machine::recorded;
 use crate::schema::{Catalog, IndexId, Plan, RecordId, RecordVtable};
 use crate::storage::{PAGE_ROWS, Pages, Row, Rows, RowsExt, View};
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 impl ClientRequestHandler {
     /// Returns the view from which to read records of this type.

@@ -1,10 +1,10 @@
 //! The thread of the client server: receives requests, serves each in a task of its own, and removes expired leases.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 use serde::Serialize;
@@ -22,7 +22,7 @@ use super::transact::Writes;
 use super::write::RecentWrites;
 use super::{COMMANDS_IN_PROGRESS_MAX, Permission, REQUESTS_MAX};
 use crate::cluster::{Invite, Round, Submitter};
-use crate::collections::SortedMap;
+use crate::collections::{HashMap, SortedMap};
 use crate::command::{MemberRole, SessionId};
 use crate::consensus::{Addresses, LocalStatus, ReadQueue, Replica, invite_of, member_id};
 use crate::error::Result;
@@ -34,6 +34,7 @@ use crate::network::{ClusterId, Inbound, Network, NetworkEvent, RefusalReason, R
 use crate::schema::{Catalog, RecordVtable, codec};
 use crate::storage::{View, Views};
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// How long a request waits until this member has applied what the client has seen.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,8 +1,6 @@
 //! Runs the reads and writes of clients' transactions. At the end, the client gets the notes of everything that was
 //! read.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 
 use super::PAGE_BYTES;
@@ -16,6 +14,7 @@ use crate::command::{Refusal, Transaction, entry_bytes_max};
 use crate::machine::OpenTransaction;
 use crate::schema::{Plan, RecordId};
 use crate::storage::PAGE_ROWS;
+use crate::tasks::time::Instant;
 
 /// One run of a closure that executes at the client.
 #[derive(Debug)]

@@ -8,9 +8,7 @@
 //! - A write that arrives several times is made once.
 //! - If this member may have made a repeated write and forgotten it, it does not make the write again, and says so.
 
-use std::collections::HashMap;
 use std::rc::Rc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -22,11 +20,13 @@ use super::access::{Access, Client};
 use super::message::{ServerError, ValueHash, WriteId};
 use super::read::record_vtable;
 use super::serve::ClientRequestHandler;
+use crate::collections::HashMap;
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::Error;
 use crate::eventual::EventualRecords;
 use crate::schema::merge;
 use crate::storage::RowsExt;
+use crate::tasks::time::Instant;
 
 /// For how many clients the last writes are kept.
 const CLIENTS_MAX: usize = 1_024;
@@ -61,7 +61,7 @@ impl RecentWrites {
             let oldest = self.0.iter().min_by_key(|(_, writes)| writes.used_at).map(|(peer, _)| *peer);
             oldest.map(|oldest| self.0.remove(&oldest));
         }
-        let new = || ClientWrites { client: id.client, used_at: now, slots: HashMap::new() };
+        let new = || ClientWrites { client: id.client, used_at: now, slots: HashMap::default() };
         let writes = self.0.entry(peer).or_insert_with(new);
         if writes.client != id.client {
             *writes = new();

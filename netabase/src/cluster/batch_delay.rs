@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use web_time::Instant;
+use crate::tasks::time::Instant;
 
 /// A browser may stretch a short timer to a second.
 const DELAY_MAX: Duration = if cfg!(target_family = "wasm") { Duration::ZERO } else { Duration::from_millis(3) };

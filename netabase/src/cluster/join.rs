@@ -55,6 +55,7 @@ pub(crate) async fn with_network<T>(
             };
             let (network, events, driver) = network::start(config).await?;
             tokio::select! {
+                biased;
                 said = talk(network, events) => said,
                 () = driver => Err(Error::Network { reason: "the network stopped before a member answered".into() }),
             }
@@ -131,6 +132,7 @@ async fn ask_members(
             return Err(Error::InvalidInvite { reason });
         }
         tokio::select! {
+            biased;
             _ = pause.tick() => {}
             event = events.recv() => if event.is_none() {
                 break;

@@ -12,12 +12,13 @@
 //! - "Not taken" is only reported for a command that this node has sent to no one.
 //! - Everything is bounded, and a command is dropped when no one waits for it.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, oneshot};
 
 use super::submit::{CommandSource, OutgoingCommand};
+use crate::collections::HashMap;
 use crate::command::{Action, Command, EncodedCommand, SessionId};
 use crate::machine::CommandAnswer;
 

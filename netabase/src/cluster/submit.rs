@@ -15,8 +15,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::coop;
 use tracing::Instrument as _;
-// `std::time::Instant`, except in a web page, where that panics.
-use web_time::Instant;
 
 use self::session::Session;
 use super::outdated::convert_writes;
@@ -27,6 +25,7 @@ use crate::error::{Error, Result};
 use crate::machine::CommandAnswer;
 use crate::schema::Catalog;
 use crate::tasks::time;
+use crate::tasks::time::Instant;
 use crate::timing::Histogram;
 
 /// The maximum number of commands of one session that wait for their outcome. The state machine refuses numbers that

@@ -10,13 +10,13 @@
 //! - Turns only delay transactions, and no outcome depends on them. Older programs and clients have no queues, and never wait.
 //! - A session that does not try again loses its place after [`PLACE_LIFETIME`].
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use crate::collections::HashMap;
 use crate::collections::prune;
 use crate::command::{RecordKey, SessionId};
 use crate::machine::Attempt;

@@ -10,10 +10,9 @@
 //! - In each round, the entry with the greatest ballot wins.
 //! - A proposal is only sent under the ballot of the latest campaign.
 
-use std::collections::HashMap;
-
 use super::id::{Ballot, Round};
 use super::log::Accepted;
+use crate::collections::HashMap;
 use crate::command::EntryId;
 
 /// A proposal that violates the phase-1 constraints. This is a bug or corrupt data, and stops the Paxos instance.

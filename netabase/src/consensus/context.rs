@@ -6,7 +6,6 @@
 //! - A seal that this node accepts or proposes is recorded here before another node can learn of it.
 //! - Once the node has left the epoch, an old context can neither write to the log nor apply entries.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,6 +23,7 @@ use super::incarnations::OwnIncarnations;
 use super::log::{Accepted, CountedVotes, Log, Mirror, NotLogged};
 use super::message::Envelope;
 use super::replica::Replica;
+use crate::collections::HashMap;
 use crate::command::{Batch, Entry};
 use crate::network::{ClusterId, Network};
 

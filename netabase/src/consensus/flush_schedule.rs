@@ -3,7 +3,9 @@
 //! The log already makes each write durable. A flush only bounds the memory, the log, and the work of a restart. With random
 //! keys it writes a whole page for each row, so a busy node gathers rows until one of these bounds is reached.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use crate::tasks::time::Instant;
 
 /// At this interval, a node flushes unless it is busy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

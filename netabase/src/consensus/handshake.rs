@@ -8,7 +8,6 @@
 //! - This node stops if a majority of the voters has a larger size limit, since those write without it. A node whose
 //!   own limit is larger keeps running, so that the limit can be raised one node at a time.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use libp2p::PeerId;
@@ -18,6 +17,7 @@ use super::id::{Ballot, Incarnation};
 use super::log::{LastSeen, LastSeenUpdate, Mirror};
 use super::message::Greeting;
 use super::submit::ErrorFactory;
+use crate::collections::{HashMap, HashSet};
 use crate::error::{Error, Result};
 use crate::schema::Summary;
 

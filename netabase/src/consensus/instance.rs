@@ -15,7 +15,6 @@ use paxakos::node::builder::NodeBuilderBlank;
 use paxakos::retry::DoNotRetry;
 use paxakos::{Event, NodeHandle};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
 use super::acceptor::Acceptor;
 use super::communicator::Communicator;
@@ -58,8 +57,8 @@ pub(crate) enum AppendOutcome {
 pub(crate) struct PaxosInstance {
     pub(crate) acceptor: Arc<Acceptor>,
     handle: NodeHandle<PaxosTypes>,
-    shell: JoinHandle<Option<ReplicaFailed>>,
-    instance: JoinHandle<()>,
+    shell: tasks::Task<Option<ReplicaFailed>>,
+    instance: tasks::Task<()>,
 }
 
 impl PaxosInstance {
@@ -108,8 +107,8 @@ impl PaxosInstance {
     /// Resolves when the instance ends.
     pub(crate) async fn ended(&mut self) -> InstanceError {
         match (&mut self.shell).await {
-            Ok(Some(failed)) => InstanceError::Failed(failed),
-            Ok(None) | Err(_) => InstanceError::Panicked,
+            Some(Some(failed)) => InstanceError::Failed(failed),
+            Some(None) | None => InstanceError::Panicked,
         }
     }
 

@@ -16,12 +16,13 @@
 //! - A heartbeat does not count if its ballot is lower than the one that this node promised.
 //! - A leader takes no new commands while no majority answers its heartbeats.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::id::{Ballot, Voters};
+use crate::collections::HashMap;
+use crate::tasks::time::Instant;
 
 /// A voter that answers "I promised a greater ballot" makes this leader step down. Further such answers of the same
 /// voter are ignored for this long. The pause doubles each time up to the maximum, until the voter follows this node
@@ -122,8 +123,8 @@ impl Leadership {
             leader: None,
             last_heartbeat: None,
             next: now,
-            answered: HashMap::new(),
-            rejections: HashMap::new(),
+            answered: HashMap::default(),
+            rejections: HashMap::default(),
             pre_votes: 0,
             stalled_at: None,
             can_cancel: false,

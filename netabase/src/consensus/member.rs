@@ -39,14 +39,12 @@ mod seal;
 mod snapshot_server;
 mod upgrade;
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
 
 pub(crate) use self::epoch::{incarnations_in, peer_of, voters_of};
 pub(crate) use self::local_status::{Control, LocalStatus};
@@ -65,13 +63,14 @@ use super::proposer::Proposer;
 use super::reads::{PendingRead, ReadInbox, Reads};
 use super::snapshot_files::SnapshotFiles;
 use super::submit::{ErrorFactory, Submitter};
-use crate::collections::SortedMap;
+use crate::collections::{HashMap, HashSet, SortedMap};
 use crate::command::VoteLogId;
 use crate::error::{Error, Result};
 use crate::machine::{FlushDone, Roster};
 use crate::network::NetworkEvent;
 use crate::schema::Summary;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Capacity of the channel on which parallel operations report to this task.
 const REPORTS_MAX: usize = 4_096;
@@ -144,7 +143,7 @@ pub(crate) struct ConsensusTask {
     pruned: Round,
     fetch: fetch::Fetch,
     /// The flush of the store that is in progress.
-    flushing: Option<JoinHandle<Option<Result<FlushDone>>>>,
+    flushing: Option<tasks::Task<Option<Result<FlushDone>>>>,
     flush_schedule: FlushSchedule,
     /// Set when this node stops: operations that wait for free disk space then give up.
     leaving: Arc<AtomicBool>,
@@ -212,9 +211,9 @@ impl ConsensusTask {
             proposer: Proposer::default(),
             roster,
             addresses,
-            entered_voters: HashSet::new(),
+            entered_voters: HashSet::default(),
             handshakes: Handshakes::default(),
-            peer_errors: HashMap::new(),
+            peer_errors: HashMap::default(),
             entries: Arc::new(EntryFactory::new(ids)),
             schema,
             identity_store,
@@ -229,7 +228,7 @@ impl ConsensusTask {
             held: 0,
             own,
             starts,
-            start_known_by: HashSet::new(),
+            start_known_by: HashSet::default(),
             note_after: Instant::now(),
             admitted,
             just_admitted,
@@ -250,7 +249,7 @@ impl ConsensusTask {
             flushing: None,
             flush_schedule,
             leaving: Arc::default(),
-            progress: HashMap::new(),
+            progress: HashMap::default(),
             room: room::DiskSpace::default(),
             integrity: integrity::Integrity::new(rebuilding),
             handover: None,

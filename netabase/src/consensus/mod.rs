@@ -33,7 +33,6 @@
 
 mod acceptor;
 mod addresses;
-mod background;
 mod checkpoint;
 mod communicator;
 mod constraints;

@@ -150,7 +150,7 @@ impl paxakos::buffer::Buffer for NoBuffer {
 
 /// Runs the paxakos task in the node's local task set, which is several times faster than a separate thread.
 #[derive(Debug)]
-pub(crate) struct LocalExecutor(pub(crate) tokio::sync::oneshot::Sender<tokio::task::JoinHandle<()>>);
+pub(crate) struct LocalExecutor(pub(crate) tokio::sync::oneshot::Sender<tasks::Task<()>>);
 
 impl<V: 'static, B: 'static> paxakos::executor::Executor<PaxosTypes, V, B> for LocalExecutor {
     type Error = std::convert::Infallible;

@@ -6,8 +6,8 @@
 //! - A node that no longer leads keeps no commands. Their senders send them again.
 //! - While an epoch is being sealed, this node proposes only the seal and the no-ops that close failed rounds.
 
-use std::collections::{HashMap, VecDeque};
-use std::time::{Duration, Instant};
+use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -15,7 +15,9 @@ use super::entries::EntryFactory;
 use super::instance::AppendOutcome;
 use super::paxakos_types::WINDOW;
 use crate::cluster::BatchDelay;
+use crate::collections::HashMap;
 use crate::command::{BatchBuilder, EncodedCommand, Entry};
+use crate::tasks::time::Instant;
 
 /// The maximum size of all queued commands, in bytes.
 const QUEUE_BYTES: usize = 64 << 20;

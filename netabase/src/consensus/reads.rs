@@ -21,13 +21,14 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
 pub(crate) use self::queue::{PendingRead, ReadInbox, ReadQueue};
 use super::id::{Ballot, Round};
 use crate::collections::SortedMap;
+use crate::tasks::time::Instant;
 
 /// The maximum number of readers in progress. Further ones get an error.
 pub(crate) const READERS_MAX: usize = 16_384;

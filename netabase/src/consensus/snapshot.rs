@@ -3,7 +3,6 @@
 //! The fields of paxakos' `Snapshot` are private, but it implements serde. So this module serializes a struct of the
 //! same shape and deserializes it as a `Snapshot`. A test compares the two encodings.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::id::Ballot;
 use super::log::Mirror;
 use super::paxakos_types::{BaseRound, FrozenStateStub, StateStub};
-use crate::collections::SortedMap;
+use crate::collections::{HashSet, SortedMap};
 use crate::command::Entry;
 use crate::schema::codec::{self, CodecError};
 

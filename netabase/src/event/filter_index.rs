@@ -7,11 +7,10 @@
 //! not `Send`, and `unbounded-interval-tree` cannot store a value (here the watcher) with a range.
 
 use std::cmp::Ordering;
-use std::collections::HashMap;
 use std::ops::Bound;
 
 use super::filter::{Filter, KeyRange, index_keys};
-use crate::collections::SortedMap;
+use crate::collections::{HashMap, SortedMap};
 use crate::schema::{RecordId, RecordVtable};
 use crate::storage::Change;
 

@@ -8,7 +8,6 @@
 //! - The thread runs only while there are watchers. While it matches changes it holds no view, and it never holds a
 //!   lock that a writer needs.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
@@ -19,6 +18,7 @@ use super::PAGE_BYTES;
 use super::filter::Filter;
 use super::filter_index::{FilterIndex, WatcherId};
 use super::inbox::Inbox;
+use crate::collections::HashMap;
 use crate::error::{Error, NodeFailure, Result};
 use crate::storage::{Change, ChangePosition, Changes, View, Views};
 use crate::tasks::{self, Thread};
@@ -61,7 +61,7 @@ impl Hub {
             failure: None,
             next: ChangePosition::start_of(0),
             filter_index: FilterIndex::default(),
-            inboxes: HashMap::new(),
+            inboxes: HashMap::default(),
             last_id: 0,
             running: false,
             thread: None,
@@ -168,6 +168,7 @@ impl Hub {
                 Pass::Over => return,
                 Pass::Idle => {
                     tokio::select! {
+                        biased;
                         Ok(()) = applied.changed() => {}
                         () = self.awake.notified() => {}
                     }

@@ -346,6 +346,7 @@ impl CommitterThread {
             return Ok(());
         }
         self.end_flush().await?;
+        tasks::wait_for_disk().await;
         self.copy.flush()?;
         self.publish();
         if !own_rows.is_empty() {

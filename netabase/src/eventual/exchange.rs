@@ -14,7 +14,6 @@
 //! - A request times out after silence, not because a message is large.
 //! - A node that lacks old removals fetches them before it sends its records. If both nodes lack some, one has to begin.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +34,7 @@ use super::pushing::Pushing;
 use super::row::{Row, Vector, VectorHash};
 use super::schemas::Pushers;
 use super::session::Session;
+use crate::collections::HashMap;
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply, RequestError};
@@ -126,6 +126,7 @@ async fn run(
         async { tokio::join!(parts.push(own_rows), parts.serve(requests, &behind, &audited), parts.fetch(gaps)) };
     let work = async { tokio::join!(exchange, parts.audit(audits), parts.serve_audits(audit_requests)) };
     tokio::select! {
+        biased;
         _ = closed => {}
         _ = work => {}
     }
@@ -162,12 +163,13 @@ impl ExchangeParts {
         behind: &mpsc::Sender<PeerId>,
         audited: &mpsc::Sender<AuditInbound>,
     ) {
-        let mut sessions: HashMap<PeerId, Session> = HashMap::new();
+        let mut sessions: HashMap<PeerId, Session> = HashMap::default();
         let mut pushes = FuturesUnordered::new();
         let mut pushed = Pushed::default();
         let mut interval = time::interval(SESSION_TIMEOUT);
         loop {
             let request = tokio::select! {
+                biased;
                 // A view keeps the space of all rows that are replaced later.
                 _ = interval.tick() => {
                     sessions.retain(|peer, session| {

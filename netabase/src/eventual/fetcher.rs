@@ -3,7 +3,7 @@
 //! A fetch that can be resumed ends after its turn if there are other peers. So a slow peer does not keep this node from
 //! fetching at fast ones.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
@@ -16,6 +16,7 @@ use super::future_rows;
 use super::local_copy::load_vector;
 use super::message::{Answer, Request, Then};
 use super::row::{Vector, WriterId};
+use crate::collections::HashMap;
 use crate::entropy;
 use crate::level::Level;
 use crate::network::RequestError;
@@ -50,13 +51,16 @@ impl ExchangeParts {
     pub(super) async fn fetch(&self, mut gaps: mpsc::Receiver<PeerId>) {
         let mut due = Instant::now();
         let (mut turn, mut reported_at) = (0, None::<Instant>);
-        let mut paused: HashMap<PeerId, Instant> = HashMap::new();
+        let mut paused: HashMap<PeerId, Instant> = HashMap::default();
         let (mut unfinished, mut has_yielded) = (VecDeque::new(), false);
         loop {
+            // After a turn, another peer comes first. And a peer with many gaps must not keep the others waiting.
+            let continues = !unfinished.is_empty() && !has_yielded;
+            let skips_gaps = (continues || due <= Instant::now()) && crate::entropy::fraction() < 0.5;
             let (peer, is_behind) = tokio::select! {
-                gap = gaps.recv() => (gap, true),
-                // After a turn, another peer comes first.
-                () = std::future::ready(()), if !unfinished.is_empty() && !has_yielded => (unfinished.pop_front(), true),
+                biased;
+                gap = gaps.recv(), if !skips_gaps => (gap, true),
+                () = std::future::ready(()), if continues => (unfinished.pop_front(), true),
                 () = time::sleep_until(due) => {
                     due = Instant::now() + FETCH_INTERVAL;
                     turn += 1;

@@ -4,7 +4,7 @@
 //! lose, and that a fetch would send a second time.
 
 use std::cell::OnceCell;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use super::exchange::{ExchangeParts, SILENCE_MAX};
 use super::message::Request;
 use super::pushed::Pushed;
 use super::row::Row;
+use crate::collections::HashMap;
 use crate::level::Level;
 use crate::network::Channel;
 use crate::tasks::time::{self, Instant};
@@ -33,11 +34,20 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ExchangeParts {
     pub(super) async fn push(&self, mut own_rows: mpsc::Receiver<Vec<Row>>) {
-        let mut windows: HashMap<PeerId, Window> = HashMap::new();
+        let mut windows: HashMap<PeerId, Window> = HashMap::default();
         let (mut unanswered, mut pushed) = (FuturesUnordered::new(), Pushed::default());
         let mut sweep = time::interval(SWEEP_INTERVAL);
         loop {
             let changed = tokio::select! {
+                biased;
+                Some((peer, bytes, took)) = unanswered.next(), if !unanswered.is_empty() => {
+                    windows.entry(peer).or_default().on_answer(bytes, took);
+                    vec![peer]
+                }
+                _ = sweep.tick() => {
+                    windows.retain(|_, window| window.unanswered_bytes > 0);
+                    continue;
+                }
                 rows = own_rows.recv() => {
                     let Some(rows) = rows else { return };
                     self.pushing.note(&rows, Instant::now());
@@ -53,14 +63,6 @@ impl ExchangeParts {
                         windows.entry(*peer).or_default().queue(payloads, now);
                     }
                     receivers
-                }
-                Some((peer, bytes, took)) = unanswered.next(), if !unanswered.is_empty() => {
-                    windows.entry(peer).or_default().on_answer(bytes, took);
-                    vec![peer]
-                }
-                _ = sweep.tick() => {
-                    windows.retain(|_, window| window.unanswered_bytes > 0);
-                    continue;
                 }
             };
             let now = Instant::now();

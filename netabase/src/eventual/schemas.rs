@@ -7,7 +7,6 @@
 //!   a program. Other pushes are dropped, and cause a fetch.
 //! - A peer with protocol level 1 cannot be asked, and its records are taken.
 
-use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use libp2p::PeerId;
@@ -16,6 +15,7 @@ use super::exchange::{ExchangeParts, FetchError};
 use super::future_rows;
 use super::message::{Answer, Request};
 use super::row::{Row, Vector, WriterId};
+use crate::collections::HashMap;
 use crate::command::truncate_reason;
 use crate::level::Level;
 

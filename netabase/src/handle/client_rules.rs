@@ -1,7 +1,6 @@
 //! The rules that say what clients may read and write.
 
 use std::any::Any;
-use std::collections::HashMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -9,6 +8,7 @@ use std::sync::Arc;
 use super::origin::Origin;
 use super::{Netabase, Start};
 use crate::client_server::{Rules, User};
+use crate::collections::HashMap;
 use crate::schema::{RecordId, RecordOf, Schema};
 
 /// The rules that say what clients may read and write, for [`Start::client_rules`]. Whatever no rule allows is denied.
@@ -78,7 +78,7 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// A client sends its token twice per second, so a token stops working soon after it has expired.
     pub fn new(log_in: impl Fn(&str) -> Option<U> + Send + Sync + 'static) -> Self {
         let log_in = move |token: &str| log_in(token).map(|user| Arc::new(user) as User);
-        let rules = Rules { log_in: Box::new(log_in), reads: HashMap::new(), writes: HashMap::new() };
+        let rules = Rules { log_in: Box::new(log_in), reads: HashMap::default(), writes: HashMap::default() };
         ClientRules { rules, types: PhantomData }
     }
 

@@ -1,12 +1,13 @@
 //! `put_records`: keeps many writes in flight.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 
 use tokio::sync::oneshot;
 
 use super::Receipt;
 use super::origin::Origin;
 use super::write::{encode, submit};
+use crate::collections::HashSet;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::schema::{Key, RecordId, RecordOf, Schema};
@@ -93,7 +94,7 @@ impl Default for Pipeline {
         Pipeline {
             running: VecDeque::new(),
             running_bytes: 0,
-            keys: HashSet::new(),
+            keys: HashSet::default(),
             applied: 0,
             receipt: Receipt::nothing(),
             failed: None,

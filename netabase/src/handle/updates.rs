@@ -9,7 +9,6 @@
 //! - If a batch is refused or a closure panics, each caller repeats its update alone, and gets its own error.
 //! - An update is never repeated if it may have happened.
 
-use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
 
@@ -23,6 +22,7 @@ use super::tx::{Tx, lock};
 use super::write::encode;
 use super::{Netabase, Receipt};
 use crate::client::nesting::{is_nested, with_nesting};
+use crate::collections::HashMap;
 use crate::collections::prune;
 use crate::command::{Applied, RecordKey, Write};
 use crate::error::{Error, Result};

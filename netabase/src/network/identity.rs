@@ -54,7 +54,8 @@ impl Identity {
     /// Generates a new identity. It is not stored.
     #[must_use]
     pub fn generate() -> Self {
-        Identity { keypair: Keypair::generate_ed25519() }
+        let keypair = crate::entropy::secret::<32>().and_then(|secret| Keypair::ed25519_from_bytes(secret).ok());
+        Identity { keypair: keypair.unwrap_or_else(Keypair::generate_ed25519) }
     }
 
     /// Loads the identity from the file `identity.key` in `directory`. Creates the file and the directory if they do

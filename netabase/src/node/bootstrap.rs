@@ -14,7 +14,6 @@
 //!
 //! All of this runs on the node's thread, before the log and the store are opened.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,7 +30,7 @@ use crate::cluster::{
     Admission, Founder, Genesis, HeartbeatMessage, Incarnation, Inquiry, InquiryAnswer, Invite, NetworkSource, Voters,
     join_request,
 };
-use crate::collections::SortedMap;
+use crate::collections::{HashSet, SortedMap};
 use crate::consensus::{HeartbeatAnswer, HeartbeatRequest, limits_that_differ};
 use crate::error::{Error, Result};
 use crate::level::Level;
@@ -197,9 +196,10 @@ impl ClusterSearch<'_> {
         let mut ask = interval(INQUIRY_INTERVAL);
         ask.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut asked = FuturesUnordered::new();
-        let mut under_way = HashSet::new();
+        let mut under_way = HashSet::default();
         loop {
             tokio::select! {
+                biased;
                 Some((peer, answer)) = asked.next(), if !asked.is_empty() => {
                     let answer: Option<InquiryAnswer> = answer;
                     under_way.remove(&peer);
@@ -215,14 +215,6 @@ impl ClusterSearch<'_> {
                         self.pending_error = Some((Instant::now(), error));
                     }
                     admission => return admission,
-                },
-                event = events.recv() => match event {
-                    None => return Err(Error::ShutDown),
-                    Some(NetworkEvent::Request(inbound)) => if let Some(admission) = self.on_request(inbound) {
-                        return Ok(admission);
-                    },
-                    Some(NetworkEvent::Disconnected(peer)) => drop(self.answers.remove(&peer)),
-                    Some(NetworkEvent::Connected(_)) => {}
                 },
                 _ = ask.tick() => {
                     if let Some(admission) = self.decide(began.elapsed())? {
@@ -241,6 +233,14 @@ impl ClusterSearch<'_> {
                         }
                     }
                 }
+                event = events.recv() => match event {
+                    None => return Err(Error::ShutDown),
+                    Some(NetworkEvent::Request(inbound)) => if let Some(admission) = self.on_request(inbound) {
+                        return Ok(admission);
+                    },
+                    Some(NetworkEvent::Disconnected(peer)) => drop(self.answers.remove(&peer)),
+                    Some(NetworkEvent::Connected(_)) => {}
+                },
             }
         }
     }

@@ -17,8 +17,9 @@ use crate::error::{Error, Result};
 #[cfg(feature = "paxos")]
 use crate::storage::CurrentEngine;
 use crate::storage::{CompactLimits, CompactingEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError};
+use crate::system;
 use crate::system::space::free_bytes;
-use crate::{system, tasks};
+use crate::tasks::time;
 
 mod compaction_files;
 mod lock;
@@ -152,9 +153,11 @@ impl Disk for Directory {
 }
 
 /// Resolves when the files are closed, so that another node can open them.
-pub(crate) async fn wait_until_closed(disk_full_policy: &Arc<DiskFullPolicy>) {
-    let disk_full_policy = Arc::clone(disk_full_policy);
-    let _ = tasks::spawn_blocking(move || disk_full_policy.wait_until_closed(CLOSE_TIMEOUT)).await;
+pub(crate) async fn wait_until_closed(disk_full_policy: &DiskFullPolicy) {
+    let deadline = time::Instant::now() + CLOSE_TIMEOUT;
+    while disk_full_policy.has_open_files() && time::Instant::now() < deadline {
+        time::sleep(Duration::from_millis(1)).await;
+    }
 }
 
 pub(super) fn sync_directory(path: &Path) -> Result<()> {

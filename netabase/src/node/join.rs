@@ -89,6 +89,7 @@ pub(super) async fn voters_that_answer(
                 }
             }
             tokio::select! {
+                biased;
                 _ = pause.tick() => {}
                 event = events.recv() => if event.is_none() {
                     break;

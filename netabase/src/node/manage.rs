@@ -25,6 +25,7 @@ impl Node {
         };
         // Acknowledged writes are in the log. The store syncs them within about a second.
         tokio::select! {
+            biased;
             _ = durable.wait_for(|durable| *durable >= round) => {}
             () = self.ended() => return Err(self.failure().unwrap_or(Error::ShutDown)),
         }

@@ -5,7 +5,7 @@
 //! - When `remove_member` returns, the removed voter is no longer needed.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::oneshot;
@@ -17,6 +17,7 @@ use crate::consensus::{Control, Replica, member_id, peer_of};
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// How long objections of the leader are ignored: a new leader may object only because some members have not answered
 /// yet.

@@ -132,6 +132,7 @@ async fn run(
             tasks::spawn_local(space::watch(Arc::clone(&disk), |_| (), Arc::clone(event_bus)));
             let _ = ready.send(Ok((network, threads.records().clone())));
             tokio::select! {
+                biased;
                 _ = stopped => {}
                 () = publish_connections(events, event_bus) => {}
             }

@@ -14,23 +14,24 @@
 //!
 //! Runs on the node's thread, next to the member.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::{mpsc, watch};
-use tokio::task::AbortHandle;
 
 use crate::cluster::{
     Admission, Genesis, HeartbeatMessage, Incarnation, Recall, Round, TemporaryNetworks, with_network,
 };
+use crate::collections::HashMap;
 use crate::consensus::{Addresses, HeartbeatAnswer, HeartbeatRequest, LocalStatus, Replica, member_id};
 use crate::error::Result;
 use crate::network::{Channel, Identity, Network, NetworkEvent};
 use crate::schema::codec;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// How often the list of missing members is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,14 +57,14 @@ impl Recaller {
     /// Runs until it is dropped.
     pub(super) async fn run(self) {
         let this = std::rc::Rc::new(self);
-        let mut calls: HashMap<PeerId, AbortHandle> = HashMap::new();
-        let mut since: HashMap<PeerId, Instant> = HashMap::new();
+        let mut calls: HashMap<PeerId, tasks::Task<()>> = HashMap::default();
+        let mut since: HashMap<PeerId, Instant> = HashMap::default();
         let mut interval = tokio::time::interval(CHECK_INTERVAL);
         loop {
             interval.tick().await;
             let missing = Arc::clone(&this.local_status.borrow().missing);
             calls.retain(|peer, call| {
-                let stays = missing.contains(peer) && !call.is_finished();
+                let stays = missing.contains(peer) && call.now_or_never().is_none();
                 if !stays {
                     call.abort();
                 }
@@ -83,7 +84,7 @@ impl Recaller {
                         }
                         tokio::time::sleep(RETRY_DELAY).await;
                     });
-                    calls.insert(peer, call.abort_handle());
+                    calls.insert(peer, call);
                 }
             }
         }

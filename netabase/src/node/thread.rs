@@ -462,11 +462,12 @@ async fn run(
         slot,
     }));
     let failed = tokio::select! {
-        ended = member.run(inbox, events, control_requests) => ended.err(),
+        biased;
         () = killed(&mut kill) => {
             stopping.close(|| Error::ShutDown);
             None
         }
+        ended = member.run(inbox, events, control_requests) => ended.err(),
     };
     if let Some(error) = &failed {
         let failure = failure.get_or_init(|| NodeFailure::of(error)).clone();

@@ -38,6 +38,7 @@ pub(super) async fn check(
     };
     let (_network, mut events, driver) = network::start(config).await?;
     tokio::select! {
+        biased;
         Some(NetworkEvent::Connected(_)) = events.recv() => {
             return Err(Error::Configuration { option: "peers", reason: advice(me) });
         }

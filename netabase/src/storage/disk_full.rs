@@ -70,10 +70,9 @@ impl DiskFullPolicy {
         waited.unwrap_or_else(PoisonError::into_inner).0.waits
     }
 
-    /// Waits until every file is closed, so that they can be reopened, or until the timeout.
-    pub(crate) fn wait_until_closed(&self, timeout: Duration) {
-        let waited = self.changed.wait_timeout_while(self.lock(), timeout, |state| state.files > 0);
-        drop(waited.unwrap_or_else(PoisonError::into_inner));
+    /// Returns whether a file is open, so that they cannot be reopened yet.
+    pub(crate) fn has_open_files(&self) -> bool {
+        self.lock().files > 0
     }
 
     /// Keeps this file, and the lock on it, until all counted files are closed.
@@ -93,8 +92,6 @@ impl DiskFullPolicy {
         if state.files == 0 {
             state.lock = None;
         }
-        drop(state);
-        self.changed.notify_all();
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

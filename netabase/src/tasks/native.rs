@@ -8,21 +8,38 @@ use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 pub(crate) use tokio::time;
 
+use super::Task;
+#[cfg(any(test, feature = "testing"))]
+use super::simulated;
 use crate::error::{Error, Result};
+#[cfg(any(test, feature = "testing"))]
+use crate::simulated::{Host, World};
 
 /// A thread that was started.
 #[derive(Debug)]
-pub(crate) struct Thread(thread::JoinHandle<()>);
+pub(crate) enum Thread {
+    Real(thread::JoinHandle<()>),
+    #[cfg(any(test, feature = "testing"))]
+    Simulated(simulated::Thread),
+}
 
 impl Thread {
     /// Waits until the thread has ended.
     pub(crate) async fn ended(self) {
-        let _ = spawn_blocking(move || self.join()).await;
+        match self {
+            Thread::Real(_) => drop(spawn_blocking(move || self.join()).await),
+            #[cfg(any(test, feature = "testing"))]
+            Thread::Simulated(thread) => thread.ended().await,
+        }
     }
 
     /// Blocks until the thread has ended.
     pub(crate) fn join(self) {
-        let _ = self.0.join();
+        match self {
+            Thread::Real(thread) => drop(thread.join()),
+            #[cfg(any(test, feature = "testing"))]
+            Thread::Simulated(thread) => thread.join(),
+        }
     }
 }
 
@@ -34,19 +51,23 @@ pub(crate) fn spawn_thread<F: Future<Output = ()> + 'static>(
     name: &str,
     task: impl FnOnce() -> F + Send + 'static,
 ) -> Result<Thread> {
+    #[cfg(any(test, feature = "testing"))]
+    if let Some(world) = World::current() {
+        return Ok(Thread::Simulated(simulated::Thread::spawn(&world, Box::pin(async { task().await }))));
+    }
     let failed = |source| Error::storage(format!("the thread `{name}` cannot be started"), source);
     let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     #[cfg(any(test, feature = "testing"))]
-    let clock = crate::clock::NodeClock::current();
+    let host = Host::current();
     let run = move || {
         #[cfg(any(test, feature = "testing"))]
-        clock.enter();
+        host.enter();
         let tasks = LocalSet::new();
         tasks.block_on(&runtime, async { (Box::pin(task()) as LocalBoxFuture<'static, ()>).await });
         drop(tasks);
         runtime.shutdown_background();
     };
-    thread::Builder::new().name(name.into()).spawn(run).map(Thread).map_err(failed)
+    thread::Builder::new().name(name.into()).spawn(run).map(Thread::Real).map_err(failed)
 }
 
 /// Starts a task on the runtime of the caller. `None` if it panicked or was cancelled.
@@ -54,8 +75,11 @@ pub(crate) fn spawn<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> impl Future<Output = Option<T>> + Send {
     let task: BoxFuture<'static, T> = Box::pin(task);
-    let task = tokio::spawn(task);
-    async move { task.await.ok() }
+    #[cfg(any(test, feature = "testing"))]
+    if let Some(world) = World::current() {
+        return Task::Simulated(simulated::spawn(&world, task));
+    }
+    Task::Real(tokio::spawn(task))
 }
 
 /// Starts work that blocks its thread, such as disk access. It also ends if the future is dropped.
@@ -66,7 +90,64 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T>> + Send {
     let (done, result) = oneshot::channel();
-    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
-    drop(tokio::task::spawn_blocking(work));
+    start_blocking(Box::new(move || drop(done.send(work()))));
     async move { result.await.map_err(|_| Error::ShutDown) }
+}
+
+fn start_blocking(work: Box<dyn FnOnce() + Send>) {
+    #[cfg(any(test, feature = "testing"))]
+    if let Some(world) = World::current() {
+        return simulated::spawn_blocking(&world, work);
+    }
+    drop(tokio::task::spawn_blocking(work));
+}
+
+/// The same for long work, such as copying the whole state. It gets a thread with low priority: a thread cannot raise its
+/// priority again without a privilege, so the work must not run on one that is reused.
+///
+/// # Errors
+/// Also [`Error::Storage`] if the system refuses another thread.
+#[cfg(feature = "paxos")]
+pub(crate) fn spawn_in_background<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T>> + Send {
+    let (done, result) = oneshot::channel();
+    let started = start_in_background(Box::new(move || drop(done.send(work()))));
+    async move {
+        started?;
+        result.await.map_err(|_| Error::ShutDown)
+    }
+}
+
+#[cfg(feature = "paxos")]
+fn start_in_background(work: Box<dyn FnOnce() + Send>) -> Result<()> {
+    #[cfg(any(test, feature = "testing"))]
+    if let Some(world) = World::current() {
+        simulated::spawn_blocking(&world, work);
+        return Ok(());
+    }
+    let thread = thread::Builder::new().name("netabase-copy".to_owned()).spawn(|| {
+        crate::system::lower_priority();
+        work();
+    });
+    thread.map(drop).map_err(|error| Error::storage("cannot start a thread to copy the state", error))
+}
+
+/// Blocks this thread for a moment, so that another one can make progress.
+#[cfg(feature = "paxos")]
+pub(crate) fn wait_for_progress() {
+    #[cfg(any(test, feature = "testing"))]
+    assert!(World::current().is_none(), "a queue is full, and a simulation cannot block: use a shorter disk delay");
+    thread::sleep(std::time::Duration::from_millis(1));
+}
+
+#[cfg(all(test, feature = "paxos", target_os = "linux"))]
+mod tests {
+    #[tokio::test]
+    async fn background_work_has_a_lower_priority_than_its_caller() {
+        let priority = || rustix::process::getpriority_process(None).unwrap();
+        let before = priority();
+        assert!(super::spawn_in_background(priority).await.unwrap() > before);
+        assert_eq!(priority(), before);
+    }
 }

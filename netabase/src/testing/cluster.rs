@@ -24,7 +24,6 @@ use super::fabric::Fabric;
 use super::volume::Disks;
 use super::{ForgetfulDisk, Unsynced};
 use crate::client_server::Rules;
-use crate::clock::NodeClock;
 use crate::cluster::{Admission, Genesis, Invite, Role};
 use crate::consensus::member_id;
 use crate::error::{Error, Result};
@@ -34,6 +33,7 @@ use crate::node::{
     BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, Tuning, Volume, apply_invite, leave_cluster,
 };
 use crate::schema::{Catalog, Schema};
+use crate::simulated::Host;
 use crate::storage::StoreKind;
 
 /// How long a function waits for its condition.
@@ -83,7 +83,7 @@ pub(super) struct NodeHost {
     /// The invite with which the node joins. `None` for a founder.
     pub(super) invite: Option<Invite>,
     disks: Disks,
-    clock: NodeClock,
+    machine: Host,
     /// Whether the node has ever run. A founder without disks that has run before has lost them.
     has_run: bool,
     node: Option<Arc<Node>>,
@@ -99,7 +99,7 @@ impl NodeHost {
             identity: Identity::generate(),
             invite,
             disks: Disks::new(),
-            clock: NodeClock::default(),
+            machine: Host::default(),
             has_run: false,
             node: None,
         }
@@ -291,7 +291,7 @@ impl<S: Schema> Cluster<S> {
             return Ok(());
         }
         let node_parts = self.node_parts(host, rebuild).await?;
-        self.hosts[host].node = Some(self.hosts[host].clock.clone().run(Node::start(node_parts)).await?);
+        self.hosts[host].node = Some(self.hosts[host].machine.clone().run(Node::start(node_parts)).await?);
         Ok(())
     }
 
@@ -304,7 +304,7 @@ impl<S: Schema> Cluster<S> {
         for &host in hosts {
             if self.hosts[host].node.is_none() {
                 let node_parts = self.node_parts(host, None).await?;
-                let start = self.hosts[host].clock.clone().run(Node::start(node_parts));
+                let start = self.hosts[host].machine.clone().run(Node::start(node_parts));
                 starts.push(async move { (host, start.await) });
             }
         }

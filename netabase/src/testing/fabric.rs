@@ -11,7 +11,6 @@
 mod port;
 
 use std::{
-    collections::HashMap,
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -24,6 +23,7 @@ use tokio::{
     time::Instant,
 };
 
+use crate::collections::HashMap;
 use crate::level::Level;
 use crate::network::{
     AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits, PartitionMode,
@@ -87,14 +87,14 @@ impl Fabric {
     pub(crate) fn new(seed: u64) -> Self {
         Fabric {
             state: Arc::new(Mutex::new(State {
-                ports: HashMap::new(),
+                ports: HashMap::default(),
                 faults: Faults::new(seed),
                 filter: None,
                 lost_per_thousand: 0,
                 doubled_per_thousand: 0,
                 overtaking_per_thousand: 0,
                 limits: NetworkLimits::default(),
-                pending: HashMap::new(),
+                pending: HashMap::default(),
                 next_id: 0,
                 sweep_at: SWEEP_MIN,
             })),

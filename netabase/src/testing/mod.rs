@@ -36,7 +36,6 @@ pub(crate) mod isolated;
 pub mod linearize;
 #[cfg(feature = "paxos")]
 mod own_process;
-mod random;
 #[cfg(feature = "native")]
 mod slow_link;
 #[cfg(feature = "paxos")]
@@ -48,7 +47,6 @@ pub use disk::{ForgetfulDisk, Unsynced};
 #[cfg(feature = "paxos")]
 #[doc(hidden)]
 pub use own_process::in_own_process;
-pub use random::Random;
 #[cfg(feature = "native")]
 pub use slow_link::SlowLink;
 #[cfg(any(all(test, feature = "paxos"), feature = "fuzzing"))]
@@ -60,6 +58,7 @@ pub use crate::eventual::keep_tombstones;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub use crate::level::pretend_later_release;
+pub use crate::simulated::Random;
 #[cfg(all(test, feature = "paxos"))]
 pub(crate) use {
     disk::Fuse,

@@ -14,13 +14,14 @@ use source::{Source, modules_declared, test_modules_declared};
 
 /// For each module of `netabase/src`, the modules that it may use in addition to `USED_BY_ALL`.
 const ALLOWED_USES: &[(&str, &[&str])] = &[
-    ("clock", &[]),
-    ("collections", &[]),
-    ("entropy", &[]),
+    ("clock", &["simulated"]),
+    ("collections", &["simulated"]),
+    ("entropy", &["simulated"]),
     ("error", &[]),
     ("level", &[]),
+    ("simulated", &[]),
     ("system", &[]),
-    ("tasks", &["clock"]),
+    ("tasks", &["simulated", "system"]),
     ("timing", &[]),
     ("schema", &[]),
     ("command", &["clock", "schema"]),
@@ -107,6 +108,7 @@ const BANNED: &[(&str, &str)] = &[
 const SLEEP_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/schema/recheck.rs", "lets the clock advance between two calls of a default"),
     ("netabase/src/storage/fjall.rs", "polls the threads of fjall, which do not report when they have finished"),
+    ("netabase/src/tasks/native.rs", "waits for room in the queue of the log, from code that cannot await"),
     ("tests/src/processes.rs", "polls another process, with a deadline"),
     ("tests/src/processes/dht.rs", "polls another process, with a deadline"),
     ("tests/src/processes/acknowledged.rs", "polls the output of other processes, with a deadline"),
@@ -128,9 +130,7 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/clock.rs", "reads the system clock for the files below"),
     ("netabase/src/eventual/future_rows.rs", "the first protocol level refuses rows from the future"),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
-    ("netabase/src/testing/cluster.rs", "gives each node of a test a clock of its own"),
-    ("netabase/src/testing/cluster/faults.rs", "sets that clock wrong"),
-    ("netabase/src/tasks/native.rs", "passes that clock on to the threads of the node"),
+    ("netabase/src/simulated.rs", "replaces the system clock in a simulation"),
     ("netabase/src/schema/key/std_time.rs", "encodes a `SystemTime` as a key, and reads no clock"),
     (
         "netabase/src/command/entry.rs",

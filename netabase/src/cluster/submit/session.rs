@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
-use web_time::Instant;
 
 use super::{CommandSource, OUTSTANDING_MAX, OutgoingCommand};
 use crate::command::{Action, Command, Outcome, SessionId};
 use crate::error::{Error, Result};
 use crate::machine::{CommandAnswer, WriteReply};
+use crate::tasks::time::Instant;
 
 /// How long to wait for an answer before a command is sent again.
 pub(super) const SEND_AGAIN: Duration = Duration::from_secs(2);

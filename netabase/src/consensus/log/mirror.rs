@@ -1,13 +1,12 @@
 //! The part of the acceptor log that is kept in memory. It changes only after a commit, so everything in it is durable
 //! (D4).
 
-use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use libp2p::PeerId;
 
 use super::layout::{Accepted, CountedVotes, LastSeen};
-use crate::collections::SortedMap;
+use crate::collections::{HashMap, SortedMap};
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 

@@ -5,12 +5,15 @@
 //! - Waiting callers are notified that their requests were not logged, as after any failed commit.
 //! - Chosen entries that were not durable yet are kept in order and written first, so that the log has no gap.
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::sync::mpsc::Receiver;
 
 use super::open;
 use super::writer::{Op, Request, Writer};
 use crate::error::{Error, Result, is_disk_full};
+use crate::tasks::time;
+use crate::tasks::time::Instant;
 
 /// Interval at which the writer tries to reopen the file.
 const TRY_EVERY: Duration = Duration::from_millis(500);
@@ -37,18 +40,19 @@ pub(super) fn write_error(source: redb::Error) -> Error {
 impl Writer {
     /// Waits until the disk has free space. Of `group` and the requests that arrive meanwhile, only those for which
     /// `is_note` holds are kept and written. Returns `Ok(false)` if the log is no longer needed.
-    pub(super) fn wait_for_room(&mut self, receiver: &Receiver<Request>, group: &mut Vec<Request>) -> Result<bool> {
+    pub(super) async fn wait_for_room(
+        &mut self,
+        receiver: &mut Receiver<Request>,
+        group: &mut Vec<Request>,
+    ) -> Result<bool> {
         let mut kept = Vec::new();
         kept.extend(group.drain(..).filter(must_keep));
         loop {
             let until = Instant::now() + TRY_EVERY;
-            loop {
-                match receiver.recv_timeout(until.saturating_duration_since(Instant::now())) {
-                    // Dropping all other requests notifies their callers.
-                    Ok(request) => kept.extend(Some(request).filter(must_keep).filter(|kept| kept.epoch == self.epoch)),
-                    Err(RecvTimeoutError::Timeout) => break,
-                    Err(RecvTimeoutError::Disconnected) => return Ok(false),
-                }
+            while let Ok(request) = time::timeout_at(until, receiver.recv()).await {
+                let Some(request) = request else { return Ok(false) };
+                // Dropping all other requests notifies their callers.
+                kept.extend(Some(request).filter(must_keep).filter(|kept| kept.epoch == self.epoch));
             }
             match self.resume_writing(&mut kept) {
                 Ok(()) => return Ok(true),

@@ -6,14 +6,14 @@
 //! - If only a write found the disk full, the thread waits for free space and continues (`pause`). A failed sync never
 //!   counts as a full disk.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 use redb::{Durability, ReadableTable};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::mpsc::{self, Receiver};
 use tokio::sync::{oneshot, watch};
 
 use super::NotLogged;
@@ -24,10 +24,13 @@ use super::layout::{
 use super::mirror::Mirror;
 use super::size::LogSize;
 use super::{open, pause};
+use crate::collections::HashMap;
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
 use crate::schema::codec;
+use crate::tasks::time::Instant;
+use crate::tasks::{self, time};
 use crate::timing::Histogram;
 
 /// Maximum number of waiting requests. A full queue refuses more: it is always safe not to vote.
@@ -63,7 +66,7 @@ pub(super) struct Request {
 /// The sending side of the bounded queue.
 #[derive(Clone, Debug)]
 pub(super) struct Queue {
-    sender: SyncSender<Request>,
+    sender: mpsc::Sender<Request>,
     watch: Arc<WriterStatus>,
     ended: watch::Receiver<()>,
 }
@@ -121,7 +124,14 @@ impl Queue {
     /// Blocks while the queue is full: a chosen round must not be skipped. A node whose disk lags this far should not
     /// appear healthy anyway.
     pub(super) fn send_blocking(&self, epoch: Epoch, op: Op) -> Result<(), NotLogged> {
-        self.sender.send(Request { epoch: epoch.0, op }).map_err(|_| NotLogged)
+        let mut request = Request { epoch: epoch.0, op };
+        loop {
+            match self.sender.try_send(request) {
+                Err(TrySendError::Full(unsent)) => request = unsent,
+                sent => return sent.map_err(|_| NotLogged),
+            }
+            tasks::wait_for_progress();
+        }
     }
 
     pub(super) fn busy_for(&self) -> Duration {
@@ -160,7 +170,7 @@ impl Queue {
 }
 
 pub(super) fn spawn(file: LogFile, mirror: Arc<Mutex<Mirror>>, size: Arc<Mutex<LogSize>>) -> Result<Queue> {
-    let (sender, receiver) = sync_channel(QUEUE_RECORDS);
+    let (sender, mut receiver) = mpsc::channel(QUEUE_RECORDS);
     let watch = Arc::new(WriterStatus {
         started: Instant::now(),
         busy_since: AtomicU64::new(0),
@@ -171,13 +181,10 @@ pub(super) fn spawn(file: LogFile, mirror: Arc<Mutex<Mirror>>, size: Arc<Mutex<L
     let (alive, ended) = watch::channel(());
     let epoch = mirror.lock().unwrap_or_else(PoisonError::into_inner).epoch;
     let writer = Writer { file, mirror, size, epoch, watch: Arc::clone(&watch) };
-    std::thread::Builder::new()
-        .name("netabase-log".into())
-        .spawn(move || {
-            writer.run(&receiver);
-            drop(alive);
-        })
-        .map_err(|source| Error::storage("cannot start the thread of the consensus log", source))?;
+    tasks::spawn_thread("netabase-log", async move || {
+        writer.run(&mut receiver).await;
+        drop((receiver, alive));
+    })?;
     Ok(Queue { sender, watch, ended })
 }
 
@@ -190,13 +197,14 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, receiver: &Receiver<Request>) {
+    async fn run(mut self, receiver: &mut Receiver<Request>) {
         let mut group = Group::default();
-        while group.gather(receiver) {
+        while group.gather(receiver).await {
             // Dropping requests of earlier epochs notifies their callers that nothing was logged.
             group.ops.retain(|request| request.epoch == self.epoch);
             let began = u64::try_from(self.watch.started.elapsed().as_millis()).unwrap_or(u64::MAX - 1);
             self.watch.busy_since.store(began + 1, Ordering::Relaxed);
+            tasks::wait_for_disk().await;
             if let Err(source) = self.commit(&group.ops) {
                 tracing::error!(%source, "the consensus log failed; this node stops voting");
                 let full = pause::is_full(&source);
@@ -206,7 +214,7 @@ impl Writer {
                         source,
                     ));
                     group.next = None;
-                    match self.wait_for_room(receiver, &mut group.ops) {
+                    match self.wait_for_room(receiver, &mut group.ops).await {
                         Ok(true) => {
                             tracing::info!("reopened the consensus log: the disk has free space again");
                             self.watch.busy_since.store(0, Ordering::Relaxed);
@@ -252,8 +260,8 @@ impl Writer {
         let chosen = self.mirror.lock().unwrap_or_else(PoisonError::into_inner).chosen;
         let mut greatest = 0;
         let mut through = 0;
-        let mut peers: HashMap<PeerId, CountedVotes> = HashMap::new();
-        let mut newly_seen: HashMap<PeerId, LastSeen> = HashMap::new();
+        let mut peers: HashMap<PeerId, CountedVotes> = HashMap::default();
+        let mut newly_seen: HashMap<PeerId, LastSeen> = HashMap::default();
         for Request { op, .. } in group {
             match op {
                 Op::Promise { ballot, .. } => greatest = greatest.max(*ballot),
@@ -405,7 +413,7 @@ impl Group {
     ///
     /// If no caller waits for any request of the group, the commit is delayed a little: chosen rounds then share the
     /// next commit instead of needing a sync of their own. Entering an epoch is always a separate group.
-    fn gather(&mut self, receiver: &Receiver<Request>) -> bool {
+    async fn gather(&mut self, receiver: &mut Receiver<Request>) -> bool {
         self.ops.clear();
         self.bytes = 0;
         let mut hold_until: Option<Instant> = None;
@@ -423,15 +431,14 @@ impl Group {
                 return true;
             }
             let received = if self.ops.is_empty() {
-                receiver.recv().map_err(|_| RecvTimeoutError::Disconnected)
+                Ok(receiver.recv().await)
             } else {
                 let until = *hold_until.get_or_insert_with(|| Instant::now() + LAZY_COMMIT_DELAY);
-                receiver.recv_timeout(until.saturating_duration_since(Instant::now()))
+                time::timeout_at(until, receiver.recv()).await
             };
             match received {
-                Ok(request) => self.take(request),
-                Err(RecvTimeoutError::Timeout) => return true,
-                Err(RecvTimeoutError::Disconnected) => return !self.ops.is_empty(),
+                Ok(Some(request)) => self.take(request),
+                Ok(None) | Err(_) => return !self.ops.is_empty(),
             }
         }
     }

@@ -8,13 +8,14 @@
 //! - The announcement is a command like any other.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::ConsensusTask;
 use super::report::Report;
 use crate::command::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, Action, MembershipChange};
 use crate::consensus::addresses::member_id;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Pause between two announcements.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Answers to the requests of peers.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -26,6 +26,7 @@ use crate::error::Result;
 use crate::network::{Channel, Inbound, NetworkEvent, RefusalReason, Reply};
 use crate::schema::codec;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Timeout of a greeting.
 pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);

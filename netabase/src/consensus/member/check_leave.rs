@@ -1,7 +1,7 @@
 //! Checks with the leader whether a member can be removed without losing the majority.
 
 use libp2p::PeerId;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::ConsensusTask;
@@ -10,6 +10,7 @@ use crate::consensus::message::{Envelope, ForwardAnswer, ForwardRequest};
 use crate::error::{Error, Result};
 use crate::network::Channel;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Timeout of the request to the leader.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -16,7 +16,6 @@
 //! channel.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -35,6 +34,7 @@ use crate::error::Error;
 use crate::network::{Channel, RequestError};
 use crate::schema::codec;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 impl ConsensusTask {
     /// Moves reads forward: from the handle to the voters or the leader, and from a known read index to the answer.

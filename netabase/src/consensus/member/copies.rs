@@ -5,7 +5,7 @@
 //! contain, and a synced round that it has not reached. The leader's heartbeats contain the synced round of every
 //! voter, and each voter records them about once a second.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
@@ -13,6 +13,7 @@ use super::ConsensusTask;
 use crate::consensus::id::Round;
 use crate::consensus::log::{LastSeen, LastSeenUpdate, Mirror};
 use crate::error::{Error, Result};
+use crate::tasks::time::Instant;
 
 /// Interval at which the progress of the other voters is recorded.
 const NOTE_EVERY: Duration = Duration::from_secs(1);

@@ -11,19 +11,19 @@
 //! - A node that belongs to no later epoch keeps serving its rows until a majority of the next epoch's voters has
 //!   entered it.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
 
 use libp2p::PeerId;
 
 use super::{ConsensusTask, Handshakes, copy_error, fetch};
+use crate::collections::HashMap;
 use crate::command::MemberId;
 use crate::consensus::addresses::member_id;
 use crate::consensus::id::{Epoch, Incarnation, Voters};
 use crate::consensus::leadership::Leadership;
 use crate::error::{Error, Result};
 use crate::machine::{Roster, Voter};
+use crate::tasks::time::Instant;
 
 /// Converts a member id to a peer id; `None` if it is invalid.
 pub(crate) fn peer_of(member: &MemberId) -> Option<PeerId> {

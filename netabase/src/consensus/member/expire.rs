@@ -7,7 +7,7 @@
 //!   most.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::ConsensusTask;
 use super::report::Report;
@@ -18,6 +18,7 @@ use crate::consensus::leadership::LeadershipRole;
 use crate::error::Result;
 use crate::machine::CLOCK_AHEAD_MS;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Pause after a step that failed or removed nothing.
 const PAUSE: Duration = Duration::from_secs(1);

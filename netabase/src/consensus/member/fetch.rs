@@ -11,7 +11,7 @@
 //! A row that a voter calls chosen is trusted (SAFETY.md).
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 use tokio::sync::oneshot;
@@ -31,6 +31,7 @@ use crate::consensus::replica::ReplicaFailed;
 use crate::error::Result;
 use crate::network::Channel;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Delay before a missing round is requested: commits usually arrive without a request.
 const MISSING_ROUND_DELAY: Duration = Duration::from_millis(20);
@@ -213,6 +214,7 @@ impl ConsensusTask {
         let (reports, page_timeout) = (self.reports.clone(), self.fetch.page_timeout);
         tasks::spawn_local(async move {
             let page = tokio::select! {
+                biased;
                 page = ask(&context, peer, page_timeout) => page,
                 _ = given_up => None,
             };
@@ -348,7 +350,7 @@ impl ConsensusTask {
     /// Waits for the running flush and completes it.
     pub(super) async fn end_flush(&mut self) -> Result<()> {
         let Some(flushing) = self.flushing.take() else { return Ok(()) };
-        let Ok(Some(done)) = flushing.await else { return Ok(()) };
+        let Some(Some(done)) = flushing.await else { return Ok(()) };
         let retired = self.context.replica.end_flush(done?)?;
         // Freeing the rows takes milliseconds, which would block this task.
         drop(tasks::spawn_blocking(move || drop(retired)));

@@ -16,7 +16,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -31,6 +31,7 @@ use crate::consensus::message::{HeartbeatAnswer, HeartbeatMessage, HeartbeatRequ
 use crate::network::Channel;
 use crate::schema::codec;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Maximum duration of a handover.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);

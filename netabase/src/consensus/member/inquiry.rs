@@ -11,8 +11,6 @@
 //! - A node leaves its cluster for another one only if that one accepts writes, and only as
 //!   [`IdentityStore::supersede`](super::IdentityStore::supersede) allows.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 use libp2p::PeerId;
 
@@ -26,6 +24,7 @@ use crate::error::{Error, Result};
 use crate::network::Reply;
 use crate::schema::codec;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// How many members of a recall this node connects to. One that answers is enough.
 const RECALLED_BY_MAX: usize = 32;

@@ -14,9 +14,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
-
-use tokio::task::JoinHandle;
+use std::time::Duration;
 
 use super::receive::{self, BuiltSnapshot, NoSnapshotAvailable};
 use super::report::Report;
@@ -29,6 +27,7 @@ use crate::consensus::snapshot_files::{Installation, SnapshotFiles};
 use crate::error::{Error, Result};
 use crate::machine::Machine;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Pause after no peer had a snapshot, or after this node could not store it.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -41,7 +40,7 @@ pub(super) enum InstallProgress {
     /// The new store is built. The installation waits for the running flush.
     Built(BuiltSnapshot),
     /// The state is being replaced. There is no Paxos instance, and no flush starts.
-    Running(JoinHandle<()>),
+    Running(tasks::Task<()>),
     /// The state is replaced. The Paxos instance can be restarted.
     Done,
 }

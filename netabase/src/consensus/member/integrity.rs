@@ -11,12 +11,10 @@
 //! - A node that is rebuilding its records reports no checksums, serves no rows and runs no Paxos instance until it has
 //!   finished.
 
-use std::collections::HashMap;
-
 use libp2p::PeerId;
 
 use super::ConsensusTask;
-use crate::collections::SortedMap;
+use crate::collections::{HashMap, SortedMap};
 use crate::consensus::checkpoint::{CHECKPOINTS_MAX, Checkpoint, CheckpointComparison, compare};
 use crate::consensus::id::Round;
 use crate::error::{Error, Result};

@@ -1,7 +1,7 @@
 //! Leadership: heartbeats, campaigns, and forwarding of commands to the leader.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -22,6 +22,7 @@ use crate::consensus::message::{
 use crate::network::{Channel, RequestError};
 use crate::schema::codec;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Timeout of a request that forwards commands to the leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);

@@ -12,12 +12,11 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use libp2p::PeerId;
 
-use crate::consensus::background;
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
 use crate::consensus::message::{Envelope, SyncAnswer, SyncRequest};
@@ -26,6 +25,7 @@ use crate::error::Error;
 use crate::machine::SnapshotId;
 use crate::network::Channel;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Chunks in flight.
 const WINDOW: usize = 4;
@@ -184,14 +184,15 @@ impl SnapshotSource<'_> {
 
     async fn build(&self, id: SnapshotId) -> Result<BuiltSnapshot, FetchError> {
         let snapshot_files = Arc::clone(self.snapshot_files);
-        let mut building = std::pin::pin!(blocking(move || background::run(|| snapshot_files.build(id))));
+        let mut building = std::pin::pin!(tasks::spawn_in_background(move || snapshot_files.build(id)));
         let built = loop {
             tokio::select! {
-                built = &mut building => break built?,
+                biased;
+                built = &mut building => break built.map_err(FetchError::Disk)?,
                 () = tokio::time::sleep(KEEP_ALIVE_INTERVAL) => drop(self.ask(SyncRequest::Snapshot { above: self.above }).await),
             }
         };
-        match built.map_err(FetchError::Disk)? {
+        match built {
             Ok(()) => Ok(BuiltSnapshot { id, from: self.peer }),
             Err(SnapshotError::Disk(error)) => Err(FetchError::Disk(error)),
             Err(SnapshotError::Invalid(reason)) => {

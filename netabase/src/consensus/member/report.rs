@@ -1,7 +1,6 @@
 //! Reports: the results of operations that run in parallel to the consensus task.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use libp2p::PeerId;
 
@@ -22,6 +21,7 @@ use crate::consensus::submit::OutgoingCommand;
 use crate::error::Result;
 use crate::machine::{Machine, SnapshotId};
 use crate::network::RequestError;
+use crate::tasks::time::Instant;
 
 /// The result of an operation that runs in parallel to the consensus task.
 #[derive(Debug)]

@@ -4,13 +4,14 @@
 //! - A node that must not vote runs no instance (D9).
 //! - Results of a stopped instance are ignored.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::{ConsensusTask, copy_error};
 use crate::consensus::instance::{InstanceError, PaxosInstance};
 use crate::consensus::leadership::LeadershipRole;
 use crate::entropy;
 use crate::error::{Error, Result, repair_advice};
+use crate::tasks::time::Instant;
 
 /// Pause before a failed Paxos instance is restarted.
 const RESTART_PAUSE: Duration = Duration::from_millis(50);

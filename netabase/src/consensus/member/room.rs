@@ -10,12 +10,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::{ConsensusTask, copy_error};
 use crate::consensus::log::{Log, NotLogged};
 use crate::error::Result;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Pause between attempts while the disk is full.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -7,7 +7,7 @@
 //! - Nodes without an address become voters one at a time, and only while they stay less than a majority.
 //! - After the seal was proposed, no command is accepted in this epoch.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
@@ -18,6 +18,7 @@ use crate::consensus::addresses::has_room_for_unreachable_voter;
 use crate::consensus::id::{Ballot, Round};
 use crate::consensus::leadership::LeadershipRole;
 use crate::machine::Voter;
+use crate::tasks::time::Instant;
 
 /// Maximum lag of a node that counts as up to date, in rounds.
 const LAG_ROUNDS_MAX: Round = 256;

@@ -10,23 +10,23 @@
 //! - A chunk is sent only if its hash is still the one from when it was written.
 //! - Copying and reading run on other threads, with few reads at a time.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::ConsensusTask;
 use super::answer::answer_with;
 use super::report::Report;
-use crate::consensus::background;
+use crate::collections::HashMap;
 use crate::consensus::id::Round;
 use crate::consensus::message::SyncAnswer;
 use crate::consensus::snapshot_files::{CHUNK_BYTES, ExportedSnapshot};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::machine::SnapshotId;
 use crate::network::Reply;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// A peer stops counting as a user of the snapshot after this long without a request; below, if it has already
 /// installed it.
@@ -147,9 +147,7 @@ impl ConsensusTask {
         tracing::info!(round = state.round(), "writing a snapshot for a peer that needs pruned log rows");
         let (snapshot_files, reports) = (Arc::clone(&self.snapshot_files), self.reports.clone());
         tasks::spawn_local(async move {
-            // The task itself fails only if it panicked.
-            let export = tasks::spawn_blocking(move || background::run(|| snapshot_files.export(&state))).await;
-            let export = export.unwrap_or(Err(Error::ShutDown)).and_then(|export| export);
+            let export = tasks::spawn_in_background(move || snapshot_files.export(&state)).await.and_then(|it| it);
             let _ = reports.send(Report::Exported { peer, export }).await;
         });
         SyncAnswer::Preparing
@@ -161,7 +159,7 @@ impl ConsensusTask {
             Ok(export) => {
                 self.snapshot_server.failed = None;
                 self.snapshot_server.copy =
-                    Some(Copy { export, made: now, users: HashMap::from([(peer, SnapshotUser::new(now))]) });
+                    Some(Copy { export, made: now, users: HashMap::from_iter([(peer, SnapshotUser::new(now))]) });
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot write a snapshot for a peer");

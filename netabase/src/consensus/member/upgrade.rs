@@ -8,7 +8,7 @@
 //! - Rows that could not be converted are tried again after a pause, because a write may have fixed the reason.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::ConsensusTask;
 use super::report::Report;
@@ -18,6 +18,7 @@ use crate::consensus::leadership::LeadershipRole;
 use crate::machine::DueUpgrade;
 use crate::schema::RecordId;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 /// Pause after a failed step.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -5,13 +5,14 @@
 //! The node uses it for the reads of its handle.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
 use super::READERS_MAX;
 use crate::error::{Error, Result};
 use crate::network::Reply;
+use crate::tasks::time::Instant;
 use crate::timing::Histogram;
 
 /// A reader that waits for a read index.

@@ -1,10 +1,11 @@
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::poll;
 use libp2p::PeerId;
 
 use super::{IndexSource, IndexedReaders, PAUSE, READERS_MAX, ReadQueue, Reads};
 use crate::error::Error;
+use crate::tasks::time::Instant;
 
 fn waiting(readers: impl IntoIterator<Item = u32>) -> Reads<u32> {
     let mut reads = Reads::default();

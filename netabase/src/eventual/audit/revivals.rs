@@ -1,12 +1,12 @@
 //! Audits revived records with each connected peer, since any one of them may have the contributions that the others have
 //! dropped (`local_copy/generations.rs`).
 
-use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use libp2p::PeerId;
 
+use crate::collections::HashMap;
 use crate::error::Result;
 use crate::eventual::exchange::ExchangeParts;
 use crate::eventual::local_copy::revived_records;

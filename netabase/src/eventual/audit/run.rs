@@ -42,6 +42,7 @@ impl ExchangeParts {
         let (mut revival_due, all) = (Instant::now(), [KeyRange::default()]);
         loop {
             tokio::select! {
+                biased;
                 () = time::sleep_until(revival_due) => {
                     // After a read error, the next write fails and reports it.
                     let pause = self.audit_revivals().await.unwrap_or(AUDIT_INTERVAL);

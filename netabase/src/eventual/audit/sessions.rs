@@ -1,12 +1,12 @@
 //! The audits that other nodes make of this one, and how much they may read.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::run::AUDIT_TIMEOUT;
+use crate::collections::HashMap;
 use crate::eventual::layout;
 use crate::eventual::local_copy::LEVELS;
 use crate::eventual::message::{AuditAnswer, AuditRequest, KeyRange};

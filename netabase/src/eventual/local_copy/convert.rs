@@ -8,13 +8,11 @@
 //!   starts again, whatever program is started next.
 //! - No value is lost: an older program also keeps what it cannot read.
 
-use std::collections::HashSet;
-
 use bytes::Bytes;
 
 use super::pages::read_content;
 use super::{Batch, LocalCopy, META_ID, STEP_BYTES, damaged, next_rows};
-use crate::collections::SortedMap;
+use crate::collections::{HashSet, SortedMap};
 use crate::entropy;
 use crate::error::Result;
 use crate::eventual::layout;

@@ -4,12 +4,13 @@
 //! Invariant: a join has exactly the stored contributions to its record. It is taken out for a change, and is put back only if
 //! the change is stored.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::folds::WRITERS_MIN;
 use super::join::{Fold, Join};
+use crate::collections::HashMap;
 use crate::eventual::row::Generation;
 use crate::schema::RecordId;
 

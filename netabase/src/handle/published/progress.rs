@@ -95,6 +95,7 @@ impl Progress {
         let (mut walks, mut nodes) = (self.walks.subscribe(), self.dht.nodes.clone());
         while !self.is_walk_due() {
             tokio::select! {
+                biased;
                 changed = walks.changed() => changed,
                 changed = nodes.changed() => changed,
             }

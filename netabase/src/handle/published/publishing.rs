@@ -14,7 +14,6 @@
 //! - Each step reads a few records. No view and no node is held while this task waits.
 //! - A record that may have reached too few nodes is published again by the next walk, which then follows soon.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -27,6 +26,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::content;
 use super::progress::{Progress, PublishedLog};
 use crate::clock;
+use crate::collections::{HashMap, HashSet};
 use crate::error::{Error, Result};
 use crate::event::{Hub, PAGE_BYTES};
 use crate::handle::local_node::LocalNode;
@@ -65,6 +65,7 @@ pub(in crate::handle) fn start_publishing(node: &Arc<dyn LocalNode>, catalog: Ca
     tasks::spawn_thread("netabase-publish", async move || {
         let logs = publishing.progress.logs.iter().map(|log| publishing.follow(log));
         let result = tokio::select! {
+            biased;
             result = future::try_join_all(logs) => result.map(drop),
             result = publishing.walk() => result,
         };
@@ -154,6 +155,7 @@ impl Publishing {
                 );
             }
             tokio::select! {
+                biased;
                 () = sleep_until(next_walk) => pause = REPEAT_PAUSE_MIN,
                 due = self.progress.wait_until_walk_is_due() => {
                     due?;

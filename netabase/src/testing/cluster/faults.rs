@@ -101,7 +101,7 @@ impl<S: Schema> Cluster<S> {
     /// Sets the clock of one node wrong by this many seconds, from now on and also after its restarts. A negative number sets it
     /// back. This adds to [`skew_clock`](crate::testing::skew_clock). Reads still hide expired records by the clock of the process.
     pub fn skew_clock_of(&self, host: usize, seconds: i64) {
-        self.hosts[host].clock.skew(seconds);
+        self.hosts[host].machine.skew(seconds);
     }
 
     /// Removes about half of the eventually consistent records from a node's disk, as if it were damaged. Returns how many, where

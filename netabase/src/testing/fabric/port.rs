@@ -4,7 +4,7 @@
 
 use std::{
     cmp::{Ordering, Reverse},
-    collections::{BTreeMap, BinaryHeap, HashMap},
+    collections::{BTreeMap, BinaryHeap},
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::Fabric;
+use crate::collections::HashMap;
 use crate::level::Level;
 use crate::network::{Answer, Channel, EVENT_QUEUE_MAX, Inbound, NetworkEvent, Reply, ReplyPath, RequestError, Routes};
 
@@ -65,8 +66,8 @@ impl Port {
             announced: BTreeMap::new(),
             under_way: BinaryHeap::new(),
         };
-        tokio::spawn(delivery.run());
-        Port { incarnation, requests, connected, last_due: HashMap::new() }
+        drop(crate::tasks::spawn(delivery.run()));
+        Port { incarnation, requests, connected, last_due: HashMap::default() }
     }
 
     pub(super) fn deliver(&mut self, mut request: QueuedRequest, overtakes: bool) -> Result<(), RequestError> {
@@ -107,6 +108,7 @@ impl Delivery {
             let next_due = self.under_way.peek().map(|Reverse(ByDue(request))| request.due);
             let room = self.under_way.len() < EVENT_QUEUE_MAX;
             tokio::select! {
+                biased;
                 () = self.connected.changed.notified() => {}
                 request = self.queue.recv(), if room => match request {
                     Some(request) => self.under_way.push(Reverse(ByDue(request))),

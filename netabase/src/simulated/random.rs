@@ -1,6 +1,8 @@
 //! Random numbers from a seed, so that a test can repeat its faults.
 
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
+use std::time::Duration;
 
 /// A random number generator that produces the same numbers for the same seed. Tests print their seed.
 ///
@@ -55,5 +57,11 @@ impl Random {
     /// Returns `true` in this many of a thousand cases.
     pub fn happens(&mut self, per_thousand: u64) -> bool {
         self.below(1000) < per_thousand
+    }
+
+    /// Returns a time in this range, in whole milliseconds. For an empty range, returns its start.
+    pub fn duration(&mut self, range: Range<Duration>) -> Duration {
+        let milliseconds = u64::try_from(range.end.saturating_sub(range.start).as_millis()).unwrap_or(u64::MAX);
+        range.start + Duration::from_millis(self.below(milliseconds.max(1)))
     }
 }
