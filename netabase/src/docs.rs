@@ -28,6 +28,7 @@ pages! {
     merged_fields: "merged-fields.md",
     merging: "merging.md",
     clients: "clients.md",
+    testing: "testing.md" needs "testing",
     web_pages: "web-pages.md",
     vite: "vite.md",
     tools: "tools.md",

@@ -47,7 +47,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Runs `main` and the tasks that it starts, and drops all of them when it ends.
+    /// Runs `main` in a new simulation, and drops all tasks when it ends.
     pub(crate) fn run<T>(seed: u64, main: impl AsyncFnOnce(Rc<World>) -> T) -> T {
         assert!(World::current().is_none(), "a simulation cannot run in another one");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();

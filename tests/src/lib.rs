@@ -64,10 +64,10 @@ macro_rules! test_with_node_and_client {
 /// # Errors
 /// Any other error, or [`netabase::Error::NoQuorum`] after ten seconds.
 pub async fn write_until_accepted(db: &netabase::Netabase<Note>, id: u64) -> netabase::Result<()> {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(10);
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(10);
     loop {
         match db.put_record(Note::of(id)).await {
-            Err(netabase::Error::NoQuorum) if std::time::Instant::now() < deadline => {
+            Err(netabase::Error::NoQuorum) if tokio::time::Instant::now() < deadline => {
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
             other => return other.map(|_| ()),
@@ -80,9 +80,9 @@ pub async fn write_until_accepted(db: &netabase::Netabase<Note>, id: u64) -> net
 /// # Panics
 /// If it does not hold within 20 seconds.
 pub async fn wait_until<F: Future<Output = bool>>(condition: impl Fn() -> F) {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(20);
     while !condition().await {
-        assert!(std::time::Instant::now() < deadline, "the condition did not hold in time");
+        assert!(tokio::time::Instant::now() < deadline, "the condition did not hold in time");
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
 }

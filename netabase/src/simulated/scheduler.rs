@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -21,6 +21,9 @@ use super::{Host, Random};
 
 /// This many polls in a row take a millisecond. Otherwise a task that waits in a loop would stop the time.
 const POLLS_PER_MILLISECOND: u32 = 5_000;
+
+/// The id of the task of the test.
+const MAIN: u64 = 0;
 
 /// Identifies the tasks that would share a thread, and so end together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,8 +84,7 @@ impl Scheduler {
     /// Starts a task on the current host.
     pub(crate) fn spawn(&self, thread: ThreadId, future: LocalBoxFuture<'static, ()>) {
         let id = self.next_id();
-        let waker = Waker::from(Arc::new(TaskWaker(id, Arc::clone(&self.ready))));
-        waker.wake_by_ref();
+        let waker = self.waker(id);
         self.tasks.borrow_mut().insert(id, Task { future, waker, thread, host: Host::current(), thaw: None });
     }
 
@@ -94,19 +96,28 @@ impl Scheduler {
         }
     }
 
-    /// Runs the tasks until one of them panics, and returns that panic.
-    pub(crate) async fn run(&self) -> Box<dyn Any + Send> {
+    /// Runs `main` as the first task, and all others, until it ends or another one panics.
+    pub(crate) async fn run<F: Future>(&self, main: F) -> Result<F::Output, Box<dyn Any + Send>> {
+        let (mut main, main_waker) = (pin!(main), self.waker(MAIN));
         let (mut now, mut polls) = (Instant::now(), 0);
-        loop {
-            let id = poll_fn(|context| self.poll_next_task(context)).await;
-            if let Err(panic) = self.poll_task(id) {
-                return panic;
+        let run = async {
+            loop {
+                let id = poll_fn(|context| self.poll_next_task(context)).await;
+                self.trace.set(Random::new(self.trace.get() ^ id).next_number());
+                self.thread.set(ThreadId::default());
+                if id != MAIN {
+                    self.poll_task(id)?;
+                } else if let Poll::Ready(output) = main.as_mut().poll(&mut Context::from_waker(&main_waker)) {
+                    return Ok(output);
+                }
+                polls = if std::mem::replace(&mut now, Instant::now()) == now { polls + 1 } else { 0 };
+                if polls == POLLS_PER_MILLISECOND {
+                    time::advance(Duration::from_millis(1)).await;
+                }
             }
-            polls = if std::mem::replace(&mut now, Instant::now()) == now { polls + 1 } else { 0 };
-            if polls == POLLS_PER_MILLISECOND {
-                time::advance(Duration::from_millis(1)).await;
-            }
-        }
+        };
+        // tokio would count the polls of all tasks as those of one, and interrupt it.
+        tokio::task::unconstrained(run).await
     }
 
     pub(super) fn trace(&self) -> u64 {
@@ -125,7 +136,6 @@ impl Scheduler {
 
     fn poll_task(&self, id: u64) -> std::thread::Result<()> {
         let Some(mut task) = self.tasks.borrow_mut().remove(&id) else { return Ok(()) };
-        self.trace.set(Random::new(self.trace.get() ^ id).next_number());
         self.thread.set(task.thread);
         let earlier = task.host.clone().enter();
         let polled = catch_unwind(AssertUnwindSafe(|| task.poll()));
@@ -140,6 +150,13 @@ impl Scheduler {
         let mut tasks = self.tasks.borrow_mut();
         let id = *tasks.iter().find(|(_, task)| of_thread(task.thread))?.0;
         tasks.remove(&id)
+    }
+
+    /// Returns the waker of a new task, which is ready.
+    fn waker(&self, id: u64) -> Waker {
+        let waker = Waker::from(Arc::new(TaskWaker(id, Arc::clone(&self.ready))));
+        waker.wake_by_ref();
+        waker
     }
 
     fn next_id(&self) -> u64 {

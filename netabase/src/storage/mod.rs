@@ -45,6 +45,8 @@ mod view;
 #[cfg(test)]
 mod conformance;
 
+#[cfg(all(feature = "paxos", any(test, feature = "testing")))]
+pub(crate) use catch_panic::panic_message;
 pub(crate) use change::{Change, ChangePosition};
 pub(crate) use changes::Changes;
 #[cfg(feature = "client")]

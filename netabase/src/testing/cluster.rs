@@ -9,11 +9,12 @@
 mod clients;
 mod faults;
 mod network;
+mod random_faults;
 mod setup;
 mod upgrade;
+mod waiting;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -22,22 +23,19 @@ pub use self::setup::Setup;
 #[cfg(test)]
 use super::fabric::Fabric;
 use super::volume::Disks;
-use super::{ForgetfulDisk, Unsynced};
+use super::{ForgetfulDisk, Unsynced, note};
 use crate::client_server::Rules;
-use crate::cluster::{Admission, Genesis, Invite, Role};
-use crate::consensus::member_id;
+use crate::cluster::{Admission, Event, Genesis, Invite, Role};
 use crate::error::{Error, Result};
-use crate::handle::{Netabase, StateHash};
+use crate::event::ReadItem;
+use crate::handle::Netabase;
 use crate::network::{Identity, NetworkLimits};
 use crate::node::{
     BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, Tuning, Volume, apply_invite, leave_cluster,
 };
 use crate::schema::{Catalog, Schema};
-use crate::simulated::Host;
+use crate::simulated::{Host, World};
 use crate::storage::StoreKind;
-
-/// How long a function waits for its condition.
-const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A cluster in this process, with faults on demand. Most methods take the index of a node, from 0.
 ///
@@ -73,6 +71,8 @@ pub struct Cluster<S: Schema> {
     pub(super) hosts: Vec<NodeHost>,
     /// The configuration with which the founders start the cluster.
     genesis: Genesis,
+    /// Whether a random fault was caused since the last repair.
+    has_faults: bool,
     schema: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -213,6 +213,7 @@ impl<S: Schema> Cluster<S> {
         // The node runs until it is killed, and would report that its disk has failed.
         if let Some(node) = &self.hosts[host].node {
             node.event_bus.close();
+            note(format_args!("node {host} loses its power"));
         }
         self.network.cut(self.peer_id(host));
         self.hosts[host].disks.power_cut(unsynced);
@@ -291,8 +292,30 @@ impl<S: Schema> Cluster<S> {
             return Ok(());
         }
         let node_parts = self.node_parts(host, rebuild).await?;
-        self.hosts[host].node = Some(self.hosts[host].machine.clone().run(Node::start(node_parts)).await?);
+        let node = self.hosts[host].machine.clone().run(Node::start(node_parts)).await?;
+        self.add_running(host, node);
         Ok(())
+    }
+
+    /// Keeps a node that has started. A simulation gets its events for the timeline.
+    fn add_running(&mut self, host: usize, node: Arc<Node>) {
+        if World::current().is_some() {
+            note(format_args!("node {host} has started"));
+            let mut events = node.event_bus.read();
+            drop(crate::tasks::spawn(async move {
+                while let Some(item) = std::future::poll_fn(|context| events.poll_next(context)).await {
+                    match item {
+                        ReadItem::Event(Event::Connected { .. } | Event::Disconnected { .. }) => {}
+                        ReadItem::Event(Event::LeaderChanged { .. }) | ReadItem::Missed(_) => {}
+                        ReadItem::Event(Event::MembersChanged { epoch, voters }) => {
+                            note(format_args!("node {host}: epoch {epoch} with {} voters", voters.len()));
+                        }
+                        ReadItem::Event(event) => note(format_args!("node {host}: {event:?}")),
+                    }
+                }
+            }));
+        }
+        self.hosts[host].node = Some(node);
     }
 
     /// Starts these nodes in parallel and waits for all. Founders without directories must start together.
@@ -311,7 +334,7 @@ impl<S: Schema> Cluster<S> {
         let mut result = Ok(());
         for (host, started) in futures::future::join_all(starts).await {
             match started {
-                Ok(node) => self.hosts[host].node = Some(node),
+                Ok(node) => self.add_running(host, node),
                 Err(error) => result = result.and(Err(error)),
             }
         }
@@ -390,56 +413,6 @@ impl<S: Schema> Cluster<S> {
         self.restart(host).await
     }
 
-    /// Returns the index of the leader. Waits until a majority of the voters follows it.
-    ///
-    /// # Errors
-    /// [`Error::Timeout`] if no node leads in time.
-    pub async fn leader(&self) -> Result<usize> {
-        until(|| async { Ok(self.leader_now()) }).await
-    }
-
-    fn leader_now(&self) -> Option<usize> {
-        let leads = |host: &usize| {
-            let Some(node) = &self.hosts[*host].node else { return false };
-            let Ok(roster) = node.replica().map(|replica| replica.roster()) else { return false };
-            let follows = |other: &&NodeHost| {
-                let votes = roster.is_voter(&member_id(&other.identity.peer_id()));
-                let leader = other.node.as_ref().and_then(|node| node.local_status().leader);
-                votes && leader == Some(node.peer_id)
-            };
-            node.local_status().leads && self.hosts.iter().filter(follows).count() > roster.voters.len() / 2
-        };
-        (0..self.len()).find(leads)
-    }
-
-    /// Waits until all running nodes have applied the same rounds, and checks that they hold the same state.
-    ///
-    /// # Errors
-    /// [`Error::Timeout`] if the nodes do not reach the same round in time.
-    ///
-    /// # Panics
-    /// If two nodes hold different states at the same round. This is the fault that a test looks for.
-    pub async fn converged(&self) -> Result<StateHash> {
-        until(|| async {
-            let mut hashes: Vec<(usize, StateHash)> = Vec::new();
-            for host in (0..self.len()).filter(|&host| self.is_running(host)) {
-                hashes.push((host, self.node(host).state_hash().await?));
-            }
-            for (host, hash) in &hashes {
-                for (other, others) in &hashes {
-                    assert!(
-                        hash.round != others.round || hash.hash == others.hash,
-                        "nodes {host} and {other} differ at round {}: {hash} and {others}",
-                        hash.round
-                    );
-                }
-            }
-            let same = hashes.windows(2).all(|pair| pair[0].1.round == pair[1].1.round);
-            Ok(hashes.first().filter(|_| same).map(|(_, hash)| *hash))
-        })
-        .await
-    }
-
     /// Shuts all running nodes down, one after the other.
     ///
     /// # Errors
@@ -453,20 +426,6 @@ impl<S: Schema> Cluster<S> {
         }
         stopped
     }
-}
-
-/// Polls until `look` returns a value, or fails after the deadline.
-async fn until<T, F: Future<Output = Result<Option<T>>>>(mut look: impl FnMut() -> F) -> Result<T> {
-    const EVERY: Duration = Duration::from_millis(10);
-    let waiting = async {
-        loop {
-            if let Some(found) = look().await? {
-                return Ok(found);
-            }
-            tokio::time::sleep(EVERY).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, waiting).await.unwrap_or(Err(Error::Timeout))
 }
 
 #[cfg(test)]

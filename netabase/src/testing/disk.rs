@@ -96,13 +96,11 @@ pub(crate) struct Fuse(Arc<AtomicU64>);
 
 impl Fuse {
     /// Creates a fuse that lets this many changes succeed.
-    #[cfg_attr(not(test), expect(dead_code, reason = "tests of this crate use it"))]
     pub(crate) fn of(changes: u64) -> Self {
         Fuse(Arc::new(AtomicU64::new(changes)))
     }
 
     /// Returns how many more changes succeed.
-    #[cfg_attr(not(test), expect(dead_code, reason = "tests of this crate use it"))]
     pub(crate) fn left(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -275,6 +273,10 @@ impl redb::StorageBackend for ForgetfulDisk {
         let mut state = self.powered()?;
         state.burn()?;
         if state.faults.hold_syncs {
+            assert!(
+                crate::simulated::World::current().is_none(),
+                "a simulation cannot hold syncs: use `Cluster::delay_disk`"
+            );
             state.held += 1;
             while state.faults.hold_syncs && state.period == self.period {
                 state = self.shared.released.wait(state).unwrap_or_else(PoisonError::into_inner);

@@ -9,6 +9,7 @@
 //! - There is only one lock.
 
 mod port;
+mod wires;
 
 use std::{
     ops::Range,
@@ -29,7 +30,11 @@ use crate::network::{
     AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits, PartitionMode,
     RefusalCounters, RefusalReason, RequestError, RequestResult, RestrictedPeers, Routes, Transport,
 };
+use crate::simulated::World;
+use crate::tasks;
 use port::{Port, QueuedRequest};
+pub use wires::Traffic;
+use wires::Wires;
 
 /// A message in transit, as a filter receives it.
 #[derive(Debug)]
@@ -55,6 +60,7 @@ pub(crate) struct Fabric {
 struct State {
     ports: HashMap<PeerId, Port>,
     faults: Faults,
+    wires: Wires,
     filter: Option<Filter>,
     lost_per_thousand: u64,
     doubled_per_thousand: u64,
@@ -89,6 +95,7 @@ impl Fabric {
             state: Arc::new(Mutex::new(State {
                 ports: HashMap::default(),
                 faults: Faults::new(seed),
+                wires: Wires::default(),
                 filter: None,
                 lost_per_thousand: 0,
                 doubled_per_thousand: 0,
@@ -191,6 +198,15 @@ impl Fabric {
         self.lock().faults.set_delay(delay);
     }
 
+    /// Sets how many bytes per second each peer can send to each other one.
+    pub(crate) fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
+        self.lock().wires.set_bandwidth(bytes_per_second);
+    }
+
+    pub(crate) fn traffic(&self) -> Traffic {
+        self.lock().wires.traffic()
+    }
+
     /// Loses this many of a thousand requests, and this many of a thousand answers.
     pub(crate) fn set_loss(&self, per_thousand: u64) {
         self.lock().lost_per_thousand = per_thousand;
@@ -201,7 +217,7 @@ impl Fabric {
         self.lock().doubled_per_thousand = per_thousand;
     }
 
-    /// Lets this many of a thousand requests overtake earlier ones. This needs a delay.
+    /// Lets this many of a thousand requests overtake earlier ones, and delays as many answers. This needs a delay.
     pub(crate) fn set_overtaking(&self, per_thousand: u64) {
         self.lock().overtaking_per_thousand = per_thousand;
     }
@@ -236,7 +252,9 @@ impl Fabric {
         if !state.carries(&PassingMessage { from: to, to: from, channel, answer: true, payload }) {
             return;
         }
-        let bytes_max = state.limits.payload_bytes_max(channel);
+        let (bytes_max, overtaking) = (state.limits.payload_bytes_max(channel), state.overtaking_per_thousand);
+        let delay = if state.faults.happens(overtaking) { state.faults.draw_delay() } else { Duration::ZERO };
+        let due = state.wires.send(to, from, payload.len()) + delay;
         let result = match answer {
             Answer::Response(payload) if payload.len() > bytes_max => {
                 Err(RequestError::Refused("the answer is above the size limit of the channel".into()))
@@ -244,14 +262,27 @@ impl Fabric {
             Answer::Response(payload) => Ok(payload),
             Answer::Refused(reason) => Err(RequestError::Refused(reason)),
         };
-        if let Some(pending) = state.pending.remove(&id) {
-            // The requester may have given up.
-            let _ = pending.requester.send(result);
+        // A thread without a runtime can answer, too.
+        if due <= Instant::now() || tokio::runtime::Handle::try_current().is_err() {
+            return state.complete(id, result);
         }
+        drop(state);
+        let fabric = self.clone();
+        drop(tasks::spawn(async move {
+            tokio::time::sleep_until(due).await;
+            fabric.lock().complete(id, result);
+        }));
     }
 }
 
 impl State {
+    fn complete(&mut self, id: u64, result: RequestResult) {
+        if let Some(pending) = self.pending.remove(&id) {
+            // The requester may have given up.
+            let _ = pending.requester.send(result);
+        }
+    }
+
     /// Returns whether the connection between two peers is open.
     fn connected(&self, a: PeerId, b: PeerId) -> bool {
         a != b && self.ports.contains_key(&a) && self.ports.contains_key(&b) && self.faults.keeps_open(a, b)
@@ -259,6 +290,10 @@ impl State {
 
     /// Decides whether this message is delivered.
     fn carries(&mut self, message: &PassingMessage<'_>) -> bool {
+        self.wires.count(message.payload.len());
+        if let Some(world) = World::current() {
+            world.record((message.from, message.to, message.payload));
+        }
         self.faults.passes(message.from, message.to)
             && !self.faults.happens(self.lost_per_thousand)
             && self.filter.as_mut().is_none_or(|filter| filter(message))
@@ -326,7 +361,7 @@ impl Transport for FabricLink {
             let (doubled, overtaking) = (state.doubled_per_thousand, state.overtaking_per_thousand);
             let copies = 1 + usize::from(state.faults.happens(doubled));
             for _ in 0..copies {
-                let due = Instant::now() + state.faults.draw_delay();
+                let due = state.wires.send(self.peer, to, payload.len()) + state.faults.draw_delay();
                 let overtakes = state.faults.happens(overtaking);
                 let request = QueuedRequest { id, from: self.peer, channel, payload: payload.clone(), due };
                 let port = state.ports.get_mut(&to).ok_or(RequestError::NotConnected)?;
@@ -365,9 +400,8 @@ impl Transport for FabricLink {
         &self.refusals
     }
 
-    /// Messages of the fabric arrive whole.
-    fn moved_at(&self, _peer: PeerId) -> Option<Instant> {
-        None
+    fn moved_at(&self, peer: PeerId) -> Option<Instant> {
+        self.fabric.lock().wires.moved_at(self.peer, peer)
     }
 
     /// Does nothing: a connection of the fabric never hangs, so no answer has to prove that it works.

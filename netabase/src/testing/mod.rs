@@ -1,5 +1,8 @@
 //! Faults on demand, for tests of Netabase and of applications that embed it.
 //!
+//! A [`Cluster`] has nodes with faults. In a [`Simulation`], it runs on virtual time and repeats from a seed.
+//! [Test under faults](crate::docs::testing) is the guide.
+//!
 //! # Memory or sockets
 //! A [`Cluster`] runs in memory by default. There, messages are delivered whole, so they can be lost, duplicated and
 //! reordered. [`Setup::over_sockets`] runs the same cluster over libp2p on loopback, as in production. The faults are
@@ -15,8 +18,8 @@
 //! - [`delay_messages`](Cluster::delay_messages): in memory, each message is delayed. Over sockets, each chunk that is
 //!   read from a stream is delayed.
 //! - Lost, duplicated and reordered messages exist in memory only, since TCP prevents them.
-//! - [`limit_bandwidth`](Cluster::limit_bandwidth) and [`cut_connections_after`](Cluster::cut_connections_after) work over
-//!   sockets only. [`SlowLink`] has these faults for private networks.
+//! - [`cut_connections_after`](Cluster::cut_connections_after) works over sockets only. [`SlowLink`] has this fault and a
+//!   limited bandwidth for private networks.
 
 #[cfg(feature = "paxos")]
 mod check;
@@ -36,6 +39,8 @@ pub(crate) mod isolated;
 pub mod linearize;
 #[cfg(feature = "paxos")]
 mod own_process;
+#[cfg(feature = "paxos")]
+mod simulation;
 #[cfg(feature = "native")]
 mod slow_link;
 #[cfg(feature = "paxos")]
@@ -45,8 +50,12 @@ mod volume;
 pub use cluster::{Cluster, DirectoryCopy, Setup};
 pub use disk::{ForgetfulDisk, Unsynced};
 #[cfg(feature = "paxos")]
+pub use fabric::Traffic;
+#[cfg(feature = "paxos")]
 #[doc(hidden)]
 pub use own_process::in_own_process;
+#[cfg(feature = "paxos")]
+pub use simulation::{Run, Simulation, fault, note, now, spawn};
 #[cfg(feature = "native")]
 pub use slow_link::SlowLink;
 #[cfg(any(all(test, feature = "paxos"), feature = "fuzzing"))]

@@ -190,7 +190,6 @@ impl Disks {
     }
 
     /// Lets this many more changes succeed on all of these disks. The next power cut removes the fuse.
-    #[cfg_attr(not(test), expect(dead_code, reason = "tests of this crate use it"))]
     pub(crate) fn set_fuse(&self, fuse: &Fuse) {
         self.files().set_fuse(Some(fuse.clone()));
     }

@@ -1,22 +1,20 @@
-//! Tasks on all nodes transfer money between accounts while nodes lose power. Every transaction must see the same sum
+//! Tasks on all nodes transfer money between accounts during random faults. Every transaction must see the same sum
 //! of all balances, and at the end the balances must match the transfer records, which are written in the same
 //! transactions.
-//!
-//! `NETABASE_SEED` repeats a run. `NETABASE_BANK_SECONDS` (5) sets the duration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use netabase::testing::{Cluster, Unsynced};
+use netabase::testing::{Cluster, Simulation, spawn};
 use netabase::{Error, Netabase, NetabaseSchema, Record as _, Tuning, Tx};
 use netabase_tests::Random;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
 const NODES: usize = 3;
-const TASKS: u64 = 32;
+const TASKS: u64 = 16;
+const FAULTS: usize = 4;
 const ACCOUNTS: u64 = 24;
 const INITIAL_BALANCE: i64 = 1_000;
 
@@ -54,7 +52,6 @@ struct Shared {
     /// Transfers whose error said that they did not happen.
     refused: Mutex<BTreeSet<(u64, u64)>>,
     sums: AtomicU64,
-    conflicts: AtomicU64,
 }
 
 async fn transfer(db: &Netabase<Bank>, planned: &Transfer) -> netabase::Result<()> {
@@ -104,8 +101,7 @@ async fn work(shared: Arc<Shared>, task: u64, mut random: Random) {
             result
         };
         match result {
-            Ok(()) => {}
-            Err(Error::Conflict) => drop(shared.conflicts.fetch_add(1, Ordering::Relaxed)),
+            Ok(()) | Err(Error::Conflict) => tokio::time::sleep(Duration::from_millis(1 + random.below(40))).await,
             // A node is down or there is no quorum. Wait before the next call, like an application would.
             Err(
                 Error::NoQuorum
@@ -120,14 +116,14 @@ async fn work(shared: Arc<Shared>, task: u64, mut random: Random) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_transaction_reads_the_same_sum() -> netabase::Result<()> {
-    let _cores = crate::CORES.lock().await;
-    let seconds = std::env::var("NETABASE_BANK_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(5);
-    let (seed, mut random) = Random::from_environment();
-    println!("seed {seed}, {seconds} s");
+#[test]
+fn every_transaction_reads_the_same_sum() {
+    Simulation::seeds(2).run(simulate);
+}
+
+async fn simulate(mut random: Random) -> netabase::Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(5));
-    let mut cluster = Cluster::<Bank>::start(NODES).seed(seed).tuning(tuning).await?;
+    let mut cluster = Cluster::<Bank>::start(NODES).tuning(tuning).await?;
     cluster.node(0).put_records((0..ACCOUNTS).map(|id| Account { id, balance: INITIAL_BALANCE })).await?;
     cluster.converged().await?;
     let shared = Arc::new(Shared {
@@ -136,41 +132,27 @@ async fn every_transaction_reads_the_same_sum() -> netabase::Result<()> {
         acknowledged: Mutex::default(),
         refused: Mutex::default(),
         sums: AtomicU64::new(0),
-        conflicts: AtomicU64::new(0),
     });
-    let mut tasks = JoinSet::new();
-    for task in 0..TASKS {
-        tasks.spawn(work(Arc::clone(&shared), task, Random::new(random.next_number())));
-    }
-
-    let end = Instant::now() + Duration::from_secs(seconds);
-    let mut power_cuts = 0;
-    while Instant::now() < end {
-        // The time between two power cuts is part of the test.
+    let tasks: Vec<_> =
+        (0..TASKS).map(|task| spawn(work(Arc::clone(&shared), task, Random::new(random.next_number())))).collect();
+    for _ in 0..FAULTS {
         tokio::time::sleep(Duration::from_millis(300 + random.below(900))).await;
-        let node = random.below(NODES as u64) as usize;
-        cluster.crash_leaving(node, Unsynced::Torn { seed: random.next_number() }).await;
-        power_cuts += 1;
+        cluster.inject_random_fault(&mut random).await;
         tokio::time::sleep(Duration::from_millis(random.below(400))).await;
-        cluster.restart(node).await?;
-        shared.nodes.write().expect("no task panics")[node] = cluster.node(node);
+        cluster.repair().await?;
+        *shared.nodes.write().expect("no task panics") = (0..NODES).map(|node| cluster.node(node)).collect();
     }
     shared.stop.store(true, Ordering::Relaxed);
-    while let Some(task) = tasks.join_next().await {
-        task.expect("no task panics");
+    for task in tasks {
+        task.await.expect("no task panics");
     }
     cluster.leader().await?;
     cluster.converged().await?;
 
     for node in 0..NODES {
-        check(&cluster.node(node), &shared, &format!("seed {seed}, node {node}")).await?;
+        check(&cluster.node(node), &shared, &format!("node {node}")).await?;
     }
-    println!(
-        "{} transfers acknowledged, {} sums, {} transactions failed with conflicts, {power_cuts} power cuts",
-        shared.acknowledged.lock().expect("no task panics").len(),
-        shared.sums.load(Ordering::Relaxed),
-        shared.conflicts.load(Ordering::Relaxed),
-    );
+    assert!(shared.sums.load(Ordering::Relaxed) > 0);
     cluster.shutdown().await
 }
 

@@ -1,18 +1,16 @@
 //! Records expire while nodes lose power and the network is partitioned. No record is removed early or read after its
 //! expiry. At the end, all expired records are removed from every node, and watchers received each removal once.
-//!
-//! `NETABASE_SEED` repeats one seed. `NETABASE_EXPIRY_SEEDS` (2) sets the number of seeds.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
-use netabase::testing::{Cluster, Unsynced};
+use netabase::testing::{Cluster, Simulation, Unsynced, now, spawn};
 use netabase::{Change, Changes, Error, Netabase, NetabaseSchema, Record as _, Tuning};
 use netabase_tests::{Random, wait_until};
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 const NODES: usize = 3;
 const CALLERS: u64 = 6;
@@ -34,40 +32,33 @@ struct Session {
 }
 
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 fn has_expired(session: &Session, at_ms: u64) -> bool {
     session.until_ms.is_some_and(|until| until <= at_ms)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn records_expire_once_and_never_early_under_faults() -> netabase::Result<()> {
-    let seeds = std::env::var("NETABASE_EXPIRY_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(2);
-    let (first, _) = Random::from_environment();
-    for seed in (0..seeds).map(|n| first.wrapping_add(n)) {
-        run(seed).await?;
-    }
-    Ok(())
+#[test]
+fn records_expire_once_and_never_early_under_faults() {
+    Simulation::seeds(2).run(simulate);
 }
 
-async fn run(seed: u64) -> netabase::Result<()> {
-    let mut random = Random::new(seed);
+async fn simulate(mut random: Random) -> netabase::Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(5));
-    let mut cluster = Cluster::<Session>::start(NODES).seed(seed).tuning(tuning).await?;
+    let mut cluster = Cluster::<Session>::start(NODES).tuning(tuning).await?;
     // Watch with a client, because the nodes crash.
     let client = cluster.client().await?;
     let watched = WatchedSessions::follow(client.watch(Session::all()).await?);
     let stop = Arc::new(AtomicBool::new(false));
-    let mut stored = 0;
     for round in 0..ROUNDS {
         stop.store(false, Ordering::Relaxed);
-        let mut callers = JoinSet::new();
+        let mut callers = Vec::new();
         for caller in 0..CALLERS {
             let node = random.index(NODES);
             let (db, random) = (cluster.node(node), Random::new(random.next_number()));
             let (watched, stop) = (watched.clone(), Arc::clone(&stop));
-            callers.spawn(write(db, random, round * CALLERS + caller, watched, stop));
+            callers.push(spawn(write(db, random, round * CALLERS + caller, watched, stop)));
         }
         sleep_random(&mut random, 200).await;
         inject_fault(&mut cluster, &mut random).await?;
@@ -78,40 +69,38 @@ async fn run(seed: u64) -> netabase::Result<()> {
         }
         sleep_random(&mut random, 200).await;
         stop.store(true, Ordering::Relaxed);
-        while let Some(written) = callers.join_next().await {
-            stored += written.expect("no caller panics");
+        for caller in callers {
+            caller.await.expect("no caller panics");
         }
     }
     // A watch that lags may hold no record with an expiry for a moment. Only this record shows that it has caught up.
     let last = Session { id: LAST_ID, token: "last".into(), caller: 0, until_ms: None };
     wait_until(async || cluster.node(0).put_record(last.clone()).await.is_ok()).await;
-    let left = watched.wait_until_expired_are_removed(seed).await;
+    let left = watched.wait_until_expired_are_removed().await;
     cluster.converged().await?;
     for node in 0..NODES {
         let found = cluster.node(node).query(Session::all()).await?;
-        assert_eq!(found, left, "seed {seed}: the records of node {node} do not match the changes");
+        assert_eq!(found, left, "the records of node {node} do not match the changes");
     }
-    println!("seed {seed}: {stored} stored, {} expired and removed, {} without expiry", watched.removed(), left.len());
     assert!(watched.removed() > 0);
     cluster.shutdown().await
 }
 
-/// Writes, refreshes and reads sessions until `stop` is set or the node is down. Returns the number of successful
-/// writes.
+/// Writes, refreshes and reads sessions until `stop` is set or the node is down.
 async fn write(
     db: Netabase<Session>,
     mut random: Random,
     caller: u64,
     watched: WatchedSessions,
     stop: Arc<AtomicBool>,
-) -> u64 {
-    let (mut id, mut stored) = (caller << 32, 0);
+) {
+    let mut id = caller << 32;
     while !stop.load(Ordering::Relaxed) {
         let until_ms = (!random.happens(50)).then(|| now_ms() + 20 + random.below(400));
         let session = Session { id, token: format!("token {id}"), caller, until_ms };
         watched.expect(&session);
         match db.put_record(session).await {
-            Ok(_) => stored += 1,
+            Ok(_) => tokio::time::sleep(Duration::from_millis(random.below(30))).await,
             Err(Error::ShutDown | Error::Storage { .. } | Error::ConnectionLost) => break,
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
@@ -122,7 +111,6 @@ async fn write(
         let late = mine.iter().find(|session| has_expired(session, began_ms));
         assert_eq!(late, None, "an expired record was read at {began_ms}");
     }
-    stored
 }
 
 async fn inject_fault(cluster: &mut Cluster<Session>, random: &mut Random) -> netabase::Result<()> {
@@ -191,7 +179,7 @@ impl WatchedSessions {
     fn follow(mut changes: Changes<Session>) -> Self {
         let watched = WatchedSessions::default();
         let seen = Arc::clone(&watched.0);
-        tokio::spawn(async move {
+        drop(spawn(async move {
             while let Some(change) = changes.next().await {
                 let mut seen = seen.lock().expect("no holder of the lock panics");
                 let applied = change.map_err(|error| error.to_string()).and_then(|change| seen.take(change));
@@ -200,7 +188,7 @@ impl WatchedSessions {
                     return;
                 }
             }
-        });
+        }));
         watched
     }
 
@@ -217,21 +205,18 @@ impl WatchedSessions {
 
     /// Waits until the watch has received the last record, and the removal of every record with an expiry. Returns the
     /// remaining records.
-    async fn wait_until_expired_are_removed(&self, seed: u64) -> Vec<Session> {
+    async fn wait_until_expired_are_removed(&self) -> Vec<Session> {
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
         loop {
             {
                 let seen = self.0.lock().expect("no holder of the lock panics");
-                assert_eq!(seen.error, None, "seed {seed}");
+                assert_eq!(seen.error, None);
                 let has_last = seen.records.contains_key(&LAST_ID);
                 let late = seen.records.values().find(|session| session.until_ms.is_some());
                 if has_last && late.is_none() {
                     return seen.records.values().cloned().collect();
                 }
-                assert!(
-                    Instant::now() < deadline,
-                    "seed {seed}: last record received: {has_last}, not removed: {late:?}"
-                );
+                assert!(Instant::now() < deadline, "last record received: {has_last}, not removed: {late:?}");
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -1,22 +1,18 @@
 //! Locks and sequences. Workers take a lock and write under it, while they pause for longer than its lease, nodes are cut
-//! off, and the clock jumps. No write of a holder may succeed after the next holder has acquired the lock.
-//!
-//! `NETABASE_LOCK_SEEDS` (4) sets the number of runs, and `NETABASE_SEED` the first seed.
+//! off, and their clocks jump. No write of a holder may succeed after the next holder has acquired the lock.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use netabase::coordination::{Lock, Sequence};
 use netabase::prelude::*;
-use netabase::testing::{Cluster, in_own_process, skew_clock};
+use netabase::testing::{Cluster, Simulation};
 use netabase::{Result, Tuning};
 use netabase_tests::{Note, Random, wait_until};
 use tokio::time::sleep;
 
 const LEASE_MS: u64 = 400;
 const FAULTS: usize = 8;
-/// The runs mostly wait, so several share the machine, and also its clock.
-const PARALLEL_RUNS: u64 = 4;
 
 #[derive(NetabaseSchema)]
 enum Jobs {
@@ -34,24 +30,15 @@ struct History {
     refused: usize,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn two_holders_of_a_lock_never_both_write() -> Result<()> {
-    if !in_own_process() {
-        return Ok(());
-    }
-    let seeds = std::env::var("NETABASE_LOCK_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(4);
-    let (first, _) = Random::from_environment();
-    for first in (first..first + seeds).step_by(PARALLEL_RUNS as usize) {
-        let runs: tokio::task::JoinSet<_> = (first..first + PARALLEL_RUNS).map(run).collect();
-        runs.join_all().await.into_iter().collect::<Result<()>>()?;
-    }
-    Ok(())
+#[test]
+fn two_holders_of_a_lock_never_both_write() {
+    Simulation::seeds(8).run(simulate);
 }
 
-async fn run(seed: u64) -> Result<()> {
+async fn simulate(mut random: Random) -> Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(3));
-    let mut cluster = Cluster::<Jobs>::start(3).seed(seed).tuning(tuning).await?;
-    let (mut random, history) = (Random::new(seed), Mutex::new(History::default()));
+    let mut cluster = Cluster::<Jobs>::start(3).tuning(tuning).await?;
+    let history = Mutex::new(History::default());
     let handles = [cluster.node(0), cluster.node(1), cluster.client().await?];
     let [a, b, c] = handles.map(|db| work(db, Random::new(random.next_number()), &history));
     let faults = async {
@@ -60,7 +47,10 @@ async fn run(seed: u64) -> Result<()> {
             match random.below(5) {
                 0 => cluster.partition([&[node], &[(node + 1) % 3, (node + 2) % 3]]),
                 1 => cluster.cut(node, (node + 1) % 3),
-                2 => skew_clock(random.below(2) as i64),
+                2 => {
+                    let seconds = random.below(2) as i64;
+                    (0..3).for_each(|node| cluster.skew_clock_of(node, seconds));
+                }
                 _ => cluster.heal(),
             }
             sleep(Duration::from_millis(random.below(2 * LEASE_MS))).await;
@@ -69,21 +59,21 @@ async fn run(seed: u64) -> Result<()> {
         wait_until(async || history.lock().is_ok_and(|history| history.refused > 0 && history.writes.len() > 1)).await;
     };
     tokio::select! {
+        biased;
         _ = async { tokio::join!(a, b, c) } => {}
         () = faults => {}
     }
-    let History { mut tokens, writes, refused } = history.into_inner().expect("no worker has panicked");
-    println!("seed {seed}: {} holders, {} writes, {refused} refused", tokens.len(), writes.len());
+    let History { mut tokens, writes, .. } = history.into_inner().expect("no worker has panicked");
     tokens.sort_unstable();
-    assert!(tokens.is_sorted_by(|one, next| one < next), "seed {seed}: two holders have the same token");
+    assert!(tokens.is_sorted_by(|one, next| one < next), "two holders have the same token");
     for (token, round) in writes {
         let next = tokens.iter().find(|next| (token + 1..round).contains(next));
-        assert_eq!(next, None, "seed {seed}: the holder {token} wrote in round {round}");
+        assert_eq!(next, None, "the holder {token} wrote in round {round}");
     }
     cluster.converged().await?;
     let notes = cluster.node(0).query(Note::all()).await?;
-    assert!(notes.iter().zip(1..).all(|(note, id)| note.id == id), "seed {seed}: the ids have a gap");
-    assert!(notes.is_sorted_by_key(|note| note.text.parse::<u64>().ok()), "seed {seed}: {notes:?}");
+    assert!(notes.iter().zip(1..).all(|(note, id)| note.id == id), "the ids have a gap");
+    assert!(notes.is_sorted_by_key(|note| note.text.parse::<u64>().ok()), "{notes:?}");
     cluster.shutdown().await
 }
 
@@ -116,8 +106,12 @@ async fn work(db: Netabase<Jobs>, mut random: Random, history: &Mutex<History>) 
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_stays_while_it_renews_and_stops_when_it_is_cut_off() -> Result<()> {
+#[test]
+fn a_leader_stays_while_it_renews_and_stops_when_it_is_cut_off() {
+    Simulation::seeds(2).run(hold_and_cut_off);
+}
+
+async fn hold_and_cut_off(_: Random) -> Result<()> {
     let mut cluster = Cluster::<Jobs>::start(3).await?;
     let (lease, other) = (Duration::from_secs(3), cluster.node(1));
     let guard = cluster.node(0).lock("leader", "first", lease).await?;

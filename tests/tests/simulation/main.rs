@@ -2,7 +2,6 @@
 
 mod bank;
 mod expiring;
-mod faults;
 mod fuzz_corpus;
 mod locks;
 mod machines;

@@ -3,22 +3,15 @@
 //!
 //! Each seed creates a cluster and applies a few incidents. After each one, there must be exactly one cluster, it must
 //! accept writes, and every node must hold all acknowledged writes. A minority must refuse writes.
-//!
-//! `NETABASE_OPERATOR_SEEDS=1000` sets the number of seeds, and `NETABASE_OPERATOR_SEED=7` repeats one of them.
-//! `RUST_LOG=netabase=info` shows the logs of the nodes.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use netabase::testing::{Cluster, Random, Unsynced};
+use netabase::testing::{Cluster, Random, Simulation, Unsynced, fault};
 use netabase::{Error, Role, Tuning};
 use netabase_tests::Note;
-use tokio::task::JoinError;
-use tracing_subscriber::EnvFilter;
+use tokio::time::Instant;
 
-const SEEDS: u64 = 12;
-/// The number of clusters that run in parallel.
-const PARALLEL_CLUSTERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(40);
 
 /// An action of the operator, or a failure of machines.
@@ -58,12 +51,11 @@ struct OperatorRun {
 }
 
 impl OperatorRun {
-    async fn new(seed: u64) -> netabase::Result<OperatorRun> {
-        let mut random = Random::new(seed);
+    async fn new(mut random: Random) -> netabase::Result<OperatorRun> {
         let voters = [1, 3, 5, 7][random.index(4)];
         let founders = if voters > 3 && random.index(2) == 0 { 3 } else { voters.min(1 + 2 * random.index(2)) };
         let tuning = Tuning::default().request_timeout(Duration::from_secs(3));
-        let mut cluster = Cluster::start(founders).seed(seed).tuning(tuning).await?;
+        let mut cluster = Cluster::start(founders).tuning(tuning).await?;
         for _ in founders..voters {
             cluster.join(0, Role::Voter).await?;
         }
@@ -198,8 +190,7 @@ impl OperatorRun {
                 let other = self.voters[0];
                 self.cluster.join(other, Role::Voter).await.map(|node| self.voters.push(node))?;
                 let (leaving, deadline) = (self.cluster.peer_id(gone), Instant::now() + DEADLINE);
-                // On a busy machine, some voters may seem unavailable at the moment. Then the leader refuses the
-                // removal.
+                // The leader refuses the removal while a voter seems unavailable.
                 while let Err(error) = self.cluster.node(other).remove_member(leaving).await {
                     assert!(Instant::now() < deadline, "node {gone} cannot be removed: {error}");
                 }
@@ -211,43 +202,18 @@ impl OperatorRun {
     }
 }
 
-async fn run_seed(seed: u64) -> netabase::Result<()> {
-    let mut run = OperatorRun::new(seed).await?;
-    run.check().await?;
-    for _ in 0..2 {
-        let incident = INCIDENTS[run.random.index(INCIDENTS.len())];
-        println!("seed {seed}: {incident:?} of {} voters, {} founders", run.voters.len(), run.founders);
-        run.apply(incident).await?;
+#[test]
+fn random_operator_actions_keep_one_cluster_and_all_writes() {
+    Simulation::seeds(12).run(async |random| {
+        let mut run = OperatorRun::new(random).await?;
         run.check().await?;
-    }
-    run.cluster.shutdown().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn random_operator_actions_keep_one_cluster_and_all_writes() {
-    let _cores = crate::CORES.lock().await;
-    let _ = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env()).with_test_writer().try_init();
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let seeds = match number("NETABASE_OPERATOR_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("NETABASE_OPERATOR_SEEDS").unwrap_or(SEEDS),
-    };
-    let mut runs = tokio::task::JoinSet::new();
-    for seed in seeds {
-        if runs.len() >= PARALLEL_CLUSTERS {
-            finish(runs.join_next().await);
+        for _ in 0..2 {
+            let incident = INCIDENTS[run.random.index(INCIDENTS.len())];
+            if fault(format_args!("{incident:?} of {} voters, {} founders", run.voters.len(), run.founders)) {
+                run.apply(incident).await?;
+                run.check().await?;
+            }
         }
-        runs.spawn(async move { (seed, tokio::spawn(run_seed(seed)).await) });
-    }
-    while let Some(result) = runs.join_next().await {
-        finish(Some(result));
-    }
-}
-
-type SeedResult = (u64, Result<netabase::Result<()>, JoinError>);
-
-fn finish(result: Option<Result<SeedResult, JoinError>>) {
-    if let Some(Ok((seed, result))) = result {
-        assert!(matches!(result, Ok(Ok(()))), "seed {seed}: {result:?}");
-    }
+        run.cluster.shutdown().await
+    });
 }

@@ -7,114 +7,113 @@
 //!      └▶ faults ─────────┴▶ repair everything ─▶ checks
 //! ```
 //!
-//! The seed determines the faults, their order and their nodes; the calls of the clients; which messages the network
-//! loses, delays, duplicates and reorders; and which unsynced writes survive a power cut. It does not determine how
-//! threads are scheduled, and so not the exact time of a fault. A seed that failed once often fails again, but not
-//! always. Such seeds are in `REGRESSION_SEEDS` and run each time.
-//!
-//! `offline` does the same for eventually consistent records, which the nodes also write while they are cut off.
-//!
-//! `NETABASE_SEED` sets the first seed. `NETABASE_SWARM_SEEDS` (14) sets the number of seeds.
+//! It runs in a simulation, so a seed always repeats. A few seeds also run on threads and sockets, where races between threads
+//! show. `offline` does the same for eventually consistent records, which the nodes also write while they are cut off.
 
 mod checks;
-mod faults;
 mod load;
 mod offline;
 
+use std::process::Command;
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Random};
-use netabase::{StoreKind, Tuning};
-use tokio::task::JoinSet;
+use netabase::testing::{Cluster, Random, Setup, Simulation, fault};
+use netabase::{Result, Role, StoreKind, Tuning};
+use tokio::time::sleep;
 
-use self::load::{Load, SwarmSchema};
+use self::load::{Load, NextSchema, SwarmSchema};
 
-const NODES: usize = 3;
-/// The number of seeds that run in parallel. Most of the time they only wait.
-const PARALLEL_SEEDS: u64 = 4;
-/// Seeds that have found a bug.
-const REGRESSION_SEEDS: &[u64] = &[21_756, 2_081_798_069];
+/// The maximum number of nodes.
+const NODES_MAX: usize = 6;
+
+#[test]
+fn all_guarantees_hold_for_every_seed() {
+    Simulation::seeds(30).run(simulate);
+}
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_guarantees_hold_for_every_seed() {
+async fn all_guarantees_hold_on_threads_and_sockets() -> Result<()> {
     let _cores = crate::CORES.lock().await;
-    let seeds = std::env::var("NETABASE_SWARM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(14);
-    let (first, _) = Random::from_environment();
-    let mut runs = JoinSet::new();
-    let mut totals = [0; 3];
-    for seed in REGRESSION_SEEDS.iter().copied().chain((0..seeds).map(|n| first.wrapping_add(n))) {
-        if runs.len() as u64 >= PARALLEL_SEEDS {
-            add(
-                &mut totals,
-                runs.join_next().await.expect("there are running seeds").expect("a seed failed: see the output above"),
-            );
-        }
-        runs.spawn(async move {
-            let summary = run(seed).await;
-            println!("seed {seed}: {summary}");
-            summary
-        });
+    let (seed, mut random) = Random::from_environment();
+    for setup in [Cluster::start(3), Cluster::start(3), Cluster::start(3).over_sockets()] {
+        run(setup.seed(seed), Random::new(random.next_number())).await?;
     }
-    while let Some(ended) = runs.join_next().await {
-        add(&mut totals, ended.expect("a seed failed: see the output above"));
-    }
-    let [calls, ticks, unknown] = totals;
-    println!(
-        "{} seeds from {first} on: {calls} calls and {ticks} transactions, {unknown} of them unknown; no violations",
-        REGRESSION_SEEDS.len() as u64 + seeds
-    );
+    Ok(())
 }
 
-/// The summary of one seed.
-struct SeedSummary {
-    calls: usize,
-    ticks: usize,
-    unknown: usize,
-    faults: Vec<&'static str>,
-}
-
-impl std::fmt::Display for SeedSummary {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} calls, {} ticks, {} unknown; {}", self.calls, self.ticks, self.unknown, self.faults.join(", "))
+/// The other process has other addresses, and other keys in the hash maps of the standard library.
+#[test]
+fn a_seed_has_the_same_trace_in_another_process() {
+    const CHILD: &str = "NETABASE_PRINT_TRACES";
+    let simulation = Simulation::seeds(3);
+    let runs = simulation.runs(simulate).chain(simulation.runs(offline::simulate));
+    let runs: Vec<_> = runs.collect();
+    let traces: Vec<String> = runs.iter().map(|run| format!("trace {} {:x}", run.seed, run.trace)).collect();
+    if std::env::var_os(CHILD).is_some() {
+        return println!("\n{}", traces.join("\n"));
     }
+    let child = Command::new(std::env::current_exe().expect("the test has a file"))
+        .args(["--exact", std::thread::current().name().expect("a test has a name"), "--nocapture"])
+        .envs([(CHILD, "1"), ("NETABASE_SEED", &runs[0].seed.to_string())])
+        .env("NETABASE_SEEDS", (runs.len() / 2).to_string())
+        .output();
+    let output = String::from_utf8(child.expect("the test can be started").stdout).expect("it prints text");
+    assert_eq!(output.lines().filter(|line| line.starts_with("trace ")).collect::<Vec<_>>(), traces);
+    assert!(runs.iter().skip(1).all(|run| run.trace != runs[0].trace), "another seed has another trace");
 }
 
-fn add(totals: &mut [usize; 3], summary: SeedSummary) {
-    for (total, more) in totals.iter_mut().zip([summary.calls, summary.ticks, summary.unknown]) {
-        *total += more;
-    }
+async fn simulate(mut random: Random) -> Result<()> {
+    run(Cluster::start([1, 3, 3, 3, 3, 5][random.index(6)]), random).await
 }
 
-async fn run(seed: u64) -> SeedSummary {
-    let mut random = Random::new(seed);
+async fn run(setup: Setup<SwarmSchema>, mut random: Random) -> Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(1));
     let kind = if random.below(4) == 0 { StoreKind::Memory } else { StoreKind::Redb };
-    let mut cluster =
-        Cluster::<SwarmSchema>::start(NODES).seed(seed).tuning(tuning).store(kind).await.expect("the cluster starts");
-    let load = Load::start(&cluster, &mut random).await;
-    let mut faults = Vec::new();
+    let mut cluster = setup.tuning(tuning).store(kind).await?;
+    let (founders, mut is_upgraded) = (cluster.len(), false);
+    let load = Load::start(&cluster, &mut random).await?;
     for _ in 0..2 + random.below(3) {
-        load.wait_for_more_calls(seed).await;
-        faults.extend(faults::inject_fault(&mut cluster, &mut random, true).await);
-        sleep_random(&mut random, 30, 300).await;
-        if random.below(3) == 0 {
-            // A second fault during the first one.
-            faults.extend(faults::inject_fault(&mut cluster, &mut random, false).await);
-            sleep_random(&mut random, 0, 200).await;
+        load.wait_for_more_calls().await;
+        for _ in 0..1 + random.below(3) {
+            match random.below(16) {
+                0 => add_node(&mut cluster, &mut random).await,
+                1 if fault("nodes that start from now on have the next schema") => {
+                    cluster.change_schema::<NextSchema>()?;
+                    is_upgraded = true;
+                }
+                1 => {}
+                _ => cluster.inject_random_fault(&mut random).await,
+            }
+            load.update_handles(&cluster);
+            wait_between_faults(&mut random).await;
         }
-        faults::repair(&mut cluster).await.unwrap_or_else(|error| panic!("seed {seed}, {faults:?}: {error}"));
+        cluster.repair().await?;
         load.update_handles(&cluster);
     }
-    load.wait_for_more_calls(seed).await;
+    load.wait_for_more_calls().await;
     let done = load.stop().await;
-    let what = format!("seed {seed}, {kind:?}, {}", faults.join(", "));
-    checks::check(&cluster, &done, &what).await.unwrap_or_else(|error| panic!("{what}: {error}"));
-    cluster.shutdown().await.unwrap_or_else(|error| panic!("{what}: {error}"));
-    let unknown = done.unknown();
-    SeedSummary { calls: done.calls.len(), ticks: done.ticks.len(), unknown, faults }
+    for node in (0..cluster.len()).filter(|_| is_upgraded) {
+        cluster.stop(node).await?;
+        cluster.restart(node).await?;
+    }
+    checks::check(&cluster, founders, &done).await?;
+    cluster.shutdown().await
 }
 
-/// Sleeps for the time between two faults, which is part of the test.
-async fn sleep_random(random: &mut Random, from: u64, more: u64) {
-    tokio::time::sleep(Duration::from_millis(from + random.below(more))).await;
+/// Adds a learner or a voter. If a fault prevents its start, the repair starts it.
+async fn add_node(cluster: &mut Cluster<SwarmSchema>, random: &mut Random) {
+    let (inviter, role) = (random.index(cluster.len()), if random.happens(300) { Role::Learner } else { Role::Voter });
+    if fault(format_args!("node {inviter} invites a {role:?}"))
+        && cluster.len() < NODES_MAX
+        && cluster.is_running(inviter)
+        && let Ok(node) = cluster.join_later(inviter, role).await
+    {
+        let _ = cluster.restart(node).await;
+    }
+}
+
+/// Sleeps for the time between two faults, which is part of the test. An election needs the longer ones.
+async fn wait_between_faults(random: &mut Random) {
+    let longest = Duration::from_millis([10, 300, 300, 1_500][random.index(4)]);
+    sleep(random.duration(Duration::ZERO..longest)).await;
 }

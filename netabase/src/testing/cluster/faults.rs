@@ -11,7 +11,8 @@ use crate::eventual::lose_records;
 use crate::network::PartitionMode;
 use crate::node::Disk as _;
 use crate::schema::Schema;
-use crate::testing::Random;
+use crate::testing::fabric::Fabric;
+use crate::testing::{Random, Traffic};
 
 impl<S: Schema> Cluster<S> {
     /// Separates the nodes into groups that cannot reach each other. A node in no group is isolated.
@@ -55,11 +56,14 @@ impl<S: Schema> Cluster<S> {
     }
 
     /// Sets how many bytes per second each connection of a node or a client carries, in each direction. `None` ends the limit.
-    /// Has no effect in memory.
     pub fn limit_bandwidth(&self, bytes_per_second: Option<u64>) {
-        if let Some(streams) = self.network.streams() {
-            streams.set_bandwidth(bytes_per_second);
-        }
+        self.network.set_bandwidth(bytes_per_second);
+    }
+
+    /// Returns what all nodes and clients have sent so far. `None` over sockets.
+    #[must_use]
+    pub fn traffic(&self) -> Option<Traffic> {
+        self.network.messages().map(Fabric::traffic)
     }
 
     /// Resets each connection after it has carried this many bytes in one direction. Nodes and clients then connect again.
@@ -102,6 +106,19 @@ impl<S: Schema> Cluster<S> {
     /// back. This adds to [`skew_clock`](crate::testing::skew_clock). Reads still hide expired records by the clock of the process.
     pub fn skew_clock_of(&self, host: usize, seconds: i64) {
         self.hosts[host].machine.skew(seconds);
+    }
+
+    /// Sets how long each commit of a node takes, and each other long operation on its disks. With `None` it is at most a
+    /// millisecond. Has an effect only in a [`Simulation`](crate::testing::Simulation); on threads, use
+    /// [`hold_syncs`](crate::testing::ForgetfulDisk::hold_syncs).
+    pub fn delay_disk(&self, host: usize, delay: Option<Range<Duration>>) {
+        self.hosts[host].machine.delay_disk(delay);
+    }
+
+    /// Runs no task of a node for this long, as if its machine were suspended. Has an effect only in a
+    /// [`Simulation`](crate::testing::Simulation).
+    pub fn freeze(&self, host: usize, duration: Duration) {
+        self.hosts[host].machine.freeze(duration);
     }
 
     /// Removes about half of the eventually consistent records from a node's disk, as if it were damaged. Returns how many, where

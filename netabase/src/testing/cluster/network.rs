@@ -89,6 +89,13 @@ impl TestNetwork {
         }
     }
 
+    pub(super) fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
+        match self {
+            TestNetwork::Memory(fabric) => fabric.set_bandwidth(bytes_per_second),
+            TestNetwork::Sockets(links) => links.set_bandwidth(bytes_per_second),
+        }
+    }
+
     /// Returns the network for faults of single messages. `None` over sockets, where there are only streams of bytes.
     pub(super) fn messages(&self) -> Option<&Fabric> {
         match self {

@@ -9,11 +9,12 @@ use super::network::TestNetwork;
 use super::{Cluster, NodeHost};
 use crate::client_server::Rules;
 use crate::cluster::Genesis;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::handle::ClientRules;
 use crate::network::Links;
 use crate::node::{StoredMetadata, Tuning};
 use crate::schema::{Catalog, Schema};
+use crate::simulated::World;
 use crate::storage::StoreKind;
 use crate::testing::fabric::Fabric;
 
@@ -42,7 +43,7 @@ use crate::testing::fabric::Fabric;
 pub struct Setup<S: Schema> {
     voters: usize,
     over_sockets: bool,
-    seed: u64,
+    seed: Option<u64>,
     tuning: Tuning,
     store: StoreKind,
     client_rules: Option<Arc<Rules>>,
@@ -54,7 +55,7 @@ impl<S: Schema> Setup<S> {
         Setup {
             voters,
             over_sockets: false,
-            seed: 0,
+            seed: None,
             tuning: Tuning::default(),
             store: StoreKind::Redb,
             client_rules: None,
@@ -70,9 +71,10 @@ impl<S: Schema> Setup<S> {
         self
     }
 
-    /// Sets the seed for lost, delayed, duplicated and reordered messages. The default is 0.
+    /// Sets the seed for lost, delayed, duplicated and reordered messages. The default is 0, or in a
+    /// [`Simulation`](crate::testing::Simulation) one that follows from its seed.
     pub fn seed(mut self, seed: u64) -> Self {
-        self.seed = seed;
+        self.seed = Some(seed);
         self
     }
 
@@ -96,13 +98,21 @@ impl<S: Schema> Setup<S> {
 
     async fn run(self) -> Result<Cluster<S>> {
         let Setup { voters, over_sockets, seed, tuning, store, client_rules, schema } = self;
+        let is_simulated = World::current().is_some();
+        if over_sockets && is_simulated {
+            let reason =
+                "a simulation has no sockets: remove this call, or run the test with `#[tokio::test]`".to_owned();
+            return Err(Error::Configuration { option: "over_sockets", reason });
+        }
+        let seed = seed.unwrap_or_else(|| if is_simulated { u64::from_be_bytes(crate::entropy::bytes()) } else { 0 });
         let network =
             if over_sockets { TestNetwork::Sockets(Links::new(seed)) } else { TestNetwork::Memory(Fabric::new(seed)) };
         let hosts: Vec<NodeHost> = (0..voters).map(|_| NodeHost::new(None)).collect();
         let catalog = Catalog::of::<S>()?;
         let founder = |host: &NodeHost| StoredMetadata::founder(&host.disks.mount(), &host.identity);
         let genesis = Genesis::new(hosts.iter().map(founder).collect::<Result<_>>()?, &catalog);
-        let mut cluster = Cluster { catalog, network, tuning, store, client_rules, hosts, genesis, schema };
+        let mut cluster =
+            Cluster { catalog, network, tuning, store, client_rules, hosts, genesis, has_faults: false, schema };
         for host in 0..voters {
             cluster.restart(host).await?;
         }

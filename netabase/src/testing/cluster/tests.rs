@@ -1,5 +1,7 @@
 //! Faults of a cluster that runs over sockets.
 
+use std::time::Duration;
+
 use super::*;
 use crate::handle::Netabase;
 use crate::testing::fixture::Item;

@@ -1,13 +1,13 @@
 //! Checks the state of the cluster after all faults are repaired.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use netabase::testing::Cluster;
 use netabase::testing::linearize;
 use netabase::{Change, Error, Netabase, Receipt, Record as _};
+use tokio::time::Instant;
 
-use super::NODES;
 use super::load::{Cell, Done, SwarmSchema, Tally, Tick, TickResult};
 
 /// The longest time until a write or a change succeeds.
@@ -16,24 +16,24 @@ const DEADLINE: Duration = Duration::from_secs(30);
 const MARKER: u64 = u64::MAX;
 
 /// Checks the cluster against the results that its clients received.
-pub(super) async fn check(cluster: &Cluster<SwarmSchema>, done: &Done, what: &str) -> netabase::Result<()> {
+pub(super) async fn check(cluster: &Cluster<SwarmSchema>, founders: usize, done: &Done) -> netabase::Result<()> {
     if let Err(violation) = linearize::check(&done.calls) {
-        panic!("{what}: {violation}");
+        panic!("{violation}");
     }
     let leader = cluster.leader().await?;
     let marked = write_marker(&cluster.node(leader)).await?;
     cluster.converged().await?;
     cluster.agreed()?;
     cluster.verified()?;
-    for node in (NODES..cluster.len()).filter(|node| cluster.is_running(*node)) {
+    for node in (founders..cluster.len()).filter(|node| cluster.is_running(*node)) {
         let again = cluster.present_again(node).await;
-        assert!(matches!(again, Err(Error::InvalidInvite { .. })), "{what}: an invite was accepted twice: {again:?}");
+        assert!(matches!(again, Err(Error::InvalidInvite { .. })), "an invite was accepted twice: {again:?}");
     }
     for node in (0..cluster.len()).filter(|node| cluster.is_running(*node)) {
         let db = cluster.node(node);
-        check_ticks(&db, done, what).await?;
-        check_watch(&db, marked.round(), what).await?;
-        assert_eq!(db.status().await?.paxos_restarts, 0, "{what}: node {node} restarted its Paxos instance");
+        check_ticks(&db, done).await?;
+        check_watch(&db, marked.round()).await?;
+        assert_eq!(db.status().await?.paxos_restarts, 0, "node {node} restarted its Paxos instance");
     }
     Ok(())
 }
@@ -50,12 +50,12 @@ async fn write_marker(db: &Netabase<SwarmSchema>) -> netabase::Result<Receipt> {
 }
 
 /// Checks that all acknowledged ticks exist, that no refused one does, and that each was counted once.
-async fn check_ticks(db: &Netabase<SwarmSchema>, done: &Done, what: &str) -> netabase::Result<()> {
+async fn check_ticks(db: &Netabase<SwarmSchema>, done: &Done) -> netabase::Result<()> {
     let ticks: BTreeSet<u64> = db.query(Tick::all()).await?.into_iter().map(|tick| tick.id).collect();
     for (id, result) in &done.ticks {
         match result {
-            TickResult::Done => assert!(ticks.contains(id), "{what}: tick {id} was acknowledged and is lost"),
-            TickResult::Refused => assert!(!ticks.contains(id), "{what}: tick {id} was refused but exists"),
+            TickResult::Done => assert!(ticks.contains(id), "tick {id} was acknowledged and is lost"),
+            TickResult::Refused => assert!(!ticks.contains(id), "tick {id} was refused but exists"),
             TickResult::Unknown => {}
         }
     }
@@ -65,15 +65,15 @@ async fn check_ticks(db: &Netabase<SwarmSchema>, done: &Done, what: &str) -> net
     }
     for tally in db.query(Tally::all()).await? {
         let ticks = counts.remove(&tally.id).unwrap_or_default();
-        assert_eq!(tally.count, ticks, "{what}: tally {} counted {} of {ticks} ticks", tally.id, tally.count);
+        assert_eq!(tally.count, ticks, "tally {} counted {} of {ticks} ticks", tally.id, tally.count);
     }
-    assert!(counts.is_empty(), "{what}: ticks without a tally: {counts:?}");
+    assert!(counts.is_empty(), "ticks without a tally: {counts:?}");
     Ok(())
 }
 
 /// Checks that each change of a cell replaces the value that the last change left, up to the last record in round
 /// `marked`.
-async fn check_watch(db: &Netabase<SwarmSchema>, marked: Option<u64>, what: &str) -> netabase::Result<()> {
+async fn check_watch(db: &Netabase<SwarmSchema>, marked: Option<u64>) -> netabase::Result<()> {
     let mut changes = db.watch(Cell::all()).from_round(1).await?;
     let mut state: BTreeMap<u64, u64> = BTreeMap::new();
     let mut last = None;
@@ -81,17 +81,17 @@ async fn check_watch(db: &Netabase<SwarmSchema>, marked: Option<u64>, what: &str
         let change = tokio::time::timeout(DEADLINE, changes.next()).await;
         let change = change.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)??;
         let (cursor, key) = (change.cursor(), change.key().0);
-        assert!(last < Some(cursor), "{what}: changes out of order at {cursor}");
+        assert!(last < Some(cursor), "changes out of order at {cursor}");
         last = Some(cursor);
         let (before, previous) = match change {
             Change::Put { record, previous, .. } => (state.insert(key, record.value), previous),
             Change::Remove { previous, .. } => (state.remove(&key), previous),
         };
-        assert_eq!(before, previous.map(|cell| cell.value), "{what}: a change is missing before {cursor}");
+        assert_eq!(before, previous.map(|cell| cell.value), "a change is missing before {cursor}");
         if key == MARKER && Some(cursor.round()) >= marked {
             let cells: BTreeMap<u64, u64> =
                 db.query(Cell::all()).await?.into_iter().map(|cell| (cell.key, cell.value)).collect();
-            assert_eq!(state, cells, "{what}: the changes do not lead to the current cells");
+            assert_eq!(state, cells, "the changes do not lead to the current cells");
             return Ok(());
         }
     }

@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use futures::future::BoxFuture;
 use netabase::testing::linearize::{Call, Op, Outcome, Registers};
-use netabase::testing::{Cluster, Random};
+use netabase::testing::{Cluster, Random, spawn};
 use netabase::{Error, Netabase, NetabaseSchema, Tx};
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 const CLIENTS: usize = 7;
+/// The longest pause between two calls of a client.
+const PAUSE_MS_MAX: u64 = 20;
 const KEYS: u64 = 3;
 const TALLIES: u64 = 3;
 const EMAILS: u64 = 6;
@@ -39,6 +42,20 @@ pub(super) struct Person {
     age: u64,
 }
 
+/// A person after an upgrade.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "person")]
+pub(super) struct NextPerson {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(unique)]
+    email: String,
+    #[netabase(index)]
+    age: u64,
+    #[netabase(index, since = 2)]
+    city: u64,
+}
+
 /// A counter of ticks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 pub(super) struct Tally {
@@ -64,6 +81,14 @@ pub(super) enum SwarmSchema {
     Tick(Tick),
 }
 
+#[derive(NetabaseSchema)]
+pub(super) enum NextSchema {
+    Cell(Cell),
+    Person(NextPerson),
+    Tally(Tally),
+    Tick(Tick),
+}
+
 /// The result of a tick as its caller received it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TickResult {
@@ -78,17 +103,10 @@ pub(super) struct Done {
     pub(super) ticks: BTreeMap<u64, TickResult>,
 }
 
-impl Done {
-    pub(super) fn unknown(&self) -> usize {
-        self.calls.iter().filter(|call| call.returned.is_none()).count()
-            + self.ticks.values().filter(|result| **result == TickResult::Unknown).count()
-    }
-}
-
 /// The running clients.
 pub(super) struct Load {
     shared: Arc<Shared>,
-    clients: JoinSet<()>,
+    clients: Vec<BoxFuture<'static, Option<()>>>,
 }
 
 /// The state that the clients share with the test.
@@ -100,33 +118,34 @@ struct Shared {
     /// The next value. Each value and each tick id is used only once.
     values: AtomicU64,
     returned: AtomicU64,
-    started: Instant,
+    /// Orders the starts and the returns of all calls. Many of them have the same virtual time.
+    moments: AtomicU64,
     calls: Mutex<Vec<Call<Registers>>>,
     ticks: Mutex<BTreeMap<u64, TickResult>>,
 }
 
 impl Load {
-    pub(super) async fn start(cluster: &Cluster<SwarmSchema>, random: &mut Random) -> Self {
+    pub(super) async fn start(cluster: &Cluster<SwarmSchema>, random: &mut Random) -> netabase::Result<Self> {
         let shared = Arc::new(Shared {
             handles: RwLock::new((0..cluster.len()).map(|node| cluster.node(node)).collect()),
-            app: cluster.client().await.expect("a member answers"),
+            app: cluster.client().await?,
             stop: AtomicBool::new(false),
             values: AtomicU64::new(0),
             returned: AtomicU64::new(0),
-            started: Instant::now(),
+            moments: AtomicU64::new(0),
             calls: Mutex::default(),
             ticks: Mutex::default(),
         });
-        let mut clients = JoinSet::new();
+        let mut clients = Vec::<BoxFuture<'_, _>>::new();
         for number in 0..CLIENTS {
             let random = Random::new(random.next_number());
-            clients.spawn(Client { number, random, shared: Arc::clone(&shared) }.run());
+            clients.push(Box::pin(spawn(Client { number, random, shared: Arc::clone(&shared) }.run())));
         }
-        Load { shared, clients }
+        Ok(Load { shared, clients })
     }
 
     /// Waits until [`CALLS_BETWEEN`] more calls have returned.
-    pub(super) async fn wait_for_more_calls(&self, seed: u64) {
+    pub(super) async fn wait_for_more_calls(&self) {
         let deadline = Instant::now() + DEADLINE;
         let made = || self.shared.returned.load(Ordering::Relaxed) as usize;
         let wanted = made() + CALLS_BETWEEN;
@@ -136,23 +155,25 @@ impl Load {
                 for node in nodes {
                     println!("{:?}", node.status().await);
                 }
-                panic!("seed {seed}: the cluster does not answer enough calls");
+                panic!("the cluster does not answer enough calls");
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(5)).await;
         }
     }
 
     /// Replaces the handles after nodes were restarted.
     pub(super) fn update_handles(&self, cluster: &Cluster<SwarmSchema>) {
         let running = (0..cluster.len()).filter(|node| cluster.is_running(*node));
-        *self.shared.handles.write().expect("no holder of the lock panics") =
-            running.map(|node| cluster.node(node)).collect();
+        let handles: Vec<_> = running.map(|node| cluster.node(node)).collect();
+        if !handles.is_empty() {
+            *self.shared.handles.write().expect("no holder of the lock panics") = handles;
+        }
     }
 
-    pub(super) async fn stop(mut self) -> Done {
+    pub(super) async fn stop(self) -> Done {
         self.shared.stop.store(true, Ordering::Relaxed);
-        while let Some(ended) = self.clients.join_next().await {
-            ended.expect("a client does not panic");
+        for client in self.clients {
+            client.await.expect("a client does not panic");
         }
         let _ = self.shared.app.clone().shutdown().await;
         Done {
@@ -172,7 +193,7 @@ struct Client {
 impl Client {
     async fn run(mut self) {
         while !self.shared.stop.load(Ordering::Relaxed) {
-            tokio::time::sleep(Duration::from_millis(self.random.below(8))).await;
+            sleep(Duration::from_millis(1 + self.random.below(PAUSE_MS_MAX))).await;
             let db = self.handle();
             let value = self.shared.values.fetch_add(1, Ordering::Relaxed);
             match self.random.below(10) {
@@ -192,20 +213,25 @@ impl Client {
     }
 
     fn now(&self) -> u64 {
-        u64::try_from(self.shared.started.elapsed().as_nanos()).expect("the test takes less than 500 years")
+        self.shared.moments.fetch_add(1, Ordering::SeqCst)
+    }
+
+    /// Returns after how long the next call is dropped.
+    fn patience(&mut self) -> Duration {
+        if self.random.happens(50) { self.random.duration(Duration::ZERO..Duration::from_millis(4)) } else { DEADLINE }
     }
 
     async fn register(&mut self, db: &Netabase<SwarmSchema>, value: u64) {
         let (key, other) = (self.random.below(KEYS), self.random.below(KEYS));
-        let called = self.now();
+        let (called, patience) = (self.now(), self.patience());
         let (op, result) = match self.random.below(10) {
             0..4 => {
-                let found = db.linearizable().get_record::<Cell>(key).await;
+                let found = within(patience, db.linearizable().get_record::<Cell>(key)).await;
                 (Op::Get(key), found.map(|cell| Outcome::Value(cell.map(|cell| cell.value))))
             }
-            4..6 => (Op::Put(key, value), existed(db.put_record(Cell { key, value }).await)),
-            6 => (Op::Insert(key, value), existed(db.insert_record(Cell { key, value }).await)),
-            7 => (Op::Remove(key), existed(db.remove_record::<Cell>(key).await)),
+            4..6 => (Op::Put(key, value), existed(within(patience, db.put_record(Cell { key, value })).await)),
+            6 => (Op::Insert(key, value), existed(within(patience, db.insert_record(Cell { key, value })).await)),
+            7 => (Op::Remove(key), existed(within(patience, db.remove_record::<Cell>(key)).await)),
             _ => transact(db, key, other, value).await,
         };
         let returned = match result {
@@ -230,7 +256,7 @@ impl Client {
             tx.put_record(Tally { id: tally, count: count + 1 })?;
             tx.insert_record(Tick { id, tally })
         });
-        let result = match ticked.await {
+        let result = match within(self.patience(), ticked).await {
             Ok(_) => TickResult::Done,
             Err(error) if error.may_have_happened() => TickResult::Unknown,
             Err(_) => TickResult::Refused,
@@ -248,6 +274,11 @@ impl Client {
             _ => db.put_record(person).await,
         };
     }
+}
+
+/// Drops a call after this time. Its outcome is then unknown, as after a timeout.
+async fn within<T>(patience: Duration, call: impl IntoFuture<Output = netabase::Result<T>>) -> netabase::Result<T> {
+    timeout(patience, call).await.unwrap_or(Err(Error::Timeout))
 }
 
 fn existed(receipt: netabase::Result<netabase::Receipt>) -> netabase::Result<Outcome> {

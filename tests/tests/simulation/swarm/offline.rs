@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Random, in_own_process, keep_tombstones};
-use netabase::{Counter, Netabase, NetabaseSchema, Record, Set};
+use netabase::testing::{Cluster, Random, Simulation, fault, in_own_process, keep_tombstones, spawn};
+use netabase::{Counter, Netabase, NetabaseSchema, Record, Result, Set};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
-use super::{NODES, PARALLEL_SEEDS, faults, sleep_random};
+use super::wait_between_faults;
 
+const NODES: usize = 3;
 const PAGES: u64 = 8;
 const POLLS: u64 = 3;
 /// The number of writes between two faults.
@@ -164,7 +164,7 @@ impl Load {
     /// Writes one record after the other at one node.
     async fn run(self: Arc<Self>, node: usize, mut random: Random) {
         while !self.stop.load(Ordering::Relaxed) {
-            tokio::time::sleep(Duration::from_millis(random.below(6))).await;
+            tokio::time::sleep(Duration::from_millis(1 + random.below(20))).await;
             let db = self.handles.read().expect("no holder of the lock panics")[node].clone();
             let value = self.values.fetch_add(1, Ordering::Relaxed);
             let id = random.below(PAGES);
@@ -188,97 +188,71 @@ impl Load {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn records_that_are_written_offline_converge_for_every_seed() {
-    let _cores = crate::CORES.lock().await;
-    if !in_own_process() {
-        return;
+#[test]
+fn records_that_are_written_offline_converge_for_every_seed() {
+    if in_own_process() {
+        keep_tombstones(TOMBSTONES_KEPT);
+        Simulation::seeds(10).run(simulate);
     }
-    let seeds = std::env::var("NETABASE_OFFLINE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(4);
-    let (first, _) = Random::from_environment();
-    keep_tombstones(TOMBSTONES_KEPT);
-    let (mut runs, mut votes) = (JoinSet::new(), 0);
-    for seed in (0..seeds).map(|n| first.wrapping_add(n)) {
-        if runs.len() as u64 >= PARALLEL_SEEDS {
-            votes += runs.join_next().await.expect("there are running seeds").expect("a seed failed: see above");
-        }
-        runs.spawn(run(seed));
-    }
-    while let Some(ended) = runs.join_next().await {
-        votes += ended.expect("a seed failed: see above");
-    }
-    println!("{seeds} seeds from {first} on: {votes} votes, none lost, and all nodes had the same records");
 }
 
-/// Returns the number of acknowledged votes.
-async fn run(seed: u64) -> usize {
-    let mut random = Random::new(seed);
-    let mut cluster = Cluster::<Wiki>::start(NODES).seed(seed).await.expect("the cluster starts");
+pub(super) async fn simulate(mut random: Random) -> Result<()> {
+    let mut cluster = Cluster::<Wiki>::start(NODES).await?;
     for id in 0..POLLS {
         let poll = Poll { id, votes: Counter::default(), voters: Set::default() };
         cluster.node(0).put_record(poll).await.expect("the node runs");
     }
     let load = Arc::new(Load::default());
     load.update_handles(&cluster).await;
-    let mut clients = JoinSet::new();
-    for node in 0..NODES {
-        clients.spawn(Arc::clone(&load).run(node, Random::new(random.next_number())));
-    }
+    let clients: Vec<_> =
+        (0..NODES).map(|node| spawn(Arc::clone(&load).run(node, Random::new(random.next_number())))).collect();
     load.wait_for_more_writes().await;
     let copied = random.index(NODES);
     cluster.crash(copied).await;
     let mut old_copy = Some(cluster.copy_directory(copied));
     cluster.change_schema::<WikiV2>().expect("the schema is valid");
-    cluster.restart(copied).await.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+    cluster.restart(copied).await?;
     load.update_handles(&cluster).await;
-    let (mut faults, mut lost) = (Vec::new(), None);
+    let mut lost = None;
     for _ in 0..2 + random.below(3) {
         load.wait_for_more_writes().await;
-        for node in 0..NODES {
-            cluster.skew_clock_of(node, SKEWS_S[random.index(SKEWS_S.len())]);
+        let skews_s = [(); NODES].map(|()| SKEWS_S[random.index(SKEWS_S.len())]);
+        if fault(format_args!("the clocks are wrong by {skews_s:?} s")) {
+            skews_s.into_iter().enumerate().for_each(|(node, seconds)| cluster.skew_clock_of(node, seconds));
         }
-        if lost.is_none() && random.below(3) == 0 {
-            cluster.crash(copied).await;
-            match old_copy.take().filter(|_| random.below(2) == 0) {
-                Some(copy) => {
-                    cluster.put_back(copied, copy);
-                    faults.push("old copy of a disk");
-                }
-                None => {
-                    cluster.lose_directory(copied);
-                    faults.push("lost disk");
-                }
+        if random.below(3) > 0 {
+            cluster.inject_random_fault(&mut random).await;
+        } else if let Some(copy) = old_copy.take() {
+            let copy = random.happens(500).then_some(copy);
+            if fault(format_args!("node {copied} gets {} disk", if copy.is_some() { "an old" } else { "an empty" })) {
+                cluster.crash(copied).await;
+                cluster.lose_directory(copied);
+                copy.into_iter().for_each(|copy| cluster.put_back(copied, copy));
+                lost = Some(copied);
             }
-            lost = Some(copied);
-        } else {
-            faults.extend(faults::inject_fault(&mut cluster, &mut random, lost.is_none()).await);
         }
-        sleep_random(&mut random, 30, 300).await;
-        let what = format!("seed {seed}, {}", faults.join(", "));
-        faults::repair(&mut cluster).await.unwrap_or_else(|error| panic!("{what}: {error}"));
+        wait_between_faults(&mut random).await;
+        cluster.repair().await?;
         load.update_handles(&cluster).await;
     }
     load.wait_for_more_writes().await;
     load.stop.store(true, Ordering::Relaxed);
-    while let Some(ended) = clients.join_next().await {
-        ended.expect("a client does not panic");
+    for client in clients {
+        client.await.expect("a client does not panic");
     }
-    let what = format!("seed {seed}, {}", faults.join(", "));
-    println!("{what}");
     // The hash does not depend on the program.
     wait_for_same_records(&cluster).await;
     for node in 0..cluster.len() {
         if let Handle::Old(_) = Handle::of(&cluster, node).await {
             cluster.crash(node).await;
-            cluster.restart(node).await.unwrap_or_else(|error| panic!("{what}: {error}"));
+            cluster.restart(node).await?;
         }
     }
     let written = std::mem::take(&mut *load.written());
-    let votes = check(&cluster, &written, lost, &what).await;
-    check_removals(&mut cluster, &mut random, &what).await;
-    check_audit(&mut cluster, &mut random, &what).await;
-    cluster.shutdown().await.unwrap_or_else(|error| panic!("{what}: {error}"));
-    votes
+    check(&cluster, &written, lost).await;
+    check_removals(&mut cluster, &mut random).await?;
+    check_audit(&mut cluster, &mut random).await?;
+    cluster.shutdown().await
 }
 
 /// Waits until all running nodes have the same records.
@@ -294,7 +268,7 @@ async fn wait_for_same_records(cluster: &Cluster<Wiki>) {
 }
 
 /// Removes all pages while a node is away, mostly until the others have dropped the tombstones.
-async fn check_removals(cluster: &mut Cluster<Wiki>, random: &mut Random, what: &str) {
+async fn check_removals(cluster: &mut Cluster<Wiki>, random: &mut Random) -> Result<()> {
     // A write that only this node has would be a later edit to the others.
     wait_until(|| async {
         for node in 0..cluster.len() {
@@ -310,22 +284,23 @@ async fn check_removals(cluster: &mut Cluster<Wiki>, random: &mut Random, what: 
     cluster.crash(away).await;
     let db = cluster.node_with::<WikiV2>((away + 1) % cluster.len());
     for id in 0..PAGES {
-        db.remove_record::<PageV2>(id).await.unwrap_or_else(|error| panic!("{what}: {error}"));
+        db.remove_record::<PageV2>(id).await?;
     }
     wait_for_same_records(cluster).await;
-    sleep_random(random, 0, 600).await;
-    faults::repair(cluster).await.unwrap_or_else(|error| panic!("{what}: {error}"));
+    tokio::time::sleep(random.duration(Duration::ZERO..3 * TOMBSTONES_KEPT)).await;
+    cluster.repair().await?;
     wait_for_same_records(cluster).await;
     let pages = cluster.node_with::<WikiV2>(away).query(PageV2::all()).await.expect("the node runs");
-    assert_eq!(pages, [], "{what}: removed pages came back");
+    assert_eq!(pages, [], "removed pages came back");
+    Ok(())
 }
 
 /// Removes records from the disk of one node. An audit by any node restores them.
-async fn check_audit(cluster: &mut Cluster<Wiki>, random: &mut Random, what: &str) {
+async fn check_audit(cluster: &mut Cluster<Wiki>, random: &mut Random) -> Result<()> {
     let (damaged, auditor) = (random.index(cluster.len()), random.index(cluster.len()));
     cluster.crash(damaged).await;
-    cluster.lose_records(damaged, random).unwrap_or_else(|error| panic!("{what}: {error}"));
-    cluster.restart(damaged).await.unwrap_or_else(|error| panic!("{what}: {error}"));
+    cluster.lose_records(damaged, random)?;
+    cluster.restart(damaged).await?;
     let other = if auditor == damaged { (damaged + 1) % cluster.len() } else { damaged };
     wait_until(|| async {
         let audit = cluster.node(auditor).audit().await;
@@ -333,27 +308,27 @@ async fn check_audit(cluster: &mut Cluster<Wiki>, random: &mut Random, what: &st
     })
     .await;
     wait_for_same_records(cluster).await;
+    Ok(())
 }
 
-async fn check(cluster: &Cluster<Wiki>, written: &Written, lost: Option<usize>, what: &str) -> usize {
+async fn check(cluster: &Cluster<Wiki>, written: &Written, lost: Option<usize>) {
     wait_for_same_records(cluster).await;
     let db = cluster.node_with::<WikiV2>(0);
     for page in db.query(PageV2::all()).await.expect("the node runs") {
-        assert!(written.texts[&page.id].contains(&page.text), "{what}: {page:?} was never written");
+        assert!(written.texts[&page.id].contains(&page.text), "{page:?} was never written");
         let found = db.query(PageV2::by_text(page.text)).await.expect("the node runs");
         let found_by_digits = db.query(PageV2::by_digits(page.digits)).await.expect("the node runs");
-        assert!(found_by_digits.contains(&page), "{what}: {page:?} is not in the new index");
-        assert_eq!(found, [page], "{what}: the index differs from the records");
+        assert!(found_by_digits.contains(&page), "{page:?} is not in the new index");
+        assert_eq!(found, [page], "the index differs from the records");
     }
     let polls = db.query(Poll::all()).await.expect("the node runs");
     let voters: BTreeSet<u64> = polls.iter().flat_map(|poll| poll.voters.iter().copied()).collect();
     for poll in &polls {
-        assert_eq!(poll.votes.value(), poll.voters.len() as i64, "{what}: a part of a write is missing in {poll:?}");
+        assert_eq!(poll.votes.value(), poll.voters.len() as i64, "a part of a write is missing in {poll:?}");
     }
     // A vote that no other node had yet was lost with the disk.
     for (node, votes) in written.votes.iter().filter(|(node, _)| Some(**node) != lost) {
         let missing: Vec<_> = votes.iter().filter(|vote| !voters.contains(vote)).collect();
-        assert!(missing.is_empty(), "{what}: node {node} lost the votes {missing:?}");
+        assert!(missing.is_empty(), "node {node} lost the votes {missing:?}");
     }
-    written.votes.values().map(Vec::len).sum()
 }

@@ -1,0 +1,78 @@
+//! Waits for a state of the cluster.
+
+use std::time::Duration;
+
+use super::{Cluster, NodeHost};
+use crate::consensus::member_id;
+use crate::error::{Error, Result};
+use crate::handle::StateHash;
+use crate::schema::Schema;
+
+/// How long a function waits for its condition.
+pub(super) const DEADLINE: Duration = Duration::from_secs(30);
+
+impl<S: Schema> Cluster<S> {
+    /// Returns the index of the leader. Waits until a majority of the voters follows it.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] if no node leads in time.
+    pub async fn leader(&self) -> Result<usize> {
+        until(|| async { Ok(self.leader_now()) }).await
+    }
+
+    pub(super) fn leader_now(&self) -> Option<usize> {
+        let leads = |host: &usize| {
+            let Some(node) = &self.hosts[*host].node else { return false };
+            let Ok(roster) = node.replica().map(|replica| replica.roster()) else { return false };
+            let follows = |other: &&NodeHost| {
+                let votes = roster.is_voter(&member_id(&other.identity.peer_id()));
+                let leader = other.node.as_ref().and_then(|node| node.local_status().leader);
+                votes && leader == Some(node.peer_id)
+            };
+            node.local_status().leads && self.hosts.iter().filter(follows).count() > roster.voters.len() / 2
+        };
+        (0..self.len()).find(leads)
+    }
+
+    /// Waits until all running nodes have applied the same rounds, and checks that they hold the same state.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] if the nodes do not reach the same round in time.
+    ///
+    /// # Panics
+    /// If two nodes hold different states at the same round. This is the fault that a test looks for.
+    pub async fn converged(&self) -> Result<StateHash> {
+        until(|| async {
+            let mut hashes: Vec<(usize, StateHash)> = Vec::new();
+            for host in (0..self.len()).filter(|&host| self.is_running(host)) {
+                hashes.push((host, self.node(host).state_hash().await?));
+            }
+            for (host, hash) in &hashes {
+                for (other, others) in &hashes {
+                    assert!(
+                        hash.round != others.round || hash.hash == others.hash,
+                        "nodes {host} and {other} differ at round {}: {hash} and {others}",
+                        hash.round
+                    );
+                }
+            }
+            let same = hashes.windows(2).all(|pair| pair[0].1.round == pair[1].1.round);
+            Ok(hashes.first().filter(|_| same).map(|(_, hash)| *hash))
+        })
+        .await
+    }
+}
+
+/// Polls until `look` returns a value, or fails after the deadline.
+pub(super) async fn until<T, F: Future<Output = Result<Option<T>>>>(mut look: impl FnMut() -> F) -> Result<T> {
+    const EVERY: Duration = Duration::from_millis(10);
+    let waiting = async {
+        loop {
+            if let Some(found) = look().await? {
+                return Ok(found);
+            }
+            tokio::time::sleep(EVERY).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, waiting).await.unwrap_or(Err(Error::Timeout))
+}
