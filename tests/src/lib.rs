@@ -59,6 +59,29 @@ macro_rules! test_with_node_and_client {
     };
 }
 
+/// Runs each of these tests, `async fn()`, in a simulation. After `node and client:`, they are those of
+/// [`test_with_node_and_client`].
+#[macro_export]
+macro_rules! test_in_simulation {
+    (node and client: $($test:ident),+ $(,)?) => {
+        $crate::test_in_simulation!(@ node, ($crate::HandleKind::Node), $($test),+);
+        $crate::test_in_simulation!(@ client, ($crate::HandleKind::Client), $($test),+);
+    };
+    ($($test:ident),+ $(,)?) => {
+        $crate::test_in_simulation!(@ simulated, (), $($test),+);
+    };
+    (@ $module:ident, $arguments:tt, $($test:ident),+) => {
+        mod $module {
+            $(
+                #[test]
+                fn $test() {
+                    netabase::testing::Simulation::seeds(1).run(async |_| super::$test $arguments.await);
+                }
+            )+
+        }
+    };
+}
+
 /// Writes the note with this id. Retries for ten seconds while there is no quorum.
 ///
 /// # Errors

@@ -26,9 +26,12 @@ impl Random {
     }
 
     /// Creates a generator with the seed in the environment variable `NETABASE_SEED`, or with a random one. Prints the
-    /// seed, so that a run can be repeated.
+    /// seed, so that a run can be repeated. In a simulation, uses the seed of that simulation.
     #[must_use]
     pub fn from_environment() -> (u64, Self) {
+        if let Some(world) = super::World::current() {
+            return (world.seed, Random(world.seed));
+        }
         let seed = std::env::var("NETABASE_SEED").ok().and_then(|seed| seed.parse().ok());
         let seed = seed.unwrap_or_else(|| RandomState::new().hash_one(0) >> 32);
         println!("NETABASE_SEED={seed}");

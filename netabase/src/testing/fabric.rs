@@ -44,6 +44,8 @@ pub(crate) struct PassingMessage<'a> {
     pub(crate) channel: Channel,
     /// `false` for a request, `true` for an answer.
     pub(crate) answer: bool,
+    /// The number of the request, which its answer has, too.
+    pub(crate) request: u64,
     pub(crate) payload: &'a [u8],
 }
 
@@ -249,7 +251,7 @@ impl Fabric {
             Answer::Refused(_) => &[],
         };
         // A lost answer leaves the request pending, so that its requester times out.
-        if !state.carries(&PassingMessage { from: to, to: from, channel, answer: true, payload }) {
+        if !state.carries(&PassingMessage { from: to, to: from, channel, answer: true, request: id, payload }) {
             return;
         }
         let (bytes_max, overtaking) = (state.limits.payload_bytes_max(channel), state.overtaking_per_thousand);
@@ -353,9 +355,16 @@ impl Transport for FabricLink {
             return Err(RequestError::NotConnected);
         }
         state.sweep();
-        let through = state.carries(&PassingMessage { from: self.peer, to, channel, answer: false, payload: &payload });
         state.next_id += 1;
         let id = state.next_id;
+        let through = state.carries(&PassingMessage {
+            from: self.peer,
+            to,
+            channel,
+            answer: false,
+            request: id,
+            payload: &payload,
+        });
         let (requester, response) = oneshot::channel();
         if through {
             let (doubled, overtaking) = (state.doubled_per_thousand, state.overtaking_per_thousand);

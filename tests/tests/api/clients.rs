@@ -11,9 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use netabase::testing::Cluster;
+use netabase::testing::{Cluster, spawn};
 use netabase::{Change, Changes, Cursor, Error, Netabase, Record, Role, Tuning};
-use netabase_tests::{Note, write_until_accepted};
+use netabase_tests::{Note, test_in_simulation, write_until_accepted};
+
+test_in_simulation!(
+    a_client_survives_a_crash_of_each_member,
+    results_of_several_answers_are_from_one_state,
+    a_reader_cannot_write,
+    a_handle_never_reads_older_records_than_before,
+    a_member_without_a_leader_reports_no_quorum,
+    a_client_reports_no_quorum_and_continues_when_there_is_one,
+    a_thousand_callers_share_one_client,
+    a_page_token_works_on_other_handles_after_its_record_was_removed
+);
 
 fn note(id: u64, text: impl Into<String>) -> Note {
     Note { id, writer: format!("writer {}", id % 3), text: text.into() }
@@ -36,7 +47,6 @@ fn seen(change: Change<Note>) -> SeenChange {
 }
 
 /// Each write has a different effect, so that the test detects lost and repeated writes.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
     const WRITERS: u64 = 4;
     const COUNTER: u64 = 1_000_000;
@@ -45,7 +55,7 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
     let client = cluster.client().await?;
     client.put_record(note(COUNTER, "0")).await?;
     let mut changes = client.watch(Note::all()).from_round(1).await?;
-    let watching = tokio::spawn(async move {
+    let watching = spawn(async move {
         let mut all = Vec::new();
         while all.last().is_none_or(|(_, id, ..): &SeenChange| *id != LAST) {
             all.push(seen(next(&mut changes).await?));
@@ -56,7 +66,7 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
             let (db, stop, added) = (client.clone(), Arc::clone(&stop), Arc::clone(&added));
-            tokio::spawn(async move {
+            spawn(async move {
                 let mut written = BTreeSet::new();
                 for n in 0.. {
                     if stop.load(Ordering::Relaxed) {
@@ -123,7 +133,6 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn results_of_several_answers_are_from_one_state() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     let client = cluster.client().await?;
@@ -133,7 +142,7 @@ async fn results_of_several_answers_are_from_one_state() -> netabase::Result<()>
     let writing = {
         let (db, stop) = (cluster.node(0), Arc::new(AtomicBool::new(false)));
         let stopped = Arc::clone(&stop);
-        let writer = tokio::spawn(async move {
+        let writer = spawn(async move {
             let mut version = 0;
             while !stopped.load(Ordering::Relaxed) {
                 version += 1;
@@ -164,7 +173,7 @@ async fn results_of_several_answers_are_from_one_state() -> netabase::Result<()>
     writing.1.await.expect("the writer does not panic")?;
 
     // If a member crashes during a long read, the client continues at another member.
-    let reading = tokio::spawn({
+    let reading = spawn({
         let client = client.clone();
         async move {
             let mut streamed = 0;
@@ -187,7 +196,6 @@ async fn results_of_several_answers_are_from_one_state() -> netabase::Result<()>
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_reader_cannot_write() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     let (client, reader) = (cluster.client().await?, cluster.reader().await?);
@@ -227,7 +235,6 @@ async fn a_reader_cannot_write() -> netabase::Result<()> {
 }
 
 /// If a member has not applied what the handle has already seen, it waits, or the client asks another member.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_handle_never_reads_older_records_than_before() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     let mut clients = Vec::new();
@@ -248,7 +255,6 @@ async fn a_handle_never_reads_older_records_than_before() -> netabase::Result<()
 }
 
 /// The remaining member has no leader to which it could send a command, so the command did not happen.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_a_leader_reports_no_quorum() -> netabase::Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(4));
     let mut cluster = Cluster::<Note>::start(3).tuning(tuning).await?;
@@ -270,7 +276,6 @@ async fn a_member_without_a_leader_reports_no_quorum() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_client_reports_no_quorum_and_continues_when_there_is_one() -> netabase::Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(2));
     let mut cluster = Cluster::<Note>::start(3).tuning(tuning).await?;
@@ -297,10 +302,10 @@ async fn a_client_reports_no_quorum_and_continues_when_there_is_one() -> netabas
     cluster.crash_all(netabase::testing::Unsynced::Lost).await;
     let alone = client.get_record::<Note>(1).await.expect_err("no member is running");
     assert!(matches!(alone, Error::NoQuorum), "{alone}");
-    let mut waiting = tokio::spawn({
+    let mut waiting = Box::pin(spawn({
         let client = client.clone();
         async move { client.watch(Note::all()).await.map(drop) }
-    });
+    }));
     for index in 0..3 {
         cluster.restart(index).await?;
     }
@@ -319,14 +324,13 @@ async fn a_client_reports_no_quorum_and_continues_when_there_is_one() -> netabas
 }
 
 /// One client can serve many parallel callers despite its limits.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_callers_share_one_client() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     let client: Netabase<Note> = cluster.client().await?;
     let calls: Vec<_> = (0..1_000_u64)
         .map(|n| {
             let db = client.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 db.insert_record(note(n, "")).await?;
                 db.transaction(async |tx| {
                     let mut read = tx.get_record::<Note>(n).await?.expect("the note was inserted");
@@ -356,7 +360,6 @@ async fn a_thousand_callers_share_one_client() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_page_token_works_on_other_handles_after_its_record_was_removed() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     let handles = [cluster.node(0), cluster.client().await?, cluster.node(1)];

@@ -2,9 +2,15 @@
 
 use netabase::testing::Cluster;
 use netabase::{Error, Record};
-use netabase_tests::{Note, write_until_accepted};
+use netabase_tests::{Note, test_in_simulation, write_until_accepted};
 
-#[tokio::test(flavor = "multi_thread")]
+test_in_simulation!(
+    a_single_node_keeps_acknowledged_writes,
+    every_node_reads_its_own_writes,
+    a_crashed_leader_is_replaced_and_catches_up,
+    a_minority_reports_no_quorum
+);
+
 async fn a_single_node_keeps_acknowledged_writes() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(1).await?;
     for id in 0..50 {
@@ -22,7 +28,6 @@ async fn a_single_node_keeps_acknowledged_writes() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn every_node_reads_its_own_writes() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     for id in 0..60_u64 {
@@ -41,7 +46,6 @@ async fn every_node_reads_its_own_writes() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_crashed_leader_is_replaced_and_catches_up() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     cluster.node(0).put_records((0..500).map(Note::of)).await?;
@@ -56,7 +60,6 @@ async fn a_crashed_leader_is_replaced_and_catches_up() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_minority_reports_no_quorum() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     let leader = cluster.leader().await?;

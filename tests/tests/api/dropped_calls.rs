@@ -16,11 +16,11 @@ use netabase::coordination::{Lock, Sequence};
 use netabase::testing::Cluster;
 use netabase::testing::linearize::{self, Call, Op, Outcome, Registers};
 use netabase::{Error, JsonQuery, Netabase, NetabaseSchema, Record as _, Result, Tx};
-use netabase_tests::{HandleKind, Note, Random, test_with_node_and_client, wait_until};
+use netabase_tests::{HandleKind, Note, Random, test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-test_with_node_and_client!(dropped_calls_leave_nothing_behind, a_dropped_transaction_ends_the_clones_of_its_tx);
+test_in_simulation!(node and client: dropped_calls_leave_nothing_behind, a_dropped_transaction_ends_the_clones_of_its_tx);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 struct Cell {
@@ -251,6 +251,7 @@ async fn a_dropped_transaction_ends_the_clones_of_its_tx(handle_kind: HandleKind
         pending::<Result<()>>().await
     });
     let tx = tokio::select! {
+        biased;
         ended = transaction => panic!("it never ends: {ended:?}"),
         tx = clones.recv() => tx.expect("the sender exists"),
     };

@@ -3,14 +3,21 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use netabase::testing::Cluster;
+use netabase::testing::{Cluster, spawn};
 use netabase::{Error, Event, Netabase, Record as _};
-use netabase_tests::Note;
-use tokio::task::JoinSet;
+use netabase_tests::{Note, test_in_simulation};
+use tokio::time::Instant;
+
+test_in_simulation!(
+    a_leader_that_shuts_down_hands_over_without_losing_writes,
+    writes_at_a_leader_that_shuts_down_have_a_known_outcome
+);
 
 const WRITERS: u64 = 8;
+/// Less than the time after which the other nodes would detect a lost leader.
+const HANDOVER_MAX: Duration = Duration::from_millis(100);
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Repeatedly appends a character to its note. Returns the id, the number of successful updates, and the longest one.
@@ -28,7 +35,6 @@ async fn count_up(db: Netabase<Note>, id: u64, stop: Arc<AtomicBool>, done: Arc<
     (id, counted, longest)
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_shuts_down_hands_over_without_losing_writes() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     for id in 0..WRITERS {
@@ -42,10 +48,10 @@ async fn a_leader_that_shuts_down_hands_over_without_losing_writes() -> netabase
         let gone = cluster.node(leader).peer_id();
         let mut events = cluster.node(others[0]).events();
         let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let mut writers = JoinSet::new();
+        let mut writers = Vec::new();
         for id in 0..WRITERS {
             let db = cluster.node(others[usize::try_from(id % 2).expect("0 or 1")]);
-            writers.spawn(count_up(db, id, Arc::clone(&stop), Arc::clone(&done)));
+            writers.push(spawn(count_up(db, id, Arc::clone(&stop), Arc::clone(&done))));
         }
         wait_until(&done, 100).await;
         let began = Instant::now();
@@ -54,12 +60,12 @@ async fn a_leader_that_shuts_down_hands_over_without_losing_writes() -> netabase
         wait_until(&done, done.load(Ordering::Relaxed) + 100).await;
         stop.store(true, Ordering::Relaxed);
         let mut longest = Duration::ZERO;
-        while let Some(writer) = writers.join_next().await {
-            let (id, counted, waited) = writer.expect("no write fails");
+        for writer in writers {
+            let (id, counted, waited) = writer.await.expect("no write fails");
             expected[usize::try_from(id).expect("the number fits")] += counted;
             longest = longest.max(waited);
         }
-        println!("turn {turn}: stopped within {stopped:?}, the longest write took {longest:?}");
+        assert!(stopped.max(longest) < HANDOVER_MAX, "turn {turn}: the stop took {stopped:?}, and a write {longest:?}");
 
         // The new leader must take over before the other nodes detect the loss of the old one.
         loop {
@@ -81,15 +87,14 @@ async fn a_leader_that_shuts_down_hands_over_without_losing_writes() -> netabase
 }
 
 /// Callers at a leader that shuts down learn the outcome of each write: it happened, or it did not.
-#[tokio::test(flavor = "multi_thread")]
 async fn writes_at_a_leader_that_shuts_down_have_a_known_outcome() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     let leader = cluster.leader().await?;
     let done = Arc::new(AtomicU64::new(0));
-    let mut writers = JoinSet::new();
+    let mut writers = Vec::new();
     for writer in 0..WRITERS {
         let (db, done) = (cluster.node(leader), Arc::clone(&done));
-        writers.spawn(async move {
+        writers.push(spawn(async move {
             let mut id = writer;
             loop {
                 match db.insert_record(Note::of(id)).await {
@@ -99,16 +104,14 @@ async fn writes_at_a_leader_that_shuts_down_have_a_known_outcome() -> netabase::
                 };
                 id += WRITERS;
             }
-        });
+        }));
     }
     wait_until(&done, 200).await;
-    let began = Instant::now();
     cluster.stop(leader).await?;
-    println!("stopped within {:?}", began.elapsed());
     let other = cluster.node((leader + 1) % 3);
     other.linearizable().count(Note::all()).await?;
-    while let Some(writer) = writers.join_next().await {
-        let (writer, end) = writer.expect("no write ends with an unknown outcome");
+    for writer in writers {
+        let (writer, end) = writer.await.expect("no write ends with an unknown outcome");
         for id in (writer..end).step_by(usize::try_from(WRITERS).expect("the number fits")) {
             assert_eq!(other.get_record::<Note>(id).await?, Some(Note::of(id)), "an acknowledged write is missing");
         }
@@ -121,6 +124,6 @@ async fn writes_at_a_leader_that_shuts_down_have_a_known_outcome() -> netabase::
 
 async fn wait_until(done: &AtomicU64, wanted: u64) {
     while done.load(Ordering::Relaxed) < wanted {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

@@ -2,9 +2,15 @@
 
 use std::time::Duration;
 
-use netabase::testing::Cluster;
+use netabase::testing::{Cluster, spawn};
 use netabase::{Error, Netabase, Record as _, Tuning};
-use netabase_tests::{Note, write_until_accepted};
+use netabase_tests::{Note, test_in_simulation, write_until_accepted};
+
+test_in_simulation!(
+    every_node_and_client_reads_all_acknowledged_writes,
+    a_disconnected_leader_returns_no_old_value,
+    a_single_node_serves_reads_until_it_is_shut_down
+);
 
 fn assert_no_quorum<T: std::fmt::Debug>(answer: netabase::Result<T>) {
     match answer {
@@ -15,7 +21,6 @@ fn assert_no_quorum<T: std::fmt::Debug>(answer: netabase::Result<T>) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn every_node_and_client_reads_all_acknowledged_writes() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     let mut readers: Vec<Netabase<Note>> = (0..3).map(|node| cluster.node(node)).collect();
@@ -43,7 +48,6 @@ async fn every_node_and_client_reads_all_acknowledged_writes() -> netabase::Resu
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_disconnected_leader_returns_no_old_value() -> netabase::Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(2));
     let mut cluster = Cluster::<Note>::start(3).tuning(tuning).await?;
@@ -52,7 +56,7 @@ async fn a_disconnected_leader_returns_no_old_value() -> netabase::Result<()> {
     cluster.node(old).put_record(Note::of(1)).await?;
     cluster.partition([&[old], &others]);
     // Reads continuously while the old leader detects that it is alone. The last read must return an error, not hang.
-    let asking = tokio::spawn(read_until_error(cluster.node(old)));
+    let asking = spawn(read_until_error(cluster.node(old)));
     write_until_accepted(&cluster.node(others[0]), 2).await?;
     cluster.node(others[1]).remove_record::<Note>(1).await?;
     let alone = cluster.node(old);
@@ -81,7 +85,6 @@ async fn read_until_error(db: Netabase<Note>) -> netabase::Result<()> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_serves_reads_until_it_is_shut_down() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(1).await?;
     let db = cluster.node(0);

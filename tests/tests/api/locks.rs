@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use netabase::coordination::Lock;
 use netabase::prelude::*;
-use netabase::testing::Cluster;
+use netabase::testing::{Cluster, spawn};
 use netabase::{Result, Tuning};
-use netabase_tests::{HandleKind, Note, Random, test_with_node_and_client, wait_until};
+use netabase_tests::{HandleKind, Note, Random, test_in_simulation, wait_until};
 use tokio::time::{sleep, timeout};
+
+test_in_simulation!(waiters_get_the_lock_in_their_order, lock_waits_through_an_outage);
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -19,7 +21,8 @@ enum Jobs {
     Lock(Lock),
 }
 
-test_with_node_and_client!(
+test_in_simulation!(
+    node and client:
     cancelled_calls_and_dropped_guards_leave_no_lock,
     a_renewal_is_no_conflict_for_the_holder,
     a_check_fails_if_the_lock_has_changed_hands_before_the_commit,
@@ -124,7 +127,6 @@ async fn a_failed_check_conflicts_with_the_arrival_of_the_lock(handle_kind: Hand
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn waiters_get_the_lock_in_their_order() -> Result<()> {
     let cluster = Cluster::<Jobs>::start(3).await?;
     let handles = [cluster.client().await?, cluster.node(0), cluster.node(1), cluster.node(2)];
@@ -136,14 +138,14 @@ async fn waiters_get_the_lock_in_their_order() -> Result<()> {
     };
     let mut waiters = Vec::new();
     for (records, db) in (2..10).zip(handles.iter().cycle()) {
-        waiters.push(tokio::spawn(take_turn(db.clone())));
+        waiters.push(spawn(take_turn(db.clone())));
         wait_for_records(db, records).await;
     }
     let records = handles[1].linearizable().query(Lock::all()).await?;
     assert_eq!(records.iter().filter(|lock| lock.is_waiter()).count(), 8);
     first.release().await?;
     // The former holder does not overtake the others.
-    waiters.push(tokio::spawn(take_turn(handles[1].clone())));
+    waiters.push(spawn(take_turn(handles[1].clone())));
     let mut numbers = Vec::new();
     for waiter in waiters {
         numbers.push(timeout(DEADLINE, waiter).await.expect("it gets the lock").expect("no task panics")?);
@@ -154,7 +156,6 @@ async fn waiters_get_the_lock_in_their_order() -> Result<()> {
 }
 
 /// Regression test: `lock` returned `NoQuorum`, which ended the election loops of all instances.
-#[tokio::test(flavor = "multi_thread")]
 async fn lock_waits_through_an_outage() -> Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(1));
     let mut cluster = Cluster::<Jobs>::start(3).tuning(tuning).await?;

@@ -4,7 +4,13 @@ use std::time::Duration;
 
 use netabase::testing::Cluster;
 use netabase::{Error, Role};
-use netabase_tests::{Note, wait_until};
+use netabase_tests::{Note, test_in_simulation, wait_until};
+
+test_in_simulation!(
+    a_cluster_grows_to_five_nodes_and_shrinks_to_three,
+    a_learner_has_all_records_but_no_vote,
+    a_voter_that_is_needed_for_a_majority_cannot_be_removed
+);
 
 fn note(id: u64) -> Note {
     Note { id, writer: "one".into(), text: format!("text {id}") }
@@ -14,7 +20,6 @@ async fn role(cluster: &Cluster<Note>, node: usize) -> Option<Role> {
     cluster.node(node).status().await.ok().map(|status| status.role)
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_grows_to_five_nodes_and_shrinks_to_three() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(1).await?;
     for id in 0..50 {
@@ -60,7 +65,6 @@ async fn a_cluster_grows_to_five_nodes_and_shrinks_to_three() -> netabase::Resul
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_learner_has_all_records_but_no_vote() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(1).await?;
     cluster.node(0).put_record(note(1)).await?;
@@ -78,7 +82,6 @@ async fn a_learner_has_all_records_but_no_vote() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_is_needed_for_a_majority_cannot_be_removed() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     let leader = cluster.leader().await?;

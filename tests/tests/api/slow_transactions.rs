@@ -6,14 +6,13 @@ use std::time::Duration;
 use netabase::Result;
 use netabase::coordination::Sequence;
 use netabase::prelude::*;
-use netabase::testing::Cluster;
-use netabase_tests::{HandleKind, test_with_node_and_client};
-use tokio::task::JoinSet;
+use netabase::testing::{Cluster, spawn};
+use netabase_tests::{HandleKind, test_in_simulation};
 use tokio::time::sleep;
 
 const ABOVE_THE_LIMIT: Duration = Duration::from_millis(5_200);
 
-test_with_node_and_client!(slow_transactions_lose_no_update, calls_inside_transactions_finish);
+test_in_simulation!(node and client: slow_transactions_lose_no_update, calls_inside_transactions_finish);
 
 async fn slow_transactions_lose_no_update(handle_kind: HandleKind) -> Result<()> {
     let cluster = Cluster::<Sequence>::start(1).await?;
@@ -47,10 +46,11 @@ async fn calls_inside_transactions_finish(handle_kind: HandleKind) -> Result<()>
             db.transaction(run).await
         }
     };
-    let calls: JoinSet<_> = (0..60).map(call).collect();
-    let ended = tokio::time::timeout(Duration::from_secs(30), calls.join_all()).await.expect("no deadlock");
+    let calls: Vec<_> = (0..60).map(call).map(spawn).collect();
+    let ended =
+        tokio::time::timeout(Duration::from_secs(30), futures::future::join_all(calls)).await.expect("no deadlock");
     for committed in ended {
-        assert_eq!(committed?.1, 1..2);
+        assert_eq!(committed.expect("no call panics")?.1, 1..2);
     }
     cluster.shutdown().await
 }

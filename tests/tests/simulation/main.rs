@@ -8,6 +8,7 @@ mod machines;
 mod operators;
 mod swarm;
 mod sync_model;
+mod time_limits;
 
 /// Held by each test that keeps all cores busy. Several of them at once would make healthy nodes time out.
 static CORES: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

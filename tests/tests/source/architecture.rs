@@ -130,6 +130,7 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/clock.rs", "reads the system clock for the files below"),
     ("netabase/src/eventual/future_rows.rs", "the first protocol level refuses rows from the future"),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
+    ("netabase/src/testing/simulation.rs", "gives tests the virtual time"),
     ("netabase/src/simulated.rs", "replaces the system clock in a simulation"),
     ("netabase/src/schema/key/std_time.rs", "encodes a `SystemTime` as a key, and reads no clock"),
     (
@@ -343,15 +344,15 @@ fn banned_names(source: &Source, file: &str) -> Vec<String> {
         .collect()
 }
 
-fn assert_none(violations: Vec<String>) {
+pub(super) fn assert_none(violations: Vec<String>) {
     assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }
 
-fn root() -> &'static Path {
+pub(super) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are in a folder of the workspace")
 }
 
-fn display_path(path: &Path) -> String {
+pub(super) fn display_path(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string().replace('\\', "/")
 }
 
@@ -368,7 +369,7 @@ fn workspace_files() -> Vec<PathBuf> {
     files
 }
 
-fn rust_files(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn rust_files(folder: &Path) -> Vec<PathBuf> {
     files(folder, &["rs"])
 }
 
@@ -428,7 +429,7 @@ fn module_path(sources: &Path, path: &Path) -> Vec<String> {
 }
 
 /// Returns the files that are compiled only for tests.
-fn test_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
+pub(super) fn test_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
     let mut found = BTreeSet::new();
     let mut open: Vec<PathBuf> =
         files.iter().flat_map(|path| test_modules_declared(&read(path), path, is_target(path))).collect();
@@ -440,6 +441,6 @@ fn test_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
     found
 }
 
-fn is_test_file(path: &Path) -> bool {
+pub(super) fn is_test_file(path: &Path) -> bool {
     path.iter().any(|part| part == "tests" || part == "tests.rs")
 }

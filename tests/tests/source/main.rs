@@ -1,5 +1,6 @@
 //! Checks of the source code, its documentation and its dependencies.
 
 mod architecture;
+mod determinism;
 mod licences;
 mod manual;

@@ -9,10 +9,11 @@
 //!   answered many later messages.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
+use tokio::time::Instant;
 
 use super::scripted_peer::ScriptedPeer;
 use crate::command::{Command, Entry, SessionId, Write};

@@ -1,0 +1,62 @@
+//! How long a cluster with the default timing takes, on virtual time.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use netabase::testing::{Cluster, Simulation};
+use netabase::{Error, Event, Result};
+use netabase_tests::{Note, test_in_simulation};
+use tokio::time::{Instant, sleep, timeout};
+
+test_in_simulation!(a_busy_cluster_keeps_its_leader, a_frozen_leader_shows_no_old_record_when_it_continues);
+
+#[test]
+fn writes_continue_within_a_second_after_the_leader_is_lost() {
+    Simulation::seeds(12).run(async |mut random| {
+        let mut cluster = Cluster::<Note>::start(3).await?;
+        cluster.delay_messages(Duration::ZERO..Duration::from_millis(3));
+        cluster.node(0).put_record(Note::of(0)).await?;
+        sleep(random.duration(Duration::ZERO..Duration::from_secs(2))).await;
+        let leader = cluster.leader().await?;
+        let others = [(leader + 1) % 3, (leader + 2) % 3];
+        match random.below(3) {
+            0 => cluster.crash(leader).await,
+            1 => cluster.partition([&others]),
+            _ => cluster.freeze(leader, Duration::from_secs(60)),
+        }
+        let lost = Instant::now();
+        try_join_all(others.map(|node| cluster.node(node).put_record(Note::of(1)))).await?;
+        assert!(lost.elapsed() < Duration::from_secs(1), "the writes took {:?}", lost.elapsed());
+        Ok::<(), Error>(())
+    });
+}
+
+async fn a_busy_cluster_keeps_its_leader() -> Result<()> {
+    let cluster = Cluster::<Note>::start(3).await?;
+    cluster.delay_messages(Duration::ZERO..Duration::from_millis(40));
+    (0..3).for_each(|node| cluster.delay_disk(node, Some(Duration::ZERO..Duration::from_millis(40))));
+    cluster.node(0).put_record(Note::of(0)).await?;
+    let (mut events, end) = (cluster.node(cluster.leader().await?).events(), Instant::now() + Duration::from_secs(30));
+    let write = async |caller: usize| {
+        while Instant::now() < end {
+            cluster.node(caller % 3).put_record(Note::of(caller as u64)).await?;
+        }
+        Ok::<(), Error>(())
+    };
+    try_join_all((0..9).map(write)).await?;
+    while let Ok(Some(event)) = timeout(Duration::ZERO, events.next()).await {
+        assert_ne!(event, Event::LostLeadership);
+    }
+    cluster.shutdown().await
+}
+
+async fn a_frozen_leader_shows_no_old_record_when_it_continues() -> Result<()> {
+    let cluster = Cluster::<Note>::start(3).await?;
+    let leader = cluster.leader().await?;
+    cluster.node(leader).put_record(Note::of(1)).await?;
+    cluster.freeze(leader, Duration::from_secs(2));
+    cluster.node((leader + 1) % 3).remove_record::<Note>(1).await?;
+    assert!(cluster.node(leader).get_record::<Note>(1).await?.is_some(), "it is still frozen");
+    assert_eq!(cluster.node(leader).linearizable().get_record::<Note>(1).await?, None);
+    cluster.shutdown().await
+}
