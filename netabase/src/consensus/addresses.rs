@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::member::peer_of;
+use super::id::Voters;
 use crate::command::{InviteHash, MemberId};
 use crate::machine::Roster;
 use crate::network::{Access, Channel, Network, RestrictedPeers};
@@ -151,4 +151,14 @@ pub(crate) fn invite_of(holder: &PeerId) -> Option<InviteHash> {
 /// Returns the id under which the log stores a peer.
 pub(crate) fn member_id(peer: &PeerId) -> MemberId {
     MemberId::new(peer.to_bytes())
+}
+
+/// Converts a member id to a peer id; `None` if it is invalid.
+pub(crate) fn peer_of(member: &MemberId) -> Option<PeerId> {
+    PeerId::from_bytes(member.as_bytes()).ok()
+}
+
+/// The voters of the roster's epoch.
+pub(crate) fn voters_of(roster: &Roster) -> Voters {
+    Voters::new(roster.voters.iter().filter_map(|voter| peer_of(&voter.id)).collect())
 }

@@ -5,7 +5,7 @@
 //!   majority, only the difference is reported.
 //! - Every list is bounded.
 //!
-//! This module only compares. The requests and the reaction are in `member::integrity`.
+//! This module only compares. `member::integrity` collects the checksums, and `member` stops the node.
 
 use std::collections::VecDeque;
 

@@ -23,53 +23,15 @@ use paxakos::communicator::{Acceptance, Committed, Vote};
 use paxakos::{Condition, Conflict, Promise};
 use tokio::sync::watch;
 
-use super::constraints::Phase1Violation;
 use super::context::EpochContext;
 use super::guard::{GuardRefusal, ROUNDS_AHEAD};
 use super::id::{Ballot, Incarnation, Round};
 use super::log::{Accepted, Durable, Mirror, NotLogged};
 use super::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
 use super::paxakos_types::{BaseRound, Position};
+use super::vote_error::VoteError;
 use crate::command::{Entry, EntryId};
-use crate::network::{Channel, RequestError};
-use crate::schema::codec::CodecError;
-
-/// Why a voter's answer does not count.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum VoteError {
-    #[error(transparent)]
-    NotLogged(#[from] NotLogged),
-    #[error("{0}")]
-    Network(Arc<RequestError>),
-    #[error("{0}")]
-    Codec(Arc<CodecError>),
-    #[error(transparent)]
-    GuardRefusal(#[from] GuardRefusal),
-    #[error(transparent)]
-    Phase1Violation(#[from] Phase1Violation),
-    #[error("the answer is from another cluster or epoch")]
-    Foreign,
-    #[error("the peer's data directory was replaced since its votes were first counted")]
-    OtherIncarnation,
-    #[error("the quorum was complete without this promise")]
-    Surplus,
-    #[error("a quorum agreed without this voter")]
-    Outvoted,
-    #[error("ballot 0 is not used")]
-    BallotZero,
-}
-
-impl From<RequestError> for VoteError {
-    fn from(error: RequestError) -> Self {
-        VoteError::Network(Arc::new(error))
-    }
-}
-
-impl From<CodecError> for VoteError {
-    fn from(error: CodecError) -> Self {
-        VoteError::Codec(Arc::new(error))
-    }
-}
+use crate::network::Channel;
 
 /// How long a conflict is held back while other voters may still agree.
 const CONFLICT_DELAY_MAX: Duration = Duration::from_millis(100);

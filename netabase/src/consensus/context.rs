@@ -14,7 +14,6 @@ use libp2p::PeerId;
 use tokio::sync::{Notify, OwnedRwLockWriteGuard, RwLock};
 
 use super::addresses::member_id;
-use super::communicator::VoteError;
 use super::constraints::{Phase1Constraints, Phase1Violation};
 use super::genesis::Genesis;
 use super::guard::{BALLOT_JUMP_MAX, Guard, GuardRefusal};
@@ -23,6 +22,7 @@ use super::incarnations::OwnIncarnations;
 use super::log::{Accepted, CountedVotes, Log, Mirror, NotLogged};
 use super::message::Envelope;
 use super::replica::Replica;
+use super::vote_error::VoteError;
 use crate::collections::HashMap;
 use crate::command::{Batch, Entry};
 use crate::network::{ClusterId, Network};

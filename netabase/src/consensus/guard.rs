@@ -8,9 +8,11 @@ use libp2p::PeerId;
 
 use super::id::{Ballot, Round, Voters};
 use super::message::AcceptedRow;
-use super::paxakos_types::WINDOW;
 use crate::command::Entry;
 
+/// How many rounds may be open at once, which is the concurrency of paxakos. Measurements show no gain from more
+/// rounds, only from larger batches.
+pub(crate) const WINDOW: usize = 16;
 /// How many windows beyond the last applied round a message may reach. If one reaches farther, this node lags.
 pub(crate) const WINDOWS_AHEAD: u64 = 4;
 /// How many rounds beyond the last applied one may be open on any node.

@@ -8,8 +8,9 @@
 
 use libp2p::PeerId;
 
-use super::addresses::member_id;
+use super::addresses::{member_id, peer_of};
 use super::id::Incarnation;
+use crate::collections::HashMap;
 use crate::command::VoteLogId;
 use crate::machine::{Roster, Voter};
 
@@ -38,4 +39,10 @@ impl OwnIncarnations {
     pub(crate) fn votes(self, roster: &Roster, me: PeerId, resets: u32) -> bool {
         roster.votes(&member_id(&me), VoteLogId { incarnation: self.in_epoch(roster, me).0, resets })
     }
+}
+
+/// The incarnation of each voter's directory, as the last seal names it.
+pub(crate) fn incarnations_in(roster: &Roster) -> HashMap<PeerId, Incarnation> {
+    let incarnations = |voter: &Voter| Some((peer_of(&voter.id)?, Incarnation(voter.vote_log?.incarnation)));
+    roster.voters.iter().filter_map(incarnations).collect()
 }

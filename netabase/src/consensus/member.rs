@@ -1,263 +1,144 @@
-//! The consensus task of this node: the one task that owns the Paxos instance, the leadership and the command queues.
+//! The consensus task of this node: the one task that makes all decisions. The node runs it on a dedicated thread.
 //!
 //! ```text
-//! peers ──▶ greetings, votes, heartbeats, commands, catch-up ─┐
-//! handle ─▶ submitter, reads ─────────────────────────────────┼─▶ this task ─▶ Paxos instance, proposer, fetch, flush
-//! time ───▶ leadership ───────────────────────────────────────┘
+//! peers ──▶ answer ───┐    ┌─ writes:   paxos (with handover, seal), forward, chores
+//! reports ▶ advance ──┼──▶ ├─ reads:    confirm
+//! time, handle ▶ loop ┘    ├─ nodes:    peers, membership, identity, integrity
+//!                          └─ the data: fetch, install (with receive), snapshot_server, retention
 //! ```
 //!
-//! Invariants:
-//! - All decisions are made in this task. Long operations run in parallel and send a [`Report`]; reports of campaigns
-//!   and appends carry the number of the Paxos instance that they belong to.
-//! - A campaign starts only when no append of this node is in flight (D12).
-//! - A node that must not vote runs no Paxos instance (D9).
+//! Each part on the right owns its state, and none calls the task. This file, `answer` and `advance` only order the
+//! steps of the parts. Long operations run in parallel and send a [`Report`].
 //!
-//! The node runs this task on a dedicated thread.
+//! Invariants:
+//! - A node that must not vote runs no Paxos instance (D9).
+//! - The instance of an epoch is stopped, and everything that it sent to the log is durable or refused, before this
+//!   node sends any message of the next epoch.
+//! - Every message carries the number of its epoch.
+//! - A node that belongs to no later epoch keeps serving its rows until a majority of the next epoch's voters has
+//!   entered it.
+//! - While the log is paused, no vote, read confirmation or heartbeat is sent, and nothing is applied, because the log
+//!   could not record it (D13).
+//! - Afterwards, a new Paxos instance starts from the log, as after a restart (D7). The old one has made promises that
+//!   were never logged.
 
-mod announce;
+mod advance;
 mod answer;
-mod check_leave;
+mod chores;
 mod confirm;
-mod consistency;
-mod copies;
-mod epoch;
-mod expire;
+mod disk;
 mod fetch;
+mod forward;
 mod handover;
-mod inquiry;
+mod identity;
 mod install;
 mod integrity;
-mod join_request;
-mod lead;
 mod local_status;
+mod membership;
 mod parts;
+mod paxos;
+mod peers;
 mod receive;
 mod report;
-mod restart;
-mod room;
+mod retention;
 mod seal;
 mod snapshot_server;
-mod upgrade;
+mod wire;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use libp2p::PeerId;
 use tokio::sync::{mpsc, watch};
 
-pub(crate) use self::epoch::{incarnations_in, peer_of, voters_of};
+use self::chores::Chores;
+use self::confirm::ReadConfirmer;
+use self::disk::{copy_error, log_error};
+use self::fetch::Fetch;
+use self::forward::{Forwarder, leave_verdict};
+use self::identity::VoteIdentity;
+use self::install::Installer;
+use self::integrity::Integrity;
 pub(crate) use self::local_status::{Control, LocalStatus};
+use self::membership::Membership;
 pub(crate) use self::parts::{ConsensusTaskParts, IdentityStore};
+use self::paxos::PaxosDriver;
+use self::peers::Peers;
 pub(crate) use self::report::Report;
-use self::seal::NodeProgress;
-use super::addresses::Addresses;
+use self::report::Reporter;
+use self::retention::Retention;
+use self::seal::due_seal;
+use self::snapshot_server::SnapshotServer;
+use super::addresses::{peer_of, voters_of};
 use super::context::EpochContext;
-use super::entries::EntryFactory;
-use super::flush_schedule::FlushSchedule;
-use super::handshake::Handshakes;
-use super::id::Round;
-use super::instance::{InstanceError, PaxosInstance};
-use super::leadership::{Leadership, LeadershipRole, Timing};
-use super::proposer::Proposer;
-use super::reads::{PendingRead, ReadInbox, Reads};
-use super::snapshot_files::SnapshotFiles;
-use super::submit::{ErrorFactory, Submitter};
-use crate::collections::{HashMap, HashSet, SortedMap};
-use crate::command::VoteLogId;
+use super::id::Epoch;
+use super::incarnations::incarnations_in;
+use super::instance::InstanceError;
+use super::leadership::LeadershipRole;
+use super::submit::Submitter;
 use crate::error::{Error, Result};
-use crate::machine::{FlushDone, Roster};
+use crate::machine::Roster;
 use crate::network::NetworkEvent;
-use crate::schema::Summary;
-use crate::tasks;
 use crate::tasks::time::Instant;
 
-/// Capacity of the channel on which parallel operations report to this task.
-const REPORTS_MAX: usize = 4_096;
 /// Interval of work that no event triggers: repeated greetings, flushes, pruning, expiry.
 const HOUSEKEEPING: Duration = Duration::from_millis(100);
-/// A leader whose oldest append or log commit has run longer than this stops sending heartbeats and steps down (D13).
-const STUCK: Duration = Duration::from_secs(2);
+/// Pause before a failed Paxos instance is restarted.
+const RESTART_PAUSE: Duration = Duration::from_millis(50);
 
 /// The running consensus task of the local member.
 pub(crate) struct ConsensusTask {
     context: Arc<EpochContext>,
     submitter: Arc<Submitter>,
-    /// Linearizable reads that the handle requested, and below, those in progress.
-    readers: ReadInbox,
-    reads: Reads<PendingRead>,
-    timing: Timing,
-    leadership: Leadership,
-    proposer: Proposer,
-    /// The members, their roles and their addresses, as the log says.
-    roster: watch::Receiver<Arc<Roster>>,
-    addresses: Addresses,
-    /// Voters that have sent a message in this epoch, and so have entered it.
-    entered_voters: HashSet<PeerId>,
-    handshakes: Handshakes,
-    peer_errors: HashMap<PeerId, ErrorFactory>,
-    entries: Arc<EntryFactory>,
-    schema: Summary,
-    identity_store: Box<dyn IdentityStore>,
-    store_is_durable: bool,
-    kept: Round,
-    snapshot_files: Arc<dyn SnapshotFiles>,
-    log_bytes_max: u64,
-    snapshot_server: snapshot_server::SnapshotServer,
-    /// Whether a snapshot is being fetched.
-    is_fetching_snapshot: bool,
-    installing: install::InstallProgress,
-    /// The installed snapshot, until this node has also applied the rounds after it: its source keeps those in its log.
-    installed_snapshot: Option<receive::BuiltSnapshot>,
-    /// Every member's store is synced up to this round, according to the leader.
-    held: Round,
-    /// The vote log in which this node votes.
-    own: VoteLogId,
-    /// The start numbers of this node that its directory contains.
-    starts: Vec<u64>,
-    /// The peers that have recorded the current start of this node.
-    start_known_by: HashSet<PeerId>,
-    /// Earliest time to record the progress of the other voters again.
-    note_after: Instant,
-    /// The last round that the cluster had reached when it admitted this node.
-    admitted: Round,
-    /// Whether this node was just admitted and has not yet applied its admission.
-    just_admitted: bool,
-    votes: bool,
-    announcement: announce::Announcement,
-    upgrading: upgrade::Upgrading,
-    expiring: expire::Expiring,
-    instance: Option<PaxosInstance>,
-    /// Number of the current Paxos instance: reports of earlier ones are ignored.
-    instance_number: u64,
-    campaign_in_flight: bool,
-    /// Earliest time for the next campaign of this node, if it is to lead first in a new epoch and the other voters
-    /// have not entered it yet. `None` if there is nothing to wait for.
-    campaign_after: Option<Instant>,
-    forwarding: lead::Forwarding,
-    /// The latest time at which this task should have run again: if it runs much later, the process was stalled.
-    expected_wakeup: Instant,
-    next_housekeeping: Instant,
-    /// Earliest time to forward commands again after the leader refused some.
-    forward_after: Option<Instant>,
-    pruned: Round,
-    fetch: fetch::Fetch,
-    /// The flush of the store that is in progress.
-    flushing: Option<tasks::Task<Option<Result<FlushDone>>>>,
-    flush_schedule: FlushSchedule,
-    /// Set when this node stops: operations that wait for free disk space then give up.
-    leaving: Arc<AtomicBool>,
-    /// The progress that each node reported in its last answer to a heartbeat.
-    progress: HashMap<PeerId, NodeProgress>,
-    /// Whether the disk has room for the consensus log.
-    room: room::DiskSpace,
-    /// Whether this node's records equal those of the other voters.
-    integrity: integrity::Integrity,
-    /// The state of the handover; `None` unless this node is stopping.
-    handover: Option<handover::Handover>,
-    /// The connected nodes, each with the last applied round that it reported.
-    peers: Arc<SortedMap<PeerId, Option<Round>>>,
-    reports: mpsc::Sender<Report>,
-    local_status: watch::Sender<LocalStatus>,
+    reads: ReadConfirmer,
+    membership: Membership,
+    peers: Peers,
+    identity: VoteIdentity,
+    snapshot_server: SnapshotServer,
+    installer: Installer,
+    chores: Chores,
+    forwarder: Forwarder,
+    fetch: Fetch,
+    retention: Retention,
+    integrity: Integrity,
+    /// Dropped after the parts that hold files, because dropping a handover notifies the caller that requested the stop.
+    paxos: PaxosDriver,
+    status: watch::Sender<LocalStatus>,
 }
 
 impl ConsensusTask {
     /// Creates the task, the channel for its reports, and the channel on which it publishes its status.
     pub(crate) fn new(parts: ConsensusTaskParts) -> (Self, mpsc::Receiver<Report>, watch::Receiver<LocalStatus>) {
-        let ConsensusTaskParts {
-            context,
-            submitter,
-            readers,
-            timing,
-            addresses,
-            ids,
-            schema,
-            own,
-            starts,
-            admitted,
-            just_admitted,
-            store_is_durable,
-            kept,
-            snapshot_files,
-            log_bytes_max,
+        let (now, (reporter, inbox)) = (Instant::now(), Reporter::channel());
+        let membership = Membership::new(&parts);
+        let retention = Retention::new(now, &parts, reporter.clone());
+        let ConsensusTaskParts { context, submitter, timing, snapshot_files, rebuilding, .. } = parts;
+        let identity = VoteIdentity::new(now, &context, parts.identity_store, parts.own, parts.starts);
+        let (status, watching) = watch::channel(LocalStatus {
+            votes: identity.votes(),
+            applied: context.replica.applied(),
+            voters: context.config.voters.clone(),
+            epoch: context.config.epoch,
             rebuilding,
-            identity_store,
-        } = parts;
-        let votes = context.config.own_incarnations.votes(&context.replica.roster(), context.config.me, own.resets);
-        let epoch = context.config.epoch;
-        let (reports, inbox) = mpsc::channel(REPORTS_MAX);
-        let applied = context.replica.applied();
-        let voters = context.config.voters.clone();
-        let (local_status, watching) =
-            watch::channel(LocalStatus { votes, applied, voters, epoch, rebuilding, ..LocalStatus::default() });
-        let mut roster = context.replica.follow_roster();
-        roster.mark_changed();
-        let leadership = Leadership::new(
-            timing,
-            context.config.me,
-            context.config.voters.clone(),
-            Instant::now(),
-            crate::entropy::fraction,
-        );
-        let flush_schedule =
-            FlushSchedule::new(Instant::now(), context.config.write_buffer_bytes, crate::entropy::fraction);
-        let member = ConsensusTask {
+            ..LocalStatus::default()
+        });
+        let task = ConsensusTask {
+            reads: ReadConfirmer::new(parts.readers, timing.answer_timeout(), Arc::clone(&submitter), reporter.clone()),
+            membership,
+            peers: Peers::new(parts.schema, timing, Arc::clone(&submitter), reporter.clone()),
+            identity,
+            snapshot_server: SnapshotServer::new(Arc::clone(&snapshot_files), reporter.clone()),
+            installer: Installer::new(snapshot_files, reporter.clone()),
+            chores: Chores::new(Arc::clone(&submitter), reporter.clone()),
+            forwarder: Forwarder::new(Arc::clone(&submitter), reporter.clone()),
+            fetch: Fetch::new(reporter.clone()),
+            retention,
+            integrity: Integrity::new(rebuilding),
+            paxos: PaxosDriver::new(now, &context, timing, parts.ids, Arc::clone(&submitter), reporter),
             context,
             submitter,
-            readers,
-            reads: Reads::default(),
-            timing,
-            leadership,
-            proposer: Proposer::default(),
-            roster,
-            addresses,
-            entered_voters: HashSet::default(),
-            handshakes: Handshakes::default(),
-            peer_errors: HashMap::default(),
-            entries: Arc::new(EntryFactory::new(ids)),
-            schema,
-            identity_store,
-            store_is_durable,
-            kept,
-            snapshot_files,
-            log_bytes_max,
-            snapshot_server: snapshot_server::SnapshotServer::default(),
-            is_fetching_snapshot: false,
-            installing: install::InstallProgress::default(),
-            installed_snapshot: None,
-            held: 0,
-            own,
-            starts,
-            start_known_by: HashSet::default(),
-            note_after: Instant::now(),
-            admitted,
-            just_admitted,
-            votes,
-            announcement: announce::Announcement::default(),
-            upgrading: upgrade::Upgrading::default(),
-            expiring: expire::Expiring::default(),
-            instance: None,
-            instance_number: 0,
-            campaign_in_flight: false,
-            campaign_after: None,
-            forwarding: lead::Forwarding::default(),
-            expected_wakeup: Instant::now(),
-            next_housekeeping: Instant::now(),
-            forward_after: None,
-            pruned: 0,
-            fetch: fetch::Fetch::default(),
-            flushing: None,
-            flush_schedule,
-            leaving: Arc::default(),
-            progress: HashMap::default(),
-            room: room::DiskSpace::default(),
-            integrity: integrity::Integrity::new(rebuilding),
-            handover: None,
-            peers: Arc::default(),
-            reports,
-            local_status,
+            status,
         };
-        (member, inbox, watching)
+        (task, inbox, watching)
     }
 
     /// Runs until the node shuts down or fails.
@@ -285,75 +166,72 @@ impl ConsensusTask {
         mut events: mpsc::Receiver<NetworkEvent>,
         mut control: mpsc::Receiver<Control>,
     ) -> Result<()> {
-        let submitter = Arc::clone(&self.submitter);
         let mut applied = self.context.replica.follow();
-        self.measure_log();
-        self.snapshot_files.wait_for_room(true);
+        retention::measure_log(self.context.log.clone());
+        self.installer.files().wait_for_room(true);
         self.start_instance().await?;
-        self.expected_wakeup = Instant::now();
-        for peer in self.nodes() {
+        let mut next_housekeeping = Instant::now();
+        self.paxos.on_started(next_housekeeping);
+        for peer in self.membership.nodes(&self.context) {
             // The network reported these connections before this task ran, and does not repeat the events.
             if self.context.network.is_connected(peer) {
                 self.on_event(NetworkEvent::Connected(peer))?;
             }
         }
         loop {
-            self.detect_stall();
-            if Instant::now() >= self.next_housekeeping {
+            self.paxos.detect_stall(Instant::now());
+            if Instant::now() >= next_housekeeping {
                 // Not a `select!` branch: a busy queue would starve it.
                 self.run_housekeeping()?;
-                self.next_housekeeping = Instant::now() + HOUSEKEEPING;
+                next_housekeeping = Instant::now() + HOUSEKEEPING;
             }
             self.follow_roster().await?;
             self.handle_disk_full().await?;
             self.restart_after_install().await?;
-            self.act();
-            self.pump();
+            self.act(Instant::now());
+            self.pump(Instant::now());
             self.publish();
-            if self.can_stop(Instant::now()) {
+            if let Some(handover) = self.paxos.take_finished_handover(Instant::now(), &self.context) {
                 // Dropping the handover notifies the caller that requested the stop, so the stop must be complete
                 // first.
-                let handover = self.handover.take();
                 let result = self.stop().await;
                 drop(handover);
                 return result;
             }
-            let context = Arc::clone(&self.context);
-            self.expected_wakeup = self.due().map_or(self.next_housekeeping, |due| due.min(self.next_housekeeping));
-            let expected_wakeup = self.expected_wakeup;
-            let ended = async {
-                match &mut self.instance {
-                    Some(instance) => instance.ended().await,
-                    None => std::future::pending().await,
-                }
-            };
+            let due = [self.fetch.due(), self.forwarder.due(), self.reads.due()];
+            let wakeup = self.paxos.plan_wakeup(due.into_iter().flatten().fold(next_housekeeping, Instant::min));
             tokio::select! {
                 biased;
-                asked = control.recv(), if self.handover.is_none() => match asked {
-                    Some(Control::CheckLeave { leaving, answer }) => self.check_leave(leaving, answer),
-                    asked => self.begin_handover(asked),
-                },
-                cause = ended => self.on_instance_ended(cause).await?,
-                violation = context.phase1_violation() => {
+                request = control.recv(), if !self.paxos.is_stopping() => self.on_control(request),
+                cause = self.paxos.instance_ended() => self.on_instance_ended(cause).await?,
+                violation = self.context.phase1_violation() => {
                     tracing::warn!(%violation, "restarting the Paxos instance from its log");
                     self.on_instance_ended(InstanceError::Panicked).await?;
                 }
-                Some(report) = inbox.recv() => match report {
-                    Report::Flushed => {
-                        self.end_flush().await?;
-                        self.flush_if_full();
-                    }
-                    report => self.on_report(report)?,
-                },
+                Some(report) = inbox.recv() => self.on_report(Instant::now(), report).await?,
                 Some(event) = events.recv() => self.on_event(event)?,
-                () = self.readers.woken(), if self.reads.room() > 0 => {}
+                () = self.reads.woken() => {}
                 _ = applied.changed() => {
-                    self.fetch.on_progress(context.replica.applied(), context.fetch_target(), Instant::now());
+                    self.fetch.on_progress(Instant::now(), &self.context);
                     self.flush_if_full();
                 }
-                () = submitter.woken() => {}
-                () = tokio::time::sleep_until(expected_wakeup.into()) => {}
+                () = self.submitter.woken() => {}
+                () = tokio::time::sleep_until(wakeup.into()) => {}
             }
+        }
+    }
+
+    /// Handles a request of this node. `None`, a closed channel, stops the node, too.
+    fn on_control(&mut self, request: Option<Control>) {
+        let now = Instant::now();
+        match request {
+            Some(Control::CheckLeave { leaving, answer }) if self.paxos.leads() => {
+                let _ = answer.send(leave_verdict(self.on_check_leave(&leaving.to_bytes())));
+            }
+            Some(Control::CheckLeave { leaving, answer }) => {
+                self.forwarder.check_leave(&self.context, self.paxos.leadership().leader(now), leaving, answer);
+            }
+            stop_request => self.paxos.begin_handover(now, &self.context, stop_request),
         }
     }
 
@@ -362,51 +240,189 @@ impl ConsensusTask {
             return Err(copy_error(&failure));
         }
         // A commit of a later round reveals missing rounds, just as a heartbeat does.
-        self.fetch.on_progress(self.context.replica.applied(), self.context.fetch_target(), Instant::now());
-        self.greet_again();
+        self.fetch.on_progress(Instant::now(), &self.context);
+        self.peers.greet_again(&self.context, self.membership.nodes(&self.context));
         self.check_integrity()?;
         if self.integrity.is_rebuilding() {
             self.start_fetch(Instant::now());
         }
-        self.end_reads(Instant::now());
-        if self.is_removal_complete() {
-            self.identity_store.depart()?;
+        let (now, context) = (Instant::now(), &self.context);
+        self.reads.end_timed_out(now, context);
+        if self.membership.is_removed(context) && self.peers.is_entered_by_majority(context, self.identity.votes()) {
+            self.identity.store().depart()?;
             return Err(Error::Removed);
         }
         self.publish_missing();
-        self.announce();
-        self.upgrade();
-        self.expire()?;
-        self.seal_if_due(Instant::now());
+        self.chores.announce(now, context, self.membership.addresses(), self.identity.vote_log());
+        if self.paxos.leads() {
+            self.chores.upgrade(Instant::now(), context, &self.peers);
+            self.chores.expire(Instant::now(), context, &self.peers)?;
+        }
+        self.paxos.seal_if(context, || due_seal(Instant::now(), context, &self.peers, self.membership.addresses()));
         self.flush();
-        self.end_serving(Instant::now());
-        self.release_if_caught_up();
-        self.prune();
+        self.snapshot_server.withdraw_if_unused(Instant::now(), &self.context, self.retention.synced_by_all_round());
+        self.installer.release_if_caught_up(&self.context);
+        self.retention.prune(&self.context, self.snapshot_server.retained_after());
         Ok(())
+    }
+
+    /// Enters a new epoch if a seal was applied, and tells the network which peers are members.
+    async fn follow_roster(&mut self) -> Result<()> {
+        let Some(roster) = self.membership.take_changed_roster(&self.context) else { return Ok(()) };
+        if Epoch(roster.epoch) != self.context.config.epoch {
+            self.enter_epoch(&roster).await?;
+        }
+        self.membership.allow_peers(&self.context, &roster);
+        Ok(())
+    }
+
+    async fn enter_epoch(&mut self, roster: &Roster) -> Result<()> {
+        let now = Instant::now();
+        self.context.stop_voting();
+        self.paxos.stop_instance();
+        self.reads.leave_epoch();
+        let Ok(log) = self.context.log.enter(Epoch(roster.epoch), roster.sealed).await else {
+            if self.context.log.is_paused() {
+                self.membership.retry_roster();
+                return Ok(());
+            }
+            return Err(log_error(&self.context.log));
+        };
+        let me = self.context.config.me;
+        self.context.replica.enter(log.clone());
+        let incarnation = self.context.config.own_incarnations.in_epoch(roster, me);
+        self.context = Arc::new(self.context.next_epoch(incarnation, voters_of(roster), incarnations_in(roster), log));
+        self.identity.enter_epoch(&self.context, roster);
+        let votes = self.identity.votes();
+        // If this node is to lead first but has no vote, because it lost its directory, it must not wait for itself.
+        let first = roster.first.as_ref().and_then(peer_of).filter(|first| *first != me || votes);
+        self.paxos.enter_epoch(now, &self.context, first);
+        self.peers.enter_epoch();
+        self.fetch.enter_epoch();
+        tracing::info!(epoch = roster.epoch, round = roster.sealed, votes, "entered a new epoch");
+        self.start_instance().await?;
+        self.submitter.resend_all();
+        self.peers.greet_again(&self.context, self.membership.nodes(&self.context));
+        Ok(())
+    }
+
+    /// Starts the Paxos instance from the log, if this node may vote.
+    async fn start_instance(&mut self) -> Result<()> {
+        if !self.identity.votes() || self.integrity.is_rebuilding() {
+            return Ok(());
+        }
+        self.paxos.start_instance(&self.context).await
+    }
+
+    /// Restarts the Paxos instance after it ended, unless the log or the store failed.
+    async fn on_instance_ended(&mut self, cause: InstanceError) -> Result<()> {
+        if self.paxos.leadership().role() == LeadershipRole::Follower {
+            self.paxos.stop_instance();
+        } else {
+            self.paxos.suspend(Instant::now());
+        }
+        if let InstanceError::Failed(failed) = cause {
+            return Err(copy_error(&failed.0));
+        }
+        self.context.open_gate();
+        self.status.send_modify(|local_status| local_status.instance_restarts += 1);
+        tokio::time::sleep(RESTART_PAUSE).await;
+        self.start_instance().await
+    }
+
+    /// Restarts the Paxos instance as after a process restart (D7). If the snapshot was of a later epoch, entering that
+    /// epoch has already done so.
+    async fn restart_after_install(&mut self) -> Result<()> {
+        if !self.installer.take_done() {
+            return Ok(());
+        }
+        self.context.open_gate();
+        if self.paxos.acceptor().is_none() {
+            self.start_instance().await?;
+        }
+        // The outcomes of the skipped rounds are in the session table. Resending the commands returns them.
+        self.submitter.resend_all();
+        Ok(())
+    }
+
+    /// Stops consensus when the log is paused, and restarts it when the log has resumed.
+    async fn handle_disk_full(&mut self) -> Result<()> {
+        if self.retention.take_disk_full(&self.context.log) {
+            self.paxos.suspend(Instant::now());
+            self.context.open_gate();
+            self.submitter.resend_all();
+            if let Some(reason) = self.context.log.failure() {
+                tracing::error!(%reason, "the disk is full: this node is paused until there is free space");
+                self.submitter.hold(Some(Arc::new(move || copy_error(&reason))));
+            }
+        }
+        if self.retention.take_disk_freed(&self.context.log) {
+            self.submitter.hold(None);
+            if !self.installer.is_replacing_state() {
+                self.start_instance().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives up this node's vote in the current epoch, if it has one (D9).
+    fn give_up_vote(&mut self, reason: &str) -> Result<()> {
+        if !self.identity.votes() {
+            return Ok(());
+        }
+        tracing::error!(reason, "this node no longer votes in this epoch; it only follows");
+        self.context.stop_voting();
+        self.paxos.suspend(Instant::now());
+        self.identity.give_up_vote(reason)
+    }
+
+    /// Gives up the vote after a failed sync (D13). The operating system may have dropped the unsynced pages, and no
+    /// later sync would report that, so a restarted node could forget votes. A single voter keeps its vote, because
+    /// there is no other node to follow. A disk that was only full has lost nothing.
+    fn give_up_vote_if_log_failed(&mut self) {
+        let failed = self.context.log.failure().is_some() && !self.context.log.is_full();
+        if !failed || self.context.config.voters.len() == 1 {
+            return;
+        }
+        if let Err(error) = self.give_up_vote("its consensus log could not be synced") {
+            tracing::error!(%error, "cannot record that this node must not vote: remove its `log.redb`");
+        }
+    }
+
+    /// Stops this node if a majority of the voters holds other records.
+    fn check_integrity(&mut self) -> Result<()> {
+        let Some(round) = self.integrity.contradicted_round(&self.context) else { return Ok(()) };
+        tracing::error!(round, "this node holds other records than a majority of the voters: it stops");
+        self.context.stop_voting();
+        self.paxos.stop_instance();
+        if let Err(error) = self.identity.store().quarantine(round) {
+            tracing::error!(%error, "cannot record the quarantine: do not start this node again without `rebuild`");
+        }
+        Err(Error::Quarantined { round })
     }
 
     fn publish(&self) {
         let now = Instant::now();
-        let leads = matches!(self.leadership.role(), LeadershipRole::Leader { .. });
-        let (leader, applied) = (self.leadership.leader(now), self.context.replica.applied());
-        let durable = self.durable_round();
-        self.local_status.send_if_modified(|local_status| {
+        let leads = self.paxos.leads();
+        let (leader, applied) = (self.paxos.leadership().leader(now), self.context.replica.applied());
+        let durable = self.retention.durable_round(&self.context);
+        self.status.send_if_modified(|local_status| {
             let new_status = LocalStatus {
                 leads,
-                has_quorum: leads && self.leadership.has_quorum(now),
-                votes: self.votes && !self.integrity.is_rebuilding(),
+                has_quorum: leads && self.paxos.leadership().has_quorum(now),
+                votes: self.identity.votes() && !self.integrity.is_rebuilding(),
                 leader,
                 applied,
                 durable,
                 known: self.context.fetch_target(),
                 epoch: self.context.config.epoch,
-                fetches_snapshot: self.awaits_snapshot(),
-                entered_by_majority: self.is_entered_by_majority(),
-                full: self.room.is_full(),
+                fetches_snapshot: self.installer.awaits_snapshot(),
+                entered_by_majority: self.peers.is_entered_by_majority(&self.context, self.identity.votes()),
+                full: self.retention.is_disk_full(),
                 differs: self.integrity.differs(),
                 rebuilding: self.integrity.is_rebuilding(),
                 voters: self.context.config.voters.clone(),
-                peers: Arc::clone(&self.peers),
+                peers: Arc::clone(self.peers.connected()),
                 instance_restarts: local_status.instance_restarts,
                 missing: Arc::clone(&local_status.missing),
             };
@@ -418,8 +434,8 @@ impl ConsensusTask {
 
     /// Publishes the missing members. Separate from `publish`, because finding them is slower.
     fn publish_missing(&self) {
-        let missing = self.missing();
-        self.local_status.send_if_modified(|local_status| {
+        let missing = self.peers.missing(&self.context);
+        self.status.send_if_modified(|local_status| {
             let changed = *local_status.missing != missing;
             if changed {
                 local_status.missing = missing.into();
@@ -428,66 +444,24 @@ impl ConsensusTask {
         });
     }
 
-    /// After a restart, this node needs no log rows up to this round.
-    fn durable_round(&self) -> Round {
-        if self.store_is_durable { self.context.replica.machine().durable_round() } else { self.kept }
-    }
-
-    /// The next time at which something is due, apart from housekeeping.
-    fn due(&self) -> Option<Instant> {
-        let leadership = if self.takes_part_in_elections() { self.leadership.next() } else { None };
-        let handover = self.handover.as_ref().map(|handover| handover.deadline);
-        let campaign = self.campaign_after.filter(|_| self.leadership.role() == LeadershipRole::Candidate);
-        [
-            leadership,
-            handover,
-            campaign,
-            self.proposer.retry_at(),
-            self.proposer.delayed_until(),
-            self.fetch.due(),
-            self.forward_after,
-            self.reads.due(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
-    }
-
     /// Stops the Paxos instance and makes all chosen entries durable.
     async fn stop(&mut self) -> Result<()> {
         self.submitter.close(|| Error::ShutDown);
-        self.stop_instance();
+        self.paxos.stop_instance();
         // A running flush holds the store's file open. If the disk is full it gives up: the log still has the rows.
-        self.leaving.store(true, Ordering::Relaxed);
-        self.snapshot_files.wait_for_room(false);
+        self.retention.stop_waiting_for_space();
+        self.installer.files().wait_for_room(false);
         self.end_flush().await?;
-        if self.end_install().await {
+        if self.installer.end_install().await {
             return Ok(());
         }
-        let flush = self.context.replica.machine().begin_flush();
-        if self.context.log.barrier().await.is_err() {
-            return Err(self.context.log.failure().map_or(Error::ShutDown, |failure| copy_error(&failure)));
-        }
-        if let Some(flush) = flush {
-            let done = tasks::spawn_blocking(move || flush.run()).await??;
-            drop(self.context.replica.machine().end_flush(done)?);
-        }
-        Ok(())
+        retention::flush_before_stop(&self.context).await
     }
 }
 
-/// Copies an error for another receiver. Its source is not cloneable, so it becomes part of the text.
-fn copy_error(error: &Arc<Error>) -> Error {
-    match &**error {
-        Error::Storage { reason, source } => Error::Storage {
-            reason: match source {
-                Some(source) => format!("{reason} ({source})"),
-                None => reason.clone(),
-            },
-            source: None,
-        },
-        Error::ShutDown => Error::ShutDown,
-        Error::SchemaMismatch { ours, theirs } => Error::SchemaMismatch { ours: ours.clone(), theirs: theirs.clone() },
-        other => Error::Storage { reason: other.to_string(), source: None },
+impl Drop for ConsensusTask {
+    fn drop(&mut self) {
+        // Long reads and writes of snapshots hold the files open: abort them.
+        self.installer.files().close();
     }
 }

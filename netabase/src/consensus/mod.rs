@@ -7,6 +7,8 @@
 //! reads ──▶ member ─▶ read index: confirmed by a majority (on the leader) or requested from the leader (on a follower)
 //! ```
 //!
+//! `member` is the task that drives all this. Its header lists its parts.
+//!
 //! The protocol is described in Lamport, "Paxos Made Simple", and in Chandra, Griesemer and Redstone, "Paxos Made
 //! Live". paxakos keeps promises and accepted entries in memory only, trusts its peers, and panics on some inputs. The
 //! modules around it guarantee the following invariants. Each has a test that fails without it.
@@ -17,19 +19,21 @@
 //! - **D4** One writer thread commits the log in groups. The copy in memory changes only after the commit (`log`).
 //! - **D5, D6, D7** A Paxos instance starts from the log: with one promise, a ballot that was never used, and the
 //!   entries that were accepted above its base round (`snapshot`).
-//! - **D8** A snapshot is never installed into a running Paxos instance (`member::install`).
-//! - **D9** A node whose log is missing, or older than it was, never votes again in the epoch (`handshake`, `member`).
+//! - **D8** A snapshot is never installed into a running Paxos instance (`member::advance`, `member::install`).
+//! - **D9** A node whose log is missing, or older than it was, never votes again in the epoch (`handshake`,
+//!   `member::identity`).
 //! - **D10** A chosen row never changes. Only chosen rows are served to peers. The log holds a chosen row durably
-//!   before the store does (`log`, `member::fetch`).
+//!   before the store does (`log`, `member::retention`, `member::snapshot_server`).
 //! - **D11** Every chosen entry can be applied. No command is acknowledged before its outcome exists (`replica`).
 //! - **D12** Each ballot has one election, and it starts only when no append of this node is in flight (`constraints`,
-//!   `instance`, `election`, `member::lead`).
-//! - **D13** A failed log commit is fail-stop. A leader whose commits are stuck steps down (`log::writer`, `member`).
+//!   `instance`, `election`, `member::paxos`).
+//! - **D13** A failed log commit is fail-stop. A leader whose commits are stuck steps down (`log::writer`, `member`,
+//!   `member::paxos`).
 //! - **D14** A vote counts only if it comes from the data directory that the genesis configuration or the last seal
 //!   names (`context`, `handshake`). `node::format_5` has the rule for founders that neither of them names.
 //! - **Epochs**: the set of voters changes only with a seal, the last entry of an epoch. A node enters the next epoch
 //!   with a new Paxos instance, once the seal is durable in its log. Messages of one epoch do not count in another
-//!   (`member::epoch`, `member::seal`, `log`).
+//!   (`member`, `member::seal`, `log`).
 
 mod acceptor;
 mod addresses;
@@ -62,20 +66,21 @@ mod snapshot;
 mod snapshot_files;
 #[cfg(test)]
 mod tests;
+mod vote_error;
 
 #[cfg(test)]
 pub(crate) use self::addresses::invite_holder;
-pub(crate) use self::addresses::{Addresses, add_missing, has_room_for_unreachable_voter, invite_of, member_id};
+pub(crate) use self::addresses::{
+    Addresses, add_missing, has_room_for_unreachable_voter, invite_of, member_id, peer_of, voters_of,
+};
 pub(crate) use self::checkpoint::CHECKPOINT_ROUNDS;
 pub(crate) use self::context::{EpochConfig, EpochContext};
 pub(crate) use self::guard::OPEN_ROUNDS_MAX;
 pub(crate) use self::handshake::limits_that_differ;
-pub(crate) use self::incarnations::OwnIncarnations;
+pub(crate) use self::incarnations::{OwnIncarnations, incarnations_in};
 pub(crate) use self::leadership::Timing;
 pub(crate) use self::log::{Log, LogOwner, Reopen};
-pub(crate) use self::member::{
-    ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LocalStatus, Report, incarnations_in, peer_of, voters_of,
-};
+pub(crate) use self::member::{ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LocalStatus, Report};
 #[cfg(feature = "testing")]
 pub(crate) use self::message::PaxosRequest;
 pub(crate) use self::message::{HeartbeatAnswer, HeartbeatRequest};

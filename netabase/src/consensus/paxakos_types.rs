@@ -9,14 +9,12 @@ use std::sync::Arc;
 use paxakos::state::Frozen;
 use serde::{Deserialize, Serialize};
 
+use super::guard::WINDOW;
 use super::id::{Epoch, Round};
 use super::replica::{Replica, ReplicaFailed};
 use crate::command::{Entry, EntryId};
 use crate::tasks;
 
-/// How many rounds may be open at once, which is the concurrency of paxakos. Measurements show no gain from more
-/// rounds, only from larger batches.
-pub(crate) const WINDOW: usize = 16;
 const WINDOW_NON_ZERO: NonZeroUsize = NonZeroUsize::new(WINDOW).expect("the window is not 0");
 
 /// The global round that a Paxos instance counts as 0.
@@ -47,7 +45,7 @@ impl paxakos::Invocation for PaxosTypes {
     type Nay = std::convert::Infallible;
     type Abstain = std::convert::Infallible;
     type Ejection = ReplicaFailed;
-    type CommunicationError = super::communicator::VoteError;
+    type CommunicationError = super::vote_error::VoteError;
 }
 
 /// The position of a voter in the epoch. In a cluster of one, paxakos sees two nodes: the voter (0) and its disk (1)

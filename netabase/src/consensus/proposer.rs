@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::entries::EntryFactory;
+use super::guard::WINDOW;
 use super::instance::AppendOutcome;
-use super::paxakos_types::WINDOW;
 use crate::cluster::BatchDelay;
 use crate::collections::HashMap;
 use crate::command::{BatchBuilder, EncodedCommand, Entry};

@@ -88,7 +88,7 @@ impl<R> Reads<R> {
     }
 
     /// Returns how many more readers may join.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn free_slots(&self) -> usize {
         READERS_MAX.saturating_sub(self.len())
     }
 

@@ -142,7 +142,7 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/store/expire.rs", "a store without a node has no other clock"),
     ("netabase/src/consensus/member/answer.rs", "voters report their time, which decides when records expire"),
     (
-        "netabase/src/consensus/member/expire.rs",
+        "netabase/src/consensus/member/chores.rs",
         "the leader compares the clocks of a majority; `apply` uses only the time in the log",
     ),
     (
@@ -161,10 +161,7 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/node/manage.rs", "reports the time, so that the doctor finds a wrong clock"),
     ("netabase/src/tools/survey.rs", "compares that time with its own"),
     ("netabase/src/entropy.rs", "a fallback for systems without a random number generator"),
-    (
-        "netabase/src/consensus/member/join_request.rs",
-        "the member that receives an invite checks whether it has expired",
-    ),
+    ("netabase/src/consensus/member/membership.rs", "the member that receives an invite checks whether it has expired"),
     (
         "netabase/src/cluster/invite.rs",
         "an invite expires; checked by the new node and by the member, never in `apply`",

@@ -7,6 +7,11 @@ use redb::Database;
 
 use crate::error::{Error, Result};
 
+/// The log did not accept the request: it failed, is closed, or its queue is full. The vote must not be sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the acceptor log did not accept the request")]
+pub(crate) struct NotLogged;
+
 /// Reopens the log's file. Returns `None` if that is not possible yet, because the disk is full or a reader still uses
 /// the old file.
 pub(crate) type Reopen = Box<dyn Fn() -> Result<Option<Database>> + Send + Sync>;

@@ -31,31 +31,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use libp2p::PeerId;
-use redb::{Database, ReadableDatabase};
+use redb::Database;
 use tokio::sync::oneshot;
 
 use self::file::LogFile;
-pub(crate) use self::file::Reopen;
+pub(crate) use self::file::{NotLogged, Reopen};
 pub(crate) use self::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
 pub(crate) use self::mirror::Mirror;
+pub(crate) use self::open::LogOwner;
 use self::size::LogSize;
 use self::writer::{Op, Queue};
 use crate::command::Entry;
-use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
+use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
-use crate::network::ClusterId;
-
-/// The log did not accept the request: it failed, is closed, or its queue is full. The vote must not be sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the acceptor log did not accept the request")]
-pub(crate) struct NotLogged;
-
-/// The cluster and the directory to which a log belongs. Checked whenever the log is opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogOwner {
-    pub(crate) cluster: ClusterId,
-    pub(crate) incarnation: Incarnation,
-}
 
 /// A handle of the acceptor log for one epoch. Clones are cheap and share one writer, which ignores requests of earlier
 /// epochs.
@@ -265,9 +253,4 @@ impl Future for Durable {
             None => std::task::Poll::Ready(Err(NotLogged)),
         }
     }
-}
-
-/// Begins a read transaction and converts its error.
-fn read(database: &Database) -> Result<redb::ReadTransaction> {
-    database.begin_read().map_err(|source| Error::storage("cannot read the consensus log", source))
 }

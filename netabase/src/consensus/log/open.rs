@@ -6,19 +6,25 @@
 
 use std::ops::RangeInclusive;
 
-use redb::{Database, ReadableTable, TableError};
+use redb::{Database, ReadableDatabase, ReadableTable, TableError};
 
 use super::layout::{
     Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, META, META_CLUSTER, META_FORMAT, META_INCARNATION, PEERS, SEEN,
     read_entry_row,
 };
 use super::mirror::Mirror;
-use super::{LogOwner, read};
 use crate::consensus::id::{Incarnation, Round};
 use crate::error::{Error, Result};
 use crate::machine::ROUND_MAX;
 use crate::network::ClusterId;
 use crate::schema::codec;
+
+/// The cluster and the directory to which a log belongs. Checked whenever the log is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogOwner {
+    pub(crate) cluster: ClusterId,
+    pub(crate) incarnation: Incarnation,
+}
 
 /// Creates a new log, or checks the existing one, and loads the mirror.
 pub(super) fn open_or_create(database: &Database, owner: LogOwner) -> Result<Mirror> {
@@ -177,4 +183,9 @@ fn damaged(what: impl std::fmt::Display) -> Error {
 
 fn foreign(reason: String) -> Error {
     Error::DataDirectory { reason }
+}
+
+/// Begins a read transaction and converts its error.
+fn read(database: &Database) -> Result<redb::ReadTransaction> {
+    database.begin_read().map_err(|source| Error::storage("cannot read the consensus log", source))
 }

@@ -6,6 +6,8 @@ use redb::{StorageBackend, TableDefinition};
 use super::layout::{CHOSEN, ENTRIES, FORMAT, META, META_FORMAT};
 use super::*;
 use crate::consensus::fixture::{OWNER, accepted, entry, entry_of, open_log};
+use crate::consensus::id::Incarnation;
+use crate::network::ClusterId;
 use crate::schema::codec;
 use crate::storage::{StoreError, open_database};
 use crate::testing::{ForgetfulDisk, Unsynced};

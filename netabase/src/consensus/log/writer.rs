@@ -16,8 +16,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::sync::{oneshot, watch};
 
-use super::NotLogged;
-use super::file::LogFile;
+use super::file::{LogFile, NotLogged};
 use super::layout::{
     BALLOTS, CHOSEN, CountedVotes, ENTRIES, LastSeen, LastSeenUpdate, PEERS, SEEN, entry_row, read_entry_head,
 };

@@ -1,26 +1,19 @@
-//! Answers to the requests of peers.
+//! Passes each request of a peer to the part of the consensus task that answers it.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use bytes::Bytes;
 use libp2p::PeerId;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ConsensusTask;
-use super::report::Report;
+use super::seal::objection_to_removing;
+use super::wire::{answer_pulse, answer_with};
 use crate::clock;
-use crate::command::{COMMANDS_MAX, EncodedCommand, single_command_body_bytes};
 use crate::consensus::addresses::member_id;
-use crate::consensus::context::EpochContext;
-use crate::consensus::handshake;
-use crate::consensus::id::Round;
+use crate::consensus::id::{Ballot, Incarnation};
 use crate::consensus::leadership::LeadershipRole;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{
-    Envelope, ForwardAnswer, ForwardRequest, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest, PaxosRequest,
-    SyncAnswer, SyncRequest,
+    Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest,
+    PaxosRequest, SyncRequest,
 };
 use crate::error::Result;
 use crate::network::{Channel, Inbound, NetworkEvent, RefusalReason, Reply};
@@ -28,27 +21,17 @@ use crate::schema::codec;
 use crate::tasks;
 use crate::tasks::time::Instant;
 
-/// Timeout of a greeting.
-pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum size of the chosen rows in one answer.
-pub(super) const SYNC_BYTES_MAX: u64 = 1 << 20;
-
 impl ConsensusTask {
     pub(super) fn on_event(&mut self, event: NetworkEvent) -> Result<()> {
-        self.detect_stall();
+        self.paxos.detect_stall(Instant::now());
         match event {
-            NetworkEvent::Connected(peer) if self.nodes().contains(&peer) => {
-                // If it was connected before, it may have restarted with another data directory since its last greeting.
-                if Arc::make_mut(&mut self.peers).insert(peer, None).is_some() {
-                    self.handshakes.on_disconnected(&peer);
-                }
-                self.greet(peer);
+            NetworkEvent::Connected(peer) if self.membership.nodes(&self.context).contains(&peer) => {
+                self.peers.on_connected(&self.context, peer);
             }
             NetworkEvent::Connected(_) => {}
             NetworkEvent::Disconnected(peer) => {
-                Arc::make_mut(&mut self.peers).remove(&peer);
-                self.handshakes.on_disconnected(&peer);
-                self.leadership.on_disconnected(Instant::now(), peer);
+                self.peers.on_disconnected(peer);
+                self.paxos.on_disconnected(Instant::now(), peer);
             }
             NetworkEvent::Request(inbound) => self.on_request(inbound)?,
         }
@@ -57,42 +40,26 @@ impl ConsensusTask {
 
     fn on_request(&mut self, inbound: Inbound) -> Result<()> {
         let Inbound { from, channel, payload, reply, .. } = inbound;
-        if channel == Channel::Heartbeat {
-            return self.on_pulse(from, &payload, reply);
-        }
-        if !self.handshakes.has_greeted(&from) {
-            reply.refuse("send a greeting first");
-            return Ok(());
-        }
         match channel {
+            Channel::Heartbeat => self.on_pulse(from, &payload, reply)?,
+            _ if !self.peers.has_greeted(&from) => reply.refuse("send a greeting first"),
             Channel::Paxos => self.on_paxos(from, &payload, reply),
             Channel::Forward if !self.takes_part_in_log(&from) => reply.refuse("only nodes may propose commands"),
             Channel::Forward => match self.open::<ForwardRequest>(from, &payload) {
                 Some(ForwardRequest::Commands(commands)) => {
-                    let answer = self.on_forward(commands);
+                    let answer = self.paxos.on_forward(Instant::now(), &self.context, commands);
                     answer_with(&self.context, reply, answer);
                 }
-                Some(ForwardRequest::Read) => self.on_read(reply),
+                Some(ForwardRequest::Read) => self.reads.on_remote_read(&self.context, reply),
                 Some(ForwardRequest::CheckLeave { leaving }) => {
-                    let answer = self.on_check_leave(&leaving);
-                    answer_with(&self.context, reply, answer);
+                    answer_with(&self.context, reply, self.on_check_leave(&leaving))
                 }
                 None => {}
             },
-            Channel::Sync => {
-                // Rows of every epoch are served: a node that lags needs them to reach this epoch.
-                match Envelope::<SyncRequest>::decode(&payload) {
-                    Ok(envelope) if envelope.cluster == self.context.config.cluster => {
-                        self.on_sync(from, envelope.body, reply);
-                    }
-                    Ok(_) => self.report_bad_message(&from, RefusalReason::Foreign),
-                    Err(_) => self.report_bad_message(&from, RefusalReason::Malformed),
-                }
-            }
+            Channel::Sync => self.on_sync(from, &payload, reply),
             // The client server is not running yet. Requests of members never arrive on this channel.
             Channel::Client => reply.refuse("this node does not serve clients yet"),
             Channel::Records => reply.refuse("this node does not exchange eventually consistent records"),
-            Channel::Heartbeat => {}
         }
         Ok(())
     }
@@ -122,15 +89,10 @@ impl ConsensusTask {
     }
 
     fn on_paxos(&self, from: PeerId, payload: &[u8], reply: Reply) {
-        let Some(instance) = &self.instance else {
-            reply.refuse("this node does not vote");
-            return;
-        };
+        let Some(acceptor) = self.paxos.acceptor() else { return reply.refuse("this node does not vote") };
         let Ok(request) = Envelope::<PaxosRequest>::decode(payload) else {
-            self.report_bad_message(&from, RefusalReason::Malformed);
-            return;
+            return self.report_bad_message(&from, RefusalReason::Malformed);
         };
-        let acceptor = Arc::clone(&instance.acceptor);
         tasks::spawn_local(async move {
             if let Some(answer) = acceptor.answer(from, request).await
                 && !acceptor.context.has_stopped_voting()
@@ -140,227 +102,168 @@ impl ConsensusTask {
         });
     }
 
+    /// Handles a request on the heartbeat channel.
     fn on_pulse(&mut self, from: PeerId, payload: &[u8], reply: Reply) -> Result<()> {
-        let envelope = match codec::decode::<HeartbeatMessage<HeartbeatRequest>>(payload) {
+        let context = &self.context;
+        let is_node = || self.membership.nodes(context).contains(&from);
+        let Ok(message) = codec::decode::<HeartbeatMessage<HeartbeatRequest>>(payload) else {
+            self.report_bad_message(&from, RefusalReason::Malformed);
+            return Ok(());
+        };
+        match message {
             // Clients and holders of an invite use other messages. A completed greeting would give them access to log
             // rows.
-            Ok(HeartbeatMessage::Greeting(_)) if !self.nodes().contains(&from) => return Ok(()),
-            Ok(HeartbeatMessage::Greeting(theirs)) => {
+            HeartbeatMessage::Greeting(_) if !is_node() => {}
+            HeartbeatMessage::Greeting(theirs) => {
                 // Answer even if the two nodes do not belong together, so that both can report the reason.
-                self.answer_greeting(&from, reply);
-                return self.on_greeting(from, &theirs);
+                self.peers.answer_greeting(context, &from, reply);
+                self.on_greeting(from, &theirs)?;
             }
-            Ok(HeartbeatMessage::JoinRequest(join_request)) => {
-                self.on_join_request(from, &join_request, reply);
-                return Ok(());
+            HeartbeatMessage::JoinRequest(join_request) => {
+                self.membership.on_join_request(context, self.peers.schema(), from, &join_request, reply);
             }
             // The greeting tells the peer that another process used its identity, possibly in another epoch.
-            Ok(HeartbeatMessage::InEpoch(envelope))
-                if envelope.cluster == self.context.config.cluster
-                    && self.context.is_other_process(&from, envelope.start) =>
+            HeartbeatMessage::InEpoch(envelope)
+                if envelope.cluster == context.config.cluster && context.is_other_process(&from, envelope.start) =>
             {
-                self.answer_greeting(&from, reply);
-                return Ok(());
+                self.peers.answer_greeting(context, &from, reply);
             }
-            Ok(HeartbeatMessage::InEpoch(envelope))
-                if self.context.belongs(&envelope) && self.handshakes.has_greeted(&from) =>
-            {
-                envelope
+            HeartbeatMessage::InEpoch(envelope) if context.belongs(&envelope) && self.peers.has_greeted(&from) => {
+                self.on_pulse_in_epoch(from, envelope, reply)?;
             }
-            Ok(HeartbeatMessage::InEpoch(envelope)) => {
-                if !self.context.belongs(&envelope) {
-                    self.report_bad_message(&from, RefusalReason::Foreign);
-                }
-                self.on_other_epoch(from, &envelope);
-                return Ok(());
+            HeartbeatMessage::InEpoch(envelope) => self.on_other_epoch(from, &envelope),
+            HeartbeatMessage::Consistencies(_) if !is_node() => {}
+            HeartbeatMessage::Consistencies(theirs) => self.peers.answer_consistencies(context, from, &theirs, reply),
+            HeartbeatMessage::Inquiry(_) => self.membership.on_inquiry(context, from, self.identity.votes(), reply),
+            HeartbeatMessage::Recall(recall) => {
+                let has_leader = self.paxos.leadership().leader(Instant::now()).is_some();
+                self.membership.on_recall(context, self.identity.store(), has_leader, from, &recall, reply)?;
             }
-            Ok(HeartbeatMessage::Consistencies(theirs)) => {
-                self.answer_consistencies(from, &theirs, reply);
-                return Ok(());
-            }
-            Ok(HeartbeatMessage::Inquiry(_)) => {
-                self.on_inquiry(from, reply);
-                return Ok(());
-            }
-            Ok(HeartbeatMessage::Recall(recall)) => return self.on_recall(from, &recall, reply),
-            Ok(HeartbeatMessage::JoinAnswer(_) | HeartbeatMessage::InquiryAnswer(_) | HeartbeatMessage::Recalled)
-            | Err(_) => {
+            HeartbeatMessage::JoinAnswer(_) | HeartbeatMessage::InquiryAnswer(_) | HeartbeatMessage::Recalled => {
                 self.report_bad_message(&from, RefusalReason::Malformed);
-                return Ok(());
             }
-        };
-        self.on_voter_entered(from);
+        }
+        Ok(())
+    }
+
+    /// Answers a heartbeat, a pre-vote, a leadership transfer or a read confirmation of this epoch.
+    fn on_pulse_in_epoch(&mut self, from: PeerId, envelope: Envelope<HeartbeatRequest>, reply: Reply) -> Result<()> {
+        self.peers.on_entered(&self.context, from);
         let now = Instant::now();
         let answer = match envelope.body {
-            HeartbeatRequest::Heartbeat { ballot, decided, held, comparison, stores } => {
+            HeartbeatRequest::Heartbeat { ballot, decided, held: synced_by_all_round, comparison, stores } => {
                 let promised = self.context.log.durable(Mirror::ballot);
-                let owner = self.context.config.voters.owner(ballot) == Some(&from);
-                if owner && self.context.observe_peer_ballot(ballot).is_ok() {
-                    if self.handover.is_some() && ballot > self.context.constraints().ballot() {
-                        // The new leader sent this. No append is in flight that would reveal the greater ballot, so
-                        // step down here.
-                        self.step_down(now);
+                if let Some(is_new_leader) = self.paxos.on_heartbeat(now, &self.context, from, ballot, promised) {
+                    self.context.note_claim(decided);
+                    self.retention.on_synced_by_all(&self.context, synced_by_all_round);
+                    self.fetch.on_progress(now, &self.context);
+                    self.integrity.on_comparison(comparison);
+                    self.check_integrity()?;
+                    self.identity.record_progress(now, &self.context, &stores);
+                    if is_new_leader {
+                        self.fetch.on_new_leader(from);
+                        self.submitter.resend_all();
                     }
-                    let before = self.leadership.leader(now);
-                    if self.leadership.on_heartbeat(now, from, ballot, promised) {
-                        self.context.note_claim(decided);
-                        // This node is one of the members: the value must not exceed what its own store has synced.
-                        self.held = self.held.max(held.min(self.durable_round()));
-                        self.fetch.on_progress(self.context.replica.applied(), self.context.fetch_target(), now);
-                        self.on_comparison(comparison)?;
-                        self.note_stores(now, &stores);
-                        if before != Some(from) {
-                            self.fetch.on_new_leader(from);
-                            self.submitter.resend_all();
-                        }
-                        if self.leadership.role() == LeadershipRole::Follower {
-                            self.fetch.on_campaign_over();
-                        }
+                    if self.paxos.leadership().role() == LeadershipRole::Follower {
+                        self.fetch.on_campaign_over();
                     }
                 }
-                let durable = self.durable_round();
-                let (applied, checkpoints) = (self.context.replica.applied(), self.checkpoints());
+                let durable = self.retention.durable_round(&self.context);
+                let (applied, checkpoints) =
+                    (self.context.replica.applied(), self.integrity.checkpoints(&self.context));
                 HeartbeatAnswer::Heartbeat { promised, applied, durable, checkpoints, clock_ms: clock::now_ms() }
             }
             HeartbeatRequest::PreVote => HeartbeatAnswer::PreVote {
-                agrees: self.leadership.suspects_leader(now),
+                agrees: self.paxos.leadership().suspects_leader(now),
                 decided: self.context.decided(),
             },
-            HeartbeatRequest::TransferLeadership { ballot, decided } => self.succeed(now, &from, ballot, decided),
+            HeartbeatRequest::TransferLeadership { ballot, decided } => {
+                let agrees = self.paxos.on_leadership_transfer(now, &self.context, from, ballot);
+                if agrees {
+                    self.context.note_claim(decided);
+                    self.start_election(now);
+                }
+                HeartbeatAnswer::TransferLeadership { agrees }
+            }
             HeartbeatRequest::Confirm { ballot } => match self.answer_confirm(&from, ballot, envelope.incarnation) {
                 Some(answer) => answer,
                 None => return Ok(()),
             },
         };
-        if let Ok(bytes) = codec::encode(&HeartbeatMessage::InEpoch(self.context.envelope(answer))) {
-            reply.send(Bytes::from(bytes));
-        }
+        answer_pulse(reply, &HeartbeatMessage::InEpoch(self.context.envelope(answer)));
         Ok(())
     }
 
     /// Handles a message of another epoch of this cluster. If the sender lags, a greeting tells it so; otherwise this
     /// node lags and fetches the missing rounds.
     fn on_other_epoch(&mut self, from: PeerId, envelope: &Envelope<HeartbeatRequest>) {
-        let is_behind = envelope.epoch < self.context.config.epoch;
-        if envelope.cluster != self.context.config.cluster || !self.handshakes.has_greeted(&from) {
+        if !self.context.belongs(envelope) {
+            self.report_bad_message(&from, RefusalReason::Foreign);
+        }
+        if envelope.cluster != self.context.config.cluster || !self.peers.has_greeted(&from) {
             return;
         }
-        if is_behind {
-            self.greet(from);
+        if envelope.epoch < self.context.config.epoch {
+            self.peers.greet(&self.context, from);
         } else {
             // The sender's epoch began with a seal that this node has not applied.
             self.context.note_claim(self.context.replica.applied() + 1);
-            self.fetch.on_progress(self.context.replica.applied(), self.context.fetch_target(), Instant::now());
+            self.fetch.on_progress(Instant::now(), &self.context);
         }
     }
 
-    fn on_forward(&mut self, commands: Vec<Bytes>) -> ForwardAnswer {
-        let now = Instant::now();
-        if self.handover.is_some() || !matches!(self.leadership.role(), LeadershipRole::Leader { .. }) {
-            return ForwardAnswer::not_leader(self.leadership.leader(now));
+    /// Handles a peer's greeting, or its answer to the greeting of this node.
+    pub(super) fn on_greeting(&mut self, peer: PeerId, theirs: &Greeting) -> Result<()> {
+        self.snapshot_server.on_applied(peer, theirs.applied);
+        if let Some(reason) = self.peers.on_greeting(&self.context, peer, theirs) {
+            self.give_up_vote(&reason)?;
         }
-        if !self.leadership.has_quorum(now) {
-            return ForwardAnswer::NoQuorum;
-        }
-        if self.proposer.is_sealing() || self.is_store_lagging() {
-            return ForwardAnswer::Overloaded;
-        }
-        let bytes_max = self.context.config.entry_bytes_max;
-        // No voter would accept an entry above the size limit, so its round would stay open forever.
-        let fits = |command: &Bytes| single_command_body_bytes(command.len()) <= bytes_max;
-        if commands.len() > COMMANDS_MAX || !commands.iter().all(fits) {
-            return ForwardAnswer::Overloaded;
-        }
-        // A command that does not decode would make its whole entry void.
-        let Ok(commands) = commands.into_iter().map(EncodedCommand::check).collect::<Result<Vec<_>, _>>() else {
-            return ForwardAnswer::Overloaded;
-        };
-        // Only the leader itself proposes seals.
-        if commands.iter().any(EncodedCommand::is_seal) {
-            return ForwardAnswer::Overloaded;
-        }
-        match self.proposer.push(commands.into_iter()) {
-            Ok(()) => ForwardAnswer::Taken,
-            Err(_) => ForwardAnswer::Overloaded,
-        }
-    }
-
-    fn on_sync(&mut self, peer: PeerId, request: SyncRequest, reply: Reply) {
-        if self.integrity.is_rebuilding() {
-            return reply.refuse("this node is rebuilding its records");
-        }
-        self.snapshot_server.touch(peer, Instant::now());
-        if let SyncRequest::Rows { from, .. } = &request {
-            self.snapshot_server.on_applied(peer, from.saturating_sub(1));
-        }
-        match request {
-            SyncRequest::Rows { from, bytes_max } => self.on_rows_wanted(from, bytes_max, reply),
-            SyncRequest::Snapshot { above } => self.on_snapshot_wanted(peer, above, reply),
-            SyncRequest::Chunk { id, offset } => self.on_chunk_wanted(id, offset, reply),
-            SyncRequest::Release { id } => {
-                self.snapshot_server.release(peer, id);
-                answer_with(&self.context, reply, SyncAnswer::NoSnapshot);
-            }
-        }
-    }
-
-    /// Reads the rows on another thread: a page takes milliseconds, which would delay heartbeats.
-    fn on_rows_wanted(&self, from: Round, bytes_max: u64, reply: Reply) {
-        let bytes_max = usize::try_from(bytes_max.min(SYNC_BYTES_MAX)).unwrap_or(0);
-        let context = Arc::clone(&self.context);
-        drop(tasks::spawn_blocking(move || {
-            let through = context.log.durable(Mirror::chosen);
-            match context.log.read_chosen(from, bytes_max) {
-                // The round is chosen, but its row was pruned or replaced by a snapshot.
-                Ok(rows) if rows.is_empty() && (1..=through).contains(&from) => {
-                    answer_with(&context, reply, SyncAnswer::Compacted { through });
-                }
-                Ok(rows) => {
-                    let rows = rows.into_iter().map(Into::into).collect();
-                    answer_with(&context, reply, SyncAnswer::Rows { rows, through });
-                }
-                Err(error) => tracing::warn!(%error, "cannot read chosen rows for a peer"),
-            }
-        }));
-    }
-
-    fn answer_greeting(&self, peer: &PeerId, reply: Reply) {
-        let mine = handshake::greeting(&self.context, &self.schema, peer);
-        if let Ok(bytes) = codec::encode(&HeartbeatMessage::<HeartbeatAnswer>::Greeting(Box::new(mine))) {
-            reply.send(Bytes::from(bytes));
-        }
-    }
-
-    /// Sends a greeting to a newly connected peer.
-    fn greet(&self, peer: PeerId) {
-        let mine = handshake::greeting(&self.context, &self.schema, &peer);
-        let Ok(payload) = codec::encode(&HeartbeatMessage::<HeartbeatRequest>::Greeting(Box::new(mine))) else {
-            return;
-        };
-        let answer = self.context.network.request(peer, Channel::Heartbeat, payload.into(), GREETING_TIMEOUT);
-        let reports = self.reports.clone();
-        tasks::spawn_local(async move {
-            if let Ok(answer) = answer.await
-                && let Ok(HeartbeatMessage::<HeartbeatAnswer>::Greeting(greeting)) = codec::decode(&answer)
+        if self.peers.has_greeted(&peer) {
+            self.peers.compare_consistencies(&self.context, peer);
+            if let Some(seen) = theirs.seen.filter(|_| !self.context.has_left(&peer))
+                && self.identity.on_seen(&self.context, peer, seen)?
             {
-                let _ = reports.send(Report::Greeted { peer, greeting }).await;
-            }
-        });
-    }
-
-    /// Repeats greetings to connected nodes that have not completed one.
-    pub(super) fn greet_again(&self) {
-        for peer in self.nodes() {
-            if !self.handshakes.has_greeted(&peer) && self.context.network.is_connected(peer) {
-                self.greet(peer);
+                let reason = format!("its directory is an older copy: {peer} has recorded later progress of this node");
+                self.give_up_vote(&reason)?;
             }
         }
+        self.peers.check_compatibility(&self.context)
     }
-}
 
-pub(super) fn answer_with<T: Serialize>(context: &EpochContext, reply: Reply, answer: T) {
-    match context.envelope(answer).encode() {
-        Ok(bytes) => reply.send(bytes),
-        Err(error) => tracing::warn!(%error, "cannot encode an answer"),
+    /// Returns this voter's answer to a leader's confirmation request, or `None` if its answer must not count.
+    fn answer_confirm(&self, from: &PeerId, ballot: Ballot, incarnation: Incarnation) -> Option<HeartbeatAnswer> {
+        let votes = self.paxos.acceptor().is_some()
+            && !self.context.has_stopped_voting()
+            && self.context.log.failure().is_none();
+        let asks = self.context.config.voters.owner(ballot) == Some(from)
+            && !self.context.is_other_incarnation(from, incarnation);
+        // If a seal may have been chosen, the next epoch may already have another leader.
+        (votes && asks && !self.context.may_be_sealed())
+            .then(|| HeartbeatAnswer::Confirm { promised: self.context.promised_ballot() })
+    }
+
+    /// Answers whether a member can be removed. Only the leader can tell which voters are up to date.
+    pub(super) fn on_check_leave(&self, leaving: &[u8]) -> ForwardAnswer {
+        let now = Instant::now();
+        if !self.paxos.leads() {
+            return ForwardAnswer::not_leader(self.paxos.leadership().leader(now));
+        }
+        let Ok(leaving) = PeerId::from_bytes(leaving) else { return ForwardAnswer::Taken };
+        match objection_to_removing(now, &self.context, &self.peers, leaving) {
+            Some(reason) => ForwardAnswer::Refused { reason },
+            None => ForwardAnswer::Taken,
+        }
+    }
+
+    /// Rows of every epoch are served: a node that lags needs them to reach this epoch.
+    fn on_sync(&mut self, from: PeerId, payload: &[u8], reply: Reply) {
+        match Envelope::<SyncRequest>::decode(payload) {
+            Err(_) => self.report_bad_message(&from, RefusalReason::Malformed),
+            Ok(envelope) if envelope.cluster != self.context.config.cluster => {
+                self.report_bad_message(&from, RefusalReason::Foreign)
+            }
+            Ok(_) if self.integrity.is_rebuilding() => reply.refuse("this node is rebuilding its records"),
+            Ok(envelope) => self.snapshot_server.on_request(Instant::now(), &self.context, from, envelope.body, reply),
+        }
     }
 }

@@ -16,71 +16,98 @@
 //! channel.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
 use libp2p::PeerId;
 
-use super::ConsensusTask;
-use super::answer::answer_with;
-use super::report::Report;
+use super::report::{Report, Reporter};
+use super::wire::{answer_with, ask_leader, decode_pulse, encode_pulse};
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::{Ballot, Incarnation, Round};
-use crate::consensus::leadership::LeadershipRole;
-use crate::consensus::message::{
-    Envelope, ForwardAnswer, ForwardRequest, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest,
-};
-use crate::consensus::reads::{IndexSource, IndexedReaders, PendingRead, READERS_MAX};
+use crate::consensus::leadership::{Leadership, LeadershipRole};
+use crate::consensus::message::{ForwardAnswer, ForwardRequest, HeartbeatAnswer, HeartbeatRequest};
+use crate::consensus::reads::{IndexSource, IndexedReaders, PendingRead, READERS_MAX, ReadInbox, Reads};
+use crate::consensus::submit::Submitter;
 use crate::error::Error;
-use crate::network::{Channel, RequestError};
-use crate::schema::codec;
-use crate::tasks;
+use crate::network::{Channel, Reply, RequestError};
 use crate::tasks::time::Instant;
 
-impl ConsensusTask {
+/// The linearizable reads of this node. They outlive an epoch.
+pub(super) struct ReadConfirmer {
+    /// The reads that the handle requested, and below, those in progress.
+    inbox: ReadInbox,
+    reads: Reads<PendingRead>,
+    answer_timeout: Duration,
+    submitter: Arc<Submitter>,
+    reporter: Reporter,
+}
+
+impl ReadConfirmer {
+    pub(super) fn new(
+        inbox: ReadInbox,
+        answer_timeout: Duration,
+        submitter: Arc<Submitter>,
+        reporter: Reporter,
+    ) -> Self {
+        ReadConfirmer { inbox, reads: Reads::default(), answer_timeout, submitter, reporter }
+    }
+
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.reads.due()
+    }
+
+    /// Resolves when the handle requests a read, unless too many are in progress.
+    pub(super) async fn woken(&self) {
+        if self.reads.free_slots() > 0 { self.inbox.woken().await } else { std::future::pending().await }
+    }
+
+    /// Discards the request in flight: its readers start over.
+    pub(super) fn leave_epoch(&mut self) {
+        self.reads.restart_unless(None);
+    }
+
     /// Moves reads forward: from the handle to the voters or the leader, and from a known read index to the answer.
-    pub(super) fn pump_reads(&mut self, now: Instant) {
-        self.readers.take(self.reads.room()).into_iter().for_each(|reader| self.reads.join(reader));
-        match self.leadership.role() {
-            LeadershipRole::Leader { ballot } => self.pump_confirms(now, ballot),
-            _ => self.pump_index_requests(now),
+    pub(super) fn pump(&mut self, now: Instant, context: &Arc<EpochContext>, leadership: &Leadership) {
+        self.inbox.take(self.reads.free_slots()).into_iter().for_each(|reader| self.reads.join(reader));
+        match leadership.role() {
+            LeadershipRole::Leader { ballot } => self.pump_confirms(now, context, ballot, leadership.has_quorum(now)),
+            _ => self.pump_index_requests(now, context, leadership.leader(now)),
         }
-        for reader in self.reads.on_applied(self.context.replica.applied()) {
-            answer_reader(&self.context, reader, Ok(self.context.replica.applied()));
+        for reader in self.reads.on_applied(context.replica.applied()) {
+            answer_reader(context, reader, Ok(context.replica.applied()));
         }
     }
 
-    fn pump_confirms(&mut self, now: Instant, ballot: Ballot) {
+    fn pump_confirms(&mut self, now: Instant, context: &Arc<EpochContext>, ballot: Ballot, has_quorum: bool) {
         self.reads.restart_unless(Some(IndexSource::Voters(ballot)));
-        if !self.leadership.has_quorum(now) {
+        if !has_quorum {
             for reader in self.reads.take_waiting(|_| true) {
-                answer_reader(&self.context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
+                answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
             }
-        } else if self.reads.is_due(now) && !self.context.may_be_sealed() {
-            self.confirm(ballot);
+        } else if self.reads.is_due(now) && !context.may_be_sealed() {
+            self.confirm(context, ballot);
         }
     }
 
     /// Asks every voter whether it has seen a greater ballot, on behalf of all waiting readers.
-    fn confirm(&mut self, ballot: Ballot) {
-        let voters = &self.context.config.voters;
+    fn confirm(&mut self, context: &Arc<EpochContext>, ballot: Ballot) {
+        let voters = &context.config.voters;
         // At least the last round that was applied at the election, because applied rounds are decided.
-        let index = self.context.decided();
+        let index = context.decided();
         if voters.len() == 1 {
             if let Some(indexed) = self.reads.index_waiting(index) {
-                self.wait_for_index(indexed);
+                self.wait_for_index(context, indexed);
             }
             return;
         }
-        let request = self.context.envelope(HeartbeatRequest::Confirm { ballot });
-        let Ok(payload) = codec::encode(&HeartbeatMessage::InEpoch(request)).map(Bytes::from) else { return };
+        let Some(payload) = encode_pulse(context, HeartbeatRequest::Confirm { ballot }) else { return };
         let number = self.reads.ask_voters(ballot, index, voters.majority() - 1, voters.len() - 1);
-        for &peer in voters.iter().filter(|peer| **peer != self.context.config.me) {
-            let answer =
-                self.context.network.request(peer, Channel::Heartbeat, payload.clone(), self.timing.answer_timeout());
-            let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
-            tasks::spawn_local(async move {
+        for &peer in voters.iter().filter(|peer| **peer != context.config.me) {
+            let answer = context.network.request(peer, Channel::Heartbeat, payload.clone(), self.answer_timeout);
+            let context = Arc::clone(context);
+            self.reporter.spawn(async move {
                 let promise = answer.await.ok().and_then(|bytes| promise(&context, &peer, &bytes));
-                let _ = reports.send(Report::Confirmed { number, peer, promise }).await;
+                Report::Confirmed { number, peer, promise }
             });
         }
     }
@@ -89,73 +116,55 @@ impl ConsensusTask {
     pub(super) fn on_confirmed(
         &mut self,
         now: Instant,
+        context: &EpochContext,
         number: u64,
         peer: PeerId,
         promise: Option<(Incarnation, Ballot)>,
     ) {
         let counts = |&(incarnation, promised): &(Incarnation, Ballot)| {
-            self.context.is_voting_incarnation(&peer, incarnation) && self.context.observe_peer_ballot(promised).is_ok()
+            context.is_voting_incarnation(&peer, incarnation) && context.observe_peer_ballot(promised).is_ok()
         };
         let promised = promise.filter(counts).map(|(_, promised)| promised);
-        if let Some(indexed) = self.reads.on_voter_answer(now, number, promised, self.context.promised_ballot()) {
-            self.wait_for_index(indexed);
+        if let Some(indexed) = self.reads.on_voter_answer(now, number, promised, context.promised_ballot()) {
+            self.wait_for_index(context, indexed);
         }
-    }
-
-    /// Returns this voter's answer to a leader's confirmation request, or `None` if its answer must not count.
-    pub(super) fn answer_confirm(
-        &self,
-        from: &PeerId,
-        ballot: Ballot,
-        incarnation: Incarnation,
-    ) -> Option<HeartbeatAnswer> {
-        let votes =
-            self.instance.is_some() && !self.context.has_stopped_voting() && self.context.log.failure().is_none();
-        let asks = self.context.config.voters.owner(ballot) == Some(from)
-            && !self.context.is_other_incarnation(from, incarnation);
-        // If a seal may have been chosen, the next epoch may already have another leader.
-        (votes && asks && !self.context.may_be_sealed())
-            .then(|| HeartbeatAnswer::Confirm { promised: self.context.promised_ballot() })
     }
 
     /// On a follower: asks the leader for a read index on behalf of all waiting readers. Readers of other nodes are
     /// redirected.
-    fn pump_index_requests(&mut self, now: Instant) {
-        let leader = self.leadership.leader(now);
+    fn pump_index_requests(&mut self, now: Instant, context: &Arc<EpochContext>, leader: Option<PeerId>) {
         self.reads.restart_unless(leader.map(IndexSource::Leader));
         for reader in self.reads.take_waiting(|reader| matches!(reader, PendingRead::Remote(_))) {
-            answer_reader(&self.context, reader, Err(NoReadIndex::NotLeader(leader)));
+            answer_reader(context, reader, Err(NoReadIndex::NotLeader(leader)));
         }
         let Some(leader) = leader.filter(|_| self.reads.is_due(now)) else { return };
-        let Ok(payload) = self.context.envelope(ForwardRequest::Read).encode() else { return };
+        let Ok(payload) = context.envelope(ForwardRequest::Read).encode() else { return };
         let number = self.reads.ask_leader(leader);
         // The leader may first finish one confirmation, and then needs another one.
-        let timeout = self.timing.answer_timeout() * 5 / 2;
-        let answer = self.context.network.request(leader, Channel::Forward, payload, timeout);
-        let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
-        tasks::spawn_local(async move {
-            let answer = answer.await.and_then(|bytes| match Envelope::<ForwardAnswer>::decode(&bytes) {
-                Ok(envelope) if context.belongs(&envelope) => Ok(envelope.body),
-                _ => Err(RequestError::ConnectionLost),
-            });
-            let _ = reports.send(Report::Indexed { number, answer }).await;
-        });
+        let answer = ask_leader(context, leader, payload, self.answer_timeout * 5 / 2);
+        self.reporter.spawn(async move { Report::Indexed { number, answer: answer.await } });
     }
 
     /// Handles the leader's answer to the request for a read index.
-    pub(super) fn on_indexed(&mut self, now: Instant, number: u64, answer: Result<ForwardAnswer, RequestError>) {
+    pub(super) fn on_indexed(
+        &mut self,
+        now: Instant,
+        context: &EpochContext,
+        number: u64,
+        answer: Result<ForwardAnswer, RequestError>,
+    ) {
         match answer {
             Ok(ForwardAnswer::Index(index)) => {
                 // If the commits up to this index were lost, this makes the node fetch them.
-                self.context.note_claim(index);
+                context.note_claim(index);
                 if let Some(indexed) = self.reads.on_index(number, index) {
-                    self.wait_for_index(indexed);
+                    self.wait_for_index(context, indexed);
                 }
             }
             Ok(ForwardAnswer::NoQuorum) => {
                 if let Some(IndexedReaders { readers, .. }) = self.reads.on_index(number, 0) {
                     for reader in readers {
-                        answer_reader(&self.context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
+                        answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
                     }
                 }
             }
@@ -164,30 +173,30 @@ impl ConsensusTask {
     }
 
     /// Handles another node's request for a read index.
-    pub(super) fn on_read(&mut self, reply: crate::network::Reply) {
+    pub(super) fn on_remote_read(&mut self, context: &EpochContext, reply: Reply) {
         let reader = PendingRead::Remote(reply);
-        match self.reads.room() {
-            0 => answer_reader(&self.context, reader, Err(NoReadIndex::Overloaded)),
+        match self.reads.free_slots() {
+            0 => answer_reader(context, reader, Err(NoReadIndex::Overloaded)),
             _ => self.reads.join(reader),
         }
     }
 
     /// Answers remote readers with the read index. Local readers wait until this node has applied it.
-    fn wait_for_index(&mut self, indexed: IndexedReaders<PendingRead>) {
+    fn wait_for_index(&mut self, context: &EpochContext, indexed: IndexedReaders<PendingRead>) {
         let IndexedReaders { index, readers } = indexed;
-        let (there, here): (Vec<_>, Vec<_>) =
+        let (remote, local): (Vec<_>, Vec<_>) =
             readers.into_iter().partition(|reader| matches!(reader, PendingRead::Remote(_)));
-        for reader in there {
-            answer_reader(&self.context, reader, Ok(index));
+        for reader in remote {
+            answer_reader(context, reader, Ok(index));
         }
-        self.reads.wait_for_index(IndexedReaders { index, readers: here });
+        self.reads.wait_for_index(IndexedReaders { index, readers: local });
     }
 
     /// Ends reads that have timed out. A read has no effect, so the error is always "no quorum", never "outcome
     /// unknown".
-    pub(super) fn end_reads(&mut self, now: Instant) {
+    pub(super) fn end_timed_out(&mut self, now: Instant, context: &EpochContext) {
         for reader in self.reads.take(|reader| reader.is_over(now)) {
-            answer_reader(&self.context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
+            answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
         }
     }
 }
@@ -224,12 +233,7 @@ fn answer_reader(context: &EpochContext, reader: PendingRead, index: Result<Roun
 
 /// Decodes a voter's answer: the incarnation of its directory, and the greatest ballot that it has used.
 fn promise(context: &EpochContext, peer: &PeerId, bytes: &[u8]) -> Option<(Incarnation, Ballot)> {
-    match codec::decode::<HeartbeatMessage<HeartbeatAnswer>>(bytes).ok()? {
-        HeartbeatMessage::InEpoch(envelope) if context.is_other_process(peer, envelope.start) => None,
-        HeartbeatMessage::InEpoch(envelope) if context.belongs(&envelope) => match envelope.body {
-            HeartbeatAnswer::Confirm { promised } => Some((envelope.incarnation, promised)),
-            _ => None,
-        },
-        _ => None,
-    }
+    let envelope = decode_pulse(context, bytes).filter(|envelope| !context.is_other_process(peer, envelope.start))?;
+    let HeartbeatAnswer::Confirm { promised } = envelope.body else { return None };
+    Some((envelope.incarnation, promised))
 }

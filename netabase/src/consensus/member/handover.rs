@@ -15,22 +15,12 @@
 //! Commands of other nodes in the queue are dropped. Those nodes resend them, and session numbers prevent duplicates.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use libp2p::PeerId;
 
-use super::lead::pulse;
-use super::report::Report;
-use super::{ConsensusTask, Control};
-use crate::consensus::id::{Ballot, Round};
-use crate::consensus::leadership::LeadershipRole;
-use crate::consensus::log::Mirror;
-use crate::consensus::message::{HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest};
-use crate::network::Channel;
-use crate::schema::codec;
-use crate::tasks;
+use super::local_status::Control;
+use crate::consensus::id::Round;
 use crate::tasks::time::Instant;
 
 /// Maximum duration of a handover.
@@ -39,7 +29,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The state of a node that is stopping.
 #[derive(Debug)]
 pub(super) struct Handover {
-    pub(super) deadline: Instant,
+    deadline: Instant,
     /// The caller that requested the stop. Dropping this notifies it that the node has stopped.
     _stop_request: Option<Control>,
     asked_voters: Vec<PeerId>,
@@ -62,105 +52,67 @@ enum HandoverStep {
     NoSuccessor,
 }
 
-impl ConsensusTask {
-    /// Begins to stop. Only a leader that a majority still follows hands over its leadership, and only if there are
-    /// other voters.
-    pub(super) fn begin_handover(&mut self, asked: Option<Control>) {
-        self.submitter.retire();
-        let now = Instant::now();
-        let others = self.context.config.voters.len() > 1;
-        let leads = matches!(self.leadership.role(), LeadershipRole::Leader { .. }) && self.leadership.has_quorum(now);
-        let step = if leads && others { HandoverStep::Draining } else { HandoverStep::NoSuccessor };
-        // Drops the queued commands: their senders resend them to the next leader.
-        self.proposer.step_down();
-        self.handover =
-            Some(Handover { deadline: now + HANDOVER_TIMEOUT, _stop_request: asked, asked_voters: Vec::new(), step });
+/// The next operation of a leader that is stopping.
+pub(super) enum HandoverAction {
+    /// Sync the log, then call [`Handover::on_log_synced`].
+    SyncLog,
+    /// Ask this voter to campaign, then call [`Handover::on_answer`].
+    Ask(PeerId),
+}
+
+impl Handover {
+    /// `seeks_successor`: this node leads, a majority still follows it, and there are other voters.
+    pub(super) fn new(now: Instant, stop_request: Option<Control>, seeks_successor: bool) -> Self {
+        let step = if seeks_successor { HandoverStep::Draining } else { HandoverStep::NoSuccessor };
+        Handover { deadline: now + HANDOVER_TIMEOUT, _stop_request: stop_request, asked_voters: Vec::new(), step }
     }
 
-    /// Whether this node takes part in elections. A node that is stopping does so only while it leads.
-    pub(super) fn takes_part_in_elections(&self) -> bool {
-        self.instance.is_some()
-            && (self.handover.is_none() || matches!(self.leadership.role(), LeadershipRole::Leader { .. }))
+    pub(super) fn deadline(&self) -> Instant {
+        self.deadline
     }
 
     /// Whether this node may stop now.
-    pub(super) fn can_stop(&self, now: Instant) -> bool {
-        let Some(handover) = &self.handover else { return false };
+    pub(super) fn is_over(&self, now: Instant, other_leads: bool, waiting_commands: usize) -> bool {
         // If another node leads, commands that this node forwarded to it may still have an outcome to come.
-        let other_leads = self.leadership.leader(now).is_some_and(|leader| leader != self.context.config.me);
-        let nothing_comes =
-            if other_leads { self.submitter.waiting() == 0 } else { handover.step == HandoverStep::NoSuccessor };
-        nothing_comes || now >= handover.deadline
+        let is_done = if other_leads { waiting_commands == 0 } else { self.step == HandoverStep::NoSuccessor };
+        is_done || now >= self.deadline
     }
 
-    /// Asks the next voter to succeed this leader, once no append is in flight and the log is synced.
-    pub(super) fn hand_over(&mut self) {
-        let LeadershipRole::Leader { ballot } = self.leadership.role() else { return };
-        let Some(handover) = &mut self.handover else { return };
-        if handover.step == HandoverStep::Draining && self.proposer.open() == 0 {
-            handover.step = HandoverStep::SyncingLog;
-            let (durable, reports) = (self.context.log.barrier(), self.reports.clone());
-            tasks::spawn_local(async move {
-                // If the log failed, this node ends anyway.
-                let _ = durable.await;
-                let _ = reports.send(Report::LogSynced).await;
-            });
+    /// Returns the operation that is due. `voters` are the other voters that can be asked, with their applied rounds.
+    pub(super) fn poll(
+        &mut self,
+        open_appends: usize,
+        voters: impl Iterator<Item = (PeerId, Option<Round>)>,
+    ) -> Option<HandoverAction> {
+        if self.step == HandoverStep::Draining && open_appends == 0 {
+            self.step = HandoverStep::SyncingLog;
+            return Some(HandoverAction::SyncLog);
         }
-        if handover.step != HandoverStep::LogSynced {
-            return;
+        if self.step != HandoverStep::LogSynced {
+            return None;
         }
-        let config = &self.context.config;
-        let others = config.voters.iter().filter(|peer| **peer != config.me && !handover.asked_voters.contains(peer));
-        let there = others.filter(|peer| self.handshakes.has_greeted(peer) && self.peers.contains_key(peer));
-        let Some(&peer) = there.min_by_key(|peer| Reverse(self.peers.get(peer).copied().flatten())) else {
-            handover.step = HandoverStep::NoSuccessor;
-            return;
+        let unasked = voters.filter(|(peer, _)| !self.asked_voters.contains(peer));
+        let Some((peer, _)) = unasked.min_by_key(|(_, applied)| Reverse(*applied)) else {
+            self.step = HandoverStep::NoSuccessor;
+            return None;
         };
-        handover.asked_voters.push(peer);
-        handover.step = HandoverStep::AwaitingAnswer;
-        tracing::info!(%peer, "this leader is stopping: asking a voter to succeed it");
-        let request = HeartbeatRequest::TransferLeadership { ballot, decided: self.context.decided() };
-        let Ok(payload) = codec::encode(&HeartbeatMessage::InEpoch(self.context.envelope(request))).map(Bytes::from)
-        else {
-            return;
-        };
-        let answer = self.context.network.request(peer, Channel::Heartbeat, payload, self.timing.answer_timeout());
-        let (context, reports) = (Arc::clone(&self.context), self.reports.clone());
-        tasks::spawn_local(async move {
-            let agrees =
-                matches!(pulse(&context, answer.await), Some(HeartbeatAnswer::TransferLeadership { agrees: true }));
-            let _ = reports.send(Report::SuccessionAnswered { agrees }).await;
-        });
+        self.asked_voters.push(peer);
+        self.step = HandoverStep::AwaitingAnswer;
+        Some(HandoverAction::Ask(peer))
     }
 
-    /// Handles the end of the log sync.
     pub(super) fn on_log_synced(&mut self) {
         self.advance(HandoverStep::SyncingLog, HandoverStep::LogSynced);
     }
 
     /// Handles a voter's answer, or its silence.
-    pub(super) fn on_succession_answer(&mut self, agrees: bool) {
+    pub(super) fn on_answer(&mut self, agrees: bool) {
         self.advance(HandoverStep::AwaitingAnswer, if agrees { HandoverStep::Agreed } else { HandoverStep::LogSynced });
     }
 
     fn advance(&mut self, from: HandoverStep, to: HandoverStep) {
-        if let Some(handover) = self.handover.as_mut().filter(|handover| handover.step == from) {
-            handover.step = to;
+        if self.step == from {
+            self.step = to;
         }
-    }
-
-    /// Answers a leader that asks this node to succeed it. This node agrees only if it follows that leader under that
-    /// ballot. The request replaces no vote: a normal campaign follows.
-    pub(super) fn succeed(&mut self, now: Instant, from: &PeerId, ballot: Ballot, decided: Round) -> HeartbeatAnswer {
-        let promised = self.context.log.durable(Mirror::ballot);
-        let agrees = self.instance.is_some()
-            && self.handover.is_none()
-            && self.context.config.voters.owner(ballot) == Some(from)
-            && self.leadership.on_leadership_transfer(now, *from, ballot, promised);
-        if agrees {
-            self.context.note_claim(decided);
-            self.start_election(now);
-        }
-        HeartbeatAnswer::TransferLeadership { agrees }
     }
 }

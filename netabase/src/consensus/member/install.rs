@@ -1,5 +1,5 @@
-//! Installs a fetched snapshot (D8): stops the Paxos instance, replaces the state, and restarts the instance from the
-//! log.
+//! Installs a fetched snapshot (D8). The consensus task stops the Paxos instance before that, and restarts it from the
+//! log afterwards.
 //!
 //! ```text
 //! built ─▶ no flush runs ─▶ stop instance ─▶ write marker ─▶ replace store ─▶ prune log to S ─▶ remove marker ─▶ start
@@ -16,15 +16,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use libp2p::PeerId;
+
+use super::disk::{log_error, retry_disk_write, retry_log_write};
 use super::receive::{self, BuiltSnapshot, NoSnapshotAvailable};
-use super::report::Report;
-use super::room::{logged, written};
-use super::{ConsensusTask, copy_error};
+use super::report::{Report, Reporter};
 use crate::consensus::context::EpochContext;
-use crate::consensus::id::Epoch;
+use crate::consensus::id::{Epoch, Round};
 use crate::consensus::log::{Log, Mirror};
 use crate::consensus::snapshot_files::{Installation, SnapshotFiles};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::machine::Machine;
 use crate::tasks;
 use crate::tasks::time::Instant;
@@ -34,9 +35,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// The progress of the installation.
 #[derive(Debug, Default)]
-pub(super) enum InstallProgress {
+enum InstallProgress {
     #[default]
-    No,
+    Idle,
     /// The new store is built. The installation waits for the running flush.
     Built(BuiltSnapshot),
     /// The state is being replaced. There is no Paxos instance, and no flush starts.
@@ -45,81 +46,111 @@ pub(super) enum InstallProgress {
     Done,
 }
 
-impl ConsensusTask {
-    /// Fetches a snapshot, because `peer` has pruned the log rows that this node needs. The row fetch counts as running
-    /// until this is over, so that no other one starts.
-    pub(super) fn fetch_snapshot(&mut self, peer: libp2p::PeerId) {
-        let mut peers = vec![peer];
-        peers.extend(self.peers_to_ask().into_iter().filter(|other| *other != peer));
-        let (context, snapshot_files, reports) =
-            (Arc::clone(&self.context), Arc::clone(&self.snapshot_files), self.reports.clone());
+/// Fetches and installs snapshots, one at a time.
+pub(super) struct Installer {
+    snapshot_files: Arc<dyn SnapshotFiles>,
+    is_fetching: bool,
+    progress: InstallProgress,
+    /// The installed snapshot, until this node has also applied the rounds after it: its source keeps those in its log.
+    installed_snapshot: Option<BuiltSnapshot>,
+    reporter: Reporter,
+}
+
+impl Installer {
+    pub(super) fn new(snapshot_files: Arc<dyn SnapshotFiles>, reporter: Reporter) -> Self {
+        Installer {
+            snapshot_files,
+            is_fetching: false,
+            progress: InstallProgress::Idle,
+            installed_snapshot: None,
+            reporter,
+        }
+    }
+
+    pub(super) fn files(&self) -> &dyn SnapshotFiles {
+        &*self.snapshot_files
+    }
+
+    /// Fetches a snapshot from the first of these peers that has one.
+    pub(super) fn fetch(&mut self, context: &Arc<EpochContext>, peers: Vec<PeerId>, rebuilds: bool) {
+        let (context, snapshot_files) = (Arc::clone(context), Arc::clone(&self.snapshot_files));
         // A rebuild replaces even the current round, so a snapshot of that round is new enough.
-        let above = context.replica.applied().saturating_sub(u64::from(self.integrity.is_rebuilding()));
-        self.is_fetching_snapshot = true;
-        tasks::spawn_local(async move {
-            let received = receive::receive(&context, &snapshot_files, &peers, above).await;
-            let _ = reports.send(Report::BuiltSnapshot(received)).await;
+        let above = context.replica.applied().saturating_sub(u64::from(rebuilds));
+        self.is_fetching = true;
+        self.reporter.spawn(async move {
+            Report::BuiltSnapshot(receive::receive(&context, &snapshot_files, &peers, above).await)
         });
     }
 
-    pub(super) fn on_received(&mut self, now: Instant, received: Result<BuiltSnapshot, NoSnapshotAvailable>) {
-        self.is_fetching_snapshot = false;
-        match received {
-            Ok(received) => {
-                self.installing = InstallProgress::Built(received);
-                self.install_if_ready();
+    /// Handles the end of the fetch. If it failed, returns the time at which catch-up continues.
+    pub(super) fn on_fetched(
+        &mut self,
+        now: Instant,
+        built: Result<BuiltSnapshot, NoSnapshotAvailable>,
+    ) -> Option<Instant> {
+        self.is_fetching = false;
+        match built {
+            Ok(snapshot) => {
+                self.progress = InstallProgress::Built(snapshot);
+                None
             }
             Err(reason) => {
                 tracing::warn!(%reason, "cannot catch up yet: retrying");
-                self.fetch.end(now + PAUSE);
+                Some(now + PAUSE)
             }
         }
     }
 
     /// Whether a snapshot is ready or being installed: no flush may start.
     pub(super) fn is_installing(&self) -> bool {
-        !matches!(self.installing, InstallProgress::No)
+        !matches!(self.progress, InstallProgress::Idle)
     }
 
     /// Whether the state is being replaced, so that no Paxos instance may start.
     pub(super) fn is_replacing_state(&self) -> bool {
-        matches!(self.installing, InstallProgress::Running(_) | InstallProgress::Done)
+        matches!(self.progress, InstallProgress::Running(_) | InstallProgress::Done)
     }
 
     /// Whether this node is fetching or installing a snapshot.
     pub(super) fn awaits_snapshot(&self) -> bool {
-        self.is_fetching_snapshot || self.is_installing()
+        self.is_fetching || self.is_installing()
     }
 
-    pub(super) fn install_if_ready(&mut self) {
-        let InstallProgress::Built(received) = self.installing else { return };
-        if self.flushing.is_some() {
-            return;
+    /// Returns the snapshot that waits for its installation.
+    pub(super) fn built(&self) -> Option<BuiltSnapshot> {
+        if let InstallProgress::Built(snapshot) = self.progress { Some(snapshot) } else { None }
+    }
+
+    /// Discards the built snapshot if this node has caught up by other means. Returns whether it did.
+    pub(super) fn discard_if_outdated(&mut self, applied: Round, rebuilds: bool) -> bool {
+        let round = self.built().map(|snapshot| snapshot.id.round);
+        let is_outdated = round.is_some_and(|round| round < applied || (round == applied && !rebuilds));
+        if is_outdated {
+            self.progress = InstallProgress::Idle;
         }
-        let applied = self.context.replica.applied();
-        if received.id.round < applied || (received.id.round == applied && !self.integrity.is_rebuilding()) {
-            // This node has caught up by other means.
-            self.installing = InstallProgress::No;
-            return self.fetch.end(Instant::now());
-        }
-        self.installed_snapshot = Some(received);
-        // D8: stopping the instance ends all its appends and votes. Its promises and acceptances are in the log.
-        self.stop_instance();
-        self.leadership.on_lost(Instant::now());
-        tracing::info!(round = received.id.round, "installing a snapshot");
-        let (context, snapshot_files, reports) =
-            (Arc::clone(&self.context), Arc::clone(&self.snapshot_files), self.reports.clone());
-        let (rebuilds, leaving) = (self.integrity.is_rebuilding(), Arc::clone(&self.leaving));
-        self.installing = InstallProgress::Running(tasks::spawn_local(async move {
-            let installed = install(&context, snapshot_files, received, rebuilds, &leaving).await;
-            let _ = reports.send(Report::Installed(installed.map(Box::new))).await;
+        is_outdated
+    }
+
+    /// Replaces the state in the background. No Paxos instance (D8) and no flush may be running.
+    pub(super) fn install(
+        &mut self,
+        context: &Arc<EpochContext>,
+        snapshot: BuiltSnapshot,
+        rebuilds: bool,
+        stopping: Arc<AtomicBool>,
+    ) {
+        self.installed_snapshot = Some(snapshot);
+        tracing::info!(round = snapshot.id.round, "installing a snapshot");
+        let (context, snapshot_files) = (Arc::clone(context), Arc::clone(&self.snapshot_files));
+        self.progress = InstallProgress::Running(self.reporter.spawn(async move {
+            Report::Installed(install(&context, snapshot_files, snapshot, rebuilds, &stopping).await.map(Box::new))
         }));
     }
 
     /// Waits for a running installation before the node stops, because it holds the files open. Returns whether the
     /// state was replaced: then the final flush is skipped, because it could go to the old store.
     pub(super) async fn end_install(&mut self) -> bool {
-        let running = std::mem::take(&mut self.installing);
+        let running = std::mem::take(&mut self.progress);
         if let InstallProgress::Running(running) = running {
             let _ = running.await;
             return true;
@@ -128,65 +159,52 @@ impl ConsensusTask {
     }
 
     /// The state is replaced, in the store and in the log.
-    pub(super) fn on_installed(&mut self, now: Instant, installed: Result<Box<Machine>>) -> Result<()> {
-        let machine = *installed?;
-        self.kept = machine.applied();
-        self.context.replica.replace_with(machine);
-        self.installing = InstallProgress::Done;
-        self.fetch.end(now);
-        self.end_rebuilding()
+    pub(super) fn on_installed(&mut self) {
+        self.progress = InstallProgress::Done;
+    }
+
+    /// Returns `true` once after the state was replaced.
+    pub(super) fn take_done(&mut self) -> bool {
+        let is_done = matches!(self.progress, InstallProgress::Done);
+        if is_done {
+            self.progress = InstallProgress::Idle;
+        }
+        is_done
     }
 
     /// Releases the snapshot at its source once this node has also applied the rounds after it.
-    pub(super) fn release_if_caught_up(&mut self) {
-        if self.is_installing() || self.context.replica.applied() < self.context.fetch_target() {
+    pub(super) fn release_if_caught_up(&mut self, context: &Arc<EpochContext>) {
+        if self.is_installing() || context.replica.applied() < context.fetch_target() {
             return;
         }
-        if let Some(received) = self.installed_snapshot.take() {
-            let context = Arc::clone(&self.context);
-            tasks::spawn_local(async move { receive::release(&context, received).await });
+        if let Some(snapshot) = self.installed_snapshot.take() {
+            let context = Arc::clone(context);
+            tasks::spawn_local(async move { receive::release(&context, snapshot).await });
         }
-    }
-
-    /// Restarts the Paxos instance as after a process restart (D7). If the snapshot was of a later epoch, entering that
-    /// epoch has already done so.
-    pub(super) async fn restart_after_install(&mut self) -> Result<()> {
-        if !matches!(self.installing, InstallProgress::Done) {
-            return Ok(());
-        }
-        self.installing = InstallProgress::No;
-        self.context.open_gate();
-        if self.instance.is_none() {
-            self.start_instance().await?;
-        }
-        // The outcomes of the skipped rounds are in the session table. Resending the commands returns them.
-        self.submitter.resend_all();
-        Ok(())
     }
 }
 
 async fn install(
     context: &EpochContext,
     snapshot_files: Arc<dyn SnapshotFiles>,
-    received: BuiltSnapshot,
+    snapshot: BuiltSnapshot,
     rebuilds: bool,
-    leaving: &AtomicBool,
+    stopping: &AtomicBool,
 ) -> Result<Machine> {
-    let failed = || context.log.failure().map_or(Error::ShutDown, |failure| copy_error(&failure));
     let log = || context.log.clone();
     // The marker records what the log contains, so everything that the old instance wrote must be durable first.
-    if !logged(log, leaving, Log::barrier).await {
-        return Err(failed());
+    if !retry_log_write(log, stopping, Log::barrier).await {
+        return Err(log_error(&context.log));
     }
-    let round = received.id.round;
+    let round = snapshot.id.round;
     let (chosen, ballot) = context.log.durable(|log| (Mirror::chosen(log), Mirror::ballot(log)));
     let installing = Arc::clone(&snapshot_files);
     let installation = Installation { round, epoch: context.config.epoch, chosen, ballot, rebuilds };
-    let machine = written(leaving, move || installing.install(installation)).await?;
+    let machine = retry_disk_write(stopping, move || installing.install(installation)).await?;
     let epoch = Epoch(machine.roster().epoch);
-    if !logged(log, leaving, |log| log.install(epoch, round)).await {
-        return Err(failed());
+    if !retry_log_write(log, stopping, |log| log.install(epoch, round)).await {
+        return Err(log_error(&context.log));
     }
-    written(leaving, move || snapshot_files.finish()).await?;
+    retry_disk_write(stopping, move || snapshot_files.finish()).await?;
     Ok(machine)
 }

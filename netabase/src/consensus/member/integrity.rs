@@ -13,11 +13,11 @@
 
 use libp2p::PeerId;
 
-use super::ConsensusTask;
+use super::peers::Peers;
 use crate::collections::{HashMap, SortedMap};
 use crate::consensus::checkpoint::{CHECKPOINTS_MAX, Checkpoint, CheckpointComparison, compare};
+use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
-use crate::error::{Error, Result};
 use crate::machine::Sum;
 
 /// The checksums of the voters, and what follows from them.
@@ -53,7 +53,9 @@ impl Integrity {
         self.comparison
     }
 
-    fn record_result(&mut self, comparison: CheckpointComparison) {
+    /// Records the result of a comparison, of this leader or from a heartbeat.
+    pub(super) fn on_comparison(&mut self, comparison: Option<CheckpointComparison>) {
+        let Some(comparison) = comparison else { return };
         match comparison {
             CheckpointComparison::Agreed(Checkpoint { round, sum }) => {
                 self.differs = self.differs.filter(|differs| *differs > round);
@@ -79,69 +81,37 @@ impl Integrity {
     }
 
     /// Returns a round at which the checksum of a majority differs from this node's own.
-    fn contradicted(&self, own: &[Checkpoint]) -> Option<Round> {
-        own.iter().find(|own| self.agreed.get(&own.round).is_some_and(|sum| *sum != own.sum)).map(|own| own.round)
+    pub(super) fn contradicted_round(&self, context: &EpochContext) -> Option<Round> {
+        let differs = |mine: &Checkpoint| self.agreed.get(&mine.round).is_some_and(|sum| *sum != mine.sum);
+        self.checkpoints(context).into_iter().find(differs).map(|mine| mine.round)
     }
-}
 
-impl ConsensusTask {
     /// The checksums that this node reports.
-    pub(super) fn checkpoints(&self) -> Vec<Checkpoint> {
-        if self.integrity.rebuilding { Vec::new() } else { self.context.replica.checkpoints() }
+    pub(super) fn checkpoints(&self, context: &EpochContext) -> Vec<Checkpoint> {
+        if self.rebuilding { Vec::new() } else { context.replica.checkpoints() }
     }
 
-    /// Stores the checksums of a peer and compares those of all voters.
-    pub(super) fn on_checkpoints(&mut self, peer: PeerId, mut reported: Vec<Checkpoint>) -> Result<()> {
-        let voters = &self.context.config.voters;
-        self.integrity.reported.retain(|peer, _| voters.position(peer).is_some());
+    /// Stores the checksums of a voter and compares those of all voters. Returns `false` if the peer is no voter.
+    pub(super) fn on_checkpoints(
+        &mut self,
+        context: &EpochContext,
+        peers: &Peers,
+        peer: PeerId,
+        mut reported: Vec<Checkpoint>,
+    ) -> bool {
+        let voters = &context.config.voters;
+        self.reported.retain(|peer, _| voters.position(peer).is_some());
         if voters.position(&peer).is_none() {
-            return Ok(());
+            return false;
         }
         reported.truncate(CHECKPOINTS_MAX);
-        self.integrity.reported.insert(peer, reported);
-        let (me, own) = (self.context.config.me, self.checkpoints());
-        let others = self.integrity.reported.iter().filter(|(peer, _)| **peer != me);
+        self.reported.insert(peer, reported);
+        let (me, mine) = (context.config.me, self.checkpoints(context));
+        let others = self.reported.iter().filter(|(peer, _)| **peer != me);
         let mut all: Vec<(PeerId, &[Checkpoint])> = others.map(|(peer, reported)| (*peer, &reported[..])).collect();
-        all.push((me, &own));
-        self.integrity.comparison = compare(voters, &all, |voter| *voter == me || self.peers.contains_key(voter));
-        self.on_comparison(self.integrity.comparison)
-    }
-
-    /// Handles the result of a comparison.
-    pub(super) fn on_comparison(&mut self, comparison: Option<CheckpointComparison>) -> Result<()> {
-        if let Some(comparison) = comparison {
-            self.integrity.record_result(comparison);
-        }
-        self.check_integrity()
-    }
-
-    /// Stops this node if a majority of the voters holds other records.
-    pub(super) fn check_integrity(&mut self) -> Result<()> {
-        let Some(round) = self.integrity.contradicted(&self.checkpoints()) else { return Ok(()) };
-        tracing::error!(round, "this node holds other records than a majority of the voters: it stops");
-        self.context.stop_voting();
-        self.stop_instance();
-        if let Err(error) = self.identity_store.quarantine(round) {
-            tracing::error!(%error, "cannot record the quarantine: do not start this node again without `rebuild`");
-        }
-        Err(Error::Quarantined { round })
-    }
-
-    /// Fetches a snapshot, whatever this node's log and store contain.
-    pub(super) fn fetch_rebuild_snapshot(&mut self) {
-        if let Some(peer) = self.peers_to_ask().first() {
-            self.fetch_snapshot(*peer);
-        }
-    }
-
-    /// Ends the rebuild: the records were replaced, so this node becomes a normal member again.
-    pub(super) fn end_rebuilding(&mut self) -> Result<()> {
-        if !self.integrity.rebuilding {
-            return Ok(());
-        }
-        self.identity_store.release()?;
-        self.integrity = Integrity::default();
-        tracing::info!(round = self.context.replica.applied(), "this node has rebuilt its records");
-        Ok(())
+        all.push((me, &mine));
+        self.comparison = compare(voters, &all, |voter| *voter == me || peers.connected().contains_key(voter));
+        self.on_comparison(self.comparison);
+        true
     }
 }

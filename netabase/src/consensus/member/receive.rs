@@ -110,7 +110,7 @@ impl SnapshotSource<'_> {
             let incoming = blocking(move || snapshot_files.receive(id)).await?.map_err(FetchError::Disk)?;
             tracing::info!(peer = %self.peer, round = id.round, bytes = id.bytes, received_bytes = incoming.received(), "fetching a snapshot");
             let before = incoming.received();
-            match self.pieces(id, incoming).await {
+            match self.fetch_chunks(id, incoming).await {
                 Ok(()) => match self.build(id).await {
                     Err(FetchError::TooEarly(reason)) => {
                         tracing::info!(peer = %self.peer, round = id.round, reason, "waiting for a later snapshot");
@@ -137,7 +137,7 @@ impl SnapshotSource<'_> {
         let deadline = Instant::now() + PREPARING_MAX;
         let mut tries = 0;
         while Instant::now() < deadline {
-            match self.ask(SyncRequest::Snapshot { above: self.above }).await {
+            match self.request(SyncRequest::Snapshot { above: self.above }).await {
                 Ok(SyncAnswer::Snapshot(id)) if id.round > self.above => return Ok(id),
                 Ok(SyncAnswer::Preparing) => tokio::time::sleep(PREPARING_PAUSE).await,
                 Ok(_) => return Err(FetchError::Peer("it has no later snapshot".into())),
@@ -154,17 +154,17 @@ impl SnapshotSource<'_> {
     }
 
     /// Fetches the missing chunks in order. An error includes the number of bytes received so far.
-    async fn pieces(&self, id: SnapshotId, mut incoming: Box<dyn Incoming>) -> Result<(), (FetchError, u64)> {
+    async fn fetch_chunks(&self, id: SnapshotId, mut incoming: Box<dyn Incoming>) -> Result<(), (FetchError, u64)> {
         let mut next = incoming.received();
-        let mut under_way: VecDeque<BoxFuture<'_, Result<SyncAnswer, String>>> = VecDeque::new();
+        let mut in_flight: VecDeque<BoxFuture<'_, Result<SyncAnswer, String>>> = VecDeque::new();
         while incoming.received() < id.bytes {
-            while under_way.len() < WINDOW && next < id.bytes {
+            while in_flight.len() < WINDOW && next < id.bytes {
                 // `request` sends immediately, so these requests are in flight together.
-                under_way.push_back(self.request(SyncRequest::Chunk { id, offset: next }));
+                in_flight.push_back(self.request(SyncRequest::Chunk { id, offset: next }));
                 next += CHUNK_BYTES as u64;
             }
             let received_bytes = incoming.received();
-            let Some(answer) = under_way.pop_front() else { break };
+            let Some(answer) = in_flight.pop_front() else { break };
             let (bytes, hash) = match answer.await {
                 Ok(SyncAnswer::Chunk { bytes, hash }) => (bytes, hash),
                 Ok(_) => return Err((FetchError::Peer("it no longer has this snapshot".into()), received_bytes)),
@@ -189,7 +189,7 @@ impl SnapshotSource<'_> {
             tokio::select! {
                 biased;
                 built = &mut building => break built.map_err(FetchError::Disk)?,
-                () = tokio::time::sleep(KEEP_ALIVE_INTERVAL) => drop(self.ask(SyncRequest::Snapshot { above: self.above }).await),
+                () = tokio::time::sleep(KEEP_ALIVE_INTERVAL) => drop(self.request(SyncRequest::Snapshot { above: self.above }).await),
             }
         };
         match built {
@@ -210,10 +210,6 @@ impl SnapshotSource<'_> {
     async fn discard(&self) -> Result<(), FetchError> {
         let snapshot_files = Arc::clone(self.snapshot_files);
         blocking(move || snapshot_files.discard()).await?.map_err(FetchError::Disk)
-    }
-
-    async fn ask(&self, request: SyncRequest) -> Result<SyncAnswer, String> {
-        self.request(request).await
     }
 
     fn request(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncAnswer, String>> {

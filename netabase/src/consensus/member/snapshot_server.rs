@@ -1,5 +1,5 @@
-//! Serves snapshots to peers that need rows which the log no longer contains. There is one snapshot file, shared by all
-//! peers.
+//! Serves peers that catch up: log rows, and a snapshot if the log no longer contains the rows. There is one snapshot
+//! file, shared by all peers.
 //!
 //! ```text
 //! Snapshot ─▶ no file yet: copy the synced state ─▶ Preparing … ─▶ its id        Chunk ─▶ read a chunk ─▶ answer
@@ -15,13 +15,14 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::ConsensusTask;
-use super::answer::answer_with;
-use super::report::Report;
+use super::report::{Report, Reporter};
+use super::wire::{SYNC_BYTES_MAX, answer_with};
 use crate::collections::HashMap;
+use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
-use crate::consensus::message::SyncAnswer;
-use crate::consensus::snapshot_files::{CHUNK_BYTES, ExportedSnapshot};
+use crate::consensus::log::Mirror;
+use crate::consensus::message::{SyncAnswer, SyncRequest};
+use crate::consensus::snapshot_files::{CHUNK_BYTES, ExportedSnapshot, SnapshotFiles};
 use crate::error::Result;
 use crate::machine::SnapshotId;
 use crate::network::Reply;
@@ -41,21 +42,22 @@ const READS_MAX: usize = 8;
 const FAILED_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state of the snapshot server.
-#[derive(Debug, Default)]
 pub(super) struct SnapshotServer {
-    copy: Option<Copy>,
+    snapshot_files: Arc<dyn SnapshotFiles>,
+    served: Option<ServedSnapshot>,
     /// The round of the file that is being written. The log keeps the rows after it from the start.
-    making: Option<Round>,
+    exporting_round: Option<Round>,
     /// Whether the old file is being deleted.
-    removing: bool,
-    reads: usize,
-    failed: Option<Instant>,
+    is_deleting: bool,
+    chunk_reads: usize,
+    failed_at: Option<Instant>,
+    reporter: Reporter,
 }
 
 #[derive(Debug)]
-struct Copy {
+struct ServedSnapshot {
     export: ExportedSnapshot,
-    made: Instant,
+    exported_at: Instant,
     /// The peers that need this snapshot. At first, this is the one whose request created it.
     users: HashMap<PeerId, SnapshotUser>,
 }
@@ -63,127 +65,139 @@ struct Copy {
 /// A peer that needs the snapshot, or the log rows after it.
 #[derive(Clone, Copy, Debug)]
 struct SnapshotUser {
-    heard: Instant,
+    last_request: Instant,
     /// Whether the peer has applied the round of the snapshot.
     installed: bool,
 }
 
 impl SnapshotUser {
-    fn new(heard: Instant) -> Self {
-        SnapshotUser { heard, installed: false }
+    fn new(last_request: Instant) -> Self {
+        SnapshotUser { last_request, installed: false }
     }
 
     fn is_idle(self, now: Instant) -> bool {
-        now >= self.heard + if self.installed { IDLE_INSTALLED } else { IDLE }
+        now >= self.last_request + if self.installed { IDLE_INSTALLED } else { IDLE }
     }
 }
 
 impl SnapshotServer {
-    /// The log must keep all rows after this round; `None` if no peer needs them.
-    pub(super) fn retained_after(&self) -> Option<Round> {
-        self.making.or(self.copy.as_ref().map(|copy| copy.export.id.round))
+    pub(super) fn new(snapshot_files: Arc<dyn SnapshotFiles>, reporter: Reporter) -> Self {
+        SnapshotServer {
+            snapshot_files,
+            served: None,
+            exporting_round: None,
+            is_deleting: false,
+            chunk_reads: 0,
+            failed_at: None,
+            reporter,
+        }
     }
 
-    /// Records that the peer is still catching up.
-    pub(super) fn touch(&mut self, peer: PeerId, now: Instant) {
-        if let Some(user) = self.copy.as_mut().and_then(|copy| copy.users.get_mut(&peer)) {
-            user.heard = now;
-        }
+    /// The log must keep all rows after this round; `None` if no peer needs them.
+    pub(super) fn retained_after(&self) -> Option<Round> {
+        self.exporting_round.or(self.served.as_ref().map(|served| served.export.id.round))
     }
 
     /// Records how far a peer has applied the log.
     pub(super) fn on_applied(&mut self, peer: PeerId, applied: Round) {
-        let Some(copy) = &mut self.copy else { return };
-        let round = copy.export.id.round;
-        if let Some(user) = copy.users.get_mut(&peer) {
+        let Some(served) = &mut self.served else { return };
+        let round = served.export.id.round;
+        if let Some(user) = served.users.get_mut(&peer) {
             user.installed |= applied >= round;
         }
     }
 
-    /// Records that a peer no longer needs the snapshot.
-    pub(super) fn release(&mut self, peer: PeerId, id: SnapshotId) {
-        if let Some(copy) = self.copy.as_mut().filter(|copy| copy.export.id == id) {
-            copy.users.remove(&peer);
+    /// Answers a peer that catches up.
+    pub(super) fn on_request(
+        &mut self,
+        now: Instant,
+        context: &Arc<EpochContext>,
+        peer: PeerId,
+        request: SyncRequest,
+        reply: Reply,
+    ) {
+        if let Some(user) = self.served.as_mut().and_then(|served| served.users.get_mut(&peer)) {
+            user.last_request = now;
+        }
+        match request {
+            SyncRequest::Rows { from, bytes_max } => {
+                self.on_applied(peer, from.saturating_sub(1));
+                serve_rows(Arc::clone(context), from, bytes_max, reply);
+            }
+            SyncRequest::Snapshot { above } => answer_with(context, reply, self.offer(now, context, peer, above)),
+            SyncRequest::Chunk { id, offset } => self.serve_chunk(context, id, offset, reply),
+            SyncRequest::Release { id } => {
+                if let Some(served) = self.served.as_mut().filter(|served| served.export.id == id) {
+                    served.users.remove(&peer);
+                }
+                answer_with(context, reply, SyncAnswer::NoSnapshot);
+            }
         }
     }
-}
 
-impl Drop for ConsensusTask {
-    fn drop(&mut self) {
-        // Long reads and writes of snapshots hold the files open: abort them.
-        self.snapshot_files.close();
-    }
-}
-
-impl ConsensusTask {
     /// Answers a request for a snapshot.
-    pub(super) fn on_snapshot_wanted(&mut self, peer: PeerId, above: Round, reply: Reply) {
-        let now = Instant::now();
-        let answer = match &mut self.snapshot_server.copy {
-            Some(copy) if copy.export.id.round > above => {
-                copy.users.insert(peer, SnapshotUser::new(now));
-                SyncAnswer::Snapshot(copy.export.id)
+    fn offer(&mut self, now: Instant, context: &EpochContext, peer: PeerId, above: Round) -> SyncAnswer {
+        match &mut self.served {
+            Some(served) if served.export.id.round > above => {
+                served.users.insert(peer, SnapshotUser::new(now));
+                SyncAnswer::Snapshot(served.export.id)
             }
             // This peer needs a later snapshot. It is written once no other peer needs the current one.
-            Some(copy) => {
-                copy.users.remove(&peer);
+            Some(served) => {
+                served.users.remove(&peer);
                 SyncAnswer::Preparing
             }
-            None if self.snapshot_server.making.is_some() || self.snapshot_server.removing => SyncAnswer::Preparing,
-            None if self.snapshot_server.failed.is_some_and(|failed| now < failed + FAILED_PAUSE) => {
-                SyncAnswer::NoSnapshot
-            }
-            None => self.export(peer, above),
-        };
-        answer_with(&self.context, reply, answer);
+            None if self.exporting_round.is_some() || self.is_deleting => SyncAnswer::Preparing,
+            None if self.failed_at.is_some_and(|failed_at| now < failed_at + FAILED_PAUSE) => SyncAnswer::NoSnapshot,
+            None => self.export(context, peer, above),
+        }
     }
 
-    fn export(&mut self, peer: PeerId, above: Round) -> SyncAnswer {
-        let state = self.context.replica.machine().durable_state();
+    fn export(&mut self, context: &EpochContext, peer: PeerId, above: Round) -> SyncAnswer {
+        let state = context.replica.machine().durable_state();
         if state.round() <= above {
             return SyncAnswer::NoSnapshot;
         }
-        self.snapshot_server.making = Some(state.round());
+        self.exporting_round = Some(state.round());
         tracing::info!(round = state.round(), "writing a snapshot for a peer that needs pruned log rows");
-        let (snapshot_files, reports) = (Arc::clone(&self.snapshot_files), self.reports.clone());
-        tasks::spawn_local(async move {
+        let snapshot_files = Arc::clone(&self.snapshot_files);
+        self.reporter.spawn(async move {
             let export = tasks::spawn_in_background(move || snapshot_files.export(&state)).await.and_then(|it| it);
-            let _ = reports.send(Report::Exported { peer, export }).await;
+            Report::Exported { peer, export }
         });
         SyncAnswer::Preparing
     }
 
     pub(super) fn on_exported(&mut self, now: Instant, peer: PeerId, export: Result<ExportedSnapshot>) {
-        self.snapshot_server.making = None;
+        self.exporting_round = None;
         match export {
             Ok(export) => {
-                self.snapshot_server.failed = None;
-                self.snapshot_server.copy =
-                    Some(Copy { export, made: now, users: HashMap::from_iter([(peer, SnapshotUser::new(now))]) });
+                self.failed_at = None;
+                let users = HashMap::from_iter([(peer, SnapshotUser::new(now))]);
+                self.served = Some(ServedSnapshot { export, exported_at: now, users });
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot write a snapshot for a peer");
-                self.snapshot_server.failed = Some(now);
+                self.failed_at = Some(now);
             }
         }
     }
 
-    /// Answers a request for a chunk.
-    pub(super) fn on_chunk_wanted(&mut self, id: SnapshotId, offset: u64, reply: Reply) {
-        let found = self.snapshot_server.copy.as_ref().filter(|copy| copy.export.id == id);
-        let Some(copy) = found else { return answer_with(&self.context, reply, SyncAnswer::NoSnapshot) };
+    fn serve_chunk(&mut self, context: &Arc<EpochContext>, id: SnapshotId, offset: u64, reply: Reply) {
+        let found = self.served.as_ref().filter(|served| served.export.id == id);
+        let Some(served) = found else { return answer_with(context, reply, SyncAnswer::NoSnapshot) };
         let index = usize::try_from(offset / CHUNK_BYTES as u64).unwrap_or(usize::MAX);
-        let Some(hash) = copy.export.chunks.get(index).copied().filter(|_| offset.is_multiple_of(CHUNK_BYTES as u64))
+        let Some(hash) = served.export.chunks.get(index).copied().filter(|_| offset.is_multiple_of(CHUNK_BYTES as u64))
         else {
-            return answer_with(&self.context, reply, SyncAnswer::NoSnapshot);
+            return answer_with(context, reply, SyncAnswer::NoSnapshot);
         };
-        if self.snapshot_server.reads >= READS_MAX {
+        if self.chunk_reads >= READS_MAX {
             return reply.refuse("too many chunks are being read: retry later");
         }
-        self.snapshot_server.reads += 1;
+        self.chunk_reads += 1;
         let length = usize::try_from(id.bytes - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
-        let (file, context, reports) = (Arc::clone(&copy.export.file), Arc::clone(&self.context), self.reports.clone());
-        tasks::spawn_local(async move {
+        let (file, context) = (Arc::clone(&served.export.file), Arc::clone(context));
+        self.reporter.spawn(async move {
             let encoded = tasks::spawn_blocking(move || {
                 let mut bytes = vec![0; length];
                 file.read(offset, &mut bytes).map_err(|error| error.to_string())?;
@@ -205,44 +219,63 @@ impl ConsensusTask {
                 }
                 Err(_) => Some(id),
             };
-            let _ = reports.send(Report::ChunkRead { bad }).await;
+            Report::ChunkRead { bad }
         });
     }
 
     /// Handles the end of a read. If it failed, the file is deleted, and the next request creates a new one.
     pub(super) fn on_chunk_read(&mut self, bad: Option<SnapshotId>) {
-        self.snapshot_server.reads = self.snapshot_server.reads.saturating_sub(1);
-        if bad.is_some() && self.snapshot_server.copy.as_ref().map(|copy| copy.export.id) == bad {
+        self.chunk_reads = self.chunk_reads.saturating_sub(1);
+        if bad.is_some() && self.served.as_ref().map(|served| served.export.id) == bad {
             self.withdraw();
         }
     }
 
     /// Deletes the snapshot file if no peer needs it any more, or if it exceeds its limits.
-    pub(super) fn end_serving(&mut self, now: Instant) {
-        let Some(copy) = &mut self.snapshot_server.copy else { return };
+    pub(super) fn withdraw_if_unused(&mut self, now: Instant, context: &EpochContext, synced_by_all_round: Round) {
+        let Some(served) = &mut self.served else { return };
         // A peer that caught up by other means does not report it. But then, every member's store has synced this
         // round.
-        let held = self.held >= copy.export.id.round;
-        copy.users.values_mut().for_each(|user| user.installed |= held);
-        copy.users.retain(|_, user| !user.is_idle(now));
-        let too_much = self.context.log.bytes_above(copy.export.id.round) > PIN_BYTES_MAX;
-        if copy.users.is_empty() || now > copy.made + PIN_TIME_MAX || too_much {
-            tracing::info!(round = copy.export.id.round, too_much, "deleting the snapshot for peers");
+        let is_synced_by_all = synced_by_all_round >= served.export.id.round;
+        served.users.values_mut().for_each(|user| user.installed |= is_synced_by_all);
+        served.users.retain(|_, user| !user.is_idle(now));
+        let is_too_large = context.log.bytes_above(served.export.id.round) > PIN_BYTES_MAX;
+        if served.users.is_empty() || now > served.exported_at + PIN_TIME_MAX || is_too_large {
+            tracing::info!(round = served.export.id.round, too_much = is_too_large, "deleting the snapshot for peers");
             self.withdraw();
         }
     }
 
     fn withdraw(&mut self) {
-        self.snapshot_server.copy = None;
-        self.snapshot_server.removing = true;
-        let (snapshot_files, reports) = (Arc::clone(&self.snapshot_files), self.reports.clone());
-        tasks::spawn_local(async move {
+        self.served = None;
+        self.is_deleting = true;
+        let snapshot_files = Arc::clone(&self.snapshot_files);
+        self.reporter.spawn(async move {
             let _ = tasks::spawn_blocking(move || snapshot_files.withdraw()).await;
-            let _ = reports.send(Report::Withdrawn).await;
+            Report::Withdrawn
         });
     }
 
     pub(super) fn on_withdrawn(&mut self) {
-        self.snapshot_server.removing = false;
+        self.is_deleting = false;
     }
+}
+
+/// Reads the rows on another thread: a page takes milliseconds, which would delay heartbeats.
+fn serve_rows(context: Arc<EpochContext>, from: Round, bytes_max: u64, reply: Reply) {
+    let bytes_max = usize::try_from(bytes_max.min(SYNC_BYTES_MAX)).unwrap_or(0);
+    drop(tasks::spawn_blocking(move || {
+        let through = context.log.durable(Mirror::chosen);
+        match context.log.read_chosen(from, bytes_max) {
+            // The round is chosen, but its row was pruned or replaced by a snapshot.
+            Ok(rows) if rows.is_empty() && (1..=through).contains(&from) => {
+                answer_with(&context, reply, SyncAnswer::Compacted { through });
+            }
+            Ok(rows) => {
+                let rows = rows.into_iter().map(Into::into).collect();
+                answer_with(&context, reply, SyncAnswer::Rows { rows, through });
+            }
+            Err(error) => tracing::warn!(%error, "cannot read chosen rows for a peer"),
+        }
+    }));
 }

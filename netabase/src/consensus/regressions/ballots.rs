@@ -124,6 +124,7 @@ fn d8_no_snapshot_is_installed_into_a_running_instance() {
         include_str!("../acceptor.rs"),
         include_str!("../member.rs"),
         include_str!("../member/fetch.rs"),
+        include_str!("../member/paxos.rs"),
     ];
     assert!(sources.iter().all(|source| !source.contains(&["install", "snapshot("].join("_"))));
 }

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use super::harness::{Harness, agree_until, eager, item, passive, until};
 use crate::consensus::fixture::{entry, row};
+use crate::consensus::guard::WINDOW;
 use crate::consensus::message::{PaxosAnswer, PaxosRequest};
-use crate::consensus::paxakos_types::WINDOW;
 
 /// The promise of a peer names entries for rounds 1 and 3. The new leader must propose exactly these entries in these
 /// rounds.

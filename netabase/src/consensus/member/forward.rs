@@ -1,0 +1,141 @@
+//! Requests of a follower to the leader: it forwards its commands, and asks whether a member can be removed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use libp2p::PeerId;
+use tokio::sync::oneshot;
+
+use super::report::{Report, Reporter};
+use super::wire::ask_leader;
+use crate::command::{BATCH_BYTES, COMMANDS_MAX};
+use crate::consensus::context::EpochContext;
+use crate::consensus::message::{ForwardAnswer, ForwardRequest};
+use crate::consensus::submit::{OutgoingCommand, Submitter};
+use crate::error::{Error, Result};
+use crate::network::RequestError;
+use crate::tasks;
+use crate::tasks::time::Instant;
+
+/// Timeout of a request that forwards commands to the leader.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause after the leader refused forwarded commands.
+const FORWARD_PAUSE: Duration = Duration::from_millis(20);
+/// Maximum number of forwarding requests in flight. Further commands gather for the next one.
+const FORWARDS_MAX: usize = 4;
+/// Timeout of the question whether a member can be removed.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The forwarding requests in flight to the current leader. Requests to earlier leaders do not count against the limit.
+pub(super) struct Forwarder {
+    leader: Option<PeerId>,
+    /// Number of the current leader, counted up with each change.
+    leader_number: u64,
+    requests_in_flight: usize,
+    /// Earliest time to forward commands again after the leader refused some.
+    paused_until: Option<Instant>,
+    submitter: Arc<Submitter>,
+    reporter: Reporter,
+}
+
+impl Forwarder {
+    pub(super) fn new(submitter: Arc<Submitter>, reporter: Reporter) -> Self {
+        Forwarder { leader: None, leader_number: 0, requests_in_flight: 0, paused_until: None, submitter, reporter }
+    }
+
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.paused_until
+    }
+
+    /// Must be called even if nothing is forwarded: otherwise the task would wake up for the pause again and again.
+    pub(super) fn clear_expired_pause(&mut self, now: Instant) {
+        self.paused_until = self.paused_until.filter(|until| *until > now);
+    }
+
+    /// Sends the waiting commands to the leader.
+    pub(super) fn forward(&mut self, now: Instant, context: &Arc<EpochContext>, leader: PeerId) {
+        if self.paused_until.is_some() {
+            return;
+        }
+        if self.leader.replace(leader) != Some(leader) {
+            self.leader_number += 1;
+            self.requests_in_flight = 0;
+        }
+        while self.requests_in_flight < FORWARDS_MAX {
+            let outgoing = self.submitter.take(now, COMMANDS_MAX, BATCH_BYTES);
+            if outgoing.is_empty() {
+                return;
+            }
+            let commands = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().clone()).collect();
+            let Ok(payload) = context.envelope(ForwardRequest::Commands(commands)).encode() else { return };
+            self.requests_in_flight += 1;
+            let (leader_number, answer) = (self.leader_number, ask_leader(context, leader, payload, FORWARD_TIMEOUT));
+            self.reporter.spawn(async move { Report::Forwarded { leader_number, outgoing, answer: answer.await } });
+        }
+    }
+
+    pub(super) fn on_answer(
+        &mut self,
+        now: Instant,
+        leader_number: u64,
+        outgoing: &[OutgoingCommand],
+        answer: Result<ForwardAnswer, RequestError>,
+    ) {
+        if leader_number == self.leader_number {
+            self.requests_in_flight = self.requests_in_flight.saturating_sub(1);
+        }
+        match answer {
+            Ok(ForwardAnswer::Taken) => {}
+            Ok(ForwardAnswer::NoQuorum) => {
+                self.submitter.requeue(outgoing);
+                self.submitter.fail_unproposed();
+                self.paused_until = Some(now + FORWARD_PAUSE);
+            }
+            Ok(
+                ForwardAnswer::NotLeader { .. }
+                | ForwardAnswer::Overloaded
+                | ForwardAnswer::Index(_)
+                | ForwardAnswer::Refused { .. },
+            )
+            | Err(
+                RequestError::NotConnected
+                | RequestError::TooLarge { .. }
+                | RequestError::QueueFull
+                | RequestError::Refused(_),
+            ) => {
+                self.submitter.requeue(outgoing);
+                self.paused_until = Some(now + FORWARD_PAUSE);
+            }
+            // The leader may have accepted the commands. The submitter resends them if no outcome arrives.
+            Err(RequestError::Timeout | RequestError::ConnectionLost) => {}
+        }
+    }
+
+    /// Asks the leader whether the cluster keeps a working majority without the member `leaving`.
+    pub(super) fn check_leave(
+        &self,
+        context: &Arc<EpochContext>,
+        leader: Option<PeerId>,
+        leaving: PeerId,
+        answer: oneshot::Sender<Result<()>>,
+    ) {
+        let request = context.envelope(ForwardRequest::CheckLeave { leaving: leaving.to_bytes() }).encode();
+        let (Some(leader), Ok(payload)) = (leader, request) else {
+            let _ = answer.send(Err(self.submitter.no_quorum()));
+            return;
+        };
+        let asked = ask_leader(context, leader, payload, CHECK_TIMEOUT);
+        tasks::spawn_local(async move {
+            let _ = answer.send(asked.await.map_or(Err(Error::NoQuorum), leave_verdict));
+        });
+    }
+}
+
+/// Converts the leader's answer to [`ForwardRequest::CheckLeave`].
+pub(super) fn leave_verdict(answer: ForwardAnswer) -> Result<()> {
+    match answer {
+        ForwardAnswer::Taken => Ok(()),
+        ForwardAnswer::Refused { reason } => Err(Error::InvalidCall { call: "remove_member", reason }),
+        _ => Err(Error::NoQuorum),
+    }
+}

@@ -1,0 +1,470 @@
+//! Drives Paxos on this node: runs the instance, campaigns, and proposes commands as the leader.
+//!
+//! Invariants:
+//! - A campaign starts only when no append of this node is in flight (D12).
+//! - Results of a stopped instance are ignored: reports of campaigns and appends carry the number of their instance.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libp2p::PeerId;
+
+use super::disk::copy_error;
+use super::handover::{Handover, HandoverAction};
+use super::local_status::Control;
+use super::peers::Peers;
+use super::report::{Report, Reporter};
+use super::retention::is_store_lagging;
+use super::wire::{decode_pulse, encode_pulse};
+use crate::command::{BATCH_BYTES, Batch, COMMANDS_MAX, EncodedCommand, EntryIds, Seal, single_command_body_bytes};
+use crate::consensus::acceptor::Acceptor;
+use crate::consensus::context::EpochContext;
+use crate::consensus::election::{self, Elected};
+use crate::consensus::entries::EntryFactory;
+use crate::consensus::id::Ballot;
+use crate::consensus::instance::{AppendOutcome, InstanceError, PaxosInstance};
+use crate::consensus::leadership::{Leadership, LeadershipAction, LeadershipRole, Timing};
+use crate::consensus::log::Mirror;
+use crate::consensus::message::{ForwardAnswer, HeartbeatAnswer, HeartbeatRequest};
+use crate::consensus::proposer::Proposer;
+use crate::consensus::submit::Submitter;
+use crate::entropy;
+use crate::error::{Error, Result, repair_advice};
+use crate::network::Channel;
+use crate::tasks::time::Instant;
+
+/// A leader whose oldest append or log commit has run longer than this stops sending heartbeats and steps down (D13).
+const STUCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause between campaigns of the node that is to lead first in an epoch.
+const FIRST_CAMPAIGN_PAUSE: Duration = Duration::from_millis(20);
+
+/// A step that is due, and that needs other parts of the consensus task.
+pub(super) enum PaxosAction {
+    RequestPreVotes,
+    Campaign,
+    SendHeartbeats { ballot: Ballot },
+}
+
+/// The Paxos instance of this node, its role, and the leader's queue.
+pub(super) struct PaxosDriver {
+    timing: Timing,
+    leadership: Leadership,
+    proposer: Proposer,
+    entries: Arc<EntryFactory>,
+    instance: Option<PaxosInstance>,
+    /// Number of the current Paxos instance: reports of earlier ones are ignored.
+    instance_number: u64,
+    campaign_in_flight: bool,
+    /// Earliest time for the next campaign of this node, if it is to lead first in a new epoch and the other voters
+    /// have not entered it yet. `None` if there is nothing to wait for.
+    campaign_after: Option<Instant>,
+    /// The latest time at which this task should have run again: if it runs much later, the process was stalled.
+    expected_wakeup: Instant,
+    /// The state of the handover; `None` unless this node is stopping.
+    handover: Option<Handover>,
+    submitter: Arc<Submitter>,
+    reporter: Reporter,
+}
+
+impl PaxosDriver {
+    pub(super) fn new(
+        now: Instant,
+        context: &EpochContext,
+        timing: Timing,
+        ids: EntryIds,
+        submitter: Arc<Submitter>,
+        reporter: Reporter,
+    ) -> Self {
+        let (me, voters) = (context.config.me, context.config.voters.clone());
+        PaxosDriver {
+            timing,
+            leadership: Leadership::new(timing, me, voters, now, entropy::fraction),
+            proposer: Proposer::default(),
+            entries: Arc::new(EntryFactory::new(ids)),
+            instance: None,
+            instance_number: 0,
+            campaign_in_flight: false,
+            campaign_after: None,
+            expected_wakeup: now,
+            handover: None,
+            submitter,
+            reporter,
+        }
+    }
+
+    /// Starts with a new role. The voter `first` campaigns first.
+    pub(super) fn enter_epoch(&mut self, now: Instant, context: &EpochContext, first: Option<PeerId>) {
+        self.leadership =
+            Leadership::new(self.timing, context.config.me, context.config.voters.clone(), now, entropy::fraction);
+        if let Some(first) = first {
+            self.leadership.begin_epoch(now, first);
+        }
+    }
+
+    pub(super) fn leadership(&self) -> &Leadership {
+        &self.leadership
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        matches!(self.leadership.role(), LeadershipRole::Leader { .. })
+    }
+
+    /// Returns the acceptor of the running instance; `None` if no instance runs.
+    pub(super) fn acceptor(&self) -> Option<Arc<Acceptor>> {
+        self.instance.as_ref().map(|instance| Arc::clone(&instance.acceptor))
+    }
+
+    /// Starts the Paxos instance from the log.
+    pub(super) async fn start_instance(&mut self, context: &Arc<EpochContext>) -> Result<()> {
+        match PaxosInstance::start(context).await {
+            Ok(instance) => self.instance = Some(instance),
+            // The log is paused because the disk is full: the instance starts once there is room.
+            Err(_) if context.log.is_paused() => {}
+            Err(InstanceError::Failed(failed)) => return Err(copy_error(&failed.0)),
+            Err(InstanceError::Panicked) => {
+                let reason = format!("the consensus log cannot be read. {}", repair_advice());
+                return Err(Error::Storage { reason, source: None });
+            }
+        }
+        Ok(())
+    }
+
+    /// Drops the Paxos instance with its appends and its campaign. Late reports about it carry an old instance number.
+    pub(super) fn stop_instance(&mut self) {
+        self.instance = None;
+        self.instance_number += 1;
+        self.campaign_in_flight = false;
+        self.proposer.reset();
+    }
+
+    /// Stops the Paxos instance and becomes a follower.
+    pub(super) fn suspend(&mut self, now: Instant) {
+        self.stop_instance();
+        self.leadership.on_lost(now);
+    }
+
+    /// Resolves when the running instance ends.
+    pub(super) async fn instance_ended(&mut self) -> InstanceError {
+        match &mut self.instance {
+            Some(instance) => instance.ended().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns the next time at which something is due here, or `other` if that is earlier. The task sleeps until then.
+    pub(super) fn plan_wakeup(&mut self, other: Instant) -> Instant {
+        let leadership = if self.takes_part_in_elections() { self.leadership.next() } else { None };
+        let handover = self.handover.as_ref().map(Handover::deadline);
+        let campaign = self.campaign_after.filter(|_| self.leadership.role() == LeadershipRole::Candidate);
+        let due = [leadership, handover, campaign, self.proposer.retry_at(), self.proposer.delayed_until()];
+        self.expected_wakeup = due.into_iter().flatten().fold(other, Instant::min);
+        self.expected_wakeup
+    }
+
+    /// Keeps the time that the start took from counting as a stall.
+    pub(super) fn on_started(&mut self, now: Instant) {
+        self.expected_wakeup = now;
+    }
+
+    /// Detects that this process or its machine was suspended. Messages that arrived meanwhile are still unread, so the
+    /// silence of a leader proves nothing yet.
+    pub(super) fn detect_stall(&mut self, now: Instant) {
+        if now > self.expected_wakeup + self.timing.heartbeat {
+            self.leadership.on_stall(now);
+        }
+        self.expected_wakeup = self.expected_wakeup.max(now);
+    }
+
+    /// Whether this node takes part in elections. A node that is stopping does so only while it leads.
+    fn takes_part_in_elections(&self) -> bool {
+        self.instance.is_some() && (self.handover.is_none() || self.leads())
+    }
+
+    /// Returns the step that is due. A leader that must not send heartbeats steps down instead.
+    pub(super) fn poll(&mut self, now: Instant, context: &EpochContext) -> Option<PaxosAction> {
+        if !self.takes_part_in_elections() {
+            return None;
+        }
+        let LeadershipAction::Heartbeat { ballot } = self.leadership.act(now)? else {
+            let is_agreed = self.leadership.campaign_if_agreed();
+            return Some(if is_agreed { PaxosAction::Campaign } else { PaxosAction::RequestPreVotes });
+        };
+        let oldest = self.proposer.oldest(now);
+        if context.log.busy_for() > STUCK_TIMEOUT || oldest > STUCK_TIMEOUT {
+            tracing::warn!(?oldest, "this leader steps down: its disk or its appends are stuck");
+        } else if context.log.durable(Mirror::ballot) <= ballot {
+            return Some(PaxosAction::SendHeartbeats { ballot });
+        }
+        // Unless it is stuck, this node promised a greater ballot, and the voters that did so no longer follow it.
+        self.step_down(now);
+        None
+    }
+
+    /// Returns whether a majority now agrees that there is no leader.
+    pub(super) fn on_pre_vote_answer(&mut self, now: Instant, peer: PeerId, agrees: bool) -> bool {
+        if !agrees {
+            self.leadership.on_pre_vote_denied(now, peer);
+        }
+        agrees && self.leadership.on_pre_vote_granted()
+    }
+
+    pub(super) fn on_pre_vote_over(&mut self, now: Instant) {
+        self.leadership.on_pre_vote_over(now);
+    }
+
+    pub(super) fn on_disconnected(&mut self, now: Instant, peer: PeerId) {
+        self.leadership.on_disconnected(now, peer);
+    }
+
+    /// Handles a heartbeat. Returns `None` if it does not count, or else whether its sender is a new leader.
+    pub(super) fn on_heartbeat(
+        &mut self,
+        now: Instant,
+        context: &EpochContext,
+        from: PeerId,
+        ballot: Ballot,
+        promised: Ballot,
+    ) -> Option<bool> {
+        if context.config.voters.owner(ballot) != Some(&from) || context.observe_peer_ballot(ballot).is_err() {
+            return None;
+        }
+        if self.handover.is_some() && ballot > context.constraints().ballot() {
+            // The new leader sent this. No append is in flight that would reveal the greater ballot, so step down here.
+            self.step_down(now);
+        }
+        let before = self.leadership.leader(now);
+        self.leadership.on_heartbeat(now, from, ballot, promised).then_some(before != Some(from))
+    }
+
+    pub(super) fn on_heartbeat_answer(&mut self, now: Instant, context: &EpochContext, peer: PeerId, promised: Ballot) {
+        let votes = context.config.voters.position(&peer).is_some();
+        // An implausible ballot is ignored: otherwise one lying voter could depose this leader.
+        if votes
+            && context.observe_peer_ballot(promised).is_ok()
+            && self.leadership.on_heartbeat_answer(now, peer, promised)
+        {
+            // The voter promised a greater ballot. It accepts proposals of this node again only after a campaign with
+            // an even greater one.
+            self.step_down(now);
+        }
+    }
+
+    /// Whether this node is a candidate that has neither a campaign nor an append in flight (D12).
+    pub(super) fn may_campaign(&self) -> bool {
+        !self.campaign_in_flight && self.leadership.role() == LeadershipRole::Candidate && self.proposer.open() == 0
+    }
+
+    pub(super) fn campaign(&mut self, now: Instant, context: &Arc<EpochContext>) {
+        if !self.may_campaign() || self.campaign_after.is_some_and(|after| now < after) {
+            return;
+        }
+        let Some(instance) = &self.instance else { return };
+        self.campaign_in_flight = true;
+        self.leadership.on_campaign_begun();
+        let (context, appender, entries) = (Arc::clone(context), instance.appender(), Arc::clone(&self.entries));
+        let instance = self.instance_number;
+        self.reporter.spawn(async move {
+            Report::Elected { instance, outcome: election::run(&context, &appender, &entries).await }
+        });
+    }
+
+    /// Whether a report with this number belongs to the running instance.
+    pub(super) fn is_current(&self, instance_number: u64) -> bool {
+        instance_number == self.instance_number
+    }
+
+    /// Handles the end of a campaign. Returns `true` if this node has lost it and follows again.
+    pub(super) fn on_campaign_ended(&mut self, now: Instant, outcome: Result<Elected, AppendOutcome>) -> bool {
+        self.campaign_in_flight = false;
+        self.campaign_after = None;
+        match outcome {
+            // The other voters have not entered the epoch yet in which this node is to lead first.
+            Err(AppendOutcome::NoQuorum) if self.leadership.awaits_epoch(now) => {
+                self.campaign_after = Some(now + FIRST_CAMPAIGN_PAUSE);
+            }
+            Ok(Elected { ballot }) if self.leadership.on_elected(now, ballot) => {
+                tracing::info!(ballot, "this node is the leader");
+                self.proposer.lead();
+                self.submitter.resend_all();
+            }
+            lost => {
+                tracing::debug!(?lost, "the campaign failed");
+                self.leadership.on_lost(now);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Stops leading. Appends in flight still return later.
+    fn step_down(&mut self, now: Instant) {
+        if self.leads() {
+            tracing::info!("this node is no longer the leader");
+            self.leadership.on_lost(now);
+            self.proposer.step_down();
+            self.submitter.resend_all();
+        }
+    }
+
+    /// On the leader: moves this node's commands into the queue, and the queue into rounds.
+    pub(super) fn lead(&mut self, now: Instant, context: &Arc<EpochContext>, peers: &Peers) {
+        if self.is_stopping() {
+            return self.hand_over(context, peers);
+        }
+        self.queue_local_commands(now, context);
+        let Some(instance) = &self.instance else { return };
+        while let Some(ticket) = self.proposer.next(now, &self.entries) {
+            let (appender, instance) = (instance.appender(), self.instance_number);
+            self.reporter.spawn(async move {
+                let appended = appender.append(ticket.entry).await;
+                Report::AppendOutcome { instance, ticket: ticket.number, appended }
+            });
+        }
+    }
+
+    pub(super) fn on_appended(&mut self, now: Instant, ticket: u64, appended: AppendOutcome) {
+        if !self.proposer.on_appended(now, ticket, appended) {
+            self.step_down(now);
+        }
+    }
+
+    fn queue_local_commands(&mut self, now: Instant, context: &EpochContext) {
+        if !self.leadership.has_quorum(now) {
+            // Commands that may have been proposed keep waiting for their outcome; all others fail now.
+            self.submitter.fail_unproposed();
+            return;
+        }
+        // Commands that arrive while this epoch is being sealed are proposed in the next one.
+        if self.proposer.is_sealing() || is_store_lagging(context) {
+            return;
+        }
+        loop {
+            let outgoing = self.submitter.take(now, COMMANDS_MAX, BATCH_BYTES);
+            if outgoing.is_empty() {
+                return;
+            }
+            if self.proposer.push(outgoing.iter().map(|outgoing| outgoing.command.clone())).is_err() {
+                self.submitter.requeue(&outgoing);
+                return;
+            }
+        }
+    }
+
+    /// Queues the commands that another node has forwarded.
+    pub(super) fn on_forward(&mut self, now: Instant, context: &EpochContext, commands: Vec<Bytes>) -> ForwardAnswer {
+        if self.handover.is_some() || !self.leads() {
+            return ForwardAnswer::not_leader(self.leadership.leader(now));
+        }
+        if !self.leadership.has_quorum(now) {
+            return ForwardAnswer::NoQuorum;
+        }
+        if self.proposer.is_sealing() || is_store_lagging(context) {
+            return ForwardAnswer::Overloaded;
+        }
+        let bytes_max = context.config.entry_bytes_max;
+        // No voter would accept an entry above the size limit, so its round would stay open forever.
+        let fits = |command: &Bytes| single_command_body_bytes(command.len()) <= bytes_max;
+        if commands.len() > COMMANDS_MAX || !commands.iter().all(fits) {
+            return ForwardAnswer::Overloaded;
+        }
+        // A command that does not decode would make its whole entry void.
+        let Ok(commands) = commands.into_iter().map(EncodedCommand::check).collect::<Result<Vec<_>, _>>() else {
+            return ForwardAnswer::Overloaded;
+        };
+        // Only the leader itself proposes seals.
+        if commands.iter().any(EncodedCommand::is_seal) {
+            return ForwardAnswer::Overloaded;
+        }
+        match self.proposer.push(commands.into_iter()) {
+            Ok(()) => ForwardAnswer::Taken,
+            Err(_) => ForwardAnswer::Overloaded,
+        }
+    }
+
+    /// Proposes the seal that `due_seal` returns, if this node leads and the epoch is not being sealed yet.
+    pub(super) fn seal_if(&mut self, context: &EpochContext, due_seal: impl FnOnce() -> Option<Seal>) {
+        let may_seal = self.leads() && !self.campaign_in_flight && !self.proposer.is_sealing();
+        if may_seal
+            && !context.may_be_sealed()
+            && let Some(seal) = due_seal()
+        {
+            self.proposer.seal(Batch::seal(seal));
+        }
+    }
+
+    /// Begins to stop this node.
+    pub(super) fn begin_handover(&mut self, now: Instant, context: &EpochContext, stop_request: Option<Control>) {
+        self.submitter.retire();
+        let seeks_successor = self.leads() && self.leadership.has_quorum(now) && context.config.voters.len() > 1;
+        // Drops the queued commands: their senders resend them to the next leader.
+        self.proposer.step_down();
+        self.handover = Some(Handover::new(now, stop_request, seeks_successor));
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.handover.is_some()
+    }
+
+    /// Returns the handover once this node may stop.
+    pub(super) fn take_finished_handover(&mut self, now: Instant, context: &EpochContext) -> Option<Handover> {
+        self.handover.take_if(|handover| {
+            let other_leads = self.leadership.leader(now).is_some_and(|leader| leader != context.config.me);
+            handover.is_over(now, other_leads, self.submitter.waiting())
+        })
+    }
+
+    fn hand_over(&mut self, context: &Arc<EpochContext>, peers: &Peers) {
+        let LeadershipRole::Leader { ballot } = self.leadership.role() else { return };
+        let Some(handover) = &mut self.handover else { return };
+        let voters = context.config.voters.iter().filter(|peer| **peer != context.config.me && peers.has_greeted(peer));
+        let voters = voters.filter_map(|peer| Some((*peer, *peers.connected().get(peer)?)));
+        match handover.poll(self.proposer.open(), voters) {
+            Some(HandoverAction::SyncLog) => {
+                let durable = context.log.barrier();
+                self.reporter.spawn(async move {
+                    // If the log failed, this node ends anyway.
+                    let _ = durable.await;
+                    Report::LogSynced
+                });
+            }
+            Some(HandoverAction::Ask(peer)) => {
+                tracing::info!(%peer, "this leader is stopping: asking a voter to succeed it");
+                let request = HeartbeatRequest::TransferLeadership { ballot, decided: context.decided() };
+                let Some(payload) = encode_pulse(context, request) else { return };
+                let answer = context.network.request(peer, Channel::Heartbeat, payload, self.timing.answer_timeout());
+                let context = Arc::clone(context);
+                self.reporter.spawn(async move {
+                    let answer = answer.await.ok().and_then(|bytes| Some(decode_pulse(&context, &bytes)?.body));
+                    let agrees = matches!(answer, Some(HeartbeatAnswer::TransferLeadership { agrees: true }));
+                    Report::SuccessionAnswered { agrees }
+                });
+            }
+            None => {}
+        }
+    }
+
+    pub(super) fn on_log_synced(&mut self) {
+        self.handover.iter_mut().for_each(Handover::on_log_synced);
+    }
+
+    pub(super) fn on_succession_answer(&mut self, agrees: bool) {
+        self.handover.iter_mut().for_each(|handover| handover.on_answer(agrees));
+    }
+
+    /// Returns whether this node succeeds the leader that asks. It agrees only if it follows that leader under that
+    /// ballot. The request replaces no vote: a normal campaign follows.
+    pub(super) fn on_leadership_transfer(
+        &mut self,
+        now: Instant,
+        context: &EpochContext,
+        from: PeerId,
+        ballot: Ballot,
+    ) -> bool {
+        let promised = context.log.durable(Mirror::ballot);
+        self.instance.is_some()
+            && self.handover.is_none()
+            && context.config.voters.owner(ballot) == Some(&from)
+            && self.leadership.on_leadership_transfer(now, from, ballot, promised)
+    }
+}

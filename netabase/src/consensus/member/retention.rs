@@ -1,0 +1,208 @@
+//! Flushes the store, prunes the log, and tracks whether the log's disk is full.
+//!
+//! Invariants:
+//! - The log syncs a chosen row before the store does (D10).
+//! - The log keeps the rows that this node's store lacks (D10), and those that a peer needs after fetching a snapshot.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use libp2p::PeerId;
+
+use super::disk::{log_error, retry_log_write};
+use super::membership::other_holders;
+use super::parts::ConsensusTaskParts;
+use super::peers::Peers;
+use super::report::{Report, Reporter};
+use crate::consensus::context::EpochContext;
+use crate::consensus::flush_schedule::FlushSchedule;
+use crate::consensus::id::Round;
+use crate::consensus::log::Log;
+use crate::error::Result;
+use crate::machine::FlushDone;
+use crate::tasks::time::Instant;
+use crate::{entropy, tasks};
+
+/// Minimum number of rounds to prune from the log at once.
+const PRUNE_STEP: Round = 1_024;
+
+/// Decides when applied rows reach the store, and how long the log keeps them.
+pub(super) struct Retention {
+    /// Whether the store survives a restart.
+    store_is_durable: bool,
+    /// The round of the snapshot with which an in-memory store began.
+    snapshot_round: Round,
+    log_bytes_max: u64,
+    /// Every member's store is synced up to this round, according to the leader.
+    synced_by_all_round: Round,
+    pruned_round: Round,
+    /// The flush of the store that is in progress.
+    flushing: Option<tasks::Task<Option<Result<FlushDone>>>>,
+    flush_schedule: FlushSchedule,
+    /// The number of pauses of the log that the consensus task has handled.
+    handled_pauses: u64,
+    is_disk_full: bool,
+    /// Set when this node stops: operations that wait for free disk space then give up.
+    stopping: Arc<AtomicBool>,
+    reporter: Reporter,
+}
+
+impl Retention {
+    pub(super) fn new(now: Instant, parts: &ConsensusTaskParts, reporter: Reporter) -> Self {
+        Retention {
+            store_is_durable: parts.store_is_durable,
+            snapshot_round: parts.kept,
+            log_bytes_max: parts.log_bytes_max,
+            synced_by_all_round: 0,
+            pruned_round: 0,
+            flushing: None,
+            flush_schedule: FlushSchedule::new(now, parts.context.config.write_buffer_bytes, entropy::fraction),
+            handled_pauses: 0,
+            is_disk_full: false,
+            stopping: Arc::default(),
+            reporter,
+        }
+    }
+
+    /// After a restart, this node needs no log rows up to this round.
+    pub(super) fn durable_round(&self, context: &EpochContext) -> Round {
+        if self.store_is_durable { context.replica.machine().durable_round() } else { self.snapshot_round }
+    }
+
+    pub(super) fn on_snapshot_installed(&mut self, round: Round) {
+        self.snapshot_round = round;
+    }
+
+    pub(super) fn synced_by_all_round(&self) -> Round {
+        self.synced_by_all_round
+    }
+
+    /// On the leader: derives the round that every member's store has synced from the answers to heartbeats.
+    pub(super) fn count_synced_by_all(&mut self, context: &EpochContext, peers: &Peers) -> Round {
+        let others = other_holders(context).iter().map(|peer| peers.durable_round(peer)).min();
+        self.synced_by_all_round = others.unwrap_or(Round::MAX).min(self.durable_round(context));
+        self.synced_by_all_round
+    }
+
+    /// On a follower: takes that round from a heartbeat.
+    pub(super) fn on_synced_by_all(&mut self, context: &EpochContext, round: Round) {
+        // This node is one of the members: the value must not exceed what its own store has synced.
+        self.synced_by_all_round = self.synced_by_all_round.max(round.min(self.durable_round(context)));
+    }
+
+    /// The synced round of each voter's store, as far as this leader knows, in the order of the voters.
+    pub(super) fn voters_durable_rounds(&self, context: &EpochContext, peers: &Peers) -> Vec<Round> {
+        let me = context.config.me;
+        let durable = |peer: &PeerId| if *peer == me { self.durable_round(context) } else { peers.durable_round(peer) };
+        context.config.voters.iter().map(durable).collect()
+    }
+
+    pub(super) fn is_flushing(&self) -> bool {
+        self.flushing.is_some()
+    }
+
+    /// Flushes the store in the background if that is due. The log must sync the chosen rows first (D10).
+    pub(super) fn flush(&mut self, now: Instant, context: &EpochContext) {
+        if self.is_flushing() {
+            return;
+        }
+        let bytes = context.replica.machine().overlay_bytes();
+        let is_log_full = context.log.round_to_prune(self.log_bytes_max) > self.durable_round(context);
+        if !self.flush_schedule.take_due(now, bytes, is_log_full || context.replica.is_flush_awaited()) {
+            return;
+        }
+        let Some(flush) = context.replica.machine().begin_flush() else { return };
+        let (replica, stopping) = (Arc::clone(&context.replica), self.stopping());
+        let reporter = self.reporter.clone();
+        self.flushing = Some(tasks::spawn_local(async move {
+            let durable = retry_log_write(|| replica.log(), &stopping, Log::barrier).await;
+            let _timer = replica.flushes.start();
+            let done = if durable { tasks::spawn_blocking(move || flush.run()).await.ok() } else { None };
+            reporter.send(Report::Flushed).await;
+            done
+        }));
+    }
+
+    /// Waits for the running flush and completes it. Returns `false` if none ran, or if it gave up.
+    pub(super) async fn end_flush(&mut self, context: &EpochContext) -> Result<bool> {
+        let Some(flushing) = self.flushing.take() else { return Ok(false) };
+        let Some(Some(done)) = flushing.await else { return Ok(false) };
+        let retired = context.replica.end_flush(done?)?;
+        // Freeing the rows takes milliseconds, which would block this task.
+        drop(tasks::spawn_blocking(move || drop(retired)));
+        Ok(true)
+    }
+
+    /// Prunes the log up to the round that every member's store has synced, or further if the log exceeds its size
+    /// limit. A peer that fetches a snapshot needs the rows after `retained_after`.
+    pub(super) fn prune(&mut self, context: &EpochContext, retained_after: Option<Round>) {
+        let over_limit_round = context.log.round_to_prune(self.log_bytes_max);
+        let needed = self.durable_round(context).min(retained_after.unwrap_or(Round::MAX));
+        let wanted = self.synced_by_all_round.max(over_limit_round).min(needed);
+        // Small steps are not worth a write transaction. A few more rows in the log do no harm.
+        if wanted < self.pruned_round + PRUNE_STEP && over_limit_round <= self.pruned_round {
+            return;
+        }
+        let through = context.log.prune_step(wanted);
+        if through > self.pruned_round && context.log.prune(through).is_ok() {
+            self.pruned_round = through;
+        }
+    }
+
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.is_disk_full
+    }
+
+    /// Returns whether the log has paused since the last call, even if it has already resumed.
+    pub(super) fn take_disk_full(&mut self, log: &Log) -> bool {
+        let pauses = log.pauses();
+        let has_paused = self.handled_pauses != pauses;
+        self.handled_pauses = pauses;
+        self.is_disk_full |= has_paused;
+        has_paused
+    }
+
+    /// Returns `true` once after the log has resumed.
+    pub(super) fn take_disk_freed(&mut self, log: &Log) -> bool {
+        let has_resumed = self.is_disk_full && !log.is_paused();
+        self.is_disk_full &= !has_resumed;
+        has_resumed
+    }
+
+    /// The flag that [`Retention::stop_waiting_for_space`] sets.
+    pub(super) fn stopping(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.stopping)
+    }
+
+    pub(super) fn stop_waiting_for_space(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Whether so many applied rows wait for the store that this node takes no new commands and fetches no rows. Rounds are
+/// applied faster than they can be written at random keys, so memory would grow without bound.
+pub(super) fn is_store_lagging(context: &EpochContext) -> bool {
+    context.replica.machine().overlay_bytes() >= context.config.write_buffer_bytes / 2 * 3
+}
+
+/// Measures the rows that the log contained before the start, on another thread.
+pub(super) fn measure_log(log: Log) {
+    drop(tasks::spawn_blocking(move || {
+        if let Err(error) = log.check_health() {
+            tracing::warn!(%error, "cannot measure the consensus log");
+        }
+    }));
+}
+
+/// Syncs the log, and then the store, before the node stops (D10).
+pub(super) async fn flush_before_stop(context: &EpochContext) -> Result<()> {
+    let flush = context.replica.machine().begin_flush();
+    if context.log.barrier().await.is_err() {
+        return Err(log_error(&context.log));
+    }
+    if let Some(flush) = flush {
+        let done = tasks::spawn_blocking(move || flush.run()).await??;
+        drop(context.replica.machine().end_flush(done)?);
+    }
+    Ok(())
+}
