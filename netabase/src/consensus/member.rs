@@ -216,7 +216,7 @@ impl ConsensusTask {
                     self.flush_if_full();
                 }
                 () = self.submitter.woken() => {}
-                () = tokio::time::sleep_until(wakeup.into()) => {}
+                () = tokio::time::sleep_until(wakeup) => {}
             }
         }
     }

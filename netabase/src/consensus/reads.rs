@@ -133,14 +133,14 @@ impl<R> Reads<R> {
         (!readers.is_empty()).then_some(IndexedReaders { index, readers })
     }
 
-    /// Handles a voter's answer: the greatest ballot that it has used, or `None` if it did not answer. `own` is the
-    /// greatest ballot that the leader itself has used. Returns the readers if a majority has now confirmed them.
+    /// Handles a voter's answer: the greatest ballot that it has used, or `None` if it did not answer. `own_ballot` is
+    /// the greatest ballot that the leader itself has used. Returns the readers if a majority has now confirmed them.
     pub(crate) fn on_voter_answer(
         &mut self,
         now: Instant,
         number: u64,
         promised: Option<Ballot>,
-        own: Ballot,
+        own_ballot: Ballot,
     ) -> Option<IndexedReaders<R>> {
         let request = self.request.as_mut().filter(|request| request.number == number)?;
         let IndexSource::Voters(ballot) = request.source else { return None };
@@ -148,7 +148,7 @@ impl<R> Reads<R> {
         if promised.is_some_and(|promised| promised <= ballot) {
             request.needed = request.needed.saturating_sub(1);
         }
-        if own > ballot || request.needed > request.outstanding {
+        if own_ballot > ballot || request.needed > request.outstanding {
             // There may be another leader, or too few voters answer.
             self.pause(now);
             return None;

@@ -39,22 +39,22 @@ pub(super) fn write_error(source: redb::Error) -> Error {
 
 impl Writer {
     /// Waits until the disk has free space. Of `group` and the requests that arrive meanwhile, only those for which
-    /// `is_note` holds are kept and written. Returns `Ok(false)` if the log is no longer needed.
-    pub(super) async fn wait_for_room(
+    /// `must_keep` holds are kept and written. Returns `Ok(false)` if the log is no longer needed.
+    pub(super) async fn wait_for_space(
         &mut self,
         receiver: &mut Receiver<Request>,
         group: &mut Vec<Request>,
     ) -> Result<bool> {
-        let mut kept = Vec::new();
-        kept.extend(group.drain(..).filter(must_keep));
+        let mut unwritten = Vec::new();
+        unwritten.extend(group.drain(..).filter(must_keep));
         loop {
             let until = Instant::now() + TRY_EVERY;
             while let Ok(request) = time::timeout_at(until, receiver.recv()).await {
                 let Some(request) = request else { return Ok(false) };
                 // Dropping all other requests notifies their callers.
-                kept.extend(Some(request).filter(must_keep).filter(|kept| kept.epoch == self.epoch));
+                unwritten.extend(Some(request).filter(must_keep).filter(|request| request.epoch == self.epoch));
             }
-            match self.resume_writing(&mut kept) {
+            match self.resume_writing(&mut unwritten) {
                 Ok(()) => return Ok(true),
                 Err(ReopenError::TryAgain) => {}
                 Err(ReopenError::Failed(error)) => return Err(error),
@@ -62,14 +62,14 @@ impl Writer {
         }
     }
 
-    fn resume_writing(&mut self, kept: &mut Vec<Request>) -> Result<(), ReopenError> {
+    fn resume_writing(&mut self, unwritten: &mut Vec<Request>) -> Result<(), ReopenError> {
         let database = self.file.reopen().map_err(ReopenError::Failed)?.ok_or(ReopenError::TryAgain)?;
         // Only the content of the file counts: the failed commit may have been written after all.
         let mirror = open::load(&database, self.epoch).map_err(ReopenError::Failed)?;
         drop(database);
         *self.lock_mirror() = mirror;
-        match self.commit(kept) {
-            Ok(()) => self.publish(kept).map_err(ReopenError::Failed),
+        match self.commit(unwritten) {
+            Ok(()) => self.publish(unwritten).map_err(ReopenError::Failed),
             Err(error) if is_full(&error) => Err(ReopenError::TryAgain),
             Err(error) => Err(ReopenError::Failed(write_error(error))),
         }

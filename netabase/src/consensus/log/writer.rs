@@ -213,7 +213,7 @@ impl Writer {
                         source,
                     ));
                     group.next = None;
-                    match self.wait_for_room(receiver, &mut group.ops).await {
+                    match self.wait_for_space(receiver, &mut group.ops).await {
                         Ok(true) => {
                             tracing::info!("reopened the consensus log: the disk has free space again");
                             self.watch.busy_since.store(0, Ordering::Relaxed);
