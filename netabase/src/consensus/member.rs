@@ -199,7 +199,7 @@ impl ConsensusTask {
                 return result;
             }
             let due = [self.fetch.due(), self.forwarder.due(), self.reads.due()];
-            let wakeup = self.paxos.plan_wakeup(due.into_iter().flatten().fold(next_housekeeping, Instant::min));
+            let wakeup = self.paxos.plan_wakeup(Instant::now(), due, next_housekeeping);
             tokio::select! {
                 biased;
                 request = control.recv(), if !self.paxos.is_stopping() => self.on_control(request),

@@ -15,12 +15,17 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use futures::task::AtomicWaker;
+use tokio::task::coop;
 use tokio::time::{self, Instant, Sleep};
 
 use super::{Host, Random};
 
 /// This many polls in a row take a millisecond. Otherwise a task that waits in a loop would stop the time.
 const POLLS_PER_MILLISECOND: u32 = 5_000;
+/// If tokio interrupts one task twice in a row because it is always ready, that counts as this many polls.
+const POLLS_PER_INTERRUPTION: u32 = 250;
+/// A task of a node that is interrupted this often in a row is in a busy loop.
+const INTERRUPTIONS_MAX: u32 = 1_000;
 
 /// The id of the task of the test.
 const MAIN: u64 = 0;
@@ -99,25 +104,34 @@ impl Scheduler {
     /// Runs `main` as the first task, and all others, until it ends or another one panics.
     pub(crate) async fn run<F: Future>(&self, main: F) -> Result<F::Output, Box<dyn Any + Send>> {
         let (mut main, main_waker) = (pin!(main), self.waker(MAIN));
-        let (mut now, mut polls) = (Instant::now(), 0);
-        let run = async {
-            loop {
-                let id = poll_fn(|context| self.poll_next_task(context)).await;
-                self.trace.set(Random::new(self.trace.get() ^ id).next_number());
-                self.thread.set(ThreadId::default());
-                if id != MAIN {
-                    self.poll_task(id)?;
-                } else if let Poll::Ready(output) = main.as_mut().poll(&mut Context::from_waker(&main_waker)) {
-                    return Ok(output);
-                }
-                polls = if std::mem::replace(&mut now, Instant::now()) == now { polls + 1 } else { 0 };
-                if polls == POLLS_PER_MILLISECOND {
-                    time::advance(Duration::from_millis(1)).await;
-                }
+        let (mut now, mut polls, mut interrupted) = (Instant::now(), 0, (MAIN, 0));
+        loop {
+            let id = poll_fn(|context| self.poll_next_task(context)).await;
+            self.trace.set(Random::new(self.trace.get() ^ id).next_number());
+            self.thread.set(ThreadId::default());
+            if id != MAIN {
+                self.poll_task(id)?;
+            } else if let Poll::Ready(output) = main.as_mut().poll(&mut Context::from_waker(&main_waker)) {
+                return Ok(output);
             }
-        };
-        // tokio would count the polls of all tasks as those of one, and interrupt it.
-        tokio::task::unconstrained(run).await
+            if std::mem::replace(&mut now, Instant::now()) != now {
+                (polls, interrupted.1) = (0, 0);
+            }
+            polls += 1;
+            // tokio has one budget for all tasks, and renews it when this one yields.
+            if !coop::has_budget_remaining() {
+                interrupted = (id, if interrupted.0 == id { interrupted.1 + 1 } else { 0 });
+                polls += if interrupted.1 > 0 { POLLS_PER_INTERRUPTION } else { 0 };
+                if interrupted.1 >= INTERRUPTIONS_MAX && self.thread.get() != ThreadId::default() {
+                    return Err(Box::new("a task of a node is in a busy loop"));
+                }
+                tokio::task::yield_now().await;
+            }
+            if polls >= POLLS_PER_MILLISECOND {
+                time::advance(Duration::from_millis(1)).await;
+                (now, polls) = (Instant::now(), 0);
+            }
+        }
     }
 
     pub(super) fn trace(&self) -> u64 {

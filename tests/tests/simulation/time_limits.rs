@@ -3,19 +3,29 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use netabase::testing::{Cluster, Simulation};
+use netabase::testing::{Cluster, Simulation, spawn};
 use netabase::{Error, Event, Result};
 use netabase_tests::{Note, test_in_simulation};
 use tokio::time::{Instant, sleep, timeout};
 
 test_in_simulation!(a_busy_cluster_keeps_its_leader, a_frozen_leader_shows_no_old_record_when_it_continues);
 
+/// Regression test: after a failed request for a read index, a follower woke up for it in a loop. It took that for a stall of its
+/// process, and so began no election while readers waited.
 #[test]
 fn writes_continue_within_a_second_after_the_leader_is_lost() {
     Simulation::seeds(12).run(async |mut random| {
         let mut cluster = Cluster::<Note>::start(3).await?;
         cluster.delay_messages(Duration::ZERO..Duration::from_millis(3));
         cluster.node(0).put_record(Note::of(0)).await?;
+        for db in (0..3).map(|node| cluster.node(node)) {
+            drop(spawn(async move {
+                loop {
+                    let _ = db.linearizable().get_record::<Note>(0).await;
+                    sleep(Duration::from_millis(20)).await;
+                }
+            }));
+        }
         sleep(random.duration(Duration::ZERO..Duration::from_secs(2))).await;
         let leader = cluster.leader().await?;
         let others = [(leader + 1) % 3, (leader + 2) % 3];

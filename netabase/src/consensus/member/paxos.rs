@@ -61,6 +61,8 @@ pub(super) struct PaxosDriver {
     campaign_after: Option<Instant>,
     /// The latest time at which this task should have run again: if it runs much later, the process was stalled.
     expected_wakeup: Instant,
+    /// The last time that had already passed when the task planned to wake up for it.
+    last_overdue: Option<Instant>,
     /// The state of the handover; `None` unless this node is stopping.
     handover: Option<Handover>,
     submitter: Arc<Submitter>,
@@ -87,6 +89,7 @@ impl PaxosDriver {
             campaign_in_flight: false,
             campaign_after: None,
             expected_wakeup: now,
+            last_overdue: None,
             handover: None,
             submitter,
             reporter,
@@ -152,13 +155,20 @@ impl PaxosDriver {
         }
     }
 
-    /// Returns the next time at which something is due here, or `other` if that is earlier. The task sleeps until then.
-    pub(super) fn plan_wakeup(&mut self, other: Instant) -> Instant {
+    /// Returns the next time at which something is due here, or in `others`, but at most `latest`. The task sleeps until then.
+    ///
+    /// A time that has passed gets one more turn. If it is still due then, its work waits for an event, such as a new leader.
+    pub(super) fn plan_wakeup(&mut self, now: Instant, others: [Option<Instant>; 3], latest: Instant) -> Instant {
         let leadership = if self.takes_part_in_elections() { self.leadership.next() } else { None };
         let handover = self.handover.as_ref().map(Handover::deadline);
         let campaign = self.campaign_after.filter(|_| self.leadership.role() == LeadershipRole::Candidate);
         let due = [leadership, handover, campaign, self.proposer.retry_at(), self.proposer.delayed_until()];
-        self.expected_wakeup = due.into_iter().flatten().fold(other, Instant::min);
+        let due = due.into_iter().chain(others).flatten().filter(|due| Some(*due) > self.last_overdue);
+        let wakeup = due.fold(latest, Instant::min);
+        if wakeup <= now {
+            self.last_overdue = Some(wakeup);
+        }
+        self.expected_wakeup = wakeup.max(now);
         self.expected_wakeup
     }
 

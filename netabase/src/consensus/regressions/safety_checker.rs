@@ -181,7 +181,7 @@ impl Shared {
             sleep(random.duration(Duration::from_millis(1)..Duration::from_millis(60))).await;
             let nodes: Vec<_> = self.checker().nodes.values().filter_map(Weak::upgrade).collect();
             let Some(node) = nodes.get(random.index(nodes.len().max(1))) else { continue };
-            let (db, shared) = (Netabase::<Item>::of(Arc::clone(node)), self.clone());
+            let (db, shared) = (Netabase::<Item>::of(node.clone()), self.clone());
             drop(spawn(async move { db.put_record(item(id)).await.map(|_| shared.acknowledged().push(id)) }));
         }
     }

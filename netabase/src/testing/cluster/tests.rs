@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::waiting::until;
 use super::*;
 use crate::handle::Netabase;
 use crate::testing::fixture::Item;

@@ -77,3 +77,15 @@ fn time_passes_while_a_task_is_always_ready() {
     });
     assert_eq!(run.failure, None);
 }
+
+#[test]
+fn a_busy_loop_of_a_node_is_a_failure() {
+    let run = run(1, async |_| {
+        let spin = async || loop {
+            sleep(Duration::ZERO).await;
+        };
+        crate::tasks::spawn_thread("node", spin).expect("a simulation needs no thread").ended().await;
+        Ok(())
+    });
+    assert_eq!(run.failure.as_deref(), Some("a task of a node is in a busy loop"));
+}
