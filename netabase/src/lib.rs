@@ -208,8 +208,6 @@ mod timing;
 
 #[cfg(feature = "client")]
 mod client;
-#[cfg(feature = "client")]
-mod client_server;
 
 #[cfg(feature = "console")]
 pub mod console;
@@ -219,7 +217,11 @@ pub mod coordination;
 pub mod tools;
 
 #[cfg(feature = "paxos")]
+mod client_server;
+#[cfg(feature = "paxos")]
 mod consensus;
+#[cfg(feature = "native")]
+mod directory;
 #[cfg(feature = "native")]
 mod node;
 

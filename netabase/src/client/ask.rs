@@ -7,8 +7,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::shared::{CurrentMember, Shared};
-use crate::client_server::message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
 use crate::cluster::ErrorFactory;
+use crate::cluster::client_message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::level::Level;

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::SUBMITS_MAX;
 use super::ask::{RequestFailure, repeated_error};
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::client_server::message::{CommandStatus, Request, ServerError, Submitted};
+use crate::cluster::client_message::{CommandStatus, Request, ServerError, Submitted};
 use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX, Command};
 use crate::machine::{CommandAnswer, WriteReply};

@@ -15,10 +15,12 @@ use serde::{Deserialize, Serialize};
 
 use super::ClientTarget;
 use super::shared::Shared;
-use crate::client_server::message::Welcome;
+use crate::cluster::client_message::Welcome;
 use crate::cluster::{Event, Invite};
 use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
+#[cfg(feature = "native")]
+use crate::directory::{Directory, Disk, wait_until_closed, wait_until_unlocked, write_refusal};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::eventual::{EventualParts, EventualThreads, ExchangedRecords, Peers, SyncProgress};
@@ -38,7 +40,7 @@ pub(crate) struct CopyFiles {
     /// The cluster as of the last start. `None` at the first one.
     known: Option<KnownCluster>,
     #[cfg(feature = "native")]
-    disk: Arc<dyn crate::node::Disk>,
+    disk: Arc<dyn Disk>,
 }
 
 /// The data with which a client starts without a connection.
@@ -58,9 +60,9 @@ impl CopyFiles {
     /// Opens the files in this directory, and creates it if necessary.
     #[cfg(feature = "native")]
     pub(crate) async fn open(directory: &std::path::Path) -> Result<Self> {
-        crate::node::wait_until_unlocked(directory).await;
-        let disk = crate::node::Directory::open(directory, crate::storage::CACHE_BYTES)?;
-        let disk: Arc<dyn crate::node::Disk> = Arc::new(disk);
+        wait_until_unlocked(directory).await;
+        let disk = Directory::open(directory, crate::storage::CACHE_BYTES)?;
+        let disk: Arc<dyn Disk> = Arc::new(disk);
         let (identity, engine) = (Identity::load_or_create(directory)?, disk.open_eventual_store()?);
         let known = KnownCluster::load(&engine)?;
         Ok(CopyFiles { identity, engine, known, disk })
@@ -195,7 +197,7 @@ impl ClientCopy {
             record_bytes_max: RECORD_BYTES_CEILING,
             engine: files.engine,
             #[cfg(feature = "native")]
-            refusal: Box::new(move || crate::node::write_refusal(&*disk)),
+            refusal: Box::new(move || disk.free_bytes().and_then(write_refusal)),
             #[cfg(not(feature = "native"))]
             refusal: Box::new(|| None),
             network: shared.network.clone(),
@@ -247,6 +249,6 @@ impl ClientCopy {
             threads.close().await;
         }
         #[cfg(feature = "native")]
-        crate::node::wait_until_closed(&self.disk_full_policy).await;
+        wait_until_closed(&self.disk_full_policy).await;
     }
 }

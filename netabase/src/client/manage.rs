@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use super::ask::{RETRY_DELAY, RequestFailure, ask_node, into_error};
 use super::shared::Shared;
-use crate::client_server::message::{Request, ServerError};
-use crate::client_server::tool_message::{AdminRequest, Description, Health, ToolRequest};
+use crate::cluster::client_message::{Request, ServerError};
+use crate::cluster::tool_message::{AdminRequest, Description, Health, ToolRequest};
 use crate::error::{Error, Result};
 use crate::network::Network;
 use crate::tasks::time::{self, Instant};

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::ask::{RequestFailure, repeated_error};
 use super::copy::KnownCluster;
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::client_server::message::{ServerError, Welcome};
+use crate::cluster::client_message::{ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, MembersFile};
 use crate::collections::HashSet;
 use crate::entropy;

@@ -45,6 +45,7 @@ pub(crate) use self::shared::Shared;
 pub(crate) use self::thread::{Client, ClientParts};
 pub(crate) use self::watch::Watch;
 use crate::cluster::Invite;
+use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, LEASES_MAX, REQUESTS_MAX, WRITES_MAX};
 use crate::network::ClusterId;
 
 /// The cluster to connect to.
@@ -74,12 +75,11 @@ const RUNS_MAX: usize = 40;
 const READ_SNAPSHOTS_MAX: usize = 8;
 
 const _: () = assert!(
-    ASKS_MAX + WATCHES_MAX + SUBMITS_MAX + crate::client_server::WRITES_MAX + 8 < crate::client_server::REQUESTS_MAX,
+    ASKS_MAX + WATCHES_MAX + SUBMITS_MAX + WRITES_MAX + 8 < REQUESTS_MAX,
     "the client server accepts all of them"
 );
-const _: () =
-    assert!(RUNS_MAX + READ_SNAPSHOTS_MAX < crate::client_server::LEASES_MAX, "the client server grants all leases");
+const _: () = assert!(RUNS_MAX + READ_SNAPSHOTS_MAX < LEASES_MAX, "the client server grants all leases");
 const _: () = assert!(
-    crate::cluster::OUTSTANDING_MAX * 2 <= crate::client_server::COMMANDS_IN_PROGRESS_MAX,
+    crate::cluster::OUTSTANDING_MAX * 2 <= COMMANDS_IN_PROGRESS_MAX,
     "the client server accepts each command twice"
 );

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::ask::{ReadFailure, RequestFailure, into_error};
 use super::get_sender::PendingGet;
 use super::shared::{CurrentMember, Shared};
-use crate::client_server::message::{
+use crate::cluster::client_message::{
     Confirmed, Count, Hash, LeaseRef, Page, Read, RecordedCall, Request, ServerError, Values, Welcome,
 };
 use crate::command::RequestId;

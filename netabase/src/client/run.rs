@@ -24,7 +24,7 @@ use super::ask::{RETRY_DELAY, RequestFailure, into_error};
 use super::nesting::is_nested;
 use super::read::rest;
 use super::shared::{CurrentMember, Shared};
-use crate::client_server::message::{LeaseRef, Page, Request, ServerError, Step, StepResult};
+use crate::cluster::client_message::{LeaseRef, Page, Request, ServerError, Step, StepResult};
 use crate::collections::HashMap;
 use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;

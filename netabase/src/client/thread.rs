@@ -14,7 +14,7 @@ use super::get_sender::{self, GetQueues};
 use super::member_selector::MemberSelector;
 use super::read::MemberReader;
 use super::shared::Shared;
-use crate::client_server;
+use crate::cluster::client_message::frame_bytes_max;
 use crate::cluster::{Invite, MembersFile, NetworkSource};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
@@ -206,7 +206,7 @@ async fn open(
                 // Enough for any limit that the cluster may have.
                 limits: NetworkLimits {
                     sync_bytes_max: MESSAGE_BYTES_MAX,
-                    client_bytes_max: client_server::frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX),
+                    client_bytes_max: frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX),
                     ..defaults
                 },
                 sockets,

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::read::first_keys;
 use super::shared::Shared;
-use crate::client_server::message::{Request, WatchedChange};
-use crate::client_server::tool_message::{Entries, ToolRequest};
+use crate::cluster::client_message::{Request, WatchedChange};
+use crate::cluster::tool_message::{Entries, ToolRequest};
 use crate::error::{Error, Result};
 use crate::schema::{Plan, Question, RecordId};
 

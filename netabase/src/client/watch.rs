@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::WATCHES_MAX;
 use super::ask::{RequestFailure, into_error};
 use super::shared::Shared;
-use crate::client_server::message::{Request, ServerError, Watched, WatchedChange};
+use crate::cluster::client_message::{Request, ServerError, Watched, WatchedChange};
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
 use crate::network::ClusterId;

@@ -13,8 +13,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::ask::{RETRY_DELAY, RequestFailure, into_error};
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::client_server::WRITES_MAX;
-use crate::client_server::message::{Request, WriteId};
+use crate::cluster::client_message::{Request, WRITES_MAX, WriteId};
 use crate::command::{Outcome, Write};
 use crate::entropy;
 use crate::error::{Error, Result};

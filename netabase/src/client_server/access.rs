@@ -18,10 +18,9 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::Permission;
-use super::message::ServerError;
 use super::read::record_vtable;
 use super::serve::ClientRequestHandler;
+use crate::cluster::client_message::{Permission, ServerError};
 use crate::collections::HashMap;
 use crate::command::{Action, Command, Refusal, Transaction};
 use crate::machine::OpenTransaction;

@@ -11,8 +11,8 @@ use libp2p::PeerId;
 use redb::StorageBackend;
 use tokio::sync::{Mutex, mpsc};
 
-use super::message::ServerError;
 use super::tools::WriteBackup;
+use crate::cluster::client_message::ServerError;
 use crate::tasks;
 use crate::tasks::time::Instant;
 

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use libp2p::PeerId;
 use tokio::sync::watch;
 
-use super::message::Request;
-use super::tool_message::{AdminRequest, BACKUP_LEASE, ToolRequest};
+use crate::cluster::client_message::Request;
+use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE, ToolRequest};
 use crate::collections::HashMap;
 use crate::schema::codec;
 

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::LEASES_MAX;
-use super::message::{LeaseRef, ServerError};
 use super::transact::TransactionRun;
+use crate::cluster::client_message::{LEASES_MAX, LeaseRef, ServerError};
 use crate::collections::HashMap;
 use crate::storage::View;
 use crate::tasks::time::Instant;

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::PAGE_BYTES;
 use super::access::{Access, Client};
 use super::lease::Lease;
-use super::message::{Count, Hash, LeaseRef, Page, RecordedCall, ServerError, Values};
 use super::serve::ClientRequestHandler;
 use crate::cluster::Round;
+use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, RecordedCall, ServerError, Values};
 use crate::command::RequestId;
 use crate::error::Error;
 use crate::machine::recorded;

@@ -14,13 +14,15 @@ use super::access::{Client, Logins, Rules, derived_id};
 use super::backup::BackupSender;
 use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
-use super::message::{Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Read, Request, ServerError, Step, Welcome};
 use super::read::stopping_error;
-use super::tool_message::{BACKUP_LEASE, ToolRequest};
 use super::tools::NodeSlot;
 use super::transact::Writes;
 use super::write::RecentWrites;
-use super::{COMMANDS_IN_PROGRESS_MAX, Permission, REQUESTS_MAX};
+use crate::cluster::client_message::{
+    COMMANDS_IN_PROGRESS_MAX, Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Read, Request,
+    ServerError, Step, Welcome,
+};
+use crate::cluster::tool_message::{BACKUP_LEASE, ToolRequest};
 use crate::cluster::{Invite, Round, Submitter};
 use crate::collections::{HashMap, SortedMap};
 use crate::command::{MemberRole, SessionId};

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::{Access, Client};
-use super::message::{CommandStatus, ServerError, Submitted};
 use super::serve::ClientRequestHandler;
+use crate::cluster::client_message::{CommandStatus, ServerError, Submitted};
 use crate::cluster::{CancelOutcome, CommandKey};
 use crate::command::{EncodedCommand, Write, entry_bytes_max, single_command_body_bytes};
 

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-use super::message::{
-    CommandStatus, Confirmed, Hello, LeaseRef, Page, Read, Request, ServerError, Step, StepResult, Submitted, Welcome,
-};
-use super::message::{Values, Watched};
-use super::{COMMANDS_IN_PROGRESS_MAX, LEASES_MAX, REQUESTS_MAX};
 use crate::cluster::Role;
+use crate::cluster::client_message::{
+    COMMANDS_IN_PROGRESS_MAX, CommandStatus, Confirmed, Hello, LEASES_MAX, LeaseRef, Page, REQUESTS_MAX, Read, Request,
+    ServerError, Step, StepResult, Submitted, Welcome,
+};
+use crate::cluster::client_message::{Values, Watched};
 use crate::command::{Action, COMMANDS_MAX, Command, SessionId, Transaction, Write};
 use crate::event::Start;
 use crate::handle::ClientRules;

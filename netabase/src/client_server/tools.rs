@@ -11,12 +11,11 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 
-use super::PAGE_BYTES;
 use super::access::Client;
-use super::message::{ServerError, WatchedChange};
 use super::read::{applied, readable_rows, record_vtable, stopping_error, vtable};
 use super::serve::{ClientRequestHandler, send};
-use super::tool_message::{AdminRequest, Description, Entries, Health, ToolRequest};
+use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
+use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, ToolRequest};
 use crate::cluster::{Invite, Role, Round};
 use crate::command::InviteHash;
 use crate::error::{Error, Result};

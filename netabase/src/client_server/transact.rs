@@ -3,13 +3,12 @@
 
 use bytes::Bytes;
 
-use super::PAGE_BYTES;
 use super::access::Client;
 use super::lease::Lease;
-use super::message::{LeaseRef, Page, ServerError, StepResult};
 use super::read::{record_vtable, vtable};
 use super::serve::ClientRequestHandler;
 use crate::cluster::Round;
+use crate::cluster::client_message::{LeaseRef, PAGE_BYTES, Page, ServerError, StepResult};
 use crate::command::{Refusal, Transaction, entry_bytes_max};
 use crate::machine::OpenTransaction;
 use crate::schema::{Plan, RecordId};

@@ -13,12 +13,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::PAGE_BYTES;
 use super::access::{Access, Client};
-use super::message::{ServerError, Watched, WatchedChange};
 use super::read::{record_vtable, stopping_error, vtable};
 use super::serve::ClientRequestHandler;
 use crate::cluster::Round;
+use crate::cluster::client_message::{PAGE_BYTES, ServerError, Watched, WatchedChange};
 use crate::error::Error;
 use crate::event::{Event, Start, Watcher};
 use crate::network::ClusterId;

@@ -14,12 +14,11 @@ use bytes::Bytes;
 use libp2p::PeerId;
 use tokio::sync::OnceCell;
 
-use super::WRITES_MAX;
 use super::access::derived_id;
 use super::access::{Access, Client};
-use super::message::{ServerError, ValueHash, WriteId};
 use super::read::record_vtable;
 use super::serve::ClientRequestHandler;
+use crate::cluster::client_message::{ServerError, ValueHash, WRITES_MAX, WriteId};
 use crate::collections::HashMap;
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::Error;

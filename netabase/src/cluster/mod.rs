@@ -1,5 +1,5 @@
-//! The code that the nodes and the clients of a cluster have in common: its identity, invites, the messages for joining, and the
-//! submitter, through which a handle writes.
+//! The code that the nodes and the clients of a cluster have in common: its identity, invites, the messages for joining, those
+//! between clients and members, and the submitter, through which a handle writes.
 //!
 //! ```text
 //! handle ─▶ Submitter ─┬─ on a member ─▶ consensus
@@ -13,6 +13,8 @@ mod role;
 
 #[cfg(feature = "client")]
 mod batch_delay;
+#[cfg(feature = "client")]
+pub(crate) mod client_message;
 #[cfg(feature = "client")]
 pub(crate) mod genesis;
 #[cfg(feature = "client")]
@@ -31,6 +33,8 @@ mod outdated;
 pub(crate) mod relay;
 #[cfg(feature = "client")]
 pub(crate) mod submit;
+#[cfg(feature = "client")]
+pub(crate) mod tool_message;
 #[cfg(feature = "client")]
 mod turns;
 

@@ -11,10 +11,10 @@ use serde::de::DeserializeOwned;
 
 use super::input::Input;
 use super::sample::{catalog, entry_of, eventual_catalog, machine};
-use crate::client_server::message::{
+use crate::cluster::client_message::{
     Confirmed, Count, Hash, Page, Read, Request, ServerError, Step, StepResult, Submitted, Values, Watched, Welcome,
 };
-use crate::client_server::tool_message::ToolRequest;
+use crate::cluster::tool_message::ToolRequest;
 use crate::command::{Batch, BatchBuilder, Command, EncodedCommand, Outcome, Transaction};
 use crate::consensus::fuzz::{self, KINDS};
 use crate::event::{Hub, Start, Watcher};

@@ -10,12 +10,11 @@ use super::sample::{
     Note, Page as WebPage, Person, catalog, entry, execute, member, note, person, put, record_id, rounds, value,
 };
 use super::{archive, json, records, texts};
-use crate::client_server::Permission;
-use crate::client_server::message::{
-    CommandStatus, Confirmed, Count, Hash, Hello, LeaseRef, Page, Read as Ask, Request, ServerError, Step, StepResult,
-    Submitted, Values, Watched, WatchedChange, Welcome, WriteId,
+use crate::cluster::client_message::{
+    CommandStatus, Confirmed, Count, Hash, Hello, LeaseRef, Page, Permission, Read as Ask, Request, ServerError, Step,
+    StepResult, Submitted, Values, Watched, WatchedChange, Welcome, WriteId,
 };
-use crate::client_server::tool_message::ToolRequest;
+use crate::cluster::tool_message::ToolRequest;
 use crate::command::{
     Action, Applied, Batch, Command, Conversion, ConvertedValue, Digest, MemberId, Outcome, RangeRead, Read, Refusal,
     RequestId, Seal, Transaction, Write,

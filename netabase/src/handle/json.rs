@@ -236,7 +236,7 @@ impl JsonRecords {
         match &self.source {
             JsonSource::Running(origin) => Ok(origin),
             #[cfg(feature = "tools")]
-            JsonSource::Stopped(_) => Err(crate::tools::needs_running_cluster()),
+            JsonSource::Stopped(_) => Err(crate::node::StoppedNode::read_only_error()),
         }
     }
 

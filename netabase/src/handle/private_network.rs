@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::Start;
+use crate::directory::{Directory, wait_until_unlocked};
 use crate::error::Result;
 use crate::network::NetworkKey;
-use crate::node::{Directory, Options, PrivateNode, PrivateNodeParts, wait_until_unlocked};
+use crate::node::{Options, PrivateNode, PrivateNodeParts};
 use crate::schema::{Catalog, Schema, assert_only_eventual_records};
 
 impl<S: Schema> Start<S> {

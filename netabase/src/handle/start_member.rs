@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use super::Start;
 use crate::cluster::{Invite, NetworkSource, Role, TemporaryNetworks};
+use crate::directory::{Directory, wait_until_unlocked};
 use crate::error::{Error, Result};
 use crate::network::Identity;
-use crate::node::{
-    Directory, Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata, wait_until_unlocked,
-};
+use crate::node::{Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
 use crate::schema::{Catalog, Schema};
 use crate::storage::StoreKind;
 

@@ -16,7 +16,6 @@ use super::metadata::NodeMetadata;
 use super::options::{Limits, Tuning};
 use super::recover_alone::Recovery;
 use super::snapshot_files;
-use super::space::FULL_BYTES;
 use super::volume::Volume;
 use super::{consistency, format_5};
 use crate::client_server::Rules;
@@ -29,6 +28,7 @@ use crate::consensus::{
     Addresses, ConsensusTask, ConsensusTaskParts, EpochConfig, EpochContext, IdentityStore, Installation, Log,
     LogOwner, ReadQueue, Replica, Report, add_missing, incarnations_in, member_id, voters_of,
 };
+use crate::directory::FULL_BYTES;
 use crate::entropy;
 use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{Machine, Roster};

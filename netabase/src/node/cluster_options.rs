@@ -7,7 +7,8 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::bootstrap::BootstrapOptions;
 use super::options::{Limits, Options, Tuning, parse_peers};
-use crate::client_server::{self, Rules};
+use crate::client_server::Rules;
+use crate::cluster::client_message::frame_bytes_max;
 use crate::cluster::{Invite, Role};
 use crate::command::{VOTERS_MAX, entry_bytes_max};
 use crate::consensus::{CHECKPOINT_ROUNDS, OPEN_ROUNDS_MAX, Timing};
@@ -123,7 +124,7 @@ impl Limits {
             paxos_bytes_max: configured.paxos_bytes_max.max(OPEN_ROUNDS_MAX * entry),
             forward_bytes_max: configured.forward_bytes_max.max(2 * entry),
             sync_bytes_max: configured.sync_bytes_max.max(2 * entry),
-            client_bytes_max: client_server::frame_bytes_max(self.record_bytes_max + merged_bytes_max),
+            client_bytes_max: frame_bytes_max(self.record_bytes_max + merged_bytes_max),
             ..configured
         }
     }

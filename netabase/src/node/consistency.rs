@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::directory::Disk;
+use crate::directory::{Directory, Disk, REDB};
 use crate::error::Result;
 #[cfg(feature = "paxos")]
 use crate::machine::stored_consistencies;
@@ -23,8 +23,8 @@ pub(super) fn check_member(disk: &dyn Disk, replicated: &Store, catalog: &Catalo
 }
 
 /// Checks the directory of a node of a private network, which may have belonged to a cluster.
-pub(crate) fn check_private_node(directory: &super::Directory, catalog: &Catalog) -> Result<()> {
-    let path = directory.file(super::directory::REDB);
+pub(crate) fn check_private_node(directory: &Directory, catalog: &Catalog) -> Result<()> {
+    let path = directory.file(REDB);
     if !path.exists() {
         return Ok(());
     }

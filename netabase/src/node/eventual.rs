@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use super::directory::Disk;
-use super::space;
 use crate::cluster::Event;
+use crate::directory::{Disk, write_refusal};
 use crate::error::Result;
 use crate::event::EventBus;
 use crate::eventual::{EventualParts, EventualThreads, Peers, SyncProgress};
@@ -28,7 +27,7 @@ pub(super) fn open(
         catalog,
         record_bytes_max,
         engine,
-        refusal: Box::new(move || space::write_refusal(&*disk)),
+        refusal: Box::new(move || disk.free_bytes().and_then(write_refusal)),
         network: network.clone(),
         peers: Arc::new(peers),
         report_refused: Box::new(move |peer, reason| refused_bus.publish(&Event::RecordsRefused { peer, reason })),

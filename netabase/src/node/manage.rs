@@ -6,13 +6,13 @@ use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 
 use super::backup::{BackupParts, BackupSource};
-use super::space::LOW_WATER_BYTES;
 use super::thread::Node;
-use crate::client_server::tool_message::{Health, PeerHealth};
 use crate::client_server::{ManagedNode, WriteBackup};
 use crate::clock;
+use crate::cluster::tool_message::{Health, PeerHealth};
 use crate::cluster::{Invite, Role, Round};
 use crate::command::InviteHash;
+use crate::directory::LOW_WATER_BYTES;
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes as _;
 

@@ -10,13 +10,11 @@
 //! - A node that fails returns the reason to every waiting caller, and its records stay readable.
 
 mod consistency;
-mod directory;
 mod eventual;
 mod memory;
 mod node_events;
 mod options;
 mod private_node;
-mod reserve_file;
 mod space;
 mod twin;
 
@@ -60,14 +58,11 @@ mod thread;
 mod volume;
 
 pub(crate) use self::consistency::check_private_node;
-pub(crate) use self::directory::{Directory, Disk, wait_until_closed, wait_until_unlocked};
 pub(crate) use self::options::Options;
 pub use self::options::{Limits, Tuning};
 pub(crate) use self::private_node::{PrivateNode, PrivateNodeParts};
 #[cfg(feature = "paxos")]
 pub use self::recover_alone::Recovery;
-#[cfg(feature = "client")]
-pub(crate) use self::space::write_refusal;
 #[cfg(feature = "paxos")]
 pub(crate) use self::{
     assemble::NodeParts,
@@ -82,12 +77,10 @@ pub(crate) use self::{
     bootstrap::BootstrapOptions,
     cluster_options::RECALL_WAIT,
     metadata::{NodeMetadata, StoredMetadata},
-    reserve_file::ReserveFile,
     volume::{ReplacedStore, SnapshotFile, load_snapshot},
 };
 #[cfg(feature = "tools")]
 pub(crate) use self::{
     restore::unusable as unusable_backup,
-    space::LOW_WATER_BYTES,
     stopped::{LockedDirectory, StoppedNode},
 };

@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::directory::{Disk, wait_until_closed};
 use super::node_events::publish_refusals;
 use super::options::Limits;
 use super::{eventual, space, twin};
 use crate::cluster::Event;
 use crate::command::RECORD_BYTES_CEILING;
+use crate::directory::{Disk, wait_until_closed};
 use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::{EventualThreads, ExchangedRecords, MESSAGE_BYTES_MAX, Peers};

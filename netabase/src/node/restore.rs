@@ -14,11 +14,11 @@ use std::sync::Arc;
 
 use super::backup::BackupParts;
 use super::consistency;
-use super::directory::{Directory, LOCK};
 use super::metadata::{NodeMetadata, StoredMetadata};
 use super::volume::{ReplacedStore, Volume};
 use crate::cluster::{Epoch, Founder, Genesis, Incarnation};
 use crate::consensus::{Log, LogOwner};
+use crate::directory::{Directory, LOCK};
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
 use crate::machine::{Machine, Roster, RoundSource};

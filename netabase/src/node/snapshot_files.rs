@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::format_5;
-use super::space::LOW_WATER_BYTES;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::consensus::{ExportedSnapshot, Incoming, Installation, SnapshotError, SnapshotFiles};
+use crate::directory::LOW_WATER_BYTES;
 use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{CHUNK_BYTES, DurableState, Machine, Roster, RoundSource, SnapshotId, Versions};
 use crate::network::ClusterId;

@@ -9,15 +9,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::directory::Disk;
 use crate::cluster::Event;
+use crate::directory::{Disk, FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 use crate::event::EventBus;
 use crate::tasks;
 
-/// Below this, the node refuses new writes. It still logs and votes for the writes of other nodes.
-pub(crate) const LOW_WATER_BYTES: u64 = 64 << 20;
-/// Below this, the reserve file is removed.
-pub(super) const FULL_BYTES: u64 = 16 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Calls `refuse_writes` with the reason when there is too little space for new writes, and with `None` when there is
@@ -42,26 +38,12 @@ pub(super) async fn watch(
         if low {
             event_bus.publish(&Event::DiskNearlyFull { free_bytes: free });
             tracing::error!(free, "the disk is nearly full, so this node refuses new writes: free some space");
-            refuse_writes(Some(disk_nearly_full(free)));
         } else {
             event_bus.publish(&Event::DiskHasRoom { free_bytes: free });
             tracing::info!(free, "the disk has free space again: this node accepts writes");
-            refuse_writes(None);
         }
+        refuse_writes(write_refusal(free));
     }
-}
-
-/// Returns why new writes are refused. `None` if there is enough space.
-pub(crate) fn write_refusal(disk: &dyn Disk) -> Option<String> {
-    disk.free_bytes().filter(|free| *free < LOW_WATER_BYTES).map(disk_nearly_full)
-}
-
-fn disk_nearly_full(free: u64) -> String {
-    format!(
-        "the disk has only {} MiB free, and new writes need {} MiB: free some space, then try again; reads still work",
-        free >> 20,
-        LOW_WATER_BYTES >> 20
-    )
 }
 
 /// Extends the reserve file if there is plenty of space, and removes it if the disk is full. Returns its size.

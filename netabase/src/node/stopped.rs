@@ -14,12 +14,12 @@ use tempfile::TempDir;
 
 use super::assemble::founding_roster;
 use super::backup::{BackupParts, BackupSource};
-use super::directory::{EVENTUAL, LOCK, LOG, REDB};
 use super::metadata::{NodeMetadata, StoredMetadata};
 use super::restore::partly_restored;
 use super::volume::{FJALL, MARKER, METADATA_FILE, SLED, file_bytes, stores_in};
 use crate::cluster::Round;
 use crate::consensus::{Log, LogOwner};
+use crate::directory::{EVENTUAL, LOCK, LOG, REDB};
 use crate::error::{Error, Result};
 use crate::machine::{Roster, Versions};
 use crate::network::ClusterId;
@@ -166,6 +166,13 @@ pub(crate) struct StoppedNode {
 }
 
 impl StoppedNode {
+    /// Returns the error of a call that needs a running cluster.
+    pub(crate) fn read_only_error() -> Error {
+        Error::NotAuthorized {
+            reason: "the directory of a stopped node is read-only: start the node, and connect with an invite".into(),
+        }
+    }
+
     pub(crate) fn open(directory: LockedDirectory) -> Result<Self> {
         let metadata = directory.metadata()?;
         let (replicated, copy) = match directory.open_redb(REDB)? {

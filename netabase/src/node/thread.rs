@@ -12,7 +12,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::assemble::{BuiltNode, NodeParts};
 use super::bootstrap::BootstrapResult;
-use super::directory::{CLOSE_TIMEOUT, wait_until_closed};
 use super::eventual;
 use super::node_events;
 use super::recall::Recaller;
@@ -22,6 +21,7 @@ use super::volume::Volume;
 use crate::client_server::{self, ClientServer, NodeSlot};
 use crate::cluster::{ErrorFactory, Event, Genesis, Round, Submitter};
 use crate::consensus::{Addresses, Control, LocalStatus, ReadQueue, Replica};
+use crate::directory::{CLOSE_TIMEOUT, wait_until_closed};
 use crate::error::{Error, NodeFailure, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::{ExchangedRecords, Peers};

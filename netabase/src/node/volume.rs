@@ -28,7 +28,7 @@ use std::sync::Arc;
 use redb::Database;
 
 pub(super) use self::store_directories::stores_in;
-use super::directory::{Directory, Disk, EVENTUAL, LOG, REDB, sync_directory};
+use crate::directory::{Directory, Disk, EVENTUAL, LOG, REDB, sync_directory};
 use crate::error::{Error, Result};
 use crate::machine::RoundSource;
 use crate::storage::archive::{ArchiveError, ArchiveReader, RandomAccessFile};

@@ -20,7 +20,7 @@ use libp2p::{Multiaddr, noise, yamux};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::client_server::message::{Read, Request};
+use crate::cluster::client_message::{Read, Request};
 use crate::cluster::{Envelope, Epoch, Greeting, HeartbeatMessage};
 use crate::consensus::{HeartbeatRequest, PaxosRequest};
 use crate::event::Start;

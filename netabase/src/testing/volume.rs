@@ -15,10 +15,11 @@ use self::site::DiskSite;
 use super::Random;
 use super::disk::Fuse;
 use super::{ForgetfulDisk, Unsynced};
+use crate::directory::{Disk, ReserveFile};
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::error::Error;
 use crate::error::Result;
-use crate::node::{Disk, ReplacedStore, ReserveFile, SnapshotFile, Volume, load_snapshot};
+use crate::node::{ReplacedStore, SnapshotFile, Volume, load_snapshot};
 use crate::storage::archive::RandomAccessFile;
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, MemoryEngine, OverflowFile, RedbEngine,

@@ -10,7 +10,7 @@ use libp2p::PeerId;
 use super::Inspector;
 use super::survey::Survey;
 use crate::client::Shared;
-use crate::client_server::tool_message::{AdminRequest, BACKUP_LEASE};
+use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
 use crate::error::{Error, Result};
 use crate::handle::{Backup, JsonSource};
 use crate::node::backup::{self, BackupParts, PartialBackup};

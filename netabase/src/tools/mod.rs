@@ -50,7 +50,7 @@ pub use self::overview::{MemberOverview, NodeState, Overview};
 use self::survey::{CONNECT_WAIT, Survey};
 pub use self::verify::Verification;
 use crate::client::{Client, ClientParts, ClientTarget, Shared};
-use crate::client_server::tool_message::AdminRequest;
+use crate::cluster::tool_message::AdminRequest;
 use crate::cluster::{Invite, NetworkSource, Role};
 use crate::error::{Error, Result};
 use crate::handle::{JsonRecords, JsonSource, Netabase, Origin};
@@ -203,7 +203,7 @@ impl Inspector {
             JsonSource::Running(Origin::Node(_)) => Err(Error::NotAuthorized {
                 reason: "this call is for clients: on a node, use the methods of its handle".into(),
             }),
-            JsonSource::Stopped(_) => Err(needs_running_cluster()),
+            JsonSource::Stopped(_) => Err(StoppedNode::read_only_error()),
         }
     }
 }
@@ -227,10 +227,4 @@ async fn connect(invite: &Invite, catalog: Catalog, request_timeout: Duration) -
         members_file,
     })
     .await
-}
-
-pub(crate) fn needs_running_cluster() -> Error {
-    Error::NotAuthorized {
-        reason: "the directory of a stopped node is read-only: start the node, and connect with an invite".into(),
-    }
 }

@@ -7,8 +7,8 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::client::{Shared, ask_health};
 use crate::client_server::ManagedNode as _;
-use crate::client_server::tool_message::Health;
 use crate::clock;
+use crate::cluster::tool_message::Health;
 use crate::error::{Error, Result};
 use crate::network::{ClusterId, Network};
 use crate::node::Node;

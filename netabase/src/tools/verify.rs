@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::finding::short_id;
 use super::survey::Survey;
 use super::{Fault, Finding, Inspector, doctor};
-use crate::client_server::tool_message::AdminRequest;
+use crate::cluster::tool_message::AdminRequest;
 use crate::error::Result;
 use crate::handle::{JsonQuery, JsonSource};
 use crate::tasks;

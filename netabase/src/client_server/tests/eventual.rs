@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::*;
 use crate::NetabaseSchema;
-use crate::client_server::message::{ValueHash, WriteId};
+use crate::cluster::client_message::{ValueHash, WriteId};
 use crate::command::{Outcome, Refusal};
 use crate::schema::{Counter, Record as _};
 

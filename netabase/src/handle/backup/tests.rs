@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tempfile::TempDir;
 
 use super::*;
+use crate::directory::Directory;
 use crate::level::Level;
 use crate::machine::{Machine, Roster, announcement};
-use crate::node::{Directory, StoredMetadata, Volume};
+use crate::node::{StoredMetadata, Volume};
 use crate::storage::archive::ArchiveReader;
 use crate::storage::{Engine, MemoryEngine, Store, StoreKind, file_backend};
 use crate::testing::Cluster;

@@ -4,8 +4,8 @@ use libp2p::PeerId;
 
 use super::{MemberStatus, RecordStatus, Status, known, with_roles};
 use crate::client::Shared;
-use crate::client_server::Permission;
 use crate::cluster::Role;
+use crate::cluster::client_message::Permission;
 use crate::error::Result;
 use crate::level::Level;
 use crate::network::Refused;

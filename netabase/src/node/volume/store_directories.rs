@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use std::sync::Arc;
 
-use super::Directory;
+use crate::directory::Directory;
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::storage::{Engine, StoreError};
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::*;
-use crate::node::Directory;
+use crate::directory::Directory;
 use crate::storage::{Store, WriteSet};
 use crate::testing::Random;
 

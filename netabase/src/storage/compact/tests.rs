@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
-use crate::node::{Directory, Volume as _};
+use crate::directory::Directory;
+use crate::node::Volume as _;
 use crate::storage::view::{Rows as _, View};
 use crate::storage::{Store, StoreKind, WriteSet};
 use crate::testing::{Disks, Fuse, MountedDisks, Random, Unsynced};

@@ -6,10 +6,10 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::Cluster;
+use crate::directory::Disk as _;
 use crate::error::Result;
 use crate::eventual::lose_records;
 use crate::network::PartitionMode;
-use crate::node::Disk as _;
 use crate::schema::Schema;
 use crate::testing::fabric::Fabric;
 use crate::testing::{Random, Traffic};

@@ -2,8 +2,8 @@
 
 use libp2p::{Multiaddr, PeerId};
 
-use crate::client_server::tool_message::Health;
-use crate::node::LOW_WATER_BYTES;
+use crate::cluster::tool_message::Health;
+use crate::directory::LOW_WATER_BYTES;
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::{Survey, SurveyedNode};
 

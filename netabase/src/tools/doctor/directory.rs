@@ -1,8 +1,9 @@
 //! Finds faults in the directory of a stopped node.
 
 use super::cluster::full_disk;
+use crate::directory::LOW_WATER_BYTES;
 use crate::error::{Error, Result, repair_advice};
-use crate::node::{LOW_WATER_BYTES, LockedDirectory, StoppedNode};
+use crate::node::{LockedDirectory, StoppedNode};
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::Survey;
 

@@ -7,17 +7,34 @@ use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
-use super::Permission;
 use super::tool_message::ToolRequest;
 use crate::cluster::{CancelOutcome, CommandOutcome, Round};
 use crate::collections::SortedMap;
-use crate::command::{Outcome, Refusal, RequestId, SessionId, Write};
+use crate::command::{MemberRole, Outcome, Refusal, RequestId, SessionId, Write};
 use crate::error::Error;
 use crate::event::Start;
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
 use crate::schema::{After, Plan, RecordId, Summary};
 use crate::storage::ChangePosition;
+
+/// The most bytes of rows or changes in one answer. The last of them may exceed it by any size.
+pub(crate) const PAGE_BYTES: usize = crate::storage::PAGE_BYTES;
+/// Returns the largest frame of channel `Client`, given the largest value of a record. The largest messages are a change
+/// with both values of a record after other changes, and a batch of commands whose last one fills an entry.
+pub(crate) const fn frame_bytes_max(value_bytes_max: usize) -> usize {
+    const HEADS_BYTES: usize = 1 << 20;
+    2 * crate::command::entry_bytes_max(value_bytes_max) + PAGE_BYTES + HEADS_BYTES
+}
+
+/// The most leases of one client.
+pub(crate) const LEASES_MAX: usize = 64;
+/// The most writes to eventually consistent records that one client may have in progress.
+pub(crate) const WRITES_MAX: usize = 64;
+/// The most commands of one client that may be in progress at a member.
+pub(crate) const COMMANDS_IN_PROGRESS_MAX: usize = 4_096;
+/// The most unanswered requests of one client. The network has the same limit.
+pub(crate) const REQUESTS_MAX: usize = 512;
 
 /// The reasons with which a member refuses every request of a client from now on. Clients recognise them by their text.
 pub(crate) const INVITE_EXPIRED: &str = "the shared invite has expired: ask for a new one";
@@ -363,6 +380,44 @@ impl From<CancelOutcome> for CommandStatus {
         match outlook {
             CancelOutcome::NotTaken => CommandStatus::NotTaken,
             CancelOutcome::Unknown => CommandStatus::Unknown,
+        }
+    }
+}
+
+/// The permission of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum Permission {
+    Read,
+    Write,
+    Admin,
+}
+
+impl Permission {
+    /// Returns `None` for nodes: they read their own records, and reach the leader on another channel.
+    pub(crate) fn of(role: MemberRole) -> Option<Permission> {
+        match role {
+            MemberRole::Client => Some(Permission::Write),
+            MemberRole::Reader => Some(Permission::Read),
+            MemberRole::Admin => Some(Permission::Admin),
+            MemberRole::Voter | MemberRole::Learner => None,
+        }
+    }
+
+    pub(crate) fn check_admin(self) -> Result<(), ServerError> {
+        match self {
+            Permission::Admin => Ok(()),
+            Permission::Read | Permission::Write => Err(ServerError::NotAuthorized {
+                reason: "only an admin manages the cluster: connect with an invite for an admin".into(),
+            }),
+        }
+    }
+
+    pub(crate) fn check_write(self) -> Result<(), ServerError> {
+        match self {
+            Permission::Write | Permission::Admin => Ok(()),
+            Permission::Read => Err(ServerError::NotAuthorized {
+                reason: "this client is a reader: connect with an invite for a client to write".into(),
+            }),
         }
     }
 }

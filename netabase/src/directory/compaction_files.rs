@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::node::space::LOW_WATER_BYTES;
+use super::space::LOW_WATER_BYTES;
 use crate::storage::{CompactionFiles, DiskFullPolicy, Engine, OverflowFile, RedbEngine, StoreError, file_backend};
 use crate::system::space::{allocated_bytes, free_bytes};
 use crate::system::{CAN_REPLACE_OPEN_FILES, sync_directory, sync_file};

@@ -1,5 +1,5 @@
-//! The data directory of a node: its lock, its free space, and the file of the eventually consistent records. `volume`
-//! has the other files, which only members of a cluster need.
+//! The data directory of a node or a client: its lock, its free space, and the file of the eventually consistent records.
+//! `node/volume.rs` has the other files, which only members of a cluster need.
 
 use std::fmt::Debug;
 use std::fs;
@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use self::compaction_files::DirectoryCompactionFiles;
 #[cfg(feature = "paxos")]
-pub(super) use self::lock::LOCK;
+pub(crate) use self::lock::LOCK;
 use self::lock::lock;
 pub(crate) use self::lock::wait_until_unlocked;
-use super::reserve_file::ReserveFile;
+pub(crate) use self::reserve_file::ReserveFile;
+pub(crate) use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 use crate::error::{Error, Result};
 #[cfg(feature = "paxos")]
 use crate::storage::CurrentEngine;
@@ -23,6 +24,8 @@ use crate::tasks::time;
 
 mod compaction_files;
 mod lock;
+mod reserve_file;
+mod space;
 
 /// The disk operations that every node needs.
 pub(crate) trait Disk: Debug + Send + Sync {
@@ -42,24 +45,24 @@ pub(crate) trait Disk: Debug + Send + Sync {
 /// A data directory that only this process has open.
 #[derive(Debug)]
 pub(crate) struct Directory {
-    pub(super) path: PathBuf,
+    pub(crate) path: PathBuf,
     /// The size of redb's cache.
-    pub(super) cache_bytes: usize,
-    pub(super) disk_full_policy: Arc<DiskFullPolicy>,
+    pub(crate) cache_bytes: usize,
+    pub(crate) disk_full_policy: Arc<DiskFullPolicy>,
     compact_limits: CompactLimits,
     /// The replicated records. Their compaction must end before another store replaces them.
     #[cfg(feature = "paxos")]
-    pub(super) store: CurrentEngine,
+    pub(crate) store: CurrentEngine,
     _open: OpenFileGuard,
 }
 
 /// How long a shutdown waits until readers have closed the files.
-pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) const EVENTUAL: &str = "eventual.redb";
+pub(crate) const EVENTUAL: &str = "eventual.redb";
 const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
-pub(super) const LOG: &str = "log.redb";
-pub(super) const REDB: &str = "store.redb";
+pub(crate) const LOG: &str = "log.redb";
+pub(crate) const REDB: &str = "store.redb";
 
 impl Directory {
     /// Opens the directory, and creates it if necessary.
@@ -99,12 +102,12 @@ impl Directory {
         self
     }
 
-    pub(super) fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
     /// Opens a redb file. Compaction replaces it by a copy, which has the other name until then.
-    pub(super) fn open_redb_file(&self, [file, copy]: [&str; 2]) -> Result<Arc<CompactingEngine>, StoreError> {
+    pub(crate) fn open_redb_file(&self, [file, copy]: [&str; 2]) -> Result<Arc<CompactingEngine>, StoreError> {
         let engine = RedbEngine::open_file_with_policy(&self.file(file), &self.disk_full_policy, self.cache_bytes);
         // Only a node writes a file of this name, so one that redb does not recognise is damaged.
         let engine = engine.map_err(|error| match error {
@@ -115,7 +118,7 @@ impl Directory {
         Ok(CompactingEngine::new(Arc::new(engine), Box::new(files), self.compact_limits))
     }
 
-    pub(super) fn with_path(&self, error: Error) -> Error {
+    pub(crate) fn with_path(&self, error: Error) -> Error {
         match error {
             Error::DataDirectory { reason } => {
                 Error::DataDirectory { reason: format!("{}: {reason}", self.path.display()) }
@@ -160,7 +163,7 @@ pub(crate) async fn wait_until_closed(disk_full_policy: &DiskFullPolicy) {
     }
 }
 
-pub(super) fn sync_directory(path: &Path) -> Result<()> {
+pub(crate) fn sync_directory(path: &Path) -> Result<()> {
     system::sync_directory(path).map_err(|error| Error::DataDirectory {
         reason: format!("`{}` cannot be synced: {error}; use a directory on a local disk", path.display()),
     })

@@ -1,4 +1,4 @@
-//! The requests of tools, which have no record types, and their answers. The rules of `message.rs` apply.
+//! The requests of tools, which have no record types, and their answers. The rules of `client_message.rs` apply.
 
 use bytes::Bytes;
 use libp2p::PeerId;

@@ -6,13 +6,13 @@
 //! - The space is reserved when the file grows, not when it is needed.
 //! - The file never prevents a write for which the disk would have had space.
 //!
-//! Grown and removed by `space`. A start on a full disk removes it, too.
+//! Grown and removed by `node/space.rs`. A start on a full disk removes it, too.
 
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::directory::{LOG, REDB};
+use super::{LOG, REDB};
 use crate::error::{Error, Result};
 use crate::system::space::{allocate, allocated_bytes};
 
@@ -28,18 +28,18 @@ pub(crate) struct ReserveFile {
 }
 
 impl ReserveFile {
-    pub(super) fn new(directory: &Path) -> Self {
+    pub(crate) fn new(directory: &Path) -> Self {
         ReserveFile { directory: directory.to_owned() }
     }
 
     /// Returns how large the file should be for the log and the store as they are now.
-    pub(super) fn wanted_bytes(&self) -> u64 {
+    pub(crate) fn wanted_bytes(&self) -> u64 {
         let bytes = |name| allocated_bytes(&self.directory.join(name)).unwrap_or(0);
         wanted_bytes(bytes(LOG), bytes(REDB))
     }
 
     /// Creates the file, or extends it to this size. Does nothing if the file system cannot reserve space.
-    pub(super) fn grow(&self, bytes: u64) -> Result<()> {
+    pub(crate) fn grow(&self, bytes: u64) -> Result<()> {
         self.reserve(bytes).map_err(|error| Error::storage("the reserve file `reserve` cannot be extended", error))
     }
 
@@ -56,12 +56,12 @@ impl ReserveFile {
     }
 
     /// Removes the file. Returns whether it existed.
-    pub(super) fn remove(&self) -> Result<bool> {
+    pub(crate) fn remove(&self) -> Result<bool> {
         self.remove_named(NAME)
     }
 
     /// Removes the reserve file with this name, which may be that of an earlier release. Returns whether it existed.
-    pub(super) fn remove_named(&self, name: &str) -> Result<bool> {
+    pub(crate) fn remove_named(&self, name: &str) -> Result<bool> {
         match fs::remove_file(self.directory.join(name)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::storage::StoreError;
 
 /// The name of the locked file.
-pub(in crate::node) const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 /// How long another node, or a process that is ending, may take to close the directory.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
