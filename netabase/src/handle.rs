@@ -13,7 +13,6 @@ mod events;
 mod explain;
 #[cfg(feature = "json")]
 mod json;
-mod local_node;
 mod origin;
 mod page;
 mod pipeline;
@@ -84,7 +83,6 @@ pub(crate) use self::json::JsonSource;
 pub use self::json::{
     JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
 };
-use self::local_node::LocalNode;
 pub(crate) use self::origin::Origin;
 pub use self::page::{Page, PageToken};
 #[cfg(feature = "dht")]
@@ -180,23 +178,19 @@ impl<S: Schema> Clone for Netabase<S> {
 
 impl<S: Schema> std::fmt::Debug for Netabase<S> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Netabase").field("peer_id", &self.origin.peer_id()).finish_non_exhaustive()
+        f.debug_struct("Netabase").field("peer_id", &self.peer_id()).finish_non_exhaustive()
     }
 }
 
 impl<S: Schema> Netabase<S> {
-    pub(crate) fn of(node: Arc<dyn LocalNode>) -> Self {
-        Self::through(Origin::Node(node))
-    }
-
     #[cfg(feature = "client")]
     pub(crate) fn of_client(client: Arc<Client>) -> Self {
-        Self::through(Origin::Client { client, linearizable: false })
+        Self::of(Origin::Client { client, linearizable: false })
     }
 
-    fn through(origin: Origin) -> Self {
+    pub(crate) fn of(origin: impl Into<Origin>) -> Self {
         Netabase {
-            origin,
+            origin: origin.into(),
             #[cfg(feature = "dht")]
             publishing: None,
             #[cfg(feature = "client")]
@@ -209,42 +203,7 @@ impl<S: Schema> Netabase<S> {
     /// does.
     #[must_use]
     pub fn peer_id(&self) -> PeerId {
-        self.origin.peer_id()
-    }
-
-    /// Returns the current state of this node and its cluster, also after the node has [failed](Status::failure).
-    ///
-    /// ```
-    /// # use netabase::prelude::*;
-    /// # use serde::{Deserialize, Serialize};
-    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    /// # struct Account { #[netabase(key)] id: u64 }
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> netabase::Result<()> {
-    /// # let directory = tempfile::tempdir().expect("a temporary directory");
-    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
-    /// let status = db.status().await?;
-    /// println!("cluster {}, {} voters, leader {:?}", status.cluster, status.voters().count(), status.leader);
-    /// assert_eq!(status.leader, Some(db.peer_id())); // a cluster of one leads itself
-    /// # db.shutdown().await
-    /// # }
-    /// ```
-    ///
-    /// # Cancel safety
-    /// Dropping the future has no effect on the records, and frees what the call holds.
-    ///
-    /// # Errors
-    /// - [`Error::ShutDown`](crate::Error::ShutDown) after a shutdown.
-    /// - [`Error::NoQuorum`](crate::Error::NoQuorum) if a client reaches no member.
-    pub async fn status(&self) -> Result<Status> {
-        let status = match &self.origin {
-            Origin::Node(node) => node.status()?,
-            #[cfg(feature = "client")]
-            Origin::Client { client, .. } => status::of_client(&client.shared).await?,
-        };
-        #[cfg(feature = "dht")]
-        let status = Status { published: self.publishing.as_ref().is_some_and(Progress::is_complete), ..status };
-        Ok(status)
+        self.origin.network().peer_id()
     }
 
     /// Writes everything to disk and stops the node, or disconnects the client. All clones of this handle stop working.
@@ -290,13 +249,6 @@ impl<S: Schema> Netabase<S> {
         if let Some(publishing) = &self.publishing {
             publishing.finish_changes().await;
         }
-        match &self.origin {
-            Origin::Node(node) => node.shut_down().await,
-            #[cfg(feature = "client")]
-            Origin::Client { client, .. } => {
-                client.shut_down().await;
-                Ok(())
-            }
-        }
+        self.origin.shut_down().await
     }
 }

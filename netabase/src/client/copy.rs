@@ -1,31 +1,30 @@
 //! The copy of the eventually consistent records that a client can keep. So it reads and writes them without a connection.
 //!
 //! ```text
-//! handle ─▶ ClientCopy ─▶ eventual.redb ◀── exchange, as between nodes ──▶ all connected members
+//! handle ─▶ EventualStore ─▶ eventual.redb ◀── exchange, as between nodes ──▶ all connected members
 //! ```
 //! Invariants:
 //! - The file also has the last known members. So a later start needs neither a connection nor a valid invite.
 //! - A member has admitted the client before the first write. So every stored write belongs to a client that may exchange it.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
 use super::ClientTarget;
-use super::shared::Shared;
 use crate::cluster::client_message::Welcome;
 use crate::cluster::{Event, Invite};
 use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
 #[cfg(feature = "native")]
-use crate::directory::{Directory, Disk, wait_until_closed, wait_until_unlocked, write_refusal};
+use crate::directory::{Directory, Disk, wait_until_unlocked};
 use crate::error::{Error, Result};
-use crate::event::Hub;
-use crate::eventual::{EventualParts, EventualThreads, ExchangedRecords, Peers, SyncProgress};
+use crate::event::EventBus;
+use crate::eventual::{EventualParts, EventualStore, Peers};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
-use crate::network::{ClusterId, Identity};
+use crate::network::{ClusterId, Identity, Network};
 use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::{Engine, Store, layout};
 
@@ -61,9 +60,14 @@ impl CopyFiles {
     #[cfg(feature = "native")]
     pub(crate) async fn open(directory: &std::path::Path) -> Result<Self> {
         wait_until_unlocked(directory).await;
-        let disk = Directory::open(directory, crate::storage::CACHE_BYTES)?;
-        let disk: Arc<dyn Disk> = Arc::new(disk);
-        let (identity, engine) = (Identity::load_or_create(directory)?, disk.open_eventual_store()?);
+        let disk = Arc::new(Directory::open(directory, crate::storage::CACHE_BYTES)?);
+        Self::on_disk(disk, Identity::load_or_create(directory)?)
+    }
+
+    /// Opens the file on this disk, or creates it.
+    #[cfg(feature = "native")]
+    pub(crate) fn on_disk(disk: Arc<dyn Disk>, identity: Identity) -> Result<Self> {
+        let engine = disk.open_eventual_store()?;
         let known = KnownCluster::load(&engine)?;
         Ok(CopyFiles { identity, engine, known, disk })
     }
@@ -119,12 +123,45 @@ impl CopyFiles {
         self.known = Some(cluster);
         Ok(())
     }
+
+    /// Opens the records, and starts to exchange them with the members.
+    pub(super) fn open_records(
+        self,
+        catalog: &Catalog,
+        cluster: ClusterId,
+        network: &Network,
+        event_bus: &Arc<EventBus<Event>>,
+    ) -> Result<Arc<EventualStore>> {
+        let catalog = catalog.only_eventual()?.ok_or_else(|| Error::Configuration {
+            option: "data_dir",
+            reason: "the schema has no record with `consistency = \"eventual\"`, so a client has nothing to store: remove it"
+                .into(),
+        })?;
+        EventualStore::open(EventualParts {
+            cluster,
+            catalog,
+            record_bytes_max: RECORD_BYTES_CEILING,
+            engine: self.engine,
+            #[cfg(feature = "native")]
+            disk: self.disk,
+            network: network.clone(),
+            peers: Peers::all(),
+            event_bus: Arc::clone(event_bus),
+        })
+    }
 }
 
 impl KnownCluster {
     pub(super) fn of(id: ClusterId, welcome: &Welcome) -> Self {
         let Welcome { members, record_bytes_max, active, .. } = welcome.clone();
         KnownCluster { id, members, record_bytes_max, active, consistencies: welcome.consistencies() }
+    }
+
+    /// Stores the current members in the open copy, for the next start.
+    pub(super) async fn store_in(self, copy: Arc<EventualStore>) {
+        if let Err(error) = async { copy.put_meta(self.to_rows()?).await }.await {
+            tracing::debug!(%error, "the members of the cluster could not be stored");
+        }
     }
 
     /// Returns the meta rows by their names.
@@ -162,93 +199,4 @@ fn load_or_create_identity(engine: &Arc<dyn Engine>) -> Result<Identity> {
     let key = identity.keypair().to_protobuf_encoding().map_err(|error| damaged(&error))?;
     store.set_meta(META_KEY, key.into())?;
     Ok(identity)
-}
-
-/// The open copy.
-#[derive(Debug)]
-pub(crate) struct ClientCopy {
-    /// The id of the log that numbers the changes.
-    pub(crate) id: ClusterId,
-    /// Delivers changes to watchers.
-    pub(crate) hub: Arc<Hub>,
-    /// `None` after shutdown.
-    exchanged: RwLock<Option<ExchangedRecords>>,
-    threads: Mutex<Option<EventualThreads>>,
-    /// Held while the members are stored, so that a shutdown does not discard them.
-    remembering: tokio::sync::Mutex<()>,
-    #[cfg(feature = "native")]
-    disk_full_policy: Arc<crate::storage::DiskFullPolicy>,
-}
-
-impl ClientCopy {
-    pub(super) fn open(files: CopyFiles, shared: &Shared) -> Result<Self> {
-        let catalog = shared.catalog.only_eventual()?.ok_or_else(|| Error::Configuration {
-            option: "data_dir",
-            reason: "the schema has no record with `consistency = \"eventual\"`, so a client has nothing to store: remove it"
-                .into(),
-        })?;
-        #[cfg(feature = "native")]
-        let disk = Arc::clone(&files.disk);
-        let progress_bus = Arc::clone(&shared.event_bus);
-        let (refused_bus, repaired_bus) = (Arc::clone(&shared.event_bus), Arc::clone(&shared.event_bus));
-        let threads = EventualThreads::open(EventualParts {
-            cluster: shared.target.cluster,
-            catalog,
-            record_bytes_max: RECORD_BYTES_CEILING,
-            engine: files.engine,
-            #[cfg(feature = "native")]
-            refusal: Box::new(move || disk.free_bytes().and_then(write_refusal)),
-            #[cfg(not(feature = "native"))]
-            refusal: Box::new(|| None),
-            network: shared.network.clone(),
-            peers: Arc::new(Peers::all()),
-            report_refused: Box::new(move |peer, reason| refused_bus.publish(&Event::RecordsRefused { peer, reason })),
-            report_progress: Box::new(move |SyncProgress { peer, done, total, bytes }| {
-                progress_bus.publish(&Event::SyncProgressed { peer, done, total, bytes });
-            }),
-            report_repaired: Box::new(move |peer, records| {
-                repaired_bus.publish(&Event::RecordsRepaired { peer, records });
-            }),
-        })?;
-        let exchanged = threads.records().clone();
-        Ok(ClientCopy {
-            id: exchanged.records.copy(),
-            hub: Arc::clone(exchanged.records.hub()),
-            exchanged: RwLock::new(Some(exchanged)),
-            threads: Mutex::new(Some(threads)),
-            remembering: tokio::sync::Mutex::default(),
-            #[cfg(feature = "native")]
-            disk_full_policy: files.disk.disk_full_policy(),
-        })
-    }
-
-    pub(crate) fn exchanged(&self) -> Result<ExchangedRecords> {
-        self.exchanged.read().unwrap_or_else(PoisonError::into_inner).clone().ok_or(Error::ShutDown)
-    }
-
-    /// Stores the current members for the next start.
-    pub(super) async fn remember(&self, cluster: &KnownCluster) {
-        let _remembering = self.remembering.lock().await;
-        let stored = async {
-            for (name, row) in cluster.to_rows()? {
-                self.exchanged()?.records.put_meta(name, row).await?;
-            }
-            Ok::<_, Error>(())
-        };
-        if let Err(error) = stored.await {
-            tracing::debug!(%error, "the members of the cluster could not be stored");
-        }
-    }
-
-    /// Ends the exchange, and resolves when the files are closed.
-    pub(super) async fn close(&self) {
-        drop(self.remembering.lock().await);
-        drop(self.exchanged.write().unwrap_or_else(PoisonError::into_inner).take());
-        let threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(threads) = threads {
-            threads.close().await;
-        }
-        #[cfg(feature = "native")]
-        wait_until_closed(&self.disk_full_policy).await;
-    }
 }

@@ -245,8 +245,7 @@ impl MemberSelector {
             }
             self.shared.network.set_allowed_peers(members, &RestrictedPeers::default());
             if let Some(copy) = self.shared.copy.get() {
-                let (copy, cluster) = (Arc::clone(copy), KnownCluster::of(self.shared.target.cluster, welcome));
-                tasks::spawn_local(async move { copy.remember(&cluster).await });
+                tasks::spawn_local(KnownCluster::of(self.shared.target.cluster, welcome).store_in(Arc::clone(copy)));
             }
         }
         let named = |peer: &PeerId| welcome.members.iter().any(|(member, _)| member == peer);

@@ -36,7 +36,7 @@ mod write;
 
 use libp2p::{Multiaddr, PeerId};
 
-pub(crate) use self::copy::{ClientCopy, CopyFiles};
+pub(crate) use self::copy::CopyFiles;
 #[cfg(feature = "tools")]
 pub(crate) use self::manage::ask_health;
 pub(crate) use self::read::{MemberReader, rest};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use super::copy::{ClientCopy, KnownCluster};
+use super::copy::KnownCluster;
 use super::get_sender::GetQueues;
 use super::write::WriteSlots;
 use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
@@ -16,6 +16,7 @@ use crate::cluster::{ErrorFactory, Event, Round, Submitter};
 use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::event::EventBus;
+use crate::eventual::EventualStore;
 use crate::network::Network;
 use crate::schema::{Catalog, Plan, RecordId};
 use crate::tasks::time::{self, Instant};
@@ -64,7 +65,7 @@ pub(crate) struct Shared {
     /// Why no member accepts this client, as last reported by one.
     unavailable_error: Mutex<Option<ErrorFactory>>,
     /// The client's copy of the eventually consistent records, if it keeps one.
-    pub(crate) copy: OnceLock<Arc<ClientCopy>>,
+    pub(crate) copy: OnceLock<Arc<EventualStore>>,
     /// Publishes the events of this client.
     pub(crate) event_bus: Arc<EventBus<Event>>,
     pub(super) gets: GetQueues,

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::ClientTarget;
 use super::command_sender::CommandSender;
-use super::copy::{ClientCopy, CopyFiles, KnownCluster};
+use super::copy::{CopyFiles, KnownCluster};
 use super::get_sender::{self, GetQueues};
 use super::member_selector::MemberSelector;
 use super::read::MemberReader;
@@ -20,7 +20,7 @@ use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
 use crate::eventual::MESSAGE_BYTES_MAX;
-use crate::network::{self, Identity, Network, NetworkConfig, NetworkEvent, NetworkLimits};
+use crate::network::{Identity, Network, NetworkEvent, NetworkLimits};
 use crate::schema::Catalog;
 use crate::tasks;
 use crate::tasks::time::{self, Instant};
@@ -89,9 +89,14 @@ impl Client {
                 files.remember(KnownCluster::of(self.shared.target.cluster, &welcome))?;
             }
         }
-        let copy = ClientCopy::open(files, &self.shared)?;
+        let copy = files.open_records(
+            &self.shared.catalog,
+            self.shared.target.cluster,
+            &self.shared.network,
+            &self.shared.event_bus,
+        )?;
         // This is the only call.
-        let _ = self.shared.copy.set(Arc::new(copy));
+        let _ = self.shared.copy.set(copy);
         Ok(())
     }
 
@@ -195,29 +200,16 @@ async fn open(
     target: &ClientTarget,
     network_source: NetworkSource,
 ) -> Result<(Network, mpsc::Receiver<NetworkEvent>)> {
-    match network_source {
-        NetworkSource::Sockets { listen, sockets } => {
-            let defaults = NetworkLimits::default();
-            let config = NetworkConfig {
-                keypair: identity.keypair().clone(),
-                listen,
-                peers: target.members.clone(),
-                key: None,
-                // Enough for any limit that the cluster may have.
-                limits: NetworkLimits {
-                    sync_bytes_max: MESSAGE_BYTES_MAX,
-                    client_bytes_max: frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX),
-                    ..defaults
-                },
-                sockets,
-            };
-            let (network, events, driver) = network::start(config).await?;
-            for (peer, address) in &target.peers {
-                network.add_address(*peer, address.clone());
-            }
-            tasks::spawn_local(driver);
-            Ok((network, events))
-        }
-        NetworkSource::Joined(network, events) => Ok((network, events)),
+    // Enough for any limit that the cluster may have.
+    let limits = NetworkLimits {
+        sync_bytes_max: MESSAGE_BYTES_MAX,
+        client_bytes_max: frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX),
+        ..NetworkLimits::default()
+    };
+    let (network, events, driver) = network_source.start(identity, target.members.clone(), None, limits).await?;
+    for (peer, address) in &target.peers {
+        network.add_address(*peer, address.clone());
     }
+    tasks::spawn_local(driver);
+    Ok((network, events))
 }

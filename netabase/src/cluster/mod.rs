@@ -6,9 +6,10 @@
 //!                      └─ on a client ─▶ client server of a member ─▶ its Relay ─▶ consensus
 //! ```
 //!
-//! A program that only forms private networks has the events and the roles alone.
+//! A program that only forms private networks has only the events, the roles and the source of its network.
 
 mod event;
+mod network_source;
 mod role;
 
 #[cfg(feature = "client")]
@@ -26,8 +27,6 @@ mod join;
 #[cfg(feature = "client")]
 pub(crate) mod message;
 #[cfg(feature = "client")]
-mod network_source;
-#[cfg(feature = "client")]
 mod outdated;
 #[cfg(feature = "client")]
 pub(crate) mod relay;
@@ -38,6 +37,7 @@ pub(crate) mod tool_message;
 #[cfg(feature = "client")]
 mod turns;
 
+pub(crate) use self::network_source::NetworkSource;
 pub use self::{event::Event, role::Role};
 
 #[cfg(feature = "client")]
@@ -50,7 +50,7 @@ pub(crate) use self::{
     invite::MembersFile,
     join::{RETRY_DELAY, join_request, request_admission, with_network},
     message::{HeartbeatMessage, Inquiry, InquiryAnswer, Recall},
-    network_source::{NetworkSource, TemporaryNetwork, TemporaryNetworks},
+    network_source::{TemporaryNetwork, TemporaryNetworks},
     relay::{CancelOutcome, CommandKey, CommandOutcome},
     submit::{ErrorFactory, OUTSTANDING_MAX, OutgoingCommand, Submitter},
 };

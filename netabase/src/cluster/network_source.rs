@@ -3,10 +3,14 @@
 #[cfg(any(test, feature = "testing"))]
 use std::sync::Arc;
 
+use futures::future::{FutureExt as _, OptionFuture};
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
-use crate::network::{ClusterId, Network, NetworkEvent, Sockets};
+use crate::error::Result;
+use crate::network::{
+    self, ClusterId, Identity, Network, NetworkConfig, NetworkEvent, NetworkKey, NetworkLimits, Sockets,
+};
 
 /// The network that carries messages between nodes.
 #[derive(Debug)]
@@ -15,6 +19,27 @@ pub(crate) enum NetworkSource {
     Sockets { listen: Vec<Multiaddr>, sockets: Sockets },
     /// A network that is already running.
     Joined(Network, mpsc::Receiver<NetworkEvent>),
+}
+
+impl NetworkSource {
+    /// Starts the network, or returns the one that is already running. The caller must spawn the future, which drives it.
+    pub(crate) async fn start(
+        self,
+        identity: &Identity,
+        peers: Vec<(PeerId, Vec<Multiaddr>)>,
+        key: Option<NetworkKey>,
+        limits: NetworkLimits,
+    ) -> Result<(Network, mpsc::Receiver<NetworkEvent>, impl Future<Output = ()> + use<>)> {
+        let (network, events, driver) = match self {
+            NetworkSource::Sockets { listen, sockets } => {
+                let config = NetworkConfig { keypair: identity.keypair().clone(), listen, peers, key, limits, sockets };
+                let (network, events, driver) = network::start(config).await?;
+                (network, events, Some(driver))
+            }
+            NetworkSource::Joined(network, events) => (network, events, None),
+        };
+        Ok((network, events, OptionFuture::from(driver).map(drop)))
+    }
 }
 
 /// A network under another identity than that of the node.

@@ -24,15 +24,15 @@ pub fn probes<T>(inspector: Inspector) -> Router<T> {
 
 async fn live(State(inspector): State<Inspector>) -> (StatusCode, &'static str) {
     answer(match &inspector.source {
-        JsonSource::Running(Origin::Node(node)) => node.status().is_ok_and(|status| status.failure.is_none()),
         JsonSource::Running(Origin::Client { client, .. }) => !client.shared.has_ended(),
+        JsonSource::Running(node) => node.status().await.is_ok_and(|status| status.failure.is_none()),
         JsonSource::Stopped(_) => true,
     })
 }
 
 async fn ready(State(inspector): State<Inspector>) -> (StatusCode, &'static str) {
     // A private network has no quorum.
-    if matches!(&inspector.source, JsonSource::Running(origin @ Origin::Node(_)) if origin.node("readyz").is_err()) {
+    if matches!(&inspector.source, JsonSource::Running(Origin::Private(_))) {
         return live(State(inspector)).await;
     }
     answer(matches!(timeout(READY_TIMEOUT, inspector.catch_up()).await, Ok(Ok(()))))

@@ -28,14 +28,16 @@ use super::committer::{EventualRecords, PushResult};
 use super::local_copy::{RefusedRow, load_vector, load_vector_and_rest, start_session};
 use super::message::{Answer, Checkpoint, Message, Request};
 use super::peers::Peers;
-use super::progress::{Progress, ReportProgress};
+use super::progress::Progress;
 use super::pushed::Pushed;
 use super::pushing::Pushing;
 use super::row::{Row, Vector, VectorHash};
 use super::schemas::Pushers;
 use super::session::Session;
+use crate::cluster::Event;
 use crate::collections::HashMap;
 use crate::error::{Error, Result};
+use crate::event::EventBus;
 use crate::level::Level;
 use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply, RequestError};
 use crate::schema::codec;
@@ -68,17 +70,9 @@ pub(super) struct ExchangeParts {
     pub(super) audited_revivals: Arc<AuditedRevivals>,
     /// Locked by each audit that reads on another thread.
     pub(super) reads: Arc<RwLock<()>>,
-    pub(super) report_refused: ReportRefused,
-    pub(super) report_repaired: ReportRepaired,
     pub(super) progress: Arc<Progress>,
-    pub(super) report_progress: ReportProgress,
+    pub(super) event_bus: Arc<EventBus<Event>>,
 }
-
-/// Reports that this node cannot store the records of a peer, and why.
-pub(crate) type ReportRefused = Box<dyn Fn(PeerId, String) + Send>;
-
-/// Reports that a peer has restored this many lost records of this node.
-pub(crate) type ReportRepaired = Box<dyn Fn(PeerId, u64) + Send>;
 
 /// The running thread of the exchange. It ends when it is closed or dropped.
 #[derive(Debug)]

@@ -15,7 +15,9 @@ use super::exchange::{ExchangeParts, FetchError, SILENCE_MAX};
 use super::future_rows;
 use super::local_copy::load_vector;
 use super::message::{Answer, Request, Then};
+use super::progress::SyncProgress;
 use super::row::{Vector, WriterId};
+use crate::cluster::Event;
 use crate::collections::HashMap;
 use crate::entropy;
 use crate::level::Level;
@@ -47,6 +49,12 @@ enum Fetched {
 }
 
 impl ExchangeParts {
+    fn report_progress(&self, progress: Option<SyncProgress>) {
+        if let Some(SyncProgress { peer, done, total, bytes }) = progress {
+            self.event_bus.publish(&Event::SyncProgressed { peer, done, total, bytes });
+        }
+    }
+
     /// Fetches missing writes: from the peers in `gaps`, and regularly from all peers in turn.
     pub(super) async fn fetch(&self, mut gaps: mpsc::Receiver<PeerId>) {
         let mut due = Instant::now();
@@ -102,7 +110,7 @@ impl ExchangeParts {
             if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) {
                 reported_at = Some(Instant::now());
                 tracing::warn!(%peer, %refused, "this node cannot store a record of another node");
-                (self.report_refused)(peer, refused);
+                self.event_bus.publish(&Event::RecordsRefused { peer, reason: refused });
             }
         }
     }
@@ -184,7 +192,7 @@ impl ExchangeParts {
                     if let Some(refused) = refused.or(received.refused) {
                         return Err(FetchError::Refused(refused));
                     }
-                    self.progress.on_last_page(&vector, bytes).into_iter().for_each(&self.report_progress);
+                    self.report_progress(self.progress.on_last_page(&vector, bytes));
                     let is_known = has_rows && !is_new && !received.is_new;
                     return if is_known { Err(FetchError::Known) } else { Ok(Fetched::All) };
                 }
@@ -210,7 +218,7 @@ impl ExchangeParts {
                 if let Some(Reached { checkpoint, .. }) = &reached {
                     checkpoint.raise(&mut arrived);
                     let progress = self.progress.on_page(peer, [&above, &arrived, &checkpoint.vector], bytes);
-                    progress.into_iter().for_each(&self.report_progress);
+                    self.report_progress(progress);
                 }
                 Ok::<_, FetchError>(received)
             };

@@ -45,9 +45,9 @@ mod pushing;
 mod row;
 mod schemas;
 mod session;
+mod store;
 #[cfg(test)]
 mod tests;
-mod threads;
 
 pub use self::audit::Audit;
 pub(crate) use self::committer::EventualRecords;
@@ -61,4 +61,4 @@ pub(crate) use self::local_copy::lose_records;
 pub(crate) use self::peers::ClusterNodes;
 pub(crate) use self::peers::Peers;
 pub use self::progress::SyncProgress;
-pub(crate) use self::threads::{EventualParts, EventualThreads, ExchangedRecords, MESSAGE_BYTES_MAX};
+pub(crate) use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};

@@ -28,9 +28,6 @@ pub struct SyncProgress {
     pub bytes: u64,
 }
 
-/// Reports the progress to the application.
-pub(crate) type ReportProgress = Box<dyn Fn(SyncProgress) + Send>;
-
 /// The last fetch that had several pages.
 #[derive(Debug, Default)]
 pub(super) struct Progress(Mutex<Option<LongFetch>>);

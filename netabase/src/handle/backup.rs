@@ -1,7 +1,6 @@
 //! Backups.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use super::Netabase;
 #[cfg(any(doc, test))]
@@ -60,12 +59,12 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::NotAuthorized`] on a client.
     /// - [`Error::ShutDown`], or the reason why the node has stopped.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<Backup> {
-        let node = self.origin.local("backup")?;
-        let member = Arc::clone(&node).cluster_node();
+        self.origin.check_node("backup")?;
+        let (origin, member) = (self.origin.clone(), self.origin.node("backup").ok());
         let parts = match &member {
             Some(member) => member.backup_parts().await?,
             None => {
-                let records = node.eventual()?;
+                let records = origin.exchanged("backup")?.records;
                 BackupParts { replicated: None, eventual: Some((records.copy(), records.durable_state())) }
             }
         };
@@ -73,7 +72,8 @@ impl<S: Schema> Netabase<S> {
         let path = path.as_ref().to_owned();
         let (_caller, is_awaited) = tasks::caller();
         let written = tasks::spawn_blocking(move || {
-            let is_open = || member.as_ref().map_or_else(|| node.eventual().is_ok(), |member| member.is_open());
+            let is_open =
+                || member.as_ref().map_or_else(|| origin.exchanged("backup").is_ok(), |member| member.is_open());
             backup::write(&parts, &path, &|| is_awaited() && is_open())
         });
         Ok(Backup { round, bytes: written.await?? })

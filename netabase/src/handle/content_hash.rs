@@ -49,7 +49,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::Configuration`](crate::Error::Configuration) if the schema has no such records.
     /// - [`Error::ShutDown`](crate::Error::ShutDown) after a shutdown.
     pub async fn content_hash(&self) -> Result<ContentHash> {
-        let records = self.origin.eventual("content_hash")?;
+        let records = self.origin.exchanged("content_hash")?.records;
         let hash = tasks::spawn_blocking(move || records.content_hash()).await;
         hash?.map(ContentHash)
     }

@@ -1,13 +1,11 @@
 //! The connections of a node, and the addresses at which it dials others.
 
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-use super::Netabase;
-use super::local_node::LocalNode;
+use super::{Netabase, Origin};
 use crate::error::{Error, Result};
 use crate::network::parse_peer_address;
 use crate::schema::Schema;
@@ -18,7 +16,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The connections of a node to other nodes. Returned by [`Netabase::network`].
 #[derive(Clone, Debug)]
-pub struct NodeNetwork(Arc<dyn LocalNode>);
+pub struct NodeNetwork(Origin);
 
 impl<S: Schema> Netabase<S> {
     /// Returns the connections of this node to other nodes: with it, a program can add addresses while it runs.
@@ -53,7 +51,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::NotAuthorized`] on a client, which finds the members of its cluster by itself.
     pub fn network(&self) -> Result<NodeNetwork> {
-        self.origin.local("network").map(NodeNetwork)
+        self.origin.check_node("network").map(|()| NodeNetwork(self.origin.clone()))
     }
 }
 
@@ -61,7 +59,7 @@ impl NodeNetwork {
     /// Returns the addresses on which this node listens, each with its peer id. Another node can dial them, and can have
     /// them in its [`peers`](crate::Start::peers).
     pub fn listen_addresses(&self) -> Vec<Multiaddr> {
-        let with_peer = |address: Multiaddr| address.with(Protocol::P2p(self.0.peer_id()));
+        let with_peer = |address: Multiaddr| address.with(Protocol::P2p(self.0.network().peer_id()));
         self.0.network().listen_addresses().into_iter().map(with_peer).collect()
     }
 

@@ -8,35 +8,42 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use libp2p::PeerId;
 
 use super::Answer;
-use super::local_node::{LocalNode, LocalRecords};
 #[cfg(feature = "client")]
 use crate::client::{Client, MemberReader};
 use crate::cluster::Event;
 use crate::command::{Applied, RequestId, Write};
-use crate::error::Result;
-use crate::event::EventBus;
-use crate::eventual::{EventualRecords, ExchangedRecords};
+use crate::error::{Error, Result};
+use crate::event::{EventBus, Hub};
+use crate::eventual::{EventualStore, ExchangedRecords};
 #[cfg(feature = "dht")]
-use crate::network::Network;
+use crate::network::Publisher;
+use crate::network::{ClusterId, Network};
+#[cfg(feature = "paxos")]
+use crate::node::Node;
+#[cfg(feature = "native")]
+use crate::node::PrivateNode;
 use crate::schema::{Plan, RecordId, RecordVtable};
-use crate::storage::RowsExt;
+use crate::storage::{RowsExt, View};
 
 #[cfg(feature = "client")]
 mod cluster;
 
-#[cfg(feature = "paxos")]
-pub(super) use self::cluster::cluster_node;
 #[cfg(feature = "client")]
-pub(super) use self::cluster::{member, shared_client};
+pub(super) use self::cluster::InCluster;
 
 /// The node or the client connection behind a handle. Cheap to clone.
+///
+/// With the feature `handle` alone, it has no variant. Matches are on `*self`, so that they are exhaustive then, too.
 #[derive(Clone, Debug)]
 pub(crate) enum Origin {
-    /// A node in this process.
-    Node(Arc<dyn LocalNode>),
+    /// A member of a cluster in this process.
+    #[cfg(feature = "paxos")]
+    Member(Arc<Node>),
+    /// A node of a private network in this process.
+    #[cfg(feature = "native")]
+    Private(Arc<PrivateNode>),
     /// A member of the cluster, through a client.
     #[cfg(feature = "client")]
     Client {
@@ -46,81 +53,193 @@ pub(crate) enum Origin {
     },
 }
 
+#[cfg(feature = "paxos")]
+impl From<Arc<Node>> for Origin {
+    fn from(node: Arc<Node>) -> Self {
+        Origin::Member(node)
+    }
+}
+
+#[cfg(feature = "native")]
+impl From<Arc<PrivateNode>> for Origin {
+    fn from(node: Arc<PrivateNode>) -> Self {
+        Origin::Private(node)
+    }
+}
+
 /// Where the records of one type are.
 pub(super) enum RecordsOrigin {
-    Local(Arc<dyn LocalRecords>),
+    Local(LocalRecords),
     /// The member that a client uses.
     #[cfg(feature = "client")]
     Member(MemberReader),
+}
+
+/// Records that are in this process.
+pub(super) enum LocalRecords {
+    #[cfg(feature = "paxos")]
+    Member(Arc<Node>),
+    /// Those of a private node, or the copy of a client.
+    Eventual(Arc<EventualStore>),
+}
+
+impl LocalRecords {
+    /// Returns the newest view of the records of this type.
+    #[cfg_attr(not(feature = "paxos"), expect(unused_variables, reason = "only a member has two stores"))]
+    pub(super) fn view_of(&self, vtable: &RecordVtable) -> Result<View> {
+        match self {
+            #[cfg(feature = "paxos")]
+            LocalRecords::Member(node) => node.view_of(vtable),
+            LocalRecords::Eventual(store) => store.view(),
+        }
+    }
+
+    /// Reads from that view. A member measures the read.
+    pub(super) fn read<T>(&self, vtable: &RecordVtable, read: impl FnOnce(&View) -> Result<T>) -> Result<T> {
+        #[cfg(feature = "paxos")]
+        if let LocalRecords::Member(node) = self {
+            let _timer = node.reads.timings().reads.start();
+            return read(&node.view_of(vtable)?);
+        }
+        read(&self.view_of(vtable)?)
+    }
+
+    /// Returns the hub that delivers the changes of the records of this type, and the id of the log that numbers them.
+    #[cfg_attr(not(feature = "paxos"), expect(unused_variables, reason = "only a member has two stores"))]
+    pub(super) fn changes_of(&self, vtable: &RecordVtable) -> (Arc<Hub>, ClusterId) {
+        match self {
+            #[cfg(feature = "paxos")]
+            LocalRecords::Member(node) => node.changes_of(vtable),
+            LocalRecords::Eventual(store) => store.changes(),
+        }
+    }
 }
 
 impl Origin {
     /// Returns where the records of this type are.
     #[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "a node has all types"))]
     pub(super) fn of(&self, vtable: &RecordVtable) -> RecordsOrigin {
-        match self {
-            Origin::Node(node) => RecordsOrigin::Local(Arc::clone(node) as Arc<dyn LocalRecords>),
+        RecordsOrigin::Local(match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => LocalRecords::Member(Arc::clone(node)),
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => LocalRecords::Eventual(Arc::clone(&node.eventual)),
             #[cfg(feature = "client")]
-            Origin::Client { client, linearizable } => match client.shared.copy.get() {
-                Some(copy) if vtable.eventual => RecordsOrigin::Local(Arc::clone(copy) as Arc<dyn LocalRecords>),
-                _ => RecordsOrigin::Member(MemberReader {
-                    shared: Arc::clone(&client.shared),
-                    linearizable: *linearizable,
-                }),
+            Origin::Client { ref client, linearizable } => match client.shared.copy.get() {
+                Some(copy) if vtable.eventual => LocalRecords::Eventual(Arc::clone(copy)),
+                _ => return RecordsOrigin::Member(MemberReader { shared: Arc::clone(&client.shared), linearizable }),
             },
-        }
-    }
-
-    pub(super) fn peer_id(&self) -> PeerId {
-        match self {
-            Origin::Node(node) => node.peer_id(),
-            #[cfg(feature = "client")]
-            Origin::Client { client, .. } => client.shared.peer_id,
-        }
+        })
     }
 
     /// Returns the main network.
-    #[cfg(feature = "dht")]
     pub(super) fn network(&self) -> &Network {
-        match self {
-            Origin::Node(node) => node.network(),
+        match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => &node.network,
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => &node.network,
             #[cfg(feature = "client")]
-            Origin::Client { client, .. } => &client.shared.network,
+            Origin::Client { ref client, .. } => &client.shared.network,
+        }
+    }
+
+    pub(super) fn event_bus(&self) -> &EventBus<Event> {
+        match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => &node.event_bus,
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => &node.event_bus,
+            #[cfg(feature = "client")]
+            Origin::Client { ref client, .. } => &client.shared.event_bus,
         }
     }
 
     pub(super) fn record_bytes_max(&self) -> usize {
-        match self {
-            Origin::Node(node) => node.record_bytes_max(),
+        match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => node.record_bytes_max,
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => node.record_bytes_max,
             #[cfg(feature = "client")]
-            Origin::Client { client, .. } => client.shared.record_bytes_max(),
+            Origin::Client { ref client, .. } => client.shared.record_bytes_max(),
         }
     }
 
     /// Returns the version in which records of this type are written. `None` if they cannot be written yet.
     pub(super) fn active(&self, record: RecordId) -> Result<Option<u8>> {
-        match self {
-            Origin::Node(node) => node.active(record),
+        match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => Ok(node.view()?.versions_of(record)?.map(|(_, active)| active)),
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => Ok(node.catalog.newest().get(&record).copied()),
             #[cfg(feature = "client")]
-            Origin::Client { client, .. } => Ok(client.shared.active(record)),
+            Origin::Client { ref client, .. } => Ok(client.shared.active(record)),
         }
     }
 
-    pub(super) fn event_bus(&self) -> &EventBus<Event> {
-        match self {
-            Origin::Node(node) => node.event_bus(),
+    /// Returns the key pair with which all members of the network sign what they publish. Fails with `NoQuorum` while the members
+    /// have yet to agree on it.
+    #[cfg(feature = "dht")]
+    pub(super) fn publisher(&self) -> Result<&Publisher> {
+        match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => node.agreed_publisher(),
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => Ok(&node.publisher),
             #[cfg(feature = "client")]
-            Origin::Client { client, .. } => &client.shared.event_bus,
+            Origin::Client { .. } => Err(refused_on_client("publisher_id")),
         }
+    }
+
+    /// Returns the eventually consistent records in this process, and their exchange with other nodes. Fails on a client without
+    /// a copy, which cannot do what `call` does.
+    #[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "only clients fail"))]
+    pub(super) fn exchanged(&self, call: &str) -> Result<ExchangedRecords> {
+        match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => node.eventual()?.ok_or_else(|| Error::Configuration {
+                option: "schema",
+                reason: "it has no record with `consistency = \"eventual\"`".into(),
+            }),
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => node.eventual.exchanged(),
+            #[cfg(feature = "client")]
+            Origin::Client { ref client, .. } => {
+                client.shared.copy.get().ok_or_else(|| refused_on_client(call))?.exchanged()
+            }
+        }
+    }
+
+    /// Stops the node, or disconnects the client.
+    pub(super) async fn shut_down(&self) -> Result<()> {
+        match *self {
+            #[cfg(feature = "paxos")]
+            Origin::Member(ref node) => node.shut_down().await?,
+            #[cfg(feature = "native")]
+            Origin::Private(ref node) => node.shut_down().await,
+            #[cfg(feature = "client")]
+            Origin::Client { ref client, .. } => client.shut_down().await,
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_client(&self) -> bool {
+        #[cfg(feature = "client")]
+        return matches!(self, Origin::Client { .. });
+        #[cfg(not(feature = "client"))]
+        false
+    }
+
+    /// Fails on a client, which cannot do what `call` does.
+    pub(super) fn check_node(&self, call: &str) -> Result<()> {
+        if self.is_client() { Err(refused_on_client(call)) } else { Ok(()) }
     }
 
     /// Returns the number of records that a query selects.
     pub(super) fn count(&self, plan: Plan, vtable: &RecordVtable) -> Answer<u64> {
         match self.of(vtable) {
-            RecordsOrigin::Local(node) => {
-                let _timer = node.time_read();
-                Answer::ready(node.view_of(vtable).and_then(|view| view.count(&plan, vtable)))
-            }
+            RecordsOrigin::Local(records) => Answer::ready(records.read(vtable, |view| view.count(&plan, vtable))),
             #[cfg(feature = "client")]
             RecordsOrigin::Member(client) => Answer::pending(async move { client.count(plan).await }),
         }
@@ -134,8 +253,8 @@ impl Origin {
         key: &[u8],
     ) -> Result<Option<Bytes>> {
         match self.of(vtable) {
-            RecordsOrigin::Local(node) => {
-                Ok(node.eventual()?.view().record(record, vtable, key)?.map(|(_, value)| value))
+            RecordsOrigin::Local(records) => {
+                Ok(records.view_of(vtable)?.record(record, vtable, key)?.map(|(_, value)| value))
             }
             #[cfg(feature = "client")]
             RecordsOrigin::Member(client) => client.get(record, key.to_vec()).await,
@@ -156,36 +275,14 @@ impl Origin {
                 (client.shared.write(replaced, write).await?, client.shared.catalog.clone())
             }
             _ => {
-                let records = self.eventual("write")?;
+                let records = self.exchanged("write")?.records;
                 (records.write(request, replaced, write).await?, records.catalog().clone())
             }
         };
         outcome.transpose().map_err(|refusal| refusal.into_error(&catalog))
     }
+}
 
-    /// Returns the copy of the eventually consistent records in this process. Fails on a client without one, which cannot do
-    /// what `call` does.
-    pub(super) fn eventual(&self, call: &str) -> Result<EventualRecords> {
-        Ok(self.exchanged(call)?.records)
-    }
-
-    /// Returns that copy, and its exchange with other nodes.
-    pub(super) fn exchanged(&self, call: &str) -> Result<ExchangedRecords> {
-        #[cfg(feature = "client")]
-        if let Origin::Client { client, .. } = self {
-            let copy = client.shared.copy.get().ok_or_else(|| cluster::refused_on_client(call))?;
-            return copy.exchanged();
-        }
-        self.local(call)?.exchanged()
-    }
-
-    /// Returns the node in this process. Fails on a client, which cannot do what `call` does.
-    #[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "only clients fail"))]
-    pub(super) fn local(&self, call: &str) -> Result<Arc<dyn LocalNode>> {
-        match self {
-            Origin::Node(node) => Ok(Arc::clone(node)),
-            #[cfg(feature = "client")]
-            Origin::Client { .. } => Err(cluster::refused_on_client(call)),
-        }
-    }
+fn refused_on_client(call: &str) -> Error {
+    Error::NotAuthorized { reason: format!("a client cannot call `{call}`: call it on a node") }
 }

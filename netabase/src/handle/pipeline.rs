@@ -46,7 +46,7 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
     keys_and_values: impl Iterator<Item = Result<(Vec<u8>, usize, V)>>,
     put: impl Fn(V) -> F,
 ) -> Result<Receipt> {
-    let bytes_max = if matches!(origin, Origin::Node(_)) { IN_FLIGHT_BYTES_MAX } else { CLIENT_IN_FLIGHT_BYTES_MAX };
+    let bytes_max = if origin.is_client() { CLIENT_IN_FLIGHT_BYTES_MAX } else { IN_FLIGHT_BYTES_MAX };
     let mut pipeline = Pipeline::default();
     for (index, next) in (0..).zip(keys_and_values) {
         let (key, bytes, value) = match next {

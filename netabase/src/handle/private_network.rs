@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Start;
+use crate::cluster::NetworkSource;
 use crate::directory::{Directory, wait_until_unlocked};
 use crate::error::Result;
 use crate::network::NetworkKey;
@@ -87,10 +88,9 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
     let identity = options.load_identity()?;
     let parts = PrivateNodeParts {
         catalog,
-        sockets: options.sockets(identity.peer_id())?,
+        network_source: NetworkSource::Sockets { listen, sockets: options.sockets(identity.peer_id())? },
         identity,
         key,
-        listen,
         peers,
         disk: Arc::new(disk),
         limits: options.limits,

@@ -142,7 +142,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::NotAuthorized`] on a client, which cannot publish.
     /// - [`Error::NoQuorum`] in a cluster of the first release, until its upgraded nodes have agreed on an id: retry later.
     pub fn publisher_id(&self) -> Result<PublisherId> {
-        Ok(self.origin.local("publisher_id")?.publisher()?.id())
+        Ok(self.origin.publisher()?.id())
     }
 
     /// Reads published records through the DHT node of this handle, until its node or client stops. Needs the cargo feature

@@ -41,9 +41,8 @@ impl<S: Schema> Netabase<S> {
     ///   no member can answer, and [`Error::Removed`](crate::Error::Removed).
     pub fn get_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Option<R>> {
         match self.origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(node) => {
-                let _timer = node.time_read();
-                Answer::ready(node.view_of(&R::__VTABLE).and_then(|view| get::<S, R>(&view, &key.into_key())))
+            RecordsOrigin::Local(records) => {
+                Answer::ready(records.read(&R::__VTABLE, |view| get::<S, R>(view, &key.into_key())))
             }
             #[cfg(feature = "client")]
             RecordsOrigin::Member(client) => {
@@ -83,10 +82,10 @@ impl<S: Schema> Netabase<S> {
         keys: impl IntoIterator<Item = impl IntoKey<R::Key>>,
     ) -> Answer<Vec<Option<R>>> {
         match self.origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(node) => {
-                let _timer = node.time_read();
-                let get_all = |view: View| keys.into_iter().map(|key| get::<S, R>(&view, &key.into_key())).collect();
-                Answer::ready(node.view_of(&R::__VTABLE).and_then(get_all))
+            RecordsOrigin::Local(records) => {
+                Answer::ready(records.read(&R::__VTABLE, |view| {
+                    keys.into_iter().map(|key| get::<S, R>(view, &key.into_key())).collect()
+                }))
             }
             #[cfg(feature = "client")]
             RecordsOrigin::Member(client) => {
@@ -133,13 +132,9 @@ impl<S: Schema> Netabase<S> {
     pub fn query<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Vec<R>> {
         let plan = query.plan::<S>();
         match self.origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(node) => {
-                let _timer = node.time_read();
-                let select = |view: View| {
-                    view.select(&plan, &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect::<Result<_>>()
-                };
-                Answer::ready(node.view_of(&R::__VTABLE).and_then(select))
-            }
+            RecordsOrigin::Local(records) => Answer::ready(records.read(&R::__VTABLE, |view| {
+                view.select(&plan, &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
+            })),
             #[cfg(feature = "client")]
             RecordsOrigin::Member(client) => {
                 Answer::pending(

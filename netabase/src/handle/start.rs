@@ -4,16 +4,14 @@ use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::local_node::LocalNode;
 #[cfg(feature = "dht")]
 use super::published::start_publishing;
 #[cfg(feature = "paxos")]
 use super::start_member::start_member;
-use super::{Netabase, private_network};
+use super::{Netabase, Origin, private_network};
 #[cfg(not(feature = "paxos"))]
 use crate::error::Error;
 use crate::error::Result;
@@ -186,14 +184,14 @@ impl<S: Schema> Start<S> {
 }
 
 /// Starts a node. The box keeps the code of the future in this crate. Otherwise it would be compiled for each program.
-fn start_node(options: Options, catalog: Catalog) -> BoxFuture<'static, Result<Arc<dyn LocalNode>>> {
+fn start_node(options: Options, catalog: Catalog) -> BoxFuture<'static, Result<Origin>> {
     Box::pin(async {
         if let Some(key) = options.private_network.clone() {
-            return Ok(private_network::start(options, key, catalog).await? as Arc<dyn LocalNode>);
+            return Ok(private_network::start(options, key, catalog).await?.into());
         }
         #[cfg(feature = "paxos")]
         {
-            Ok(start_member(options, catalog).await? as Arc<dyn LocalNode>)
+            Ok(start_member(options, catalog).await?.into())
         }
         #[cfg(not(feature = "paxos"))]
         {

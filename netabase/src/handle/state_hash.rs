@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Netabase;
-use super::origin::{Origin, cluster_node};
+use super::origin::InCluster;
 use crate::error::Result;
 use crate::schema::Schema;
 use crate::tasks;
@@ -49,10 +49,10 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::Storage`](crate::Error::Storage) if the records cannot be read, and otherwise as for
     /// [`status`](Self::status).
     pub async fn state_hash(&self) -> Result<StateHash> {
-        let node = match &self.origin {
-            Origin::Node(node) => cluster_node(node, "state_hash")?,
-            Origin::Client { client, .. } => {
-                let (round, hash) = client.shared.state_hash().await?;
+        let node = match self.origin.in_cluster("state_hash")? {
+            InCluster::Member(node) => node,
+            InCluster::Client(client) => {
+                let (round, hash) = client.state_hash().await?;
                 return Ok(StateHash { round, hash });
             }
         };

@@ -2,20 +2,14 @@
 
 use libp2p::{Multiaddr, PeerId};
 
-#[cfg(feature = "client")]
-pub(super) use self::client::of_client;
-#[cfg(feature = "paxos")]
-pub(super) use self::cluster::of_member;
-#[cfg(feature = "native")]
-pub(super) use self::private_network::of_private_node;
-use super::Netabase;
 use crate::cluster::Role;
 use crate::eventual::SyncProgress;
-use crate::network::Refused;
+use crate::network::{ClusterId, Refused};
 #[cfg(feature = "paxos")]
 use crate::node::Recovery;
-use crate::schema::{Catalog, RecordId, Schema};
+use crate::schema::{Catalog, RecordId};
 
+mod calls;
 #[cfg(feature = "client")]
 mod client;
 #[cfg(feature = "paxos")]
@@ -98,19 +92,39 @@ pub struct Status {
     pub records: Vec<RecordStatus>,
 }
 
-impl<S: Schema> Netabase<S> {
-    /// Returns how far this node, or the copy of this client, has got with its last long fetch of eventually consistent records.
-    /// [`Event::SyncProgressed`](crate::Event::SyncProgressed) reports changes. This call needs no connection.
-    ///
-    /// `None` if there was no such fetch since the start. A fetch of a few kilobytes is not reported, nor one from a node
-    /// with protocol level 1.
-    #[must_use]
-    pub fn sync_progress(&self) -> Option<SyncProgress> {
-        self.origin.exchanged("sync_progress").ok()?.progress()
-    }
-}
-
 impl Status {
+    /// Returns a status with these values, and no others.
+    fn empty(peer_id: PeerId, cluster: ClusterId, role: Role, level: u8) -> Self {
+        Status {
+            peer_id,
+            cluster: cluster.to_string(),
+            role,
+            failure: None,
+            leader: None,
+            members: Vec::new(),
+            epoch: 0,
+            protocol_level: level,
+            listen_addresses: Vec::new(),
+            dht_addresses: Vec::new(),
+            dht_nodes: 0,
+            published: false,
+            applied_round: 0,
+            lag: None,
+            durable_round: 0,
+            refused: Refused::default(),
+            paxos_restarts: 0,
+            #[allow(deprecated)]
+            keeper_restarts: 0,
+            #[cfg(feature = "paxos")]
+            recovery: None,
+            differs: None,
+            peers: Vec::new(),
+            unread_records: 0,
+            sync_progress: None,
+            records: Vec::new(),
+        }
+    }
+
     /// Returns the members that vote.
     pub fn voters(&self) -> impl Iterator<Item = &MemberStatus> {
         self.members.iter().filter(|member| member.role == Role::Voter)

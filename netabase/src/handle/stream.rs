@@ -9,15 +9,13 @@ use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::Stream;
 
 use super::Netabase;
-use super::local_node::LocalRecords;
-use super::origin::{Origin, RecordsOrigin};
+use super::origin::{LocalRecords, Origin, RecordsOrigin};
 use crate::error::Result;
 use crate::schema::{Plan, Query, Record, RecordOf, RecordVtable, Schema};
 use crate::storage::Pages;
@@ -83,7 +81,9 @@ impl<S: Schema> Netabase<S> {
 impl<R: Record> Records<R> {
     pub(super) fn new(origin: &Origin, plan: Plan) -> Self {
         let source: Box<dyn PageSource> = match origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(node) => Box::new(LocalPages { node, pages: Pages::of(plan), has_yielded: true }),
+            RecordsOrigin::Local(records) => {
+                Box::new(LocalPages { records, pages: Pages::of(plan), has_yielded: true })
+            }
             #[cfg(feature = "client")]
             RecordsOrigin::Member(client) => Box::new(client_pages::ClientPages::new(client, plan)),
         };
@@ -104,7 +104,7 @@ impl<R: Record> Records<R> {
 
 /// The pages of records in this process.
 struct LocalPages {
-    node: Arc<dyn LocalRecords>,
+    records: LocalRecords,
     pages: Pages,
     /// Whether other tasks could run since the last page was read.
     has_yielded: bool,
@@ -121,12 +121,8 @@ impl PageSource for LocalPages {
             return Poll::Pending;
         }
         self.has_yielded = false;
-        let _timer = self.node.time_read();
-        Poll::Ready(Some(match self.node.view_of(vtable) {
-            Ok(view) => {
-                let rows = self.pages.read(&view, vtable);
-                rows.into_iter().map(|row| row.map(|row| row.value)).collect()
-            }
+        Poll::Ready(Some(match self.records.read(vtable, |view| Ok(self.pages.read(view, vtable))) {
+            Ok(rows) => rows.into_iter().map(|row| row.map(|row| row.value)).collect(),
             Err(error) => VecDeque::from([Err(error)]),
         }))
     }

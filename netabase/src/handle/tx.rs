@@ -18,14 +18,15 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Answer;
-use super::local_node::ClusterMember;
-use super::origin::{Origin, member, shared_client};
+use super::origin::{InCluster, Origin};
 use super::renewable::RenewableReads;
 use super::write::{apply_change, encode};
 use crate::client::{self, PredictedRefusals, RunResult};
 use crate::command::{Read, Transaction, Write, entry_bytes_max};
 use crate::error::{Error, Result};
 use crate::machine::{OpenTransaction, RefusedWrite};
+#[cfg(feature = "paxos")]
+use crate::node::Node;
 use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, RecordVtable, Schema};
 
 /// How long the reads of one run can use the same view.
@@ -76,7 +77,8 @@ pub(super) struct Run {
 
 /// Where the transaction reads.
 enum Rows {
-    Node(Arc<dyn ClusterMember>, Box<Mutex<State>>),
+    #[cfg(feature = "paxos")]
+    Node(Arc<Node>, Box<Mutex<State>>),
     Client(Arc<client::Run>),
 }
 
@@ -96,9 +98,9 @@ struct State {
 
 impl Run {
     pub(super) async fn begin(origin: &Origin, predicted_refusals: &Arc<Mutex<PredictedRefusals>>) -> Result<Arc<Run>> {
-        let rows = match origin {
-            Origin::Node(node) => {
-                let node = member(node, "transaction")?;
+        let rows = match origin.in_cluster("transaction")? {
+            #[cfg(feature = "paxos")]
+            InCluster::Member(node) => {
                 let open_transaction = Some(OpenTransaction::new(node.view()?));
                 let predicted_refusals = Arc::clone(predicted_refusals);
                 let state = State {
@@ -109,10 +111,10 @@ impl Run {
                     predicted_refusals,
                     writes: Vec::new(),
                 };
-                Rows::Node(node, Box::new(Mutex::new(state)))
+                Rows::Node(Arc::clone(node), Box::new(Mutex::new(state)))
             }
-            Origin::Client { client, .. } => {
-                Rows::Client(Arc::new(client::Run::begin(shared_client(client), Arc::clone(predicted_refusals)).await?))
+            InCluster::Client(client) => {
+                Rows::Client(Arc::new(client::Run::begin(Arc::clone(client), Arc::clone(predicted_refusals)).await?))
             }
         };
         Ok(Arc::new(Run {
@@ -126,6 +128,7 @@ impl Run {
     /// Releases the view. If the closure reads or writes afterwards, it must run again.
     pub(super) fn release(&self) {
         match &self.rows {
+            #[cfg(feature = "paxos")]
             Rows::Node(_, state) => lock(state).release(),
             Rows::Client(run) => run.release(),
         }
@@ -134,6 +137,7 @@ impl Run {
     /// Ends the run without a result. Later reads and writes fail.
     pub(super) fn abandon(&self) {
         match &self.rows {
+            #[cfg(feature = "paxos")]
             Rows::Node(_, state) => lock(state).end(),
             Rows::Client(run) => run.abandon(),
         }
@@ -141,14 +145,16 @@ impl Run {
 
     /// Ends the run after the closure has returned.
     pub(super) async fn end(&self, returned_ok: bool, named: bool) -> Result<RunResult> {
-        let state = match &self.rows {
-            Rows::Node(_, state) => state,
-            Rows::Client(run) => return run.end(returned_ok, named).await,
-        };
-        let mut state = lock(state);
-        state.end();
-        let (reads, writes) = (std::mem::take(&mut state.reads), std::mem::take(&mut state.writes));
-        Ok(RunResult { transaction: Transaction { name: None, reads, writes }, again: state.again })
+        match &self.rows {
+            #[cfg(feature = "paxos")]
+            Rows::Node(_, state) => {
+                let mut state = lock(state);
+                state.end();
+                let (reads, writes) = (std::mem::take(&mut state.reads), std::mem::take(&mut state.writes));
+                Ok(RunResult { transaction: Transaction { name: None, reads, writes }, again: state.again })
+            }
+            Rows::Client(run) => run.end(returned_ok, named).await,
+        }
     }
 
     /// Reads the stored value under `key`, and decodes it.
@@ -160,6 +166,7 @@ impl Run {
     ) -> Answer<Option<T>> {
         let decode = move |value: Option<Bytes>| value.map(decode).transpose();
         match &self.rows {
+            #[cfg(feature = "paxos")]
             Rows::Node(_, state) => {
                 let read =
                     lock(state).running().and_then(|open_transaction| open_transaction.get(record, vtable, &key));
@@ -178,12 +185,13 @@ impl Run {
         check_size(&self.origin, self.write_bytes.load(Ordering::Relaxed) + bytes)?;
         match &self.rows {
             Rows::Client(run) => run.write(write)?,
+            #[cfg(feature = "paxos")]
             Rows::Node(node, state) => {
                 let mut state = lock(state);
-                let written = state.running()?.write(node.write_rules(), node.catalog(), &write)?;
+                let written = state.running()?.write(&node.write_rules, &node.catalog, &write)?;
                 if let Err(RefusedWrite { refusal, blocked_by_expired }) = written {
                     let waits = blocked_by_expired && lock(&state.predicted_refusals).awaits_expiry_removal();
-                    return Err(if waits { state.run_again() } else { refusal.into_error(node.catalog()) });
+                    return Err(if waits { state.run_again() } else { refusal.into_error(&node.catalog) });
                 }
                 state.writes.push(write);
             }
@@ -287,6 +295,7 @@ impl<S: Schema> Tx<S> {
         let plan = query.plan::<S>();
         let decode = |values: Vec<Bytes>| values.iter().map(|value| R::__decode(value)).collect();
         match &self.run.rows {
+            #[cfg(feature = "paxos")]
             Rows::Node(_, state) => {
                 let read =
                     lock(state).running().and_then(|open_transaction| open_transaction.query(&plan, &R::__VTABLE));

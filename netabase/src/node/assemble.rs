@@ -32,7 +32,7 @@ use crate::directory::FULL_BYTES;
 use crate::entropy;
 use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{Machine, Roster};
-use crate::network::{self, Identity, Network, NetworkConfig, NetworkEvent, NetworkLimits, Sockets};
+use crate::network::{Identity, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::schema::Catalog;
 use crate::storage::{Store, StoreKind};
 use crate::tasks;
@@ -308,22 +308,11 @@ impl NodeParts {
         peers: Vec<(PeerId, Vec<Multiaddr>)>,
     ) -> Result<(Network, mpsc::Receiver<NetworkEvent>)> {
         let nothing = NetworkSource::Sockets { listen: Vec::new(), sockets: Sockets::System };
-        match std::mem::replace(&mut self.network_source, nothing) {
-            NetworkSource::Sockets { listen, sockets } => {
-                let config = NetworkConfig {
-                    keypair: self.identity.keypair().clone(),
-                    listen,
-                    peers,
-                    key: None,
-                    limits: self.limits.raise(self.network_limits, &self.catalog),
-                    sockets,
-                };
-                let (network, events, driver) = network::start(config).await?;
-                tasks::spawn_local(driver);
-                Ok((network, events))
-            }
-            NetworkSource::Joined(network, events) => Ok((network, events)),
-        }
+        let source = std::mem::replace(&mut self.network_source, nothing);
+        let limits = self.limits.raise(self.network_limits, &self.catalog);
+        let (network, events, driver) = source.start(&self.identity, peers, None, limits).await?;
+        tasks::spawn_local(driver);
+        Ok((network, events))
     }
 }
 

@@ -10,7 +10,6 @@
 //! - A node that fails returns the reason to every waiting caller, and its records stay readable.
 
 mod consistency;
-mod eventual;
 mod memory;
 mod node_events;
 mod options;

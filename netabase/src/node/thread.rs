@@ -12,7 +12,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::assemble::{BuiltNode, NodeParts};
 use super::bootstrap::BootstrapResult;
-use super::eventual;
 use super::node_events;
 use super::recall::Recaller;
 use super::recover_alone::{self, Recovery};
@@ -24,7 +23,7 @@ use crate::consensus::{Addresses, Control, LocalStatus, ReadQueue, Replica};
 use crate::directory::{CLOSE_TIMEOUT, wait_until_closed};
 use crate::error::{Error, NodeFailure, Result};
 use crate::event::{EventBus, Hub};
-use crate::eventual::{ExchangedRecords, Peers};
+use crate::eventual::{EventualParts, EventualStore, ExchangedRecords, Peers, StopOnDrop};
 use crate::machine::WriteRules;
 #[cfg(feature = "dht")]
 use crate::network::Publisher;
@@ -52,8 +51,8 @@ pub(crate) struct Node {
     pub(crate) reads: ReadQueue,
     /// Delivers changes to watchers; closed when the node's thread ends.
     pub(crate) hub: Arc<Hub>,
-    /// The same for eventually consistent records, which each node numbers by itself.
-    eventual_changes: Option<(Arc<Hub>, ClusterId)>,
+    /// `None` if the schema has no eventually consistent records.
+    eventual: Option<Arc<EventualStore>>,
     /// Publishes events; closed when the node's thread ends.
     pub(crate) event_bus: Arc<EventBus<Event>>,
     /// The open files; `None` after shutdown.
@@ -103,52 +102,46 @@ impl Node {
             drop(ending);
             drop(running);
         })?;
-        let StartedNode {
-            submitter,
-            reads,
-            replica,
-            views,
-            eventual,
-            hub,
-            network,
-            local_status,
-            genesis,
-            admitted,
-            addresses,
-            recovery,
-            volume,
-            slot,
-        } = started.await.map_err(|_| Error::ShutDown)??;
+        let started = started.await.map_err(|_| Error::ShutDown)??;
         let node = Arc::new(Node {
             peer_id,
             identity,
-            cluster: genesis.cluster,
+            cluster: started.genesis.cluster,
             #[cfg(feature = "dht")]
-            publisher: genesis.publisher_secret().map(Publisher::from_secret).map(OnceLock::from).unwrap_or_default(),
-            admitted,
-            recovery,
-            submitter,
-            reads,
-            hub,
-            eventual_changes: eventual.as_ref().map(|of| (Arc::clone(of.records.hub()), of.records.copy())),
+            publisher: started
+                .genesis
+                .publisher_secret()
+                .map(Publisher::from_secret)
+                .map(OnceLock::from)
+                .unwrap_or_default(),
+            admitted: started.admitted,
+            recovery: started.recovery,
+            submitter: started.submitter,
+            reads: started.reads,
+            hub: started.hub,
+            eventual: started.eventual,
             event_bus,
             shutting_down: watch::Sender::new(false),
-            files: RwLock::new(Some(OpenFiles { replica, views, eventual, volume })),
+            files: RwLock::new(Some(OpenFiles {
+                replica: started.replica,
+                views: started.views,
+                volume: started.volume,
+            })),
             disk_full_policy,
-            network,
+            network: started.network,
             record_bytes_max,
             write_rules: WriteRules::new(&catalog),
             catalog,
-            local_status,
+            local_status: started.local_status,
             control,
-            addresses,
+            addresses: started.addresses,
             request_timeout,
             failure,
             ended,
             killed,
             thread: Mutex::new(Some(thread)),
         });
-        slot.get_or_init(|| Arc::<Node>::downgrade(&node));
+        started.slot.get_or_init(|| Arc::<Node>::downgrade(&node));
         // Not a node that lost its votes: it can only follow.
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
@@ -174,20 +167,28 @@ impl Node {
 
     /// Returns the newest view of the records of this type.
     pub(crate) fn view_of(&self, vtable: &RecordVtable) -> Result<View> {
-        if vtable.eventual { Ok(self.eventual()?.ok_or(Error::ShutDown)?.records.view()) } else { self.view() }
+        if vtable.eventual {
+            self.with_files(|_| self.eventual.as_ref().ok_or(Error::ShutDown)?.view())?
+        } else {
+            self.view()
+        }
     }
 
     /// Returns the hub that delivers the changes of the records of this type, and the id of the log that numbers them.
     pub(crate) fn changes_of(&self, vtable: &RecordVtable) -> (Arc<Hub>, ClusterId) {
-        match &self.eventual_changes {
-            Some((hub, copy)) if vtable.eventual => (Arc::clone(hub), *copy),
+        match &self.eventual {
+            Some(eventual) if vtable.eventual => eventual.changes(),
             _ => (Arc::clone(&self.hub), self.cluster),
         }
     }
 
     /// Returns the eventually consistent records. `None` if the schema has no such record type.
     pub(crate) fn eventual(&self) -> Result<Option<ExchangedRecords>> {
-        self.with_files(|files| files.eventual.clone())
+        self.with_files(|_| self.exchanged())?
+    }
+
+    fn exchanged(&self) -> Result<Option<ExchangedRecords>> {
+        self.eventual.as_deref().map(EventualStore::exchanged).transpose()
     }
 
     /// Resolves when later local reads include every write that any node acknowledged before the call.
@@ -227,7 +228,7 @@ impl Node {
     /// Returns the replica and the eventually consistent records, even if their records must no longer be read.
     pub(crate) fn status_sources(&self) -> Result<(Arc<Replica>, Option<ExchangedRecords>)> {
         let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
-        files.as_ref().map(|files| (Arc::clone(&files.replica), files.eventual.clone())).ok_or(Error::ShutDown)
+        Ok((Arc::clone(&files.as_ref().ok_or(Error::ShutDown)?.replica), self.exchanged()?))
     }
 
     fn with_files<T>(&self, look: impl FnOnce(&OpenFiles) -> T) -> Result<T> {
@@ -270,9 +271,10 @@ impl Node {
 
     async fn close_files(&self) {
         let files = self.files.write().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(OpenFiles { replica, views, eventual, volume }) = files {
+        if let Some(OpenFiles { replica, views, volume }) = files {
             let closed = replica.log_closed();
-            drop((replica, views, eventual, volume));
+            drop((replica, views, volume));
+            self.eventual.iter().for_each(|eventual| eventual.release());
             // A read that still runs in another task can keep the file open for longer than this timeout.
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
             // The last dropped store closes its file on a thread of its own.
@@ -293,8 +295,6 @@ impl Node {
 struct OpenFiles {
     replica: Arc<Replica>,
     views: Views,
-    /// `None` if the schema has no eventually consistent records.
-    eventual: Option<ExchangedRecords>,
     volume: Arc<dyn Volume>,
 }
 
@@ -303,7 +303,7 @@ struct StartedNode {
     reads: ReadQueue,
     replica: Arc<Replica>,
     views: Views,
-    eventual: Option<ExchangedRecords>,
+    eventual: Option<Arc<EventualStore>>,
     hub: Arc<Hub>,
     network: Network,
     local_status: watch::Receiver<LocalStatus>,
@@ -381,10 +381,7 @@ async fn run(
         recovery,
     } = match built {
         Ok(built) => built,
-        Err(error) => {
-            let _ = ready.send(Err(error));
-            return;
-        }
+        Err(error) => return drop(ready.send(Err(error))),
     };
     let (stopping, cluster) = (Arc::clone(&submitter), genesis.cluster);
     let recaller = Recaller {
@@ -408,17 +405,23 @@ async fn run(
     tasks::spawn_local(node_events::publish_events(local_status.clone(), Arc::clone(event_bus)));
     tasks::spawn_local(node_events::publish_refusals(network.clone(), Arc::clone(event_bus)));
     let open_eventual = |catalog| {
-        let peers = Peers::of_cluster(replica.clone(), rules.is_none());
-        eventual::open(volume.clone(), (catalog, limits.passed_on_bytes()), cluster, &network, peers, event_bus)
+        let eventual = EventualStore::open(EventualParts {
+            cluster,
+            catalog,
+            record_bytes_max: limits.passed_on_bytes(),
+            engine: volume.open_eventual_store()?,
+            disk: volume.clone(),
+            network: network.clone(),
+            peers: Peers::of_cluster(replica.clone(), rules.is_none()),
+            event_bus: Arc::clone(event_bus),
+        })?;
+        Ok((eventual.exchanged()?.records, StopOnDrop(eventual)))
     };
-    let eventual_catalog = catalog.only_eventual();
-    let eventual_threads = match eventual_catalog.and_then(|catalog| catalog.map(open_eventual).transpose()) {
-        Ok(threads) => threads,
-        Err(error) => {
-            let _ = ready.send(Err(error));
-            return;
-        }
-    };
+    let (eventual_records, eventual) =
+        match catalog.only_eventual().and_then(|only| only.map(open_eventual).transpose()) {
+            Ok(opened) => opened.unzip(),
+            Err(error) => return drop(ready.send(Err(error))),
+        };
     let hub = Hub::new(views.clone(), replica.follow());
     let slot = NodeSlot::default();
     let parts = client_server::ClientServerParts {
@@ -430,7 +433,7 @@ async fn run(
         views: views.clone(),
         replica: Arc::clone(&replica),
         hub: Arc::clone(&hub),
-        eventual: eventual_threads.as_ref().map(|threads| threads.records().records.clone()),
+        eventual: eventual_records,
         submitter: Arc::clone(&submitter),
         reads: reads.clone(),
         local_status: local_status.clone(),
@@ -439,19 +442,15 @@ async fn run(
     };
     let client_server = match ClientServer::open(parts, network.serve(Channel::Client)) {
         Ok(client_server) => client_server,
-        Err(error) => {
-            let _ = ready.send(Err(error));
-            return;
-        }
+        Err(error) => return drop(ready.send(Err(error))),
     };
-    let hub_to_tell = Arc::clone(&hub);
     let _ = ready.send(Ok(StartedNode {
         submitter,
         reads,
         replica,
         views,
-        eventual: eventual_threads.as_ref().map(|threads| threads.records().clone()),
-        hub: hub_to_tell,
+        eventual: eventual.as_ref().map(|eventual| Arc::clone(&eventual.0)),
+        hub: Arc::clone(&hub),
         network,
         local_status,
         genesis,
@@ -480,9 +479,9 @@ async fn run(
     }
     // The client server first: it reads from the store for clients.
     client_server.close();
-    if let Some(threads) = eventual_threads {
-        threads.records().records.hub().close(failed.as_ref());
-        eventual::close(threads, &*volume).await;
+    if let Some(StopOnDrop(eventual)) = &eventual {
+        eventual.changes().0.close(failed.as_ref());
+        eventual.stop().await;
     }
     hub.close(failed.as_ref());
 }

@@ -200,7 +200,7 @@ impl Inspector {
     fn client(&self) -> Result<&Shared> {
         match &self.source {
             JsonSource::Running(Origin::Client { client, .. }) => Ok(&client.shared),
-            JsonSource::Running(Origin::Node(_)) => Err(Error::NotAuthorized {
+            JsonSource::Running(_) => Err(Error::NotAuthorized {
                 reason: "this call is for clients: on a node, use the methods of its handle".into(),
             }),
             JsonSource::Stopped(_) => Err(StoppedNode::read_only_error()),

@@ -53,7 +53,22 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
         "client_server",
         &["cluster", "schema", "command", "storage", "machine", "network", "consensus", "event", "eventual", "tasks"],
     ),
-    ("eventual", &["clock", "entropy", "schema", "command", "storage", "machine", "network", "event", "tasks"]),
+    (
+        "eventual",
+        &[
+            "clock",
+            "cluster",
+            "entropy",
+            "schema",
+            "command",
+            "storage",
+            "machine",
+            "network",
+            "directory",
+            "event",
+            "tasks",
+        ],
+    ),
     (
         "node",
         &[

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::sessions::{EndedAudit, SESSION_TIMEOUT};
 use super::{Audit, AuditError, AuditedNodes, Repaired, Sessions, answer, compare};
+use crate::cluster::Event;
 use crate::entropy;
 use crate::error::Result;
 use crate::eventual::exchange::{ExchangeParts, send};
@@ -182,7 +183,7 @@ impl ExchangeParts {
     fn report(&self, ended: Option<EndedAudit>) {
         if let Some((peer, records)) = ended.filter(|(_, records)| *records > 0) {
             tracing::warn!(%peer, records, "this node had lost records, and got them back from another one: check the disk");
-            (self.report_repaired)(peer, records);
+            self.event_bus.publish(&Event::RecordsRepaired { peer, records });
         }
     }
 }

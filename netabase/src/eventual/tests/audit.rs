@@ -9,12 +9,14 @@ use libp2p::PeerId;
 use libp2p::identity::Keypair;
 
 use super::{Node, Note, RECORD_BYTES_MAX, catalog, fetch, merged, put, record, remove};
+use crate::directory::Directory;
 use crate::error::Result;
+use crate::event::EventBus;
 use crate::eventual::audit::{AuditError, AuditedNodes, Repaired, Sessions, answer, compare};
 use crate::eventual::local_copy::{LEVELS, load_dropped, load_vector, lose_records};
 use crate::eventual::message::{AuditAnswer, AuditRequest, KeyRange, Message, Request};
 use crate::eventual::row::{Row, Vector};
-use crate::eventual::{EventualParts, EventualThreads, Peers};
+use crate::eventual::{EventualParts, EventualStore, Peers};
 use crate::network::{Channel, ClusterId, RequestError};
 use crate::schema::{Key, Record as _, codec};
 use crate::storage::{MemoryEngine, View, layout as store_layout};
@@ -256,17 +258,16 @@ fn a_peer_reads_each_range_once_and_only_in_its_audit() -> Result<()> {
 async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
     let (fabric, cluster, [peer, hostile]) = (Fabric::new(0), ClusterId([7; 16]), [peer(), peer()]);
     let ((network, _events), (hostile, _other_events)) = (fabric.join(peer), fabric.join(hostile));
-    let threads = EventualThreads::open(EventualParts {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let store = EventualStore::open(EventualParts {
         cluster,
         catalog: catalog(),
         record_bytes_max: RECORD_BYTES_MAX,
         engine: Arc::new(MemoryEngine::default()),
-        refusal: Box::new(|| None),
+        disk: Arc::new(Directory::open(directory.path(), crate::storage::CACHE_BYTES)?),
         network: network.clone(),
-        peers: Arc::new(Peers::all()),
-        report_refused: Box::new(|_, _| ()),
-        report_repaired: Box::new(|_, _| ()),
-        report_progress: Box::new(|_| ()),
+        peers: Peers::all(),
+        event_bus: EventBus::new(),
     })?;
     let ask = async |request| {
         let message = codec::encode(&Message { cluster, request: Request::Audit(request) }).expect("it can be encoded");
@@ -278,6 +279,6 @@ async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
     assert!(ask(read()).await.is_ok());
     assert!(matches!(ask(read()).await, Err(RequestError::Refused(_))), "it was read already");
     assert_eq!(network.refusals().all().malformed, 2);
-    threads.close().await;
+    store.close().await;
     Ok(())
 }

@@ -36,7 +36,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::NotAuthorized`] on a client.
     pub fn start_providing<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<()> {
         let name = content::name(R::__NAME, &key.into_key().to_bytes());
-        let dht = self.origin.local("start_providing").and_then(|_| self.dht());
+        let dht = self.origin.check_node("start_providing").and_then(|()| self.dht());
         Answer::pending(async move {
             if dht?.start_providing(name).await? {
                 return Ok(());

@@ -14,7 +14,7 @@
 //! - Each step reads a few records. No view and no node is held while this task waits.
 //! - A record that may have reached too few nodes is published again by the next walk, which then follows soon.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +29,7 @@ use crate::clock;
 use crate::collections::{HashMap, HashSet};
 use crate::error::{Error, Result};
 use crate::event::{Hub, PAGE_BYTES};
-use crate::handle::local_node::LocalNode;
+use crate::handle::origin::{LocalRecords, Origin, RecordsOrigin};
 use crate::network::{CONTENT_BYTES_MAX, ClusterId, DhtHandle, SignedValue, Unsigned};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{ChangePosition, Changes, Pages, RowsExt};
@@ -49,19 +49,24 @@ const ATTEMPTS_MAX: u32 = 3;
 const PUBLISHING_MAX: usize = 2;
 
 /// Starts to publish, if the node belongs to the DHT and the schema has published types. Ends when the node stops.
-pub(in crate::handle) fn start_publishing(node: &Arc<dyn LocalNode>, catalog: Catalog) -> Result<Option<Progress>> {
+pub(in crate::handle) fn start_publishing(node: &Origin, catalog: Catalog) -> Result<Option<Progress>> {
     let types: HashMap<RecordId, &'static RecordVtable> =
         catalog.records().filter(|(_, vtable)| vtable.published).collect();
     let Some(dht) = node.network().dht().filter(|_| !types.is_empty()).cloned() else { return Ok(None) };
-    let hubs: HashMap<ClusterId, Arc<Hub>> = types
-        .values()
-        .map(|vtable| {
-            let (hub, log) = node.changes_of(vtable);
-            (log, hub)
-        })
-        .collect();
+    let mut hubs: HashMap<ClusterId, Arc<Hub>> = HashMap::default();
+    for vtable in types.values() {
+        let (hub, log) = records(node, vtable)?.changes_of(vtable);
+        hubs.insert(log, hub);
+    }
+    let node = match node {
+        #[cfg(feature = "paxos")]
+        Origin::Member(node) => downgrade(node, Origin::Member),
+        Origin::Private(node) => downgrade(node, Origin::Private),
+        #[cfg(feature = "client")]
+        Origin::Client { .. } => return Ok(None),
+    };
     let progress = Progress::new(hubs.into_values(), dht.clone());
-    let publishing = Publishing { node: Arc::downgrade(node), catalog, dht, types, progress: progress.clone() };
+    let publishing = Publishing { node, catalog, dht, types, progress: progress.clone() };
     tasks::spawn_thread("netabase-publish", async move || {
         let logs = publishing.progress.logs.iter().map(|log| publishing.follow(log));
         let result = tokio::select! {
@@ -77,9 +82,26 @@ pub(in crate::handle) fn start_publishing(node: &Arc<dyn LocalNode>, catalog: Ca
     Ok(Some(progress))
 }
 
+/// Returns the node, unless its last handle was dropped.
+type WeakNode = Box<dyn Fn() -> Option<Origin> + Send + Sync>;
+
+fn downgrade<N: Send + Sync + 'static>(node: &Arc<N>, origin: fn(Arc<N>) -> Origin) -> WeakNode {
+    let node = Arc::downgrade(node);
+    Box::new(move || node.upgrade().map(origin))
+}
+
+fn records(node: &Origin, vtable: &RecordVtable) -> Result<LocalRecords> {
+    match node.of(vtable) {
+        RecordsOrigin::Local(records) => Ok(records),
+        // Clients publish nothing.
+        #[cfg(feature = "client")]
+        RecordsOrigin::Member(_) => Err(Error::ShutDown),
+    }
+}
+
 struct Publishing {
     /// Does not keep the node running.
-    node: Weak<dyn LocalNode>,
+    node: WeakNode,
     catalog: Catalog,
     dht: DhtHandle,
     /// The published types.
@@ -133,7 +155,7 @@ impl Publishing {
             for (record, vtable) in &self.types {
                 let mut pages = Pages::of(Plan::all(*record));
                 while !pages.is_finished() {
-                    let page = pages.read(&self.node()?.view_of(vtable)?, vtable);
+                    let page = pages.read(&records(&self.node()?, vtable)?.view_of(vtable)?, vtable);
                     for row in page {
                         let outcome = self.publish(*record, &row?.key).await?;
                         sent += usize::from(outcome != Outcome::Skipped);
@@ -188,10 +210,10 @@ impl Publishing {
         let Some(vtable) = self.types.get(&record) else { return Ok(None) };
         let (node, type_name) = (self.node()?, vtable.name);
         let name = content::name(type_name, key);
-        let Some((version, value)) = current_version(&*node, record, vtable, key)? else { return Ok(None) };
+        let Some((version, value)) = current_version(&node, record, vtable, key)? else { return Ok(None) };
         // The chosen member sees no change if it gets an eventually consistent record together with its removal.
         let all_publish = vtable.eventual && value.is_none();
-        if !(all_publish || self.is_chosen(&*node, &name)) {
+        if !(all_publish || self.is_chosen(&node, &name)) {
             return Ok(None);
         }
         let content = match &value {
@@ -214,19 +236,19 @@ impl Publishing {
         }))
     }
 
-    fn node(&self) -> Result<Arc<dyn LocalNode>> {
-        self.node.upgrade().ok_or(Error::ShutDown)
+    fn node(&self) -> Result<Origin> {
+        (self.node)().ok_or(Error::ShutDown)
     }
 
     /// Whether this node publishes the record at the moment, and not another member.
-    fn is_chosen(&self, node: &dyn LocalNode, name: &[u8; 32]) -> bool {
+    fn is_chosen(&self, node: &Origin, name: &[u8; 32]) -> bool {
         let in_dht = self.dht.members();
         let connected = node.network().connected_peers();
         let others = connected.iter().filter(|peer| in_dht.contains_key(peer));
         let period = clock::now_ms() / WALK_INTERVAL.as_millis() as u64;
         let rank =
             |peer: &PeerId| *blake3::hash(&[&peer.to_bytes()[..], name, &period.to_be_bytes()].concat()).as_bytes();
-        let own = rank(&node.peer_id());
+        let own = rank(&node.network().peer_id());
         others.map(rank).all(|rank| rank < own)
     }
 }
@@ -241,15 +263,15 @@ fn enough_copies(known_nodes: usize) -> usize {
 /// Returns the number of the current version, which is the same on every node, and the stored value. That is `None` if the
 /// record was removed. Returns nothing if this program cannot read the record.
 fn current_version(
-    node: &dyn LocalNode,
+    node: &Origin,
     record: RecordId,
     vtable: &RecordVtable,
     key: &[u8],
 ) -> Result<Option<(u128, Option<Bytes>)>> {
     if vtable.eventual {
-        return node.eventual()?.current_version(record, key);
+        return node.exchanged("publish")?.records.current_version(record, key);
     }
-    let view = node.view_of(vtable)?;
+    let view = records(node, vtable)?.view_of(vtable)?;
     Ok(Some(match view.record(record, vtable, key)? {
         Some((round, value)) => (round.into(), Some(value)),
         // Later than every version before the removal, and earlier than all that follow.

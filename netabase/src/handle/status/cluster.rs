@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 
-use super::private_network::peers;
+use super::private_network::of_node;
 use super::{MemberStatus, RecordStatus, Status, known, with_roles};
 use crate::cluster::Role;
 use crate::consensus::{Replica, member_id, peer_of};
@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::schema::{Catalog, RecordId};
 
 /// Returns the status of a member.
-pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
+pub(super) fn status(node: &Node) -> Result<Status> {
     let (replica, eventual) = node.status_sources()?;
     let (failure, mut local_status) = (node.failure(), node.local_status());
     if failure.is_some() {
@@ -34,32 +34,22 @@ pub(in crate::handle) fn of_member(node: &Node) -> Result<Status> {
     };
     // The disk of a stopped node may be unreadable.
     let eventual = eventual.filter(|_| failure.is_none());
+    let role = if local_status.votes { Role::Voter } else { Role::Learner };
     Ok(Status {
-        peer_id: node.peer_id,
-        cluster: node.cluster.to_string(),
-        role: if local_status.votes { Role::Voter } else { Role::Learner },
         failure: failure.map(|failure| failure.to_string()),
         leader: local_status.leader,
         members: with_roles(&voters, &replica.list()).into_iter().map(member).collect(),
         epoch: local_status.epoch.0,
-        protocol_level: replica.versions().level().number(),
-        listen_addresses: node.network.listen_addresses(),
-        dht_addresses: node.network.dht_addresses(),
-        dht_nodes: node.network.dht_nodes(),
-        published: false,
         applied_round,
         lag: local_status.leader.map(|_| local_status.known.saturating_sub(applied_round)),
         durable_round: local_status.durable,
-        refused: node.network.refusals().all(),
         paxos_restarts: local_status.instance_restarts,
         #[allow(deprecated)]
         keeper_restarts: local_status.instance_restarts,
         recovery: node.recovery.clone(),
         differs: local_status.differs,
-        peers: eventual.as_ref().map(|records| peers(records, &node.network)).transpose()?.unwrap_or_default(),
-        sync_progress: eventual.as_ref().and_then(|exchanged| exchanged.progress()),
-        unread_records: eventual.as_ref().map_or(Ok(0), |exchanged| exchanged.records.unread())?,
         records: records(&node.catalog, &replica),
+        ..of_node(&node.network, node.cluster, role, replica.versions().level(), eventual.as_ref())?
     })
 }
 

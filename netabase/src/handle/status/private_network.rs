@@ -5,11 +5,11 @@ use crate::cluster::Role;
 use crate::error::Result;
 use crate::eventual::ExchangedRecords;
 use crate::level::Level;
-use crate::network::Network;
+use crate::network::{ClusterId, Network};
 use crate::node::PrivateNode;
 
 /// Returns the nodes with which this one exchanges eventually consistent records.
-pub(super) fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<Vec<PeerStatus>> {
+fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<Vec<PeerStatus>> {
     let missing_writes = exchanged.missing_writes(network)?.into_iter();
     let status = |(peer_id, missing_writes)| PeerStatus {
         peer_id,
@@ -21,8 +21,8 @@ pub(super) fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<V
 }
 
 /// Returns the status of a node without a cluster.
-pub(in crate::handle) fn of_private_node(node: &PrivateNode) -> Result<Status> {
-    let exchanged = node.exchanged()?;
+pub(super) fn status(node: &PrivateNode) -> Result<Status> {
+    let exchanged = node.eventual.exchanged()?;
     let records = &exchanged.records;
     let view = records.view();
     let record_status = |(_, name, newest)| RecordStatus {
@@ -34,31 +34,29 @@ pub(in crate::handle) fn of_private_node(node: &PrivateNode) -> Result<Status> {
         stuck: None,
     };
     Ok(Status {
-        peer_id: node.peer_id,
-        cluster: node.network_id.to_string(),
-        role: Role::Learner,
-        failure: None,
-        leader: None,
-        members: Vec::new(),
-        epoch: 0,
-        protocol_level: Level::of_program().number(),
-        listen_addresses: node.network.listen_addresses(),
-        dht_addresses: node.network.dht_addresses(),
-        dht_nodes: node.network.dht_nodes(),
-        published: false,
         applied_round: view.applied(),
-        lag: None,
         durable_round: records.durable_view().applied(),
-        refused: node.network.refusals().all(),
-        paxos_restarts: 0,
-        #[allow(deprecated)]
-        keeper_restarts: 0,
-        #[cfg(feature = "paxos")]
-        recovery: None,
-        differs: None,
-        peers: peers(&exchanged, &node.network)?,
-        sync_progress: exchanged.progress(),
-        unread_records: records.unread()?,
         records: known(&node.catalog).map(record_status).collect(),
+        ..of_node(&node.network, node.network_id, Role::Learner, Level::of_program(), Some(&exchanged))?
+    })
+}
+
+/// Returns the values that all nodes have: those of the network and of the eventually consistent records.
+pub(super) fn of_node(
+    network: &Network,
+    cluster: ClusterId,
+    role: Role,
+    level: Level,
+    eventual: Option<&ExchangedRecords>,
+) -> Result<Status> {
+    Ok(Status {
+        listen_addresses: network.listen_addresses(),
+        dht_addresses: network.dht_addresses(),
+        dht_nodes: network.dht_nodes(),
+        refused: network.refusals().all(),
+        peers: eventual.map(|exchanged| peers(exchanged, network)).transpose()?.unwrap_or_default(),
+        sync_progress: eventual.and_then(ExchangedRecords::progress),
+        unread_records: eventual.map_or(Ok(0), |exchanged| exchanged.records.unread())?,
+        ..Status::empty(network.peer_id(), cluster, role, level.number())
     })
 }

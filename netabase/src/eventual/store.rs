@@ -1,0 +1,217 @@
+//! The owner of the eventually consistent records of a node or a client: opens them, runs their two threads, and closes them.
+//!
+//! ```text
+//! open ─▶ running ── stop ─▶ readable ── release ─▶ closed
+//! ```
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use bytes::Bytes;
+use libp2p::PeerId;
+use tokio::sync::{Mutex, mpsc, oneshot};
+
+use super::audit::{Audit, AuditQueue, AuditedRevivals};
+use super::committer::{Committer, EventualRecords};
+use super::exchange::{Exchange, ExchangeParts};
+use super::local_copy::{load_vector, revived_records};
+use super::peers::Peers;
+use super::progress::{Progress, SyncProgress};
+use crate::cluster::Event;
+use crate::collections::SortedMap;
+use crate::command::RECORD_BYTES_CEILING;
+#[cfg(feature = "native")]
+use crate::directory::{Disk, wait_until_closed, write_refusal};
+use crate::error::{Error, Result};
+use crate::event::{EventBus, Hub};
+use crate::network::{ClusterId, Network};
+use crate::schema::Catalog;
+#[cfg(feature = "native")]
+use crate::storage::DiskFullPolicy;
+use crate::storage::{Engine, View};
+use crate::tasks;
+
+/// The size of a message that fits the largest record that any node can write, with its key and the rest of a page.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * RECORD_BYTES_CEILING + (1 << 20);
+
+/// The parts of a node or a client that the store uses.
+pub(crate) struct EventualParts {
+    /// The id of the cluster or of the private network.
+    pub(crate) cluster: ClusterId,
+    /// The eventually consistent record types.
+    pub(crate) catalog: Catalog,
+    /// The largest record of a peer that fits into the messages of this node. Its own writes may have a lower limit.
+    pub(crate) record_bytes_max: usize,
+    pub(crate) engine: Arc<dyn Engine>,
+    /// The disk that has the engine's file.
+    #[cfg(feature = "native")]
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) network: Network,
+    pub(crate) peers: Peers,
+    pub(crate) event_bus: Arc<EventBus<Event>>,
+}
+
+/// The open records. The threads end when this is dropped.
+#[derive(Debug)]
+pub(crate) struct EventualStore {
+    /// The id of the log that numbers the changes.
+    id: ClusterId,
+    hub: Arc<Hub>,
+    /// `None` after `release`.
+    records: RwLock<Option<ExchangedRecords>>,
+    /// `None` after `stop`. Locked while the threads end, and while meta rows are stored.
+    threads: Mutex<Option<Threads>>,
+    /// Reports when the files are closed.
+    #[cfg(feature = "native")]
+    disk_full_policy: Arc<DiskFullPolicy>,
+}
+
+#[derive(Debug)]
+struct Threads {
+    exchange: Exchange,
+    committer: Committer,
+}
+
+/// Ends the threads of a store without waiting for them, if the thread of its node panics.
+pub(crate) struct StopOnDrop(pub(crate) Arc<EventualStore>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        // Otherwise another task is ending them.
+        if let Ok(mut threads) = self.0.threads.try_lock() {
+            *threads = None;
+        }
+    }
+}
+
+/// The records, and their exchange with other nodes. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct ExchangedRecords {
+    pub(crate) records: EventualRecords,
+    peers: Arc<Peers>,
+    audits: AuditQueue,
+    audited_revivals: Arc<AuditedRevivals>,
+    progress: Arc<Progress>,
+}
+
+impl ExchangedRecords {
+    /// Returns the nodes with which this one exchanges records, and for each one how many writes of this copy it lacked
+    /// when it last asked. `None` if it has not asked yet, or if only an audit can tell.
+    pub(crate) fn missing_writes(&self, network: &Network) -> Result<SortedMap<PeerId, Option<u64>>> {
+        let view = self.records.durable_view();
+        let (missing, (_, revival)) = (self.peers.missing(&load_vector(&view)?, network), revived_records(&view)?);
+        let is_known = |peer| self.audited_revivals.covers(peer, revival);
+        Ok(missing.iter().map(|(peer, writes)| (*peer, writes.filter(|_| is_known(*peer)))).collect())
+    }
+
+    /// Returns the progress of the last fetch that had several pages.
+    pub(crate) fn progress(&self) -> Option<SyncProgress> {
+        self.progress.get()
+    }
+
+    /// Compares the records with those of all connected nodes, one after the other.
+    pub(crate) async fn audit(&self) -> Result<Audit> {
+        let (done, result) = oneshot::channel();
+        self.audits.send(done).await.map_err(|_| Error::ShutDown)?;
+        tasks::answer(&self.audits, result).await.ok_or(Error::ShutDown)
+    }
+}
+
+impl EventualStore {
+    /// Opens the records and starts the threads.
+    pub(crate) fn open(parts: EventualParts) -> Result<Arc<Self>> {
+        let EventualParts { cluster, catalog, record_bytes_max, engine, network, peers, event_bus, .. } = parts;
+        #[cfg(feature = "native")]
+        let disk_full_policy = parts.disk.disk_full_policy();
+        #[cfg(feature = "native")]
+        let refusal = Box::new(move || parts.disk.free_bytes().and_then(write_refusal));
+        #[cfg(not(feature = "native"))]
+        let refusal = Box::new(|| None);
+        // The next request waits until the running audit ends.
+        let (audits, audit_requests) = mpsc::channel(1);
+        let (committer, own_rows) = Committer::open(engine, refusal, catalog, record_bytes_max)?;
+        let exchanged = ExchangedRecords {
+            records: committer.records().clone(),
+            peers: Arc::new(peers),
+            audits,
+            audited_revivals: Arc::default(),
+            progress: Arc::default(),
+        };
+        let exchange_parts = ExchangeParts {
+            cluster,
+            network,
+            peers: Arc::clone(&exchanged.peers),
+            records: exchanged.records.clone(),
+            pushers: Default::default(),
+            pushing: Default::default(),
+            audited_revivals: Arc::clone(&exchanged.audited_revivals),
+            reads: Arc::default(),
+            progress: Arc::clone(&exchanged.progress),
+            event_bus,
+        };
+        let exchange = Exchange::open(exchange_parts, own_rows, audit_requests)?;
+        Ok(Arc::new(EventualStore {
+            id: exchanged.records.copy(),
+            hub: Arc::clone(exchanged.records.hub()),
+            records: RwLock::new(Some(exchanged)),
+            threads: Mutex::new(Some(Threads { exchange, committer })),
+            #[cfg(feature = "native")]
+            disk_full_policy,
+        }))
+    }
+
+    pub(crate) fn exchanged(&self) -> Result<ExchangedRecords> {
+        self.with_records(ExchangedRecords::clone)
+    }
+
+    /// Returns the newest view of the records.
+    pub(crate) fn view(&self) -> Result<View> {
+        self.with_records(|exchanged| exchanged.records.view())
+    }
+
+    fn with_records<T>(&self, read: impl FnOnce(&ExchangedRecords) -> T) -> Result<T> {
+        self.records.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(read).ok_or(Error::ShutDown)
+    }
+
+    /// Returns the hub that delivers the changes, and the id of the log that numbers them.
+    pub(crate) fn changes(&self) -> (Arc<Hub>, ClusterId) {
+        (Arc::clone(&self.hub), self.id)
+    }
+
+    /// Stores meta rows by their names. A shutdown waits for this.
+    pub(crate) async fn put_meta(&self, rows: impl IntoIterator<Item = (&'static str, Bytes)>) -> Result<()> {
+        let _running = self.threads.lock().await;
+        for (name, row) in rows {
+            self.exchanged()?.records.put_meta(name, row).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends both threads, and waits until they have released the file. The records stay readable.
+    pub(crate) async fn stop(&self) {
+        self.end_threads(&mut *self.threads.lock().await).await;
+    }
+
+    async fn end_threads(&self, threads: &mut Option<Threads>) {
+        let Some(Threads { exchange, committer }) = threads.take() else { return };
+        // Otherwise a write that waits for free space would delay the end.
+        #[cfg(feature = "native")]
+        self.disk_full_policy.set(false);
+        exchange.close().await;
+        committer.close().await;
+    }
+
+    /// Drops the views. Later calls fail with `ShutDown`.
+    pub(crate) fn release(&self) {
+        drop(self.records.write().unwrap_or_else(PoisonError::into_inner).take());
+    }
+
+    /// Releases the records and ends the threads. Resolves when all files of the disk are closed.
+    pub(crate) async fn close(&self) {
+        let mut threads = self.threads.lock().await;
+        self.release();
+        self.end_threads(&mut threads).await;
+        drop(threads);
+        #[cfg(feature = "native")]
+        wait_until_closed(&self.disk_full_policy).await;
+    }
+}
