@@ -9,6 +9,7 @@
 mod answer;
 mod change;
 mod content_hash;
+mod encode;
 mod events;
 mod explain;
 #[cfg(feature = "json")]
@@ -36,6 +37,8 @@ mod renewable;
 mod transaction;
 #[cfg(feature = "client")]
 mod tx;
+#[cfg(feature = "client")]
+mod update_queues;
 #[cfg(feature = "client")]
 mod updates;
 
@@ -159,7 +162,7 @@ pub struct Netabase<S: Schema> {
     #[cfg(feature = "dht")]
     publishing: Option<Progress>,
     #[cfg(feature = "client")]
-    update_queues: Arc<updates::UpdateQueues>,
+    update_queues: Arc<update_queues::UpdateQueues>,
     schema: PhantomData<fn() -> S>,
 }
 

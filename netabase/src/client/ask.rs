@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
+use super::failure::{ReadFailure, RequestFailure};
 use super::shared::{CurrentMember, Shared};
 use crate::cluster::ErrorFactory;
 use crate::cluster::client_message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
@@ -15,44 +16,6 @@ use crate::level::Level;
 use crate::network::{Channel, Network, RequestError};
 use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
-
-/// Why a request has no usable answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum RequestFailure {
-    /// The member has not received the request.
-    NotSent,
-    /// The member may have executed the request.
-    Lost,
-    /// The member does not serve this client.
-    Refused(String),
-    /// The member answered with an error.
-    ServerError(ServerError),
-}
-
-impl RequestFailure {
-    /// Returns whether the member will refuse every further request, whatever this client does.
-    pub(super) fn is_permanent(&self) -> bool {
-        match self {
-            RequestFailure::Refused(reason) => reason == INVITE_EXPIRED || reason == NOT_A_CLIENT,
-            RequestFailure::ServerError(error) => {
-                matches!(error, ServerError::SchemaMismatch { .. } | ServerError::OtherCluster { .. })
-            }
-            RequestFailure::NotSent | RequestFailure::Lost => false,
-        }
-    }
-}
-
-/// Why a read failed. One read can serve several callers, so this can be cloned, unlike the error that they get.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ReadFailure {
-    /// The client has ended.
-    Ended,
-    /// No member has answered in time.
-    NoMember,
-    /// The members that answer lack rounds that this client has already seen.
-    OutdatedMembers,
-    Request(RequestFailure),
-}
 
 /// The pause before a request is repeated.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);

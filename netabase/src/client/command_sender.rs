@@ -14,7 +14,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::SUBMITS_MAX;
-use super::ask::{RequestFailure, repeated_error};
+use super::ask::repeated_error;
+use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::client_message::{CommandStatus, Request, ServerError, Submitted};
 use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};

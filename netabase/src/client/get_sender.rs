@@ -11,10 +11,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use super::ask::ReadFailure;
+use super::failure::ReadFailure;
 use super::read::{MemberReader, first_keys};
+use super::shared::PendingGet;
 use crate::collections::HashMap;
 use crate::schema::RecordId;
 use crate::tasks;
@@ -23,21 +24,6 @@ use crate::tasks;
 const REQUESTS_MAX: usize = 4;
 /// How many gets are taken from the queue at a time. Further callers wait to enter the queue.
 pub(super) const QUEUE_GETS: usize = 1_024;
-
-/// A get that waits for its value.
-#[derive(Debug)]
-pub(super) struct PendingGet {
-    pub(super) record: RecordId,
-    pub(super) key: Bytes,
-    pub(super) value: oneshot::Sender<Result<Option<Bytes>, ReadFailure>>,
-}
-
-/// The queues of the two kinds of gets.
-#[derive(Debug)]
-pub(super) struct GetQueues {
-    pub(super) local: mpsc::Sender<PendingGet>,
-    pub(super) linearizable: mpsc::Sender<PendingGet>,
-}
 
 /// The gets that one request can answer.
 type Batch = Vec<PendingGet>;

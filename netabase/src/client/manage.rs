@@ -5,7 +5,8 @@ use std::time::Duration;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-use super::ask::{RETRY_DELAY, RequestFailure, ask_node, into_error};
+use super::ask::{RETRY_DELAY, ask_node, into_error};
+use super::failure::RequestFailure;
 use super::shared::Shared;
 use crate::cluster::client_message::{Request, ServerError};
 use crate::cluster::tool_message::{AdminRequest, Description, Health, ToolRequest};

@@ -14,8 +14,9 @@ use std::time::Duration;
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
-use super::ask::{RequestFailure, repeated_error};
+use super::ask::repeated_error;
 use super::copy::KnownCluster;
+use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::client_message::{ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, MembersFile};

@@ -20,6 +20,7 @@
 mod ask;
 mod command_sender;
 mod copy;
+mod failure;
 mod get_sender;
 #[cfg(feature = "tools")]
 mod manage;
@@ -33,6 +34,7 @@ mod thread;
 mod tools;
 mod watch;
 mod write;
+mod write_slots;
 
 use libp2p::{Multiaddr, PeerId};
 

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
-use super::ask::{ReadFailure, RequestFailure, into_error};
-use super::get_sender::PendingGet;
-use super::shared::{CurrentMember, Shared};
+use super::ask::into_error;
+use super::failure::{ReadFailure, RequestFailure};
+use super::shared::{CurrentMember, PendingGet, Shared};
 use crate::cluster::client_message::{
     Confirmed, Count, Hash, LeaseRef, Page, Read, RecordedCall, Request, ServerError, Values, Welcome,
 };

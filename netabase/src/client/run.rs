@@ -20,7 +20,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::ask::{RETRY_DELAY, RequestFailure, into_error};
+use super::ask::{RETRY_DELAY, into_error};
+use super::failure::RequestFailure;
 use super::nesting::is_nested;
 use super::read::rest;
 use super::shared::{CurrentMember, Shared};

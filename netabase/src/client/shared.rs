@@ -4,12 +4,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use libp2p::PeerId;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
 use super::copy::KnownCluster;
-use super::get_sender::GetQueues;
-use super::write::WriteSlots;
+use super::failure::ReadFailure;
+use super::write_slots::WriteSlots;
 use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
 use crate::cluster::client_message::{Hello, Permission, Request, Welcome};
 use crate::cluster::{ErrorFactory, Event, Round, Submitter};
@@ -285,4 +286,19 @@ impl std::fmt::Debug for Shared {
         let connection = *self.connection.borrow();
         f.debug_struct("Shared").field("place", &connection).field("seen", &self.seen()).finish_non_exhaustive()
     }
+}
+
+/// A get that waits for its value.
+#[derive(Debug)]
+pub(super) struct PendingGet {
+    pub(super) record: RecordId,
+    pub(super) key: Bytes,
+    pub(super) value: oneshot::Sender<Result<Option<Bytes>, ReadFailure>>,
+}
+
+/// The queues of the two kinds of gets.
+#[derive(Debug)]
+pub(super) struct GetQueues {
+    pub(super) local: mpsc::Sender<PendingGet>,
+    pub(super) linearizable: mpsc::Sender<PendingGet>,
 }

@@ -13,7 +13,8 @@ use futures::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::WATCHES_MAX;
-use super::ask::{RequestFailure, into_error};
+use super::ask::into_error;
+use super::failure::RequestFailure;
 use super::shared::Shared;
 use crate::cluster::client_message::{Request, ServerError, Watched, WatchedChange};
 use crate::error::{Error, Result};

@@ -4,84 +4,25 @@
 //! - A write never counts twice. The client sends it to another member only if the first one has certainly not made it.
 //! - If an answer is lost, the client asks the same member again. That member recognises the write by its [`WriteId`].
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::ask::{RETRY_DELAY, RequestFailure, into_error};
+use super::ask::{RETRY_DELAY, into_error};
+use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::cluster::client_message::{Request, WRITES_MAX, WriteId};
+use crate::cluster::client_message::{Request, WriteId};
 use crate::command::{Outcome, Write};
-use crate::entropy;
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
 use crate::tasks::time::{self, Instant};
 
-/// The maximum size of the writes that are sent at the same time, except for a single larger one. More would delay the regular
-/// question whether the member is alive.
-const SENT_BYTES_MAX: u32 = 512 << 10;
 /// How much longer a larger write may take, per byte: that is 1 Mbit/s.
 const TIME_PER_BYTE: Duration = Duration::from_micros(8);
 /// How long to wait before the member is asked again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a write waits for the answer of a member that the client no longer uses.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The slots in which writes are sent: see [`WriteId`].
-pub(super) struct WriteSlots {
-    client: u64,
-    last_number: AtomicU64,
-    /// The slot that was used last is used first: the member then knows more often whether it has received a write.
-    free: Mutex<Vec<u8>>,
-    permits: Semaphore,
-    sent_bytes: Semaphore,
-}
-
-/// A slot that is in use. It is free again when this is dropped.
-struct WriteSlot<'s> {
-    slots: &'s WriteSlots,
-    slot: u8,
-    _permit: SemaphorePermit<'s>,
-}
-
-impl WriteSlots {
-    pub(super) fn new() -> Self {
-        WriteSlots {
-            client: u64::from_be_bytes(entropy::bytes()),
-            last_number: AtomicU64::new(0),
-            free: Mutex::new((0..=u8::MAX).take(WRITES_MAX).collect()),
-            permits: Semaphore::new(WRITES_MAX),
-            sent_bytes: Semaphore::new(SENT_BYTES_MAX as usize),
-        }
-    }
-
-    async fn take(&self) -> Result<WriteSlot<'_>> {
-        let permit = self.permits.acquire().await.map_err(|_| Error::ShutDown)?;
-        // There are as many permits as slots, so this never fails.
-        let slot = self.free().pop().ok_or(Error::Overloaded { limit: WRITES_MAX })?;
-        Ok(WriteSlot { slots: self, slot, _permit: permit })
-    }
-
-    fn free(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl WriteSlot<'_> {
-    fn next_id(&self) -> WriteId {
-        let number = self.slots.last_number.fetch_add(1, Ordering::Relaxed) + 1;
-        WriteId { client: self.slots.client, slot: self.slot, number, repeated: false }
-    }
-}
-
-impl Drop for WriteSlot<'_> {
-    fn drop(&mut self) {
-        self.slots.free().push(self.slot);
-    }
-}
 
 impl Shared {
     /// Makes a write to an eventually consistent record. With `replaced`, this must still be the stored value. Otherwise
@@ -101,8 +42,7 @@ impl Shared {
         }
         let replaces = replaced.map(|value| *blake3::hash(&value).as_bytes());
         let slot = self.write_slots.take().await?;
-        let sent_bytes = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, SENT_BYTES_MAX);
-        let _sent = self.write_slots.sent_bytes.acquire_many(sent_bytes).await.map_err(|_| Error::ShutDown)?;
+        let _sent = self.write_slots.reserve(bytes).await?;
         let sending = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
         let deadline = Instant::now() + self.timeout + sending;
         loop {

@@ -18,12 +18,8 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::read::record_vtable;
-use super::serve::ClientRequestHandler;
 use crate::cluster::client_message::{Permission, ServerError};
 use crate::collections::HashMap;
-use crate::command::{Action, Command, Refusal, Transaction};
-use crate::machine::OpenTransaction;
 use crate::schema::RecordId;
 use crate::tasks::time::Instant;
 
@@ -151,40 +147,5 @@ impl Logins {
 
     pub(super) fn expire(&mut self, now: Instant) {
         self.users.retain(|_, (_, until)| *until > now);
-    }
-}
-
-impl ClientRequestHandler {
-    /// Checks the writes of a command, and makes it depend on the records that the rules have seen.
-    ///
-    /// # Errors
-    /// The refusal of the first write that is not allowed.
-    pub(super) fn authorize(&self, access: &Access, command: Command) -> Result<Result<Command, Refusal>, ServerError> {
-        let Command::Execute { session, number, floor, action } = &command else { return Ok(Ok(command)) };
-        if command.writes().is_empty() {
-            return Ok(Ok(command));
-        }
-        let mut seen = OpenTransaction::new(self.views.view());
-        for write in command.writes() {
-            let record = write.record();
-            let vtable = record_vtable(&self.catalog, record)?;
-            let key = self.write_rules.key(write);
-            let key = key.ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
-            let before = seen.get(record, vtable, &key)?;
-            if !access.may_write(record, before.as_deref(), write.value()) {
-                // A member that has applied the command has its outcome. Then the client has only missed the answer.
-                let is_applied = self.replica.machine().has_outcome(*session, *number);
-                return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });
-            }
-            // If a write is refused here, the log refuses it, too.
-            let _ = seen.write(&self.write_rules, &self.catalog, write)?;
-        }
-        let mut transaction = match action {
-            Action::Transact(transaction) => Transaction::clone(transaction),
-            _ => Transaction { writes: command.writes().to_vec(), ..Transaction::default() },
-        };
-        transaction.reads.extend(seen.into_reads());
-        let action = Action::Transact(Arc::new(transaction));
-        Ok(Ok(Command::Execute { session: *session, number: *number, floor: *floor, action }))
     }
 }

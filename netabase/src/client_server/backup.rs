@@ -11,7 +11,7 @@ use libp2p::PeerId;
 use redb::StorageBackend;
 use tokio::sync::{Mutex, mpsc};
 
-use super::tools::WriteBackup;
+use super::managed_node::WriteBackup;
 use crate::cluster::client_message::ServerError;
 use crate::tasks;
 use crate::tasks::time::Instant;

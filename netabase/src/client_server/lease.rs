@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::transact::TransactionRun;
+use super::transaction_run::TransactionRun;
 use crate::cluster::client_message::{LEASES_MAX, LeaseRef, ServerError};
 use crate::collections::HashMap;
 use crate::storage::View;

@@ -21,18 +21,20 @@ mod access;
 mod backup;
 mod cancel;
 mod lease;
+mod managed_node;
 mod read;
+mod recent_writes;
 mod serve;
 mod submit;
 #[cfg(test)]
 mod tests;
 mod tools;
 mod transact;
+mod transaction_run;
+mod vtables;
 mod watch;
 mod write;
 
-pub(crate) use self::{
-    access::{Rules, User},
-    serve::{ClientServer, ClientServerParts},
-    tools::{ManagedNode, NodeSlot, WriteBackup},
-};
+pub(crate) use self::access::{Rules, User};
+pub(crate) use self::managed_node::{ManagedNode, NodeSlot, WriteBackup};
+pub(crate) use self::serve::{ClientServer, ClientServerParts};

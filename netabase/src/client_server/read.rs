@@ -7,14 +7,15 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::access::{Access, Client};
 use super::lease::Lease;
-use super::serve::ClientRequestHandler;
+use super::serve::{ClientRequestHandler, stopping_error};
+use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
 use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, RecordedCall, ServerError, Values};
 use crate::command::RequestId;
 use crate::error::Error;
 use crate::machine::recorded;
-use crate::schema::{Catalog, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{PAGE_ROWS, Pages, Row, Rows, RowsExt, View};
+use crate::schema::{Plan, RecordId, RecordVtable};
+use crate::storage::{PAGE_ROWS, Pages, Row, RowsExt, View};
 use crate::tasks;
 use crate::tasks::time::Instant;
 
@@ -174,35 +175,4 @@ fn count(view: &View, plan: &Plan, vtable: &RecordVtable, access: &Access) -> Re
 /// its own batches.
 pub(super) fn applied(view: &View, vtable: &RecordVtable) -> Round {
     if vtable.eventual { 0 } else { view.applied() }
-}
-
-/// Returns the vtable of this record type.
-pub(super) fn record_vtable(catalog: &Catalog, record: RecordId) -> Result<&'static RecordVtable, ServerError> {
-    catalog.record(record).ok_or_else(|| ServerError::malformed("an unknown record type"))
-}
-
-/// Returns the vtable for a client's plan. The client's program may have another version of the schema.
-pub(super) fn vtable(
-    catalog: &Catalog,
-    rows: &dyn Rows,
-    plan: &Plan,
-    access: &Access,
-) -> Result<&'static RecordVtable, ServerError> {
-    let newest = record_vtable(catalog, plan.record)?;
-    let is_inner = plan.index == Some(IndexId::expiry());
-    let vtable = if is_inner { None } else { rows.vtable_for_plan(plan, newest)? };
-    let vtable = vtable.ok_or_else(|| ServerError::malformed("a plan over an unknown index"))?;
-    if let Some(index) = plan.index.filter(|_| !access.is_unlimited())
-        && let Err(Error::ConversionStuck { record, records, .. }) =
-            rows.check_index_complete(plan.record, index, vtable)
-    {
-        // The reason has the keys of records that this client may not be allowed to read.
-        let reason = "ask an operator to correct the records that `status()` names on a node".to_owned();
-        return Err(ServerError::ConversionStuck { record, records, reason });
-    }
-    Ok(vtable)
-}
-
-pub(super) fn stopping_error() -> ServerError {
-    ServerError::Elsewhere { reason: "the member is stopping".into() }
 }

@@ -14,10 +14,9 @@ use super::access::{Client, Logins, Rules, derived_id};
 use super::backup::BackupSender;
 use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
-use super::read::stopping_error;
-use super::tools::NodeSlot;
-use super::transact::Writes;
-use super::write::RecentWrites;
+use super::managed_node::NodeSlot;
+use super::recent_writes::RecentWrites;
+use super::transaction_run::Writes;
 use crate::cluster::client_message::{
     COMMANDS_IN_PROGRESS_MAX, Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Read, Request,
     ServerError, Step, Welcome,
@@ -445,4 +444,8 @@ pub(super) fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {
         Ok(bytes) => reply.send(bytes.into()),
         Err(error) => tracing::warn!(%error, "an answer to a client cannot be encoded"),
     }
+}
+
+pub(super) fn stopping_error() -> ServerError {
+    ServerError::Elsewhere { reason: "the member is stopping".into() }
 }

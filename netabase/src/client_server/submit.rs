@@ -5,6 +5,7 @@
 //! - Only commands that a handle can send are accepted, each within the limit of an entry.
 //! - The answer is sent after [`SETTLE_TIMEOUT`] at the latest. It says which outcomes are unknown by then.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,9 +14,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::access::{Access, Client};
 use super::serve::ClientRequestHandler;
+use super::vtables::record_vtable;
 use crate::cluster::client_message::{CommandStatus, ServerError, Submitted};
 use crate::cluster::{CancelOutcome, CommandKey};
-use crate::command::{EncodedCommand, Write, entry_bytes_max, single_command_body_bytes};
+use crate::command::{
+    Action, Command, EncodedCommand, Refusal, Transaction, Write, entry_bytes_max, single_command_body_bytes,
+};
+use crate::machine::OpenTransaction;
 
 /// How long a member waits for the outcomes of commands. After the same time, the client sends them again.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,5 +115,40 @@ impl ClientRequestHandler {
             }
             *owner != client.peer
         });
+    }
+}
+
+impl ClientRequestHandler {
+    /// Checks the writes of a command, and makes it depend on the records that the rules have seen.
+    ///
+    /// # Errors
+    /// The refusal of the first write that is not allowed.
+    pub(super) fn authorize(&self, access: &Access, command: Command) -> Result<Result<Command, Refusal>, ServerError> {
+        let Command::Execute { session, number, floor, action } = &command else { return Ok(Ok(command)) };
+        if command.writes().is_empty() {
+            return Ok(Ok(command));
+        }
+        let mut seen = OpenTransaction::new(self.views.view());
+        for write in command.writes() {
+            let record = write.record();
+            let vtable = record_vtable(&self.catalog, record)?;
+            let key = self.write_rules.key(write);
+            let key = key.ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
+            let before = seen.get(record, vtable, &key)?;
+            if !access.may_write(record, before.as_deref(), write.value()) {
+                // A member that has applied the command has its outcome. Then the client has only missed the answer.
+                let is_applied = self.replica.machine().has_outcome(*session, *number);
+                return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });
+            }
+            // If a write is refused here, the log refuses it, too.
+            let _ = seen.write(&self.write_rules, &self.catalog, write)?;
+        }
+        let mut transaction = match action {
+            Action::Transact(transaction) => Transaction::clone(transaction),
+            _ => Transaction { writes: command.writes().to_vec(), ..Transaction::default() },
+        };
+        transaction.reads.extend(seen.into_reads());
+        let action = Action::Transact(Arc::new(transaction));
+        Ok(Ok(Command::Execute { session: *session, number: *number, floor: *floor, action }))
     }
 }

@@ -4,41 +4,25 @@
 //! - A client that the rules limit gets only records that it may read, and nothing about the schema or the nodes.
 //! - Only an admin changes the members, takes a backup, or makes this node check its store.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 
 use super::access::Client;
-use super::read::{applied, readable_rows, record_vtable, stopping_error, vtable};
-use super::serve::{ClientRequestHandler, send};
+use super::managed_node::ManagedNode;
+use super::read::{applied, readable_rows};
+use super::serve::{ClientRequestHandler, send, stopping_error};
+use super::vtables::{record_vtable, vtable};
+use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
 use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, ToolRequest};
-use crate::cluster::{Invite, Role, Round};
-use crate::command::InviteHash;
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
 use crate::network::Reply;
 use crate::schema::{Plan, Question, RecordId};
-use crate::storage::archive::RandomAccessFile;
 use crate::tasks;
-
-/// The calls that need the whole node.
-pub(crate) trait ManagedNode: Send + Sync {
-    fn health(&self) -> Result<Health>;
-    fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>>;
-    fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>>;
-    fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>>;
-    /// Returns the round of a new backup, and the function that writes it.
-    fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>>;
-}
-
-pub(crate) type WriteBackup = Box<dyn FnOnce(RandomAccessFile) -> Result<(), String> + Send>;
-
-/// Empty until the node has started, which is after its client server. Does not keep the node running.
-pub(crate) type NodeSlot = Arc<OnceLock<Weak<dyn ManagedNode>>>;
 
 impl ClientRequestHandler {
     pub(super) async fn answer_tool(&self, client: &Client, request: ToolRequest, reply: Reply) {

@@ -5,58 +5,18 @@ use bytes::Bytes;
 
 use super::access::Client;
 use super::lease::Lease;
-use super::read::{record_vtable, vtable};
 use super::serve::ClientRequestHandler;
-use crate::cluster::Round;
-use crate::cluster::client_message::{LeaseRef, PAGE_BYTES, Page, ServerError, StepResult};
-use crate::command::{Refusal, Transaction, entry_bytes_max};
+use super::transaction_run::{TransactionRun, Writes};
+use super::vtables::{record_vtable, vtable};
+use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
+use crate::command::{Transaction, entry_bytes_max};
 use crate::machine::OpenTransaction;
 use crate::schema::{Plan, RecordId};
 use crate::storage::PAGE_ROWS;
 use crate::tasks::time::Instant;
 
-/// One run of a closure that executes at the client.
-#[derive(Debug)]
-pub(super) struct TransactionRun {
-    open_transaction: OpenTransaction,
-    /// Why each write so far was refused; `None` if it was not.
-    refusals: Vec<Option<Refusal>>,
-    /// Whether any write was refused because of an expired record that is not removed yet.
-    blocked_by_expired: bool,
-    /// How much its reads and writes take in an entry, approximately.
-    bytes: usize,
-}
-
-impl TransactionRun {
-    pub(super) fn new(open_transaction: OpenTransaction) -> Self {
-        TransactionRun { open_transaction, refusals: Vec::new(), blocked_by_expired: false, bytes: 0 }
-    }
-
-    /// Fails once the transaction does not fit into an entry any more, which also bounds its memory.
-    fn add_bytes(&mut self, bytes: usize, bytes_max: usize) -> Result<(), ServerError> {
-        self.bytes = self.bytes.saturating_add(bytes);
-        if self.bytes <= bytes_max {
-            return Ok(());
-        }
-        Err(ServerError::TransactionTooLarge {
-            reason: format!(
-                "its reads and writes take more than the {bytes_max} bytes of one log entry: split it into several \
-                 transactions"
-            ),
-        })
-    }
-}
-
 /// How much a read takes in an entry, in addition to its key.
 const READ_BYTES: usize = 24;
-
-/// The writes of a step, and the transaction to which they belong.
-pub(super) struct Writes {
-    pub(super) seen: Round,
-    pub(super) lease: LeaseRef,
-    pub(super) first: u32,
-    pub(super) bytes: Bytes,
-}
 
 impl ClientRequestHandler {
     /// Applies the writes to the transaction, then takes the step.

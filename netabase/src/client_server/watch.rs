@@ -14,8 +14,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::access::{Access, Client};
-use super::read::{record_vtable, stopping_error, vtable};
-use super::serve::ClientRequestHandler;
+use super::serve::{ClientRequestHandler, stopping_error};
+use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, Watched, WatchedChange};
 use crate::error::Error;

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::command::Command;
-use super::encoded::{COMMAND_OVERHEAD_BYTES, EncodedCommand, SEAL, Undecodable, take};
+use super::encoded::{COMMAND_OVERHEAD_BYTES, EncodedCommand};
 use super::membership::Seal;
+use super::wire::{SEAL, Undecodable, take};
 
 const VERSION: u8 = 1;
 

@@ -6,8 +6,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::encoded::{Undecodable, take};
-use super::transaction::{TRANSACTION_OVERHEAD_BYTES, put_bytes, take_bytes};
+use super::transaction::TRANSACTION_OVERHEAD_BYTES;
+use super::wire::{Undecodable, put_bytes, take, take_bytes};
 use crate::schema::RecordId;
 
 const HEAD_BYTES: usize = 4 + 1 + 8;

@@ -35,21 +35,12 @@ use super::command::{Action, Command, SessionId};
 use super::conversion::Conversion;
 use super::membership;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
+use super::wire::{
+    CLOSE, CONVERT, EXPIRE, INSERT, OPEN, PUT, REFORM, REMOVE, SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable,
+    put_write_tag, take, write_from_tag,
+};
 use super::write::Write;
 use crate::schema::RecordId;
-
-const OPEN: u8 = 1;
-const CLOSE: u8 = 2;
-const PUT: u8 = 3;
-const INSERT: u8 = 4;
-const REMOVE: u8 = 5;
-const TRANSACT: u8 = 6;
-const REFORM: u8 = 7;
-pub(super) const SEAL: u8 = 8;
-const UPGRADE: u8 = 9;
-const EXPIRE: u8 = 10;
-const UPGRADE_AT: u8 = 11;
-const CONVERT: u8 = 12;
 
 /// The size of the tag, session, number and floor.
 const HEAD_BYTES: usize = 1 + 12 + 8 + 8;
@@ -57,11 +48,6 @@ const HEAD_BYTES: usize = 1 + 12 + 8 + 8;
 /// The most bytes that a command takes in a body in addition to keys and values, including its length prefix. This is
 /// for a transaction with one read and one write, which takes more than a single write.
 pub(crate) const COMMAND_OVERHEAD_BYTES: usize = 4 + HEAD_BYTES + TRANSACTION_OVERHEAD_BYTES;
-
-/// The bytes are not a valid command or batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a command: {0}")]
-pub(crate) struct Undecodable(pub(crate) &'static str);
 
 /// The bytes of a command that is known to decode, so that a command from a peer cannot make its whole batch void.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -205,23 +191,6 @@ impl Command {
     }
 }
 
-pub(super) fn put_write_tag(out: &mut BytesMut, write: &Write) {
-    out.put_u8(match write {
-        Write::Put { .. } => PUT,
-        Write::Insert { .. } => INSERT,
-        Write::Remove { .. } => REMOVE,
-    });
-}
-
-pub(super) fn write_from_tag(tag: u8, record: RecordId, payload: Bytes) -> Option<Write> {
-    match tag {
-        PUT => Some(Write::Put { record, value: payload }),
-        INSERT => Some(Write::Insert { record, value: payload }),
-        REMOVE => Some(Write::Remove { record, key: payload }),
-        _ => None,
-    }
-}
-
 fn put_session(out: &mut BytesMut, session: SessionId) {
     out.put_u64(session.round);
     out.put_u32(session.position);
@@ -231,12 +200,6 @@ fn take_session(bytes: &mut Bytes) -> Result<SessionId, Undecodable> {
     let round = u64::from_be_bytes(take(bytes)?);
     let position = u32::from_be_bytes(take(bytes)?);
     Ok(SessionId { round, position })
-}
-
-pub(super) fn take<const N: usize>(bytes: &mut Bytes) -> Result<[u8; N], Undecodable> {
-    let head = *bytes.first_chunk::<N>().ok_or(Undecodable("unexpected end"))?;
-    let _ = bytes.split_to(N);
-    Ok(head)
 }
 
 fn expect_end<T>(rest: &Bytes, decoded: T) -> Result<T, Undecodable> {

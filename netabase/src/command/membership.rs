@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::encoded::Undecodable;
+use super::wire::Undecodable;
 use crate::collections::SortedMap;
 use crate::schema::{RECORD_TYPES_MAX, RecordId, codec};
 

@@ -24,6 +24,8 @@ mod entry;
 mod membership;
 #[cfg(feature = "client")]
 mod transaction;
+#[cfg(feature = "client")]
+mod wire;
 
 pub(crate) use outcome::{Applied, Outcome, Refusal, truncate_reason};
 pub(crate) use write::{RECORD_BYTES_CEILING, RequestId, Write};

@@ -11,7 +11,7 @@ use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::encoded::{Undecodable, put_write_tag, take, write_from_tag};
+use super::wire::{Undecodable, put_bytes, put_write_tag, take, take_bytes, write_from_tag};
 use super::write::{RequestId, Write};
 use crate::schema::{IndexId, RecordId};
 
@@ -239,19 +239,6 @@ impl Transaction {
             Err(Undecodable("unexpected trailing bytes"))
         }
     }
-}
-
-pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
-    out.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-    out.put_slice(bytes);
-}
-
-pub(super) fn take_bytes(bytes: &mut Bytes) -> Result<Bytes, Undecodable> {
-    let length = u32::from_be_bytes(take(bytes)?) as usize;
-    if length > bytes.len() {
-        return Err(Undecodable("a field is longer than its command"));
-    }
-    Ok(bytes.split_to(length))
 }
 
 fn put_bound(out: &mut BytesMut, bound: &Bound<Bytes>) {

@@ -30,15 +30,14 @@ use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot};
 
 pub(super) use self::revivals::AuditedRevivals;
-pub(super) use self::run::AuditInbound;
 pub(super) use self::sessions::Sessions;
-use super::exchange::FetchError;
+use super::fetch_error::FetchError;
 use super::layout;
 use super::local_copy::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
 use super::message::{AuditAnswer, AuditRequest, KeyRange, RowKey};
 use super::row::{Row, Vector};
 use crate::error::{Error, Result};
-use crate::network::RequestError;
+use crate::network::{Reply, RequestError};
 use crate::storage::View;
 
 /// The result of an audit of the eventually consistent records. Returned by [`Netabase::audit`](crate::Netabase::audit).
@@ -167,3 +166,6 @@ async fn repair_range(
     }
     Ok(())
 }
+
+/// A request of another node for its audit of this one.
+pub(super) type AuditInbound = (PeerId, AuditRequest, Reply);

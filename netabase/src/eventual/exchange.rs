@@ -25,8 +25,9 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::audit::{Audit, AuditInbound, AuditedRevivals};
 use super::committer::{EventualRecords, PushResult};
-use super::local_copy::{RefusedRow, load_vector, load_vector_and_rest, start_session};
-use super::message::{Answer, Checkpoint, Message, Request};
+use super::fetch_error::FetchError;
+use super::local_copy::{load_vector, load_vector_and_rest, start_session};
+use super::message::{Answer, Checkpoint, Message, Request, send};
 use super::peers::Peers;
 use super::progress::Progress;
 use super::pushed::Pushed;
@@ -124,29 +125,6 @@ async fn run(
         _ = closed => {}
         _ = work => {}
     }
-}
-
-/// Why a fetch from a peer ended early. The next one continues at its checkpoint.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum FetchError {
-    #[error("the peer does not answer: {0}")]
-    Network(#[from] RequestError),
-    #[error("the answer is invalid")]
-    Invalid,
-    #[error("the peer lacks removals and fetches them first")]
-    Behind,
-    #[error("a row was refused: {0}")]
-    Refused(RefusedRow),
-    #[error(
-        "this program has {ours} and the peer has {theirs}, so this node takes no records from it: a struct was changed \
-         without a new version; undo that change, or declare it with `since`, or with `version` and `from`"
-    )]
-    OtherSchema { ours: String, theirs: String },
-    /// No peer has everything of a writer whose disk was lost, so they send each other its rows again and again.
-    #[error("all rows are known")]
-    Known,
-    #[error("{0}")]
-    Disk(#[from] Error),
 }
 
 impl ExchangeParts {
@@ -340,12 +318,5 @@ impl ExchangeParts {
                 None
             }
         }
-    }
-}
-
-pub(super) fn send(reply: Reply, answer: &Answer) {
-    match codec::encode(answer) {
-        Ok(payload) => reply.send(payload.into()),
-        Err(error) => reply.refuse(error.to_string()),
     }
 }

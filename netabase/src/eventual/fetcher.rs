@@ -11,7 +11,8 @@ use libp2p::PeerId;
 use tokio::sync::mpsc;
 
 use super::checkpoint::{Checkpoints, Reached, skipped};
-use super::exchange::{ExchangeParts, FetchError, SILENCE_MAX};
+use super::exchange::{ExchangeParts, SILENCE_MAX};
+use super::fetch_error::FetchError;
 use super::future_rows;
 use super::local_copy::load_vector;
 use super::message::{Answer, Request, Then};

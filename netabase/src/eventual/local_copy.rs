@@ -13,7 +13,9 @@
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
 mod convert;
+mod effect;
 mod fetch;
+mod fetch_state;
 mod fields;
 mod finish;
 mod folds;
@@ -30,6 +32,7 @@ mod received;
 mod recent_joins;
 mod repair;
 mod requests;
+mod stored;
 mod tombstones;
 mod unread;
 
@@ -39,9 +42,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::fetch::Fetch;
+use self::effect::Effect;
 pub(super) use self::fetch::Received;
-use self::finish::Finish;
+use self::fetch_state::{Fetch, Finish};
 use self::folds::FoldKey;
 use self::gap::Gap;
 pub(super) use self::generations::revived_records;
@@ -52,17 +55,17 @@ pub(crate) use self::merged::MERGED_BYTES_MAX;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 pub(super) use self::range_sums::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
 use self::recent_joins::RecentJoins;
+use self::stored::{damaged, stored_value};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
-use self::unread::Effect;
 pub(super) use self::unread::load_unread;
 use super::layout;
 use super::row::{Content, CurrentWrite, DroppedTombstones, HybridTime, Row, Timestamp, Vector, WriterId};
 use crate::clock;
 use crate::command::{Outcome, Write};
 use crate::entropy;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId};
@@ -347,7 +350,7 @@ impl Batch<'_> {
     /// all dropped tombstones.
     fn next_time(&self, record: RecordId, replaced: Option<&CurrentWrite>) -> HybridTime {
         let replaced = replaced.map(|write| write.timestamp.time).unwrap_or_default();
-        let skipped = self.separate_fields(record).map_or(0, |_| fields::COMBINATIONS_MAX);
+        let skipped = self.separate_fields(record).map_or(0, |_| COMBINATIONS_MAX);
         HybridTime(replaced.0.saturating_add(skipped)).max(self.dropped.until).next(self.now_ms)
     }
 
@@ -441,13 +444,6 @@ impl Batch<'_> {
     }
 }
 
-/// Returns the value of a stored record.
-fn stored_value(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
-    let Some(row) = rows.get(&store_layout::record_key(record, key))? else { return Ok(None) };
-    let (_round, value) = store_layout::split_record_value(&row).ok_or_else(damaged)?;
-    Ok(Some(value))
-}
-
 /// Rows in key order, and the last one of them if there may be more.
 type NextRows = (Vec<(Bytes, Bytes)>, Option<Bytes>);
 
@@ -468,6 +464,5 @@ fn next_rows(rows: &dyn Rows, prefix: &[u8], after: Option<&Bytes>) -> Result<Ne
     Ok((next, None))
 }
 
-fn damaged() -> Error {
-    StoreError::Damaged("the eventually consistent records are damaged".to_owned()).into_error()
-}
+/// A write skips this many times after the one that it replaces, even if its clock is behind. Combinations take them.
+const COMBINATIONS_MAX: u64 = 255;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
-use crate::network::ClusterId;
-use crate::schema::Summary;
+use crate::network::{ClusterId, Reply};
+use crate::schema::{Summary, codec};
 use crate::storage::Patch;
 
 /// A request, with the cluster or the private network of its sender. A restored cluster has another id.
@@ -212,4 +212,11 @@ pub(super) struct RangeSum {
 pub(super) struct RangePage {
     pub(super) rows: Vec<Row>,
     pub(super) end: Option<RowKey>,
+}
+
+pub(super) fn send(reply: Reply, answer: &Answer) {
+    match codec::encode(answer) {
+        Ok(payload) => reply.send(payload.into()),
+        Err(error) => reply.refuse(error.to_string()),
+    }
 }

@@ -29,6 +29,7 @@ mod content_hash;
 #[cfg(feature = "dht")]
 mod current_version;
 mod exchange;
+mod fetch_error;
 mod fetcher;
 mod field_times;
 mod future_rows;

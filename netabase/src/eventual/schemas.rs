@@ -11,7 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use libp2p::PeerId;
 
-use super::exchange::{ExchangeParts, FetchError};
+use super::exchange::ExchangeParts;
+use super::fetch_error::FetchError;
 use super::future_rows;
 use super::message::{Answer, Request};
 use super::row::{Row, Vector, WriterId};

@@ -10,9 +10,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::agreed_write::write_in_transaction;
+use super::encode::{check_size, encode};
 use super::origin::Origin;
 use super::transaction::transact;
-use super::write::{check_size, encode};
 use super::{Answer, Netabase, Receipt, Tx};
 use crate::command::{Action, IdempotentRequest, RecordKey, RequestId, Transaction, VALUE_BYTES_MAX, Write};
 use crate::error::{Error, Result};

@@ -5,8 +5,9 @@ use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
 use super::Receipt;
+use super::encode::encode;
 use super::origin::Origin;
-use super::write::{encode, submit};
+use super::write::submit;
 use crate::collections::HashSet;
 use crate::command::Write;
 use crate::error::{Error, Result};

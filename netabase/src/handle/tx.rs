@@ -18,9 +18,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Answer;
+use super::encode::{apply_change, encode};
 use super::origin::{InCluster, Origin};
 use super::renewable::RenewableReads;
-use super::write::{apply_change, encode};
 use crate::client::{self, PredictedRefusals, RunResult};
 use crate::command::{Read, Transaction, Write, entry_bytes_max};
 use crate::error::{Error, Result};
@@ -372,7 +372,7 @@ impl<S: Schema> Tx<S> {
     /// As for [`Tx::put_record`].
     pub fn remove_record<R: RecordOf<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Result<()> {
         let key = Bytes::from(key.into_key().to_bytes());
-        super::write::check_size(&self.run.origin, R::NAME, key.len())?;
+        super::encode::check_size(&self.run.origin, R::NAME, key.len())?;
         self.write(Write::Remove { record: RecordId::of_member::<S, R>(), key })
     }
 

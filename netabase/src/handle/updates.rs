@@ -12,17 +12,16 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
 
-use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, Shared, WeakShared};
+use futures::future::{BoxFuture, Shared};
 
+use super::encode::encode;
 use super::origin::Origin;
 use super::transaction::transact;
 use super::tx::{Tx, lock};
-use super::write::encode;
+use super::update_queues::{BatchOutcome, NewestBatch, Update, Updates};
 use super::{Netabase, Receipt};
 use crate::client::nesting::{is_nested, with_nesting};
-use crate::collections::HashMap;
 use crate::collections::prune;
 use crate::command::{Applied, RecordKey, Write};
 use crate::error::{Error, Result};
@@ -30,35 +29,6 @@ use crate::schema::{Key, RecordId, RecordOf, RecordVtable, Schema};
 
 /// A batch takes no further update after it has written this much, so that it fits into a log entry.
 const BATCH_BYTES_MAX: usize = 256 << 10;
-
-/// Gets the stored value, and returns the new one, or `None` to write nothing.
-type Update = dyn Fn(Option<&[u8]>) -> Result<Option<Bytes>> + Send + Sync;
-
-/// The newest batch of each record. Updates inside a transaction have batches of their own, because those must not wait for
-/// a place on a client.
-#[derive(Default)]
-pub(super) struct UpdateQueues(Mutex<HashMap<(RecordKey, bool), NewestBatch>>);
-
-struct NewestBatch {
-    updates: Weak<Mutex<Updates>>,
-    outcome: Option<WeakShared<BoxFuture<'static, BatchOutcome>>>,
-}
-
-struct Updates {
-    /// A caller that was cancelled has dropped its update.
-    all: Vec<Weak<Update>>,
-    is_open: bool,
-}
-
-#[derive(Clone, Copy)]
-enum BatchOutcome {
-    /// The first `count` updates have happened. The others did not fit.
-    Committed { receipt: Receipt, count: usize },
-    /// All callers get this error.
-    Failed(fn() -> Error),
-    /// Nothing was written, possibly because of a single update.
-    Refused,
-}
 
 impl<S: Schema> Netabase<S> {
     /// Replaces a record by the result of `change`, and returns that. If it is `None`, nothing is written.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::encode::{apply_change, check_size, encode};
 use super::origin::Origin;
 use super::pipeline::put_all;
 use super::{Answer, Netabase, Receipt};
@@ -9,7 +10,7 @@ use super::{Answer, Netabase, Receipt};
 use super::{agreed_write, idempotent};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
-use crate::schema::{IntoKey, Key, Record, RecordId, RecordOf, RecordVtable, Schema, merge};
+use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, merge};
 
 impl<S: Schema> Netabase<S> {
     /// Stores a record. Replaces the record with the same key, if there is one.
@@ -245,40 +246,6 @@ pub(super) async fn submit<S: Schema>(
     origin.write_eventual(request, None, write).await?.map(Receipt::local).ok_or(Error::ConnectionLost)
 }
 
-/// Returns the stored value of a record. Fails if it is too large.
-pub(super) fn encode<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
-    let copy = merge::to_write(record);
-    let record = copy.as_ref().unwrap_or(record);
-    let value = match R::__VTABLE.before {
-        None => record.__encode()?,
-        Some(_) => encode_as_active::<S, R>(origin, record)?,
-    };
-    let value = Bytes::from(value);
-    // The changes to merged fields have a limit of their own.
-    let limited = R::__VTABLE.merged.and_then(|_| merge::plain(&value));
-    check_size(origin, R::NAME, limited.as_ref().unwrap_or(&value).len())?;
-    Ok(value)
-}
-
-/// Returns the stored value in the version that every member can read. An eventually consistent record without such a
-/// version is written in the newest one: the other members pass it on, and read it after their upgrade.
-fn encode_as_active<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Vec<u8>> {
-    let active = origin.active(RecordId::of_member::<S, R>())?;
-    match active.map(|active| record.__encode_as(active)).transpose()?.flatten() {
-        Some(value) => Ok(value),
-        None if R::__VTABLE.eventual => record.__encode(),
-        None => Err(Error::UpgradePending { record: R::__NAME.to_owned(), active }),
-    }
-}
-
-pub(super) fn check_size(origin: &Origin, record: &str, bytes: usize) -> Result<()> {
-    let bytes_max = origin.record_bytes_max();
-    if bytes > bytes_max {
-        return Err(Error::RecordTooLarge { record: record.to_owned(), bytes, bytes_max });
-    }
-    Ok(())
-}
-
 /// Updates an eventually consistent record. Starts again if another write on the same node changed it in the meantime.
 async fn update_eventual<S: Schema, R: RecordOf<S>>(
     origin: &Origin,
@@ -296,20 +263,4 @@ async fn update_eventual<S: Schema, R: RecordOf<S>>(
             return Ok(Some((Receipt::local(applied), record)));
         }
     }
-}
-
-/// Applies the closure of `update_record`, which must not change the key.
-pub(super) fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)) -> Result<R> {
-    let key = record.key();
-    change(&mut record);
-    if record.key() != key {
-        return Err(Error::InvalidCall {
-            call: "update_record",
-            reason: format!(
-                "the closure changed the key of the `{}`: remove the record and insert another one",
-                R::NAME
-            ),
-        });
-    }
-    Ok(record)
 }

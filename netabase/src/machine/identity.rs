@@ -6,8 +6,7 @@ use crate::collections::SortedMap;
 use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, codec};
 use crate::storage::{Rows, Store, StoreError, layout};
 
-use super::schema::RoundSource;
-use super::versions::Versions;
+use super::versions::{RoundSource, Versions};
 
 /// Whether each record type is eventually consistent.
 pub(crate) type Consistencies = SortedMap<RecordId, bool>;

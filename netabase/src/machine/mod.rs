@@ -50,13 +50,13 @@ pub(crate) use identity::consistencies;
 pub(crate) use identity::{Consistencies, stored_consistencies, with_other_consistency};
 #[cfg(feature = "handle")]
 pub(crate) use identity::{has_records, other_consistency};
-pub(crate) use schema::{RoundSource, bind_schema};
+pub(crate) use schema::bind_schema;
 pub(crate) use upgrade::{next_standalone_upgrade, upgrade_standalone};
 pub use verify::Verified;
 pub(crate) use verify::verify;
 #[cfg(feature = "paxos")]
 pub(crate) use verify::verify_while;
-pub(crate) use versions::Versions;
+pub(crate) use versions::{RoundSource, Versions};
 pub(crate) use write_rules::WriteRules;
 
 #[cfg(all(test, feature = "client"))]

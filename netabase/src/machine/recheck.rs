@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 
-use super::schema::RoundSource;
+use super::versions::RoundSource;
 use crate::Error;
 use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, shown};
 use crate::storage::{Rows, Store, View, layout};

@@ -6,33 +6,11 @@
 
 use super::identity::{check_names, consistencies, other_consistency, stored_consistencies, with_other_consistency};
 use super::recheck::check_records;
-use super::versions::Versions;
+use super::versions::{RoundSource, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
 use crate::storage::{Store, StoreError, layout};
-
-/// The kind of program that writes a store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RoundSource {
-    /// A node: every round comes from consensus.
-    Node,
-    /// A program that opens the store without a node.
-    Standalone,
-    /// A node that stores eventually consistent records: rounds only count its own batches.
-    Eventual,
-}
-
-impl RoundSource {
-    /// Returns the name that is written to the store.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            RoundSource::Node => "node",
-            RoundSource::Standalone => "alone",
-            RoundSource::Eventual => "eventual",
-        }
-    }
-}
 
 /// Opens the schema of a store and returns the versions of its records. A store with an incompatible schema is refused.
 ///

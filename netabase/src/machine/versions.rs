@@ -12,7 +12,6 @@
 
 use bytes::Bytes;
 
-use super::schema::RoundSource;
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::level::Level;
@@ -241,4 +240,26 @@ impl Versions {
 pub(super) fn unknown_version(name: &str, ours: u8, theirs: u8) -> Error {
     let theirs = format!("`{name}` version {theirs}, which is in use");
     Error::SchemaMismatch { ours: format!("`{name}` version {ours}"), theirs }
+}
+
+/// The kind of program that writes a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RoundSource {
+    /// A node: every round comes from consensus.
+    Node,
+    /// A program that opens the store without a node.
+    Standalone,
+    /// A node that stores eventually consistent records: rounds only count its own batches.
+    Eventual,
+}
+
+impl RoundSource {
+    /// Returns the name that is written to the store.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            RoundSource::Node => "node",
+            RoundSource::Standalone => "alone",
+            RoundSource::Eventual => "eventual",
+        }
+    }
 }

@@ -14,6 +14,8 @@ use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::peer_limits::{AllowedPeers, RestrictedPeers};
+use super::protocol::PerChannel;
 use super::{
     handle::{RequestError, RequestResult, Transport},
     in_flight::{InFlightLimit, InFlightPermit},
@@ -28,9 +30,6 @@ use super::{
 };
 use crate::level::Level;
 use crate::tasks::time::Instant;
-
-/// One value per channel.
-pub(super) type PerChannel<T> = [T; Channel::COUNT];
 
 /// A request that waits for its substream.
 #[derive(Debug)]
@@ -111,11 +110,6 @@ impl Peer {
         self.connections.iter().filter_map(|(_, outbound)| outbound.transfer.moved_at()).max()
     }
 }
-
-/// The peers that may connect, with the addresses at which to dial them.
-pub(crate) type AllowedPeers = Vec<(PeerId, Vec<Multiaddr>)>;
-/// The allowed peers that are not nodes, with what they may do.
-pub(crate) type RestrictedPeers = HashMap<PeerId, Access>;
 
 #[derive(Debug)]
 pub(super) struct Directory {

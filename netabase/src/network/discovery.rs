@@ -27,10 +27,8 @@ use tokio::sync::watch;
 
 #[cfg(feature = "dht")]
 use self::dht::{DhtOptions, RunningDht};
-use super::{
-    dialer::{FoundPeers, merge_found},
-    start::Sockets,
-};
+use super::dialer::{FoundPeers, merge_found};
+use super::sockets::Sockets;
 use crate::{error::Result, system::lower_priority, tasks::spawn_thread};
 
 #[cfg(feature = "dht")]

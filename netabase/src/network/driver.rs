@@ -32,21 +32,20 @@ use libp2p::{
 };
 use tokio::sync::mpsc;
 
+use super::address::is_relayed;
+use super::behaviour::ClosedForViolation;
+use super::dialer::Dialer;
+use super::directory::Directory;
 #[cfg(feature = "discovery")]
 use super::discovery::RunningDiscovery;
+use super::handle::Transport;
+use super::inbound::NetworkEvent;
+use super::listen;
 #[cfg(feature = "nat")]
 use super::nat::Relays;
-use super::{
-    address::is_relayed,
-    behaviour::ClosedForViolation,
-    dialer::Dialer,
-    directory::{AllowedPeers, Directory},
-    handle::Transport,
-    inbound::NetworkEvent,
-    listen,
-    refused::RefusalReason,
-    swarm::{Behaviour, BehaviourEvent},
-};
+use super::peer_limits::AllowedPeers;
+use super::refused::RefusalReason;
+use super::swarm::{Behaviour, BehaviourEvent};
 use crate::Error;
 use crate::tasks::time::{self, Instant};
 

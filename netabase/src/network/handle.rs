@@ -12,13 +12,11 @@ use tokio::sync::{mpsc, oneshot};
 
 #[cfg(feature = "dht")]
 use super::discovery::DhtHandle;
-use super::{
-    directory::{AllowedPeers, RestrictedPeers},
-    inbound::NetworkEvent,
-    limits::{ROUTE_QUEUE_MAX, TRANSFER_TIME_MAX},
-    protocol::Channel,
-    refused::{RefusalCounters, RefusalReason},
-};
+use super::inbound::NetworkEvent;
+use super::limits::{ROUTE_QUEUE_MAX, TRANSFER_TIME_MAX};
+use super::peer_limits::{AllowedPeers, RestrictedPeers};
+use super::protocol::Channel;
+use super::refused::{RefusalCounters, RefusalReason};
 use crate::level::Level;
 use crate::tasks::time::{self, Instant};
 

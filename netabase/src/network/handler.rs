@@ -20,21 +20,19 @@ use libp2p::{
 };
 use tokio::sync::mpsc;
 
-use super::{
-    codec::FrameError,
-    directory::{Directory, OutboundReceivers, PerChannel},
-    handle::RequestError,
-    inbound::NetworkEvent,
-    inlet::{Inlet, Source},
-    limits::RECEIPT_INTERVAL,
-    outlet::{Outlet, OutletAction},
-    peer_level::PeerLevel,
-    peer_limits::PeerLimits,
-    protocol::Channel,
-    refused::RefusalReason,
-    substream::SubstreamError,
-    transfer::Transfer,
-};
+use super::codec::FrameError;
+use super::directory::{Directory, OutboundReceivers};
+use super::handle::RequestError;
+use super::inbound::NetworkEvent;
+use super::inlet::{Inlet, Source};
+use super::limits::RECEIPT_INTERVAL;
+use super::outlet::{Outlet, OutletAction};
+use super::peer_level::PeerLevel;
+use super::peer_limits::PeerLimits;
+use super::protocol::{Channel, PerChannel};
+use super::refused::RefusalReason;
+use super::substream::SubstreamError;
+use super::transfer::Transfer;
 use crate::level::Level;
 use crate::tasks::time::Instant;
 

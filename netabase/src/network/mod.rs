@@ -58,6 +58,7 @@ mod read_limit;
 mod refused;
 #[cfg(not(target_family = "wasm"))]
 mod resolve;
+mod sockets;
 mod start;
 mod strangers;
 mod substream;
@@ -79,17 +80,17 @@ pub use refused::Refused;
 
 pub(crate) use address::parse_peer_address;
 pub(crate) use cluster_id::ClusterId;
-pub(crate) use directory::RestrictedPeers;
 #[cfg(feature = "dht")]
 pub(crate) use discovery::{
     CONTENT_BYTES_MAX, DhtHandle, Publisher, RunningDiscovery, SignedValue, Unsigned, ValueKey,
 };
 pub(crate) use handle::{Network, RequestError};
 pub(crate) use inbound::{Inbound, NetworkEvent, Reply};
-pub(crate) use peer_limits::Access;
+pub(crate) use peer_limits::{Access, RestrictedPeers};
 pub(crate) use protocol::Channel;
 pub(crate) use refused::RefusalReason;
-pub(crate) use start::{NetworkConfig, Sockets, start};
+pub(crate) use sockets::Sockets;
+pub(crate) use start::{NetworkConfig, start};
 
 #[cfg(all(feature = "dht", any(test, feature = "testing")))]
 pub(crate) use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
@@ -97,12 +98,12 @@ pub(crate) use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use {
     bandwidth::Pacer,
-    directory::AllowedPeers,
     faults::{Faults, PartitionMode},
     handle::{RequestResult, Transport},
     inbound::{Answer, ReplyPath, Routes},
     limits::EVENT_QUEUE_MAX,
     links::Links,
+    peer_limits::AllowedPeers,
     refused::RefusalCounters,
     tcp::{Tcp, TcpStream},
 };

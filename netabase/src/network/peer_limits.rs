@@ -4,6 +4,7 @@
 //! When the access of a peer changes, its existing connections follow: no later request is accepted on a channel that
 //! the peer may no longer use.
 
+use std::collections::HashMap;
 use std::{
     array,
     sync::{
@@ -12,18 +13,17 @@ use std::{
     },
 };
 
+use libp2p::{Multiaddr, PeerId};
+
 use crate::tasks::time::Instant;
 
-use super::{
-    bucket::TokenBucket,
-    directory::PerChannel,
-    in_flight::InFlightLimit,
-    limits::{
-        BAD_MESSAGES_BURST, BAD_MESSAGES_PER_SECOND, NEW_CONNECTIONS_PER_SECOND, NEW_STREAMS_PER_SECOND, NetworkLimits,
-        UNANSWERED_BYTES_MAX, UNANSWERED_MAX,
-    },
-    protocol::Channel,
+use super::bucket::TokenBucket;
+use super::in_flight::InFlightLimit;
+use super::limits::{
+    BAD_MESSAGES_BURST, BAD_MESSAGES_PER_SECOND, NEW_CONNECTIONS_PER_SECOND, NEW_STREAMS_PER_SECOND, NetworkLimits,
+    UNANSWERED_BYTES_MAX, UNANSWERED_MAX,
 };
+use super::protocol::{Channel, PerChannel};
 
 /// The channels that a peer may use, and whether its requests are rate-limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,3 +141,9 @@ impl PeerLimits {
 fn locked<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// The peers that may connect, with the addresses at which to dial them.
+pub(crate) type AllowedPeers = Vec<(PeerId, Vec<Multiaddr>)>;
+
+/// The allowed peers that are not nodes, with what they may do.
+pub(crate) type RestrictedPeers = HashMap<PeerId, Access>;

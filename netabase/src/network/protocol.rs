@@ -87,3 +87,6 @@ pub(crate) const REFUSAL_BYTES_MAX: usize = 1024;
 
 /// No payload limit can exceed this, whatever is configured: the length field is a u32.
 pub(crate) const PAYLOAD_BYTES_CEILING: usize = 1 << 30;
+
+/// One value per channel.
+pub(super) type PerChannel<T> = [T; Channel::COUNT];

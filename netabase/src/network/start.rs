@@ -3,12 +3,9 @@
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use tokio::sync::mpsc;
 
-#[cfg(feature = "client")]
-use super::cluster_id::ClusterId;
 #[cfg(feature = "dht")]
 use super::discovery::Rendezvous;
-#[cfg(feature = "discovery")]
-use super::discovery::RunningDiscovery;
+use super::sockets::Sockets;
 use super::{
     directory::Directory, driver::Driver, handle::Network, inbound::NetworkEvent, key::NetworkKey,
     limits::EVENT_QUEUE_MAX, limits::NetworkLimits, swarm,
@@ -27,31 +24,6 @@ pub(crate) struct NetworkConfig {
     pub(crate) key: Option<NetworkKey>,
     pub(crate) limits: NetworkLimits,
     pub(crate) sockets: Sockets,
-}
-
-/// The sockets that carry the bytes.
-#[derive(Clone, Debug)]
-pub(crate) enum Sockets {
-    /// The sockets of the operating system.
-    System,
-    /// The same. Peers are also dialled at the addresses that discovery has found.
-    #[cfg(feature = "discovery")]
-    Discovering(RunningDiscovery),
-    /// TCP on loopback with injected faults; peers are found by their peer id.
-    #[cfg(any(test, feature = "testing"))]
-    Faulty(super::links::Links),
-}
-
-impl Sockets {
-    /// Finds the members of this cluster also beyond the local network, if the discovery can.
-    #[cfg(feature = "client")]
-    #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT searches for a cluster"))]
-    pub(crate) fn search_for(&self, cluster: ClusterId) {
-        #[cfg(feature = "dht")]
-        if let Sockets::Discovering(discovery) = self {
-            discovery.search_for(Rendezvous::of_cluster(cluster));
-        }
-    }
 }
 
 /// Starts the network. When it returns, every listen address is bound. The caller spawns the returned driver on its

@@ -21,14 +21,18 @@ use libp2p::{
 };
 use tokio::sync::mpsc;
 
+use super::behaviour::PaxosBehaviour;
+use super::directory::Directory;
+use super::inbound::NetworkEvent;
+use super::key::NetworkKey;
+use super::limits::NetworkLimits;
+use super::metered::MeteredNoise;
+use super::muxer::Yamux;
 #[cfg(feature = "nat")]
 use super::nat::{self, NatBehaviour};
+use super::sockets::Sockets;
 #[cfg(feature = "websocket")]
 use super::websocket::with_websocket;
-use super::{
-    behaviour::PaxosBehaviour, directory::Directory, inbound::NetworkEvent, key::NetworkKey, limits::NetworkLimits,
-    metered::MeteredNoise, muxer::Yamux, start::Sockets,
-};
 #[cfg(not(target_family = "wasm"))]
 use super::{resolve::Resolving, tcp::Tcp};
 use crate::Error;

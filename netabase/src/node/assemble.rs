@@ -10,11 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
-use super::bootstrap::{BootstrapOptions, BootstrapResult};
+use super::bootstrap_options::{BootstrapOptions, BootstrapResult};
 use super::lost_votes::start_log_at_store;
-use super::metadata::NodeMetadata;
+use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
-use super::recover_alone::Recovery;
 use super::snapshot_files;
 use super::volume::Volume;
 use super::{consistency, format_5};

@@ -19,22 +19,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use libp2p::{Multiaddr, PeerId};
+use libp2p::PeerId;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::assemble::NodeParts;
-use super::metadata::StoredMetadata;
-use super::restore::partly_restored;
+use super::bootstrap_options::{BootstrapOptions, BootstrapResult};
+use super::metadata::{StoredMetadata, partly_restored};
 use crate::cluster::{
-    Admission, Founder, Genesis, HeartbeatMessage, Incarnation, Inquiry, InquiryAnswer, Invite, NetworkSource, Voters,
-    join_request,
+    Admission, Founder, Genesis, HeartbeatMessage, Incarnation, Inquiry, InquiryAnswer, NetworkSource, join_request,
 };
 use crate::collections::{HashSet, SortedMap};
 use crate::consensus::{HeartbeatAnswer, HeartbeatRequest, limits_that_differ};
 use crate::error::{Error, Result};
 use crate::level::Level;
-use crate::network::{Access, Channel, ClusterId, Inbound, Network, NetworkEvent, RestrictedPeers};
+use crate::network::{Access, Channel, Inbound, Network, NetworkEvent, RestrictedPeers};
 use crate::schema::{Catalog, codec};
 
 /// The interval at which the other nodes are asked.
@@ -47,44 +46,6 @@ const REFUSAL_GRACE_PERIOD: Duration = Duration::from_secs(3);
 const ERROR_DELAY: Duration = Duration::from_secs(1);
 /// How long the other nodes may be silent before the start fails.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How a new directory finds or founds its cluster.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct BootstrapOptions {
-    /// The founders of a new cluster in order, including this node. Empty if this node founds none.
-    pub(crate) founders: Vec<PeerId>,
-    /// The addresses of founders and other members.
-    pub(crate) told: Vec<(PeerId, Vec<Multiaddr>)>,
-    /// The invite that a new directory presents.
-    pub(crate) invite: Option<Invite>,
-    /// The answer of the cluster that has admitted this node.
-    pub(crate) admission: Option<Admission>,
-    /// A cluster to which this node must not return, although it is a member there.
-    pub(crate) cluster_to_leave: Option<ClusterId>,
-    /// How long to wait for members of an earlier cluster to recall this node, before it founds a new one.
-    pub(crate) recall_wait: Duration,
-}
-
-impl BootstrapOptions {
-    /// Founds a cluster of this node alone.
-    #[cfg(test)]
-    pub(crate) fn alone(me: PeerId) -> Self {
-        BootstrapOptions { founders: vec![me], ..BootstrapOptions::default() }
-    }
-
-    /// Founds a cluster of these nodes.
-    pub(crate) fn founded(founders: Vec<(PeerId, Vec<Multiaddr>)>) -> Self {
-        let voters = Voters::new(founders.iter().map(|(peer, _)| *peer).collect());
-        BootstrapOptions { founders: voters.iter().copied().collect(), told: founders, ..BootstrapOptions::default() }
-    }
-}
-
-/// The cluster to which a new directory belongs from now on.
-#[derive(Debug)]
-pub(super) struct BootstrapResult {
-    pub(super) incarnation: Incarnation,
-    pub(super) admission: Admission,
-}
 
 impl NodeParts {
     /// Finds or founds the cluster of a new directory. Returns `None` if the directory already belongs to a cluster.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::bootstrap::BootstrapOptions;
+use super::bootstrap_options::BootstrapOptions;
 use super::options::{Limits, Options, Tuning, parse_peers};
 use crate::client_server::Rules;
 use crate::cluster::client_message::frame_bytes_max;

@@ -18,8 +18,7 @@
 use libp2p::PeerId;
 use serde::Deserialize;
 
-use super::metadata::NodeMetadata;
-use super::recover_alone::Recovery;
+use super::metadata::{NodeMetadata, Recovery};
 use super::volume::Volume;
 use crate::cluster::{Epoch, Founder, Genesis, Incarnation, Round};
 use crate::collections::SortedMap;

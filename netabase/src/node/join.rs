@@ -6,7 +6,7 @@ use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
 use tokio::time::Instant;
 
-use super::bootstrap::BootstrapOptions;
+use super::bootstrap_options::BootstrapOptions;
 use super::metadata::NodeMetadata;
 use super::volume::Volume;
 use crate::cluster::{

@@ -24,6 +24,8 @@ pub(crate) mod backup;
 #[cfg(feature = "paxos")]
 mod bootstrap;
 #[cfg(feature = "paxos")]
+mod bootstrap_options;
+#[cfg(feature = "paxos")]
 mod cluster_options;
 #[cfg(feature = "paxos")]
 mod format_5;
@@ -57,11 +59,11 @@ mod thread;
 mod volume;
 
 pub(crate) use self::consistency::check_private_node;
+#[cfg(feature = "paxos")]
+pub use self::metadata::Recovery;
 pub(crate) use self::options::Options;
 pub use self::options::{Limits, Tuning};
 pub(crate) use self::private_node::{PrivateNode, PrivateNodeParts};
-#[cfg(feature = "paxos")]
-pub use self::recover_alone::Recovery;
 #[cfg(feature = "paxos")]
 pub(crate) use self::{
     assemble::NodeParts,
@@ -73,7 +75,7 @@ pub(crate) use self::{
 };
 #[cfg(any(all(test, feature = "paxos"), feature = "testing"))]
 pub(crate) use self::{
-    bootstrap::BootstrapOptions,
+    bootstrap_options::BootstrapOptions,
     cluster_options::RECALL_WAIT,
     metadata::{NodeMetadata, StoredMetadata},
     volume::{ReplacedStore, SnapshotFile, load_snapshot},

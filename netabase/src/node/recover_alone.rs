@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::assemble::founding_roster;
 use super::join::voters_that_answer;
 use super::lost_votes::{UnusableLog, is_log_older, open_log};
-use super::metadata::NodeMetadata;
+use super::metadata::{NodeMetadata, Recovery};
 use super::snapshot_files;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::cluster::{Epoch, Founder, Genesis, Incarnation, Round, TemporaryNetworks};
@@ -44,31 +44,6 @@ const DISCARDED_SPACES: [u8; 2] = [layout::SPACE_SESSION, layout::SPACE_ROSTER];
 const BATCH_BYTES: usize = 8 << 20;
 /// How much may wait in memory before a flush.
 const OVERLAY_BYTES: usize = 64 << 20;
-
-/// Reports that this cluster was created from one node of another cluster, which had lost its majority: see
-/// [`Start::recover_alone`](crate::Start::recover_alone).
-///
-/// It cannot list the writes that the lost nodes had decided without this node. A majority stores each acknowledged
-/// write, and this node need not have been part of that majority.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Recovery {
-    /// The id of the old cluster.
-    pub left: String,
-    /// The last round that this node knew to be decided. All rounds up to it were kept.
-    pub agreed: u64,
-    /// How many later rounds were kept although it is unknown whether they were decided: this node had accepted them.
-    /// Their writes may have been acknowledged, may have failed, or may still have been in progress.
-    pub unconfirmed: u64,
-    /// How many rounds this node had accepted but could not keep, because an earlier round was missing or because the
-    /// list of voters was about to change.
-    pub dropped: u64,
-    /// The greatest round that this node had accepted or knew of. The lost nodes may have decided later ones.
-    pub heard: u64,
-    /// Whether the consensus log was unusable. Writes that were not yet synced to the store are then lost, even
-    /// acknowledged ones.
-    pub without_log: bool,
-}
 
 /// A recovery that must be completed.
 #[derive(Debug, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::backup::BackupParts;
 use super::consistency;
-use super::metadata::{NodeMetadata, StoredMetadata};
+use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
 use super::volume::{ReplacedStore, Volume};
 use crate::cluster::{Epoch, Founder, Genesis, Incarnation};
 use crate::consensus::{Log, LogOwner};
@@ -149,12 +149,6 @@ pub(crate) fn check_restored(directory: &Directory) -> Result<()> {
     match StoredMetadata::read(directory) {
         Ok(Some(StoredMetadata::Restoring)) => Err(directory.with_path(partly_restored())),
         _ => Ok(()),
-    }
-}
-
-pub(super) fn partly_restored() -> Error {
-    Error::DataDirectory {
-        reason: "a backup was only partly restored to it: restore it again, to the same directory".into(),
     }
 }
 

@@ -14,8 +14,7 @@ use tempfile::TempDir;
 
 use super::assemble::founding_roster;
 use super::backup::{BackupParts, BackupSource};
-use super::metadata::{NodeMetadata, StoredMetadata};
-use super::restore::partly_restored;
+use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
 use super::volume::{FJALL, MARKER, METADATA_FILE, SLED, file_bytes, stores_in};
 use crate::cluster::Round;
 use crate::consensus::{Log, LogOwner};

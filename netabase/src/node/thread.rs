@@ -11,10 +11,11 @@ use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::assemble::{BuiltNode, NodeParts};
-use super::bootstrap::BootstrapResult;
+use super::bootstrap_options::BootstrapResult;
+use super::metadata::Recovery;
 use super::node_events;
 use super::recall::Recaller;
-use super::recover_alone::{self, Recovery};
+use super::recover_alone;
 use super::space;
 use super::volume::Volume;
 use crate::client_server::{self, ClientServer, NodeSlot};

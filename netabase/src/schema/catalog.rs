@@ -3,74 +3,18 @@
 #[cfg(feature = "tools")]
 mod described;
 
-use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::descriptor::Descriptor;
 use super::fingerprint::Fingerprint;
+use super::ids::{IndexId, RecordId};
 use super::record::RecordVtable;
-use super::schema_type::{RecordOf, Schema};
+use super::schema_type::Schema;
 #[cfg(feature = "handle")]
 use super::summary::Summary;
 use crate::collections::SortedMap;
 use crate::error::Error;
-
-/// Identifies a record type in rows and on the wire. A hash of its stored name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct RecordId(pub(crate) u32);
-
-/// Identifies an index in rows. A hash of its name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct IndexId(pub(crate) u32);
-
-fn id(space: &str, name: &str) -> u32 {
-    let hash = blake3::Hasher::new().update(space.as_bytes()).update(name.as_bytes()).finalize();
-    let [a, b, c, d, ..] = *hash.as_bytes();
-    u32::from_be_bytes([a, b, c, d])
-}
-
-impl RecordId {
-    /// Stands for the protocol level wherever record types have versions (`machine::level`).
-    pub(crate) const LEVEL: RecordId = RecordId(u32::from_be_bytes(*b"levl"));
-
-    pub(crate) fn named(name: &str) -> RecordId {
-        RecordId(id("record:", name))
-    }
-
-    /// Returns the id of `R` in the schema `S`, whose variant may store it under another name.
-    pub(crate) fn of_member<S: Schema, R: RecordOf<S>>() -> RecordId {
-        RecordId::cached(R::__NAME)
-    }
-
-    /// Every read needs an id, usually the same as the one before.
-    fn cached(name: &'static str) -> RecordId {
-        thread_local!(static LAST: Cell<Option<(&'static str, RecordId)>> = const { Cell::new(None) });
-        let id = LAST.get().filter(|(last, _)| *last == name).map_or_else(|| RecordId::named(name), |(_, id)| id);
-        LAST.set(Some((name, id)));
-        id
-    }
-}
-
-impl IndexId {
-    pub(crate) fn named(name: &str) -> IndexId {
-        IndexId(id("index:", name))
-    }
-}
-
-impl fmt::Debug for RecordId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RecordId({:08x})", self.0)
-    }
-}
-
-impl fmt::Debug for IndexId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "IndexId({:08x})", self.0)
-    }
-}
 
 /// The most record types that a schema may have: every greeting lists them, and each node stores the list of every
 /// member.

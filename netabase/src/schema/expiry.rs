@@ -7,7 +7,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::catalog::IndexId;
+use super::ids::IndexId;
 use super::key::{Key, KeyForm};
 use super::record::{IndexVtable, RecordVtable};
 

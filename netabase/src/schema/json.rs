@@ -17,6 +17,7 @@
 //! - Any bytes, any JSON and any descriptor give a result or an error, in time and memory proportional to the input.
 
 mod key;
+mod layout;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -31,75 +32,15 @@ use data_encoding::HEXLOWER;
 use serde_json::{Map, Value};
 
 pub(crate) use self::key::{key_from_json, key_from_text, key_to_json, text_prefix};
+use self::layout::{Layout, merged_type};
 use self::read::Reader;
 pub(crate) use self::typescript::typescript;
 use self::write::Writer;
 use super::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
 use super::key::KeyForm;
 use super::merge;
-use super::shape::{Field, Form, Kind, TypeShape};
+use super::shape::{Field, Form, Kind};
 use super::value::{Encoding, json as stored};
-
-/// The maximum nesting depth, as for typed values.
-const DEPTH_MAX: u32 = 128;
-
-/// The largest integer up to which JavaScript represents all integers.
-const SAFE_INTEGER_MAX: u128 = (1 << 53) - 1;
-
-/// How a struct or a variant with these fields appears in JSON.
-enum Layout {
-    /// A single unnamed field: its value.
-    Inner,
-    Array,
-    Object,
-}
-
-impl Layout {
-    fn of(fields: &[Field]) -> Layout {
-        let is_unnamed = fields.iter().enumerate().all(|(position, field)| field.name == position.to_string());
-        match fields {
-            [] => Layout::Object,
-            [_] if is_unnamed => Layout::Inner,
-            _ if is_unnamed => Layout::Array,
-            _ => Layout::Object,
-        }
-    }
-}
-
-/// Whether a value of this form can be `null`.
-fn is_nullable(types: &[TypeShape], form: &Form) -> bool {
-    let mut form = form;
-    // Each newtype leads to another type, or to itself.
-    for _ in 0..=types.len() {
-        match form {
-            Form::Option(_) | Form::OneOf(_) | Form::Unseen => return true,
-            Form::Leaf(name) => return name == "unit",
-            Form::Type(id) => match types.get(*id as usize).map(|known| &known.kind) {
-                Some(Kind::Struct(fields)) if matches!(Layout::of(fields), Layout::Inner) => form = &fields[0].form,
-                _ => return false,
-            },
-            Form::Seq(_) | Form::Map(..) | Form::Array(..) | Form::Tuple(_) => return false,
-        }
-    }
-    true
-}
-
-/// Whether a map with such keys is an object in JSON.
-fn is_name(types: &[TypeShape], form: &Form) -> bool {
-    let mut form = form;
-    for _ in 0..=types.len() {
-        match form {
-            Form::Leaf(name) => return !["bool", "f32", "f64", "unit"].contains(&name.as_str()),
-            Form::Type(id) => match types.get(*id as usize).map(|known| &known.kind) {
-                Some(Kind::Enum(variants)) => return variants.iter().all(|variant| variant.fields.is_empty()),
-                Some(Kind::Struct(fields)) if matches!(Layout::of(fields), Layout::Inner) => form = &fields[0].form,
-                _ => return false,
-            },
-            _ => return false,
-        }
-    }
-    false
-}
 
 impl RecordDescriptor {
     /// Returns a stored value as JSON. If that is impossible, returns an object with the reason and the bytes.
@@ -214,14 +155,5 @@ impl VersionDescriptor {
             Some(Kind::Struct(fields)) => fields,
             _ => &[],
         }
-    }
-}
-
-/// Returns the name and the parts of a merged type.
-fn merged_type<'t>(types: &'t [TypeShape], form: &Form) -> Option<(&'t str, &'t [Field])> {
-    let Form::Type(id) = form else { return None };
-    match types.get(*id as usize)? {
-        TypeShape { name, kind: Kind::Struct(parts) } if merge::TYPE_NAMES.contains(&&**name) => Some((name, parts)),
-        _ => None,
     }
 }

@@ -43,7 +43,7 @@ use serde::de::{Error as _, SeqAccess};
 use serde::ser::SerializeTuple;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use self::part::{DebugPart, IntoField, KeyParts, KeyValue, PartReader, PartWriter};
+pub use self::part::{DebugPart, IntoField, KeyParts, KeyValue};
 pub(crate) use self::shown::shown;
 pub(crate) use self::spelling::Spelling;
 pub(crate) use self::text::escape;
@@ -99,12 +99,12 @@ pub trait Key: Send + Sync + Unpin + Sized + 'static {
     /// Serializes the key as one element of a composite key.
     #[doc(hidden)]
     fn write_element<S: SerializeTuple>(&self, out: &mut S) -> Result<(), S::Error> {
-        out.serialize_element(&option::SerializeKey(self))
+        out.serialize_element(&SerializeKey(self))
     }
 
     #[doc(hidden)]
     fn read_element<'de, A: SeqAccess<'de>>(input: &mut A) -> Result<Self, A::Error> {
-        let element: Option<option::DeserializeKey<Self>> = input.next_element()?;
+        let element: Option<DeserializeKey<Self>> = input.next_element()?;
         element.map(|element| element.0).ok_or_else(|| A::Error::custom("the key has too few fields"))
     }
 
@@ -267,6 +267,38 @@ macro_rules! native_key {
     };
 }
 use native_key;
+
+/// Serializes a key that is part of another one.
+struct SerializeKey<'a, T>(&'a T);
+
+impl<T: Key> Serialize for SerializeKey<'_, T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize_key(serializer)
+    }
+}
+
+/// Deserializes a key that is part of another one.
+struct DeserializeKey<T>(T);
+
+impl<'de, T: Key> Deserialize<'de> for DeserializeKey<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        T::deserialize_key(deserializer).map(DeserializeKey)
+    }
+}
+
+/// Receives the fields of a key one by one.
+#[doc(hidden)]
+pub trait PartWriter {
+    type Error;
+    fn part<K: Key>(&mut self, part: &K) -> Result<(), Self::Error>;
+}
+
+/// Returns the fields of a key one by one.
+#[doc(hidden)]
+pub trait PartReader {
+    type Error;
+    fn part<K: Key>(&mut self) -> Result<K, Self::Error>;
+}
 
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,8 @@
 
 mod counter;
 mod joined;
+mod names;
+mod parts;
 mod separate;
 mod set;
 #[cfg(test)]
@@ -32,25 +34,23 @@ use self::joined::Encoded;
 pub use self::joined::Joined;
 use self::joined::JoinedField;
 pub(crate) use self::joined::{JoinedFields, OwnWrite};
-pub(crate) use self::separate::SeparateFields;
+pub(super) use self::names::TYPE_NAMES;
+pub(crate) use self::parts::plain;
+pub(super) use self::parts::split;
+use self::parts::{decode, encode};
 pub use self::separate::separate;
 pub use self::set::Set;
 pub use self::text::Text;
 #[cfg(feature = "fuzzing")]
 pub(crate) use self::text::fuzz;
-pub(super) use self::value::{check_places, split};
+pub(super) use self::value::check_places;
 pub use self::value::{decode_merged, encode_merged};
-pub(crate) use self::value::{plain, to_write, update};
-use super::codec;
-use super::record::RecordVtable;
+pub(crate) use self::value::{to_write, update};
 
-/// The names of the merged types in the shape of a record.
-pub(super) const TYPE_NAMES: [&str; 3] = [counter::NAME, set::NAME, text::NAME];
 #[cfg(feature = "json")]
 pub(super) use self::{
-    counter::NAME as COUNTER,
-    text::NAME as TEXT,
-    value::{joined as join_fields, split_fields},
+    names::{COUNTER, TEXT},
+    parts::{joined as join_fields, split_fields},
 };
 
 /// The type of a field with `#[netabase(merge)]`: [`Counter`](crate::Counter), [`Set`](crate::Set) or
@@ -121,23 +121,8 @@ impl<F: Merge> MergedField for F {
     }
 }
 
-fn encode(value: &impl Serialize) -> Result<Bytes, String> {
-    codec::encode(value).map(Bytes::from).map_err(|error| error.to_string())
-}
-
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    codec::decode(bytes).map_err(|error| error.to_string())
-}
-
 /// Creates the merged fields of a record type without contributions, in declaration order.
 pub(crate) type NewMergedFields = fn() -> Vec<Box<dyn JoinedField>>;
-
-/// Adds the merged fields to the vtable of a record type, for the generated `__VTABLE`.
-#[doc(hidden)]
-#[must_use]
-pub const fn merged(vtable: RecordVtable, fields: NewMergedFields) -> RecordVtable {
-    RecordVtable { merged: Some(fields), ..vtable }
-}
 
 /// Turns a panic into an error: the elements of a `Set` have the user's `Deserialize` and `Ord`.
 fn catch_panic<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
@@ -160,3 +145,19 @@ pub trait NotMerged {
 }
 
 impl<T> NotMerged for IsMerged<T> {}
+
+/// The plain fields of a record type, without its key. The functions read stored values of this version and earlier ones.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct SeparateFields {
+    /// The name of each field in all versions.
+    pub(crate) names: &'static [&'static str],
+    pub(crate) changed: Compare,
+    pub(crate) combine: Combine,
+}
+
+/// Returns the positions of the fields in which two values differ.
+type Compare = fn(&[u8], &[u8]) -> Result<Vec<usize>, String>;
+
+/// Returns the first value with the fields at these positions of the second one.
+type Combine = fn(&[u8], &[u8], &[usize]) -> Result<Vec<u8>, String>;

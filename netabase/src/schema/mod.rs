@@ -13,6 +13,7 @@ pub(crate) mod codec;
 mod descriptor;
 mod expiry;
 mod fingerprint;
+mod ids;
 #[cfg(feature = "json")]
 mod json;
 mod key;
@@ -33,7 +34,7 @@ mod summary;
 mod value;
 mod version_traits;
 
-pub(crate) use self::catalog::{Catalog, IndexId, RecordId};
+pub(crate) use self::catalog::Catalog;
 pub(crate) use self::descriptor::Descriptor;
 #[cfg(test)]
 pub(crate) use self::descriptor::IndexDescriptor;
@@ -42,6 +43,7 @@ pub use self::descriptor::describe;
 pub(crate) use self::descriptor::{RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form};
 pub(crate) use self::expiry::{expiry_key, expiry_of_key};
+pub(crate) use self::ids::{IndexId, RecordId};
 #[cfg(feature = "json")]
 pub(crate) use self::json::{key_from_json, key_from_text, key_to_json, text_prefix, typescript, unreadable_value};
 pub(crate) use self::key::shown;
@@ -51,17 +53,15 @@ pub use self::key::{
 };
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
 pub use self::merge::{
-    Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, merged, separate,
+    Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
 };
 pub(crate) use self::plan::{After, Plan, successor};
 pub use self::query::Query;
 #[cfg(any(feature = "json", feature = "paxos"))]
 pub(crate) use self::question::Question;
-#[cfg(test)]
-pub(crate) use self::record::RecordRows;
 pub use self::record::{
     IndexVtable, Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual,
-    is_unused_name, is_version, named, published, retired, vtable,
+    is_unused_name, is_version, merged, named, published, retired, vtable,
 };
 pub(crate) use self::schema_type::assert_no_merged_fields;
 #[cfg(feature = "native")]
@@ -70,6 +70,8 @@ pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
 #[cfg(feature = "fuzzing")]
 pub(crate) use self::selection::Bounds;
 pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
+#[cfg(test)]
+pub(crate) use self::value::RecordRows;
 pub use self::value::{
     Declared, Encoding, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode,
     encode,

@@ -8,7 +8,7 @@ use super::key::Key;
 use super::plan::{After, Plan};
 use super::record::Record;
 use super::selection::{Bounds, IntoKey, IntoPrefix, IntoRange, IntoSelection};
-use super::{IndexId, RecordId, RecordOf, Schema};
+use super::{IndexId, RecordId};
 
 /// Which records of a type to read, in which order, and how many.
 ///
@@ -93,13 +93,10 @@ impl<R: Record> Query<R> {
         self.index
     }
 
-    /// Converts the query to byte bounds for the schema `S`.
-    pub(crate) fn plan<S: Schema>(&self) -> Plan
-    where
-        R: RecordOf<S>,
-    {
+    /// Converts the query to byte bounds for the record type with this id.
+    pub(super) fn plan_of(&self, record: RecordId) -> Plan {
         Plan {
-            record: RecordId::of_member::<S, R>(),
+            record,
             index: self.index.map(IndexId::named),
             lower: self.bounds.lower.clone(),
             upper: self.bounds.upper.clone(),

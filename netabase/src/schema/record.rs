@@ -4,15 +4,13 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use serde::{Deserialize, Serialize};
-
-use super::catalog::IndexId;
 use super::descriptor::RecordDescriptor;
+use super::ids::IndexId;
 use super::key::{Key, KeyForm};
 use super::merge::{MergedField, NewMergedFields, SeparateFields};
 use super::query::Query;
 use super::selection::{IntoPrefix, IntoRange};
-use super::value::{AnyRecord, Encoding, Reader, ValueFormat, Writer};
+use super::value::{AnyRecord, Encoding, Reader, RecordRows, ValueFormat, Writer};
 use crate::error::Error;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.
@@ -213,15 +211,6 @@ impl IndexVtable {
     }
 }
 
-/// The rows that a stored record takes: one under its key, and one per index.
-#[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RecordRows {
-    pub key: Vec<u8>,
-    /// One key per index, in declaration order. `None` if the record is not in that index.
-    pub index_keys: Vec<Option<Vec<u8>>>,
-}
-
 /// Builds the vtable of a record type, for the generated `__VTABLE`.
 #[doc(hidden)]
 #[must_use]
@@ -387,3 +376,10 @@ pub trait RecordSendSyncFor<'a>: Send + Sync + Unpin {}
 
 #[diagnostic::do_not_recommend]
 impl<T: Send + Sync + Unpin> RecordSendSyncFor<'_> for T {}
+
+/// Adds the merged fields to the vtable of a record type, for the generated `__VTABLE`.
+#[doc(hidden)]
+#[must_use]
+pub const fn merged(vtable: RecordVtable, fields: NewMergedFields) -> RecordVtable {
+    RecordVtable { merged: Some(fields), ..vtable }
+}

@@ -2,6 +2,9 @@
 
 use std::any::Any;
 
+use super::ids::RecordId;
+use super::plan::Plan;
+use super::query::Query;
 use super::record::{Record, RecordVtable};
 
 /// A set of record types that are stored and replicated together: an enum of records, or a single record type.
@@ -87,6 +90,23 @@ pub(crate) const fn assert_no_merged_fields<S: Schema>() {
              leave the record out of the schema of the store",
         );
         index += 1;
+    }
+}
+
+impl RecordId {
+    /// Returns the id of `R` in the schema `S`, whose variant may store it under another name.
+    pub(crate) fn of_member<S: Schema, R: RecordOf<S>>() -> RecordId {
+        RecordId::cached(R::__NAME)
+    }
+}
+
+impl<R: Record> Query<R> {
+    /// Converts the query to byte bounds for the schema `S`.
+    pub(crate) fn plan<S: Schema>(&self) -> Plan
+    where
+        R: RecordOf<S>,
+    {
+        self.plan_of(RecordId::of_member::<S, R>())
     }
 }
 

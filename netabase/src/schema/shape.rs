@@ -12,6 +12,7 @@ mod access;
 mod added;
 mod difference;
 mod fields;
+mod mode;
 mod names;
 mod passes;
 mod sample;
@@ -24,9 +25,9 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::added::Added;
+pub(crate) use self::mode::Mode;
 pub(crate) use self::passes::{Traced, trace};
 pub(crate) use self::tracer::Tracer;
-pub(crate) use self::walk::Mode;
 use super::merge;
 
 /// The leaf for a `serde_json::Value`, which reads any JSON as it was written.

@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "client")]
-use super::catalog::RecordId;
 use super::descriptor::{Descriptor, RecordDescriptor, are_same};
+#[cfg(feature = "client")]
+use super::ids::RecordId;
 use crate::collections::SortedMap;
 
 /// In the place of this version, which no record type has, stand the exact hashes that differ from the others, such as

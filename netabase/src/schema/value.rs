@@ -16,10 +16,11 @@ mod loss;
 mod refusal;
 mod serde_code;
 
-pub use self::format::{Declared, Encoding, Formats, ValueFormat};
-pub(super) use self::serde_code::AnyRecord;
-pub use self::serde_code::{Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
-use super::record::{Record, RecordRows, unknown_version};
+pub(super) use self::format::AnyRecord;
+pub(crate) use self::format::RecordRows;
+pub use self::format::{Declared, Encoding, ValueFormat};
+pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
+use super::record::{Record, unknown_version};
 use crate::error::Error;
 
 const OTHER_KEYS: &str = "its key or an indexed field differs from what it is stored under";

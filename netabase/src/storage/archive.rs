@@ -24,9 +24,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::part::FilePart;
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
-use super::store::{ROUND_MAX, applied_row};
+use super::layout::{ROUND_MAX, applied_row};
 use super::sum::Sum;
-use super::view::EngineKeepAlive;
+use super::view::{EngineKeepAlive, Layers, View};
 use crate::schema::codec;
 
 /// A file with reads and writes at any offset.
@@ -432,5 +432,16 @@ pub(crate) fn check(file: &dyn StorageBackend, should_continue: &dyn Fn() -> boo
 }
 
 mod part;
+
+impl View {
+    /// Returns the rows for an archive. Every round of this view must be durable.
+    #[cfg(feature = "client")]
+    pub(crate) fn durable_state(&self) -> DurableState {
+        let Layers { active, flushing, base, keep_alive } = &self.layers;
+        debug_assert!(active.is_empty() && flushing.is_none(), "the archive would lack the rounds in memory");
+        DurableState::new(Arc::clone(base), self.applied, Arc::clone(keep_alive))
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
-use super::store::applied_row;
+use super::layout::applied_row;
 use super::sum::Sum;
 use super::view::{Overlay, OverlayKey};
 use crate::Error;

@@ -257,6 +257,15 @@ fn joined(head: &[u8], tail: &[&[u8]]) -> Bytes {
     bytes.freeze()
 }
 
+/// The greatest valid round. A node that applies a million rounds per second reaches it after a hundred thousand years.
+/// Greater values come from damaged files or malicious peers; rejecting them prevents an overflow when counting
+/// continues.
+pub(crate) const ROUND_MAX: u64 = 1 << 62;
+
+pub(super) fn applied_row(round: u64) -> (Bytes, Option<Bytes>) {
+    (meta_key(META_APPLIED), Some(Bytes::copy_from_slice(&round.to_be_bytes())))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -62,6 +62,7 @@ pub(crate) use engine::{Rows as EngineRows, Snapshot};
 pub(crate) use fjall::FjallEngine;
 pub(crate) use flush::{Flush, FlushDone, RetiredRows};
 pub use kind::StoreKind;
+pub(crate) use layout::ROUND_MAX;
 pub(crate) use memory::MemoryEngine;
 #[cfg(feature = "handle")]
 pub(crate) use patch::{Base, Patch};
@@ -75,7 +76,7 @@ pub(crate) use select::PAGE_EXPIRED_MAX;
 pub(crate) use select::{PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, as_slice};
 #[cfg(feature = "sled")]
 pub(crate) use sled::SledEngine;
-pub(crate) use store::{Draft, ROUND_MAX, Store, WriteSet};
+pub(crate) use store::{Draft, Store, WriteSet};
 pub(crate) use sum::Sum;
 #[cfg(feature = "client")]
 pub(crate) use transaction_view::TransactionView;

@@ -15,16 +15,12 @@ use super::change::Change;
 use super::changes::{CHANGE_BYTES_MAX, ChangeTable, Mark, RoundChanges};
 use super::engine::{Engine, StoreError};
 use super::flush::{Flush, FlushDone, RetiredRows};
+use super::layout::{ROUND_MAX, applied_row};
 use super::scan::Scan;
 use super::sum::Sum;
 use super::view::{EngineKeepAlive, Layers, Overlay, OverlayKey, Pending, Rows, View, Views};
 use super::{PatchedEngine, layout};
 use crate::Error;
-
-/// The greatest valid round. A node that applies a million rounds per second reaches it after a hundred thousand years.
-/// Greater values come from damaged files or malicious peers; rejecting them prevents an overflow when counting
-/// continues.
-pub(crate) const ROUND_MAX: u64 = 1 << 62;
 
 /// Approximate memory of a row in an overlay, in addition to its bytes: two handles and a share of a tree node.
 const ROW_OVERHEAD_BYTES: usize = 128;
@@ -264,10 +260,6 @@ impl fmt::Debug for Store {
             .field("overlay_bytes", &self.overlay_bytes())
             .finish_non_exhaustive()
     }
-}
-
-pub(super) fn applied_row(round: u64) -> (Bytes, Option<Bytes>) {
-    (layout::meta_key(layout::META_APPLIED), Some(Bytes::copy_from_slice(&round.to_be_bytes())))
 }
 
 /// A round that is being applied. It reads the installed rows and its own writes. All other readers see only the

@@ -12,8 +12,6 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWrite
 use bytes::Bytes;
 use imbl::OrdMap;
 
-#[cfg(feature = "client")]
-use super::archive::DurableState;
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::scan::Scan;
@@ -129,14 +127,6 @@ impl View {
     /// The checksum of the rows, which the writes kept up to date.
     pub(crate) fn sum(&self) -> Sum {
         self.sum
-    }
-
-    /// Returns the rows for an archive. Every round of this view must be durable.
-    #[cfg(feature = "client")]
-    pub(crate) fn durable_state(&self) -> DurableState {
-        let Layers { active, flushing, base, keep_alive } = &self.layers;
-        debug_assert!(active.is_empty() && flushing.is_none(), "the archive would lack the rounds in memory");
-        DurableState::new(Arc::clone(base), self.applied, Arc::clone(keep_alive))
     }
 }
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot};
 
-use super::sessions::{EndedAudit, SESSION_TIMEOUT};
-use super::{Audit, AuditError, AuditedNodes, Repaired, Sessions, answer, compare};
+use super::sessions::{AUDIT_TIMEOUT, EndedAudit, SESSION_TIMEOUT};
+use super::{Audit, AuditError, AuditInbound, AuditedNodes, Repaired, Sessions, answer, compare};
 use crate::cluster::Event;
 use crate::entropy;
 use crate::error::Result;
-use crate::eventual::exchange::{ExchangeParts, send};
+use crate::eventual::exchange::ExchangeParts;
 use crate::eventual::local_copy::{load_dropped, load_vector};
-use crate::eventual::message::{Answer, AuditAnswer, AuditRequest, KeyRange, Request};
+use crate::eventual::message::{Answer, AuditAnswer, AuditRequest, KeyRange, Request, send};
 use crate::eventual::row::{Row, Vector};
-use crate::network::{Channel, RefusalReason, Reply};
+use crate::network::{Channel, RefusalReason};
 use crate::schema::codec;
 use crate::storage::View;
 use crate::tasks::spawn_blocking;
@@ -23,16 +23,11 @@ use crate::tasks::time::{self, Instant};
 
 /// How often this node compares its records with those of another one.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-/// The maximum time of an audit, so that no peer can occupy this node forever.
-pub(super) const AUDIT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// Enough for the work on one request, on a slow disk.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// For how long, and how often, an audit tries again while one of the nodes is not ready.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-
-/// A request of another node for its audit of this one.
-pub(in crate::eventual) type AuditInbound = (PeerId, AuditRequest, Reply);
 
 impl ExchangeParts {
     /// Compares the records of this node with those of the others: regularly with the next one, and on request with all.

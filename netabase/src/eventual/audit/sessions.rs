@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::run::AUDIT_TIMEOUT;
 use crate::collections::HashMap;
 use crate::eventual::layout;
 use crate::eventual::local_copy::LEVELS;
@@ -132,3 +131,6 @@ impl Sessions {
         self.end(peer, now)
     }
 }
+
+/// The maximum time of an audit, so that no peer can occupy this node forever.
+pub(super) const AUDIT_TIMEOUT: Duration = Duration::from_secs(60 * 60);

@@ -11,7 +11,8 @@
 use bytes::Bytes;
 
 use super::pages::read_content;
-use super::{Batch, LocalCopy, META_ID, STEP_BYTES, damaged, next_rows};
+use super::stored::damaged;
+use super::{Batch, LocalCopy, META_ID, STEP_BYTES, next_rows};
 use crate::collections::{HashSet, SortedMap};
 use crate::entropy;
 use crate::error::Result;

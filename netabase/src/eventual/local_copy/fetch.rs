@@ -12,25 +12,17 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::effect::Effect;
+use super::fetch_state::Fetch;
 use super::pages::read_content;
-use super::unread::Effect;
-use super::{Batch, RefusedRow, damaged};
+use super::stored::damaged;
+use super::{Batch, RefusedRow};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::{Page, SessionStart, Then, WritePosition, WriteRange};
 use crate::eventual::row::{Content, Row, Vector, WriterId};
 use crate::schema::RecordId;
 use crate::storage::{Rows, WriteSet};
-
-/// A session in which this node receives pages.
-pub(in crate::eventual) struct Fetch {
-    start: SessionStart,
-    /// The next page starts at this write.
-    next: WritePosition,
-    /// The rows of this node before that position which the sender lacks. Only in a complete session.
-    missing: Vec<WriteRange>,
-    has_refused: bool,
-}
 
 /// The result of storing a page.
 #[derive(Debug, Default)]
@@ -39,15 +31,6 @@ pub(in crate::eventual) struct Received {
     pub(in crate::eventual) is_new: bool,
     /// The first row that was refused. The others were stored, but the vector will not be adopted.
     pub(in crate::eventual) refused: Option<RefusedRow>,
-}
-
-impl Fetch {
-    /// Records that a push has stored this write. Later pages are compared with it anyway.
-    pub(super) fn note_push(&mut self, position: WritePosition) {
-        if self.start.is_complete && position < self.next {
-            WriteRange::extend(&mut self.missing, position);
-        }
-    }
 }
 
 impl Batch<'_> {

@@ -11,8 +11,9 @@
 
 use bytes::Bytes;
 
+use super::Batch;
 use super::pages::read_content;
-use super::{Batch, damaged};
+use super::stored::damaged;
 use crate::error::Result;
 use crate::eventual::field_times::{FieldId, FieldTimes};
 use crate::eventual::layout;
@@ -21,8 +22,6 @@ use crate::schema::merge::{self, JoinedFields, SeparateFields};
 use crate::schema::{RecordId, codec};
 use crate::storage::{Change, Rows as _, WriteSet};
 
-/// A write skips this many times after the one that it replaces, even if its clock is behind. Combinations take them.
-pub(super) const COMBINATIONS_MAX: u64 = 255;
 /// Larger field times of a peer are ignored.
 const TIMES_BYTES_MAX: usize = 64 << 10;
 

@@ -18,57 +18,16 @@
 //! - A step can be repeated: a record that was removed, or written since, is skipped.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
-use super::{Batch, STEP_BYTES, STEP_ROWS, damaged};
+use super::fetch_state::Finish;
+use super::stored::damaged;
+use super::{Batch, STEP_BYTES, STEP_ROWS};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::{WritePosition, WriteRange};
 use crate::eventual::row::{CurrentWrite, DroppedTombstones, Vector};
 use crate::schema::{RecordId, codec};
-use crate::storage::{Change, Rows, View, WriteSet};
-
-/// The writes that are left to look at, and the vector to adopt afterwards.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Finish {
-    /// Writes of this node which the sender has never received.
-    new: Vec<WriteRange>,
-    /// Writes which the sender has received, but no longer has.
-    removed: Vec<WriteRange>,
-    /// The vector of the sender.
-    vector: Vector,
-    /// The tombstones that the sender has dropped.
-    dropped: DroppedTombstones,
-    /// Whether the copy has a row with this.
-    #[serde(skip)]
-    is_stored: bool,
-}
-
-impl Finish {
-    /// Returns what a restarted node must continue with.
-    pub(super) fn load(view: &View) -> Result<Option<Finish>> {
-        let Some(row) = view.get(&layout::finish_key())? else { return Ok(None) };
-        let finish: Finish = codec::decode(&row).map_err(|_| damaged())?;
-        Ok(Some(Finish { is_stored: true, ..finish }))
-    }
-
-    /// Removes the next write from the lists. Returns whether its record must be removed.
-    fn pop(&mut self) -> Option<(WritePosition, bool)> {
-        let new = pop(&mut self.new).map(|position| (position, false));
-        new.or_else(|| Some((pop(&mut self.removed)?, true)))
-    }
-}
-
-fn pop(ranges: &mut Vec<WriteRange>) -> Option<WritePosition> {
-    let range = ranges.last_mut()?;
-    let position = (range.writer, range.last);
-    if range.first < range.last {
-        range.last -= 1;
-    } else {
-        ranges.pop();
-    }
-    Some(position)
-}
+use crate::storage::{Change, Rows, WriteSet};
 
 impl Batch<'_> {
     /// Makes the first step after the last page. `missing` are the writes that the sender lacks. Returns whether the end of

@@ -18,9 +18,6 @@ use crate::schema::merge::NewMergedFields;
 use crate::schema::{RecordId, codec};
 use crate::storage::{Rows, Store, WriteSet};
 
-/// Fewer contributions are read quickly enough. The tests of this crate fold all of them.
-pub(super) const WRITERS_MIN: usize = if cfg!(test) { 1 } else { 32 };
-
 /// A larger fold is not stored. Backups have a limit for each row.
 const FOLD_BYTES_MAX: usize = 16 << 20;
 

@@ -13,7 +13,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::{Batch, damaged};
+use super::Batch;
+use super::stored::damaged;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::KeyRange;

@@ -13,18 +13,18 @@
 
 use bytes::Bytes;
 
+use super::Batch;
+use super::effect::Effect;
 use super::join::Join;
 use super::pages::read_content;
-use super::unread::Effect;
-use super::{Batch, damaged, stored_value};
+use super::stored::{damaged, stored_contribution, stored_value};
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::message::WritePosition;
-use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, Timestamp, WriterId};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, WriterId};
 use crate::schema::RecordId;
 use crate::schema::merge::{self, NewMergedFields, OwnWrite};
-use crate::storage::{Change, Rows, View, WriteSet};
+use crate::storage::{Change, Rows, WriteSet};
 
 /// The maximum size of a contribution, which must fit into a message.
 const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
@@ -236,27 +236,8 @@ impl Batch<'_> {
 
     /// Returns the sequence of the contribution that a writer has made to a record.
     pub(super) fn contribution_sequence(&self, record: RecordId, key: &[u8], writer: WriterId) -> Result<Option<u64>> {
-        Ok(read(&self.draft, record, key, writer)?.map(|(sequence, _)| sequence))
+        Ok(stored_contribution(&self.draft, record, key, writer)?.map(|(sequence, _)| sequence))
     }
-}
-
-fn read(rows: &dyn Rows, record: RecordId, key: &[u8], writer: WriterId) -> Result<Option<(u64, Contribution)>> {
-    let row_key = layout::contribution_key(record, key, writer);
-    let Some(row) = rows.get(&row_key)? else { return Ok(None) };
-    let (_, sequence, contribution) = layout::split_contribution_row(&row_key, &row).ok_or_else(damaged)?;
-    Ok(Some((sequence, contribution)))
-}
-
-/// Reads the contribution that its writer has made with the write at this position. `None` if the disk has lost it.
-pub(super) fn read_contribution(
-    view: &View,
-    (writer, sequence): WritePosition,
-    record: RecordId,
-    key: Bytes,
-) -> Result<Option<Row>> {
-    let Some((_, contribution)) = read(view, record, &key, writer)? else { return Ok(None) };
-    let timestamp = Timestamp { time: HybridTime::default(), writer };
-    Ok(Some(Row::new(record, key, timestamp, sequence, Content::Contribution(contribution))))
 }
 
 pub(super) fn check_size(contribution: Option<&Bytes>) -> Result<(), String> {

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::in_order::InOrder;
-use super::{damaged, merged};
+use super::stored::{damaged, read_contribution};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::{Page, SessionStart, Then, WritePosition, WriteRange};
@@ -102,7 +102,7 @@ pub(in crate::eventual) fn page(
                     let is_damaged = content == Content::Removal && stored.is_some();
                     (!is_damaged).then_some(Row::new(record, key, write.timestamp, sequence, content))
                 }
-                None => merged::read_contribution(view, (writer, sequence), record, key)?,
+                None => read_contribution(view, (writer, sequence), record, key)?,
             };
             // The disk has lost or damaged it. An audit restores it, also on the other node.
             let Some(mut row) = row else { continue };

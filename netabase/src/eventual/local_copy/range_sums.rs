@@ -9,8 +9,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::damaged;
 use super::pages::content_of;
+use super::stored::damaged;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::{KeyRange, RangePage, RangeSum, RowKey};

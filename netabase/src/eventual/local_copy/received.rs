@@ -2,8 +2,9 @@
 
 use std::ops::Bound;
 
-use super::unread::Effect;
-use super::{Batch, RefusedRow, damaged};
+use super::effect::Effect;
+use super::stored::damaged;
+use super::{Batch, RefusedRow};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{CurrentWrite, Row, Vector, WriterId};

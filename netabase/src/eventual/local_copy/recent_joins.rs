@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::folds::WRITERS_MIN;
 use super::join::{Fold, Join};
 use crate::collections::HashMap;
 use crate::eventual::row::Generation;
@@ -65,3 +64,6 @@ impl RecentJoins {
         std::mem::take(&mut self.to_fold).into_iter().filter_map(fold).collect()
     }
 }
+
+/// Fewer contributions are read quickly enough. The tests of this crate fold all of them.
+pub(super) const WRITERS_MIN: usize = if cfg!(test) { 1 } else { 32 };

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Batch, damaged, next_rows, tombstones_kept};
+use super::stored::damaged;
+use super::{Batch, next_rows, tombstones_kept};
 use crate::command::{Applied, Outcome, RequestId};
 use crate::error::Result;
 use crate::eventual::layout;

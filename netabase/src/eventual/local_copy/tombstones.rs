@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Batch, damaged, next_rows};
+use super::stored::damaged;
+use super::{Batch, next_rows};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Generation, HybridTime, Vector};

@@ -9,8 +9,9 @@ use super::{JsonRecords, RecordType};
 use crate::command::Write;
 use crate::error::Result;
 use crate::handle::Receipt;
+use crate::handle::encode::check_size;
 use crate::handle::pipeline::run_all;
-use crate::handle::write::{check_size, submit};
+use crate::handle::write::submit;
 use crate::schema::{Question, RecordVtable, Schema, merge};
 #[cfg(doc)]
 use crate::{Error, Netabase};

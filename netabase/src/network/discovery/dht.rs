@@ -39,9 +39,11 @@ mod values;
 
 use std::path::Path;
 
-use libp2p::{Multiaddr, PeerId, identity::Keypair, multiaddr::Protocol};
+use libp2p::multiaddr::Protocol;
+use libp2p::{Multiaddr, PeerId};
 use tokio::sync::watch;
 
+use self::node::DhtConfig;
 use self::{node::DhtNode, saved_nodes::SavedNodes};
 use super::spawn;
 use crate::{
@@ -106,15 +108,6 @@ impl DhtOptions {
 
 fn invalid(reason: String) -> Error {
     Error::Configuration { option: "discover", reason }
-}
-
-/// The checked options of a DHT node.
-pub(super) struct DhtConfig {
-    keypair: Keypair,
-    bootstrap: Vec<(PeerId, Multiaddr)>,
-    /// `None` for a client, which only asks.
-    listen: Option<Multiaddr>,
-    saved_nodes: SavedNodes,
 }
 
 /// Starts the DHT node. `me` and `own_addresses` are those of the main network, for its other members.

@@ -5,7 +5,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Catalog, Inner, RecordId};
+use super::{Catalog, Inner};
+use crate::schema::ids::RecordId;
 use crate::schema::{Descriptor, IndexVtable, KeyForm, RecordDescriptor, RecordVtable};
 
 const NO_TYPES: &str = "this needs the Rust type of the record, which only the program itself has";

@@ -4,7 +4,7 @@ use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Number, Value};
 
-use super::{DEPTH_MAX, Layout, SAFE_INTEGER_MAX, is_name, is_nullable, merged_type};
+use super::layout::{DEPTH_MAX, Layout, SAFE_INTEGER_MAX, is_name, is_nullable, merged_type};
 use crate::schema::codec;
 use crate::schema::shape::{Field, Form, Kind, TypeShape};
 

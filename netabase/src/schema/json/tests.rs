@@ -10,6 +10,7 @@ use serde_json::json;
 use super::*;
 use crate::NetabaseSchema;
 use crate::schema::merge::{JoinedFields, OwnWrite};
+use crate::schema::shape::TypeShape;
 use crate::schema::{Counter, Descriptor, IndexDescriptor, Key, KeyForm, Record, Set, Shape, codec, shape};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

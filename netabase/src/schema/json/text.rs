@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{DEPTH_MAX, Layout, SAFE_INTEGER_MAX};
+use super::layout::{DEPTH_MAX, Layout, SAFE_INTEGER_MAX};
 use crate::schema::shape::{Field, Form, Kind, Shape, TypeShape};
 
 /// What the shape says about a JSON value.

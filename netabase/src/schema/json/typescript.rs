@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Layout, is_name, is_nullable, merged_type};
+use super::layout::{Layout, is_name, is_nullable, merged_type};
 use crate::schema::descriptor::{Descriptor, VersionDescriptor};
 use crate::schema::key::moment::{Library, TimeKind, TimeStyle};
 use crate::schema::key::{KeyForm, Spelling};

@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{DEPTH_MAX, Layout, is_nullable, merged_type};
+use super::layout::{DEPTH_MAX, Layout, is_nullable, merged_type};
 use crate::schema::codec;
 use crate::schema::merge::{self, Counter, Text};
 use crate::schema::shape::{Field, Form, Kind, TypeShape, Variant};

@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use serde::de::Visitor;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserializer, Serializer};
 
-use super::{DebugPart, Key, KeyError, KeyForm, take};
+use super::{DebugPart, Key, KeyError, KeyForm, SerializeKey, take};
 
 #[diagnostic::do_not_recommend]
 impl<T: Key> Key for Option<T> {
@@ -84,23 +84,5 @@ impl<T: Key> Key for Option<T> {
             (Some(one), Some(two)) => one.compare_key(two),
             (one, two) => one.is_some().cmp(&two.is_some()),
         }
-    }
-}
-
-/// Serializes a key that is part of another one.
-pub(super) struct SerializeKey<'a, T>(pub(super) &'a T);
-
-impl<T: Key> Serialize for SerializeKey<'_, T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize_key(serializer)
-    }
-}
-
-/// Deserializes a key that is part of another one.
-pub(super) struct DeserializeKey<T>(pub(super) T);
-
-impl<'de, T: Key> Deserialize<'de> for DeserializeKey<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        T::deserialize_key(deserializer).map(DeserializeKey)
     }
 }

@@ -12,7 +12,7 @@ use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::ser::SerializeTuple;
 use serde::{Deserializer, Serializer};
 
-use super::{FieldForm, Key, KeyError, KeyForm};
+use super::{FieldForm, Key, KeyError, KeyForm, PartReader, PartWriter};
 
 /// A key type that the derive generates: `AccountKey`. The derive generates only what needs the names of the fields.
 /// [`Key`] is implemented here, for all of them.
@@ -32,20 +32,6 @@ pub trait KeyParts: Clone + Ord + Send + Sync + Unpin + 'static {
     fn write<W: PartWriter>(&self, out: &mut W) -> Result<(), W::Error>;
     /// Creates a key from the fields that `input` returns.
     fn read<R: PartReader>(input: &mut R) -> Result<Self, R::Error>;
-}
-
-/// Receives the fields of a key one by one.
-#[doc(hidden)]
-pub trait PartWriter {
-    type Error;
-    fn part<K: Key>(&mut self, part: &K) -> Result<(), Self::Error>;
-}
-
-/// Returns the fields of a key one by one.
-#[doc(hidden)]
-pub trait PartReader {
-    type Error;
-    fn part<K: Key>(&mut self) -> Result<K, Self::Error>;
 }
 
 #[diagnostic::do_not_recommend]

@@ -128,7 +128,7 @@ fn unterminated(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-pub(super) fn hex(bytes: &[u8], out: &mut String) {
+fn hex(bytes: &[u8], out: &mut String) {
     out.extend(bytes.iter().map(|byte| format!("{byte:02x}")));
 }
 

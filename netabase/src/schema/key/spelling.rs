@@ -134,7 +134,5 @@ fn address(form: &KeyForm, is_text: bool, input: &mut &[u8]) -> Option<Value> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    super::shown::hex(bytes, &mut text);
-    text
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

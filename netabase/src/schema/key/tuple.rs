@@ -5,8 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::option::{DeserializeKey, SerializeKey};
-use super::{DebugPart, Key, KeyError, KeyForm};
+use super::{DebugPart, DeserializeKey, Key, KeyError, KeyForm, SerializeKey};
 
 macro_rules! tuples {
     ($(($first:ident $zero:tt $($rest:ident $n:tt)*))*) => { $(

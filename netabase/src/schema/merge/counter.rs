@@ -144,8 +144,6 @@ impl fmt::Debug for Counter {
     }
 }
 
-pub(in crate::schema) const NAME: &str = "netabase::Counter";
-
 /// A counter in a binary format, such as that of stored records.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "netabase::Counter")]

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Merge, NewMergedFields, catch_panic, decode, encode, value};
+use super::parts::{decode, encode};
+use super::{Merge, NewMergedFields, catch_panic, parts};
 
 /// A write of this node.
 #[doc(hidden)]
@@ -143,7 +144,7 @@ impl JoinedFields {
     /// Replaces the contribution of a writer. Returns whether it is valid.
     pub(crate) fn receive(&mut self, writer: u64, contribution: &[u8]) -> bool {
         let received = catch_panic(|| {
-            let parts = value::decode_parts(contribution, self.0.len())?;
+            let parts = parts::decode_parts(contribution, self.0.len())?;
             self.0.iter_mut().zip(parts).try_for_each(|(field, part)| field.receive(writer, &part))
         });
         received.inspect_err(|_| self.exclude(writer, u64::MAX)).is_ok()
@@ -158,7 +159,7 @@ impl JoinedFields {
     /// no changes. After an error, `self` must be dropped.
     pub(crate) fn contribute(&mut self, value: &[u8], write: OwnWrite) -> Result<Option<Bytes>, String> {
         catch_panic(|| {
-            let written = value::merged_parts(value, self.0.len())?;
+            let written = parts::merged_parts(value, self.0.len())?;
             let mut is_changed = false;
             for (field, written) in self.0.iter().zip(&written) {
                 is_changed |= field.is_changed(written)?;
@@ -172,7 +173,7 @@ impl JoinedFields {
     pub(crate) fn value(&mut self, plain: &[u8]) -> Result<Bytes, String> {
         catch_panic(|| {
             let fields: Result<Vec<Bytes>, String> = self.0.iter_mut().map(|field| field.value()).collect();
-            value::joined(plain, &fields?).map(Bytes::from)
+            parts::joined(plain, &fields?).map(Bytes::from)
         })
     }
 

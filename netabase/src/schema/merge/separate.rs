@@ -1,24 +1,9 @@
 //! Compares and combines the plain fields of records with `#[netabase(merge_fields)]`.
 
-use super::catch_panic;
+use super::{SeparateFields, catch_panic};
 use crate::schema::outline::Outline;
 use crate::schema::record::{Record, RecordVtable};
 use crate::schema::value::AnyRecord as _;
-
-/// The plain fields of a record type, without its key. The functions read stored values of this version and earlier ones.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug)]
-pub struct SeparateFields {
-    /// The name of each field in all versions.
-    pub(crate) names: &'static [&'static str],
-    pub(crate) changed: Compare,
-    pub(crate) combine: Combine,
-}
-
-/// Returns the positions of the fields in which two values differ.
-type Compare = fn(&[u8], &[u8]) -> Result<Vec<usize>, String>;
-/// Returns the first value with the fields at these positions of the second one.
-type Combine = fn(&[u8], &[u8], &[usize]) -> Result<Vec<u8>, String>;
 
 /// Adds the plain fields to the vtable of a record type, for the generated `__VTABLE`.
 #[doc(hidden)]

@@ -162,8 +162,6 @@ impl<T: fmt::Debug> fmt::Debug for Set<T> {
     }
 }
 
-pub(super) const NAME: &str = "netabase::Set";
-
 /// A set in a binary format, such as that of stored records.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "netabase::Set")]

@@ -249,8 +249,6 @@ impl fmt::Display for Text {
     }
 }
 
-pub(in crate::schema) const NAME: &str = "netabase::Text";
-
 const EMPTY_EDIT: Edit = Edit { range: 0..0, text: String::new() };
 
 /// A text in a binary format, such as that of stored records.

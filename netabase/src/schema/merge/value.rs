@@ -1,57 +1,14 @@
-//! The stored value of a record with merged fields. The plain fields are separate, so that they keep their bytes when
-//! contributions arrive, and nodes can exchange them alone.
-//!
-//! ```text
-//! [value of the plain fields][codec(merged fields, each encoded)][length of the part before BE4]
-//! ```
+//! Encodes and decodes a record with merged fields. `parts.rs` has the format.
 
 use bytes::Bytes;
 
-use super::{MergedField, TYPE_NAMES, decode, encode};
+use super::parts::{joined, merged_parts, split};
+use super::{MergedField, TYPE_NAMES};
 use crate::error::Result;
 use crate::schema::outline::place;
 use crate::schema::record::Record;
 use crate::schema::shape::{Form, Shape};
 use crate::schema::value::{self, AnyRecord, Encoding, codec_error};
-
-/// Splits a stored value into the value of the plain fields and the encoded merged fields.
-pub(in crate::schema) fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (parts, length) = value.split_last_chunk::<4>()?;
-    parts.split_at_checked(parts.len().checked_sub(u32::from_be_bytes(*length) as usize)?)
-}
-
-/// Returns the value of the plain fields. It shares the memory of the stored value.
-pub(crate) fn plain(value: &Bytes) -> Option<Bytes> {
-    split(value).map(|(plain, _)| value.slice_ref(plain))
-}
-
-/// Returns the stored value with these plain fields and encoded merged fields.
-pub(in crate::schema) fn joined(plain: &[u8], fields: &[Bytes]) -> Result<Vec<u8>, String> {
-    let fields = encode(&fields)?;
-    let length = u32::try_from(fields.len()).map_err(|_| "the merged fields take more than 4 GiB".to_owned())?;
-    Ok([plain, &fields, &length.to_be_bytes()].concat())
-}
-
-/// Returns the value of the plain fields, and the encoded merged fields.
-#[cfg(feature = "json")]
-pub(in crate::schema) fn split_fields(value: &[u8]) -> Option<(&[u8], Vec<Bytes>)> {
-    let (plain, fields) = split(value)?;
-    Some((plain, decode(fields).ok()?))
-}
-
-/// Returns the encoded merged fields of a stored value.
-pub(super) fn merged_parts(value: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
-    decode_parts(split(value).ok_or("the value has no merged fields")?.1, fields)
-}
-
-/// Decodes a list with a part for each merged field.
-pub(super) fn decode_parts(encoded: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
-    let parts: Vec<Bytes> = decode(encoded)?;
-    if parts.len() != fields {
-        return Err(format!("the value has {} merged fields instead of {fields}", parts.len()));
-    }
-    Ok(parts)
-}
 
 fn decode_fields(value: &[u8], fields: Vec<&mut dyn MergedField>) -> Result<(), String> {
     merged_parts(value, fields.len())?.iter().zip(fields).try_for_each(|(part, field)| field.decode(part))

@@ -5,8 +5,9 @@ use serde::de::value::U32Deserializer;
 use serde::de::{DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor};
 
 use super::fields::Fields;
-use super::tracer::{PassAborted, Tracer};
-use super::walk::{Mode, PassResult, ValuePath};
+use super::mode::{Mode, PassAborted};
+use super::tracer::Tracer;
+use super::walk::{PassResult, ValuePath};
 use super::{Form, names, sample};
 
 /// The elements of a tuple.

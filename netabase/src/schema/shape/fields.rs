@@ -5,9 +5,10 @@
 
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
+use super::mode::{Mode, PassAborted};
 use super::names::{self, Member, Names};
-use super::tracer::{PassAborted, Tracer};
-use super::walk::{Mode, Owner, PassResult, ValuePath};
+use super::tracer::Tracer;
+use super::walk::{Owner, PassResult, ValuePath};
 use super::{Field, Form};
 
 pub(super) struct Fields<'w> {

@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::de::{DeserializeSeed, IntoDeserializer};
 
-use super::tracer::PassAborted;
+use super::mode::PassAborted;
 
 /// Identifies the field or variant that a name stands for. `None` if the visitor does not show that.
 pub(super) type Member = Option<u64>;

@@ -3,9 +3,10 @@
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::mode::Mode;
 use super::names::Names;
 use super::tracer::Tracer;
-use super::walk::{Mode, PassResult, TypeWalk, ValuePath};
+use super::walk::{PassResult, TypeWalk, ValuePath};
 use super::{Form, IDENTIFIER, Kind, Shape, UNTRACED};
 use crate::schema::outline::Outline;
 

@@ -3,7 +3,7 @@
 //! Most types accept the first sample. A type that validates its input (an e-mail address, a port, a range) may reject
 //! it. The next pass then offers the next sample, until there is none.
 
-use super::walk::Mode;
+use super::mode::Mode;
 
 /// How many samples a value is offered in `Mode::Released`.
 pub(super) const RELEASED_SAMPLES: usize = 16;

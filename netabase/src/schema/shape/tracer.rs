@@ -5,43 +5,18 @@
 
 use std::any::type_name;
 use std::cell::RefCell;
-use std::fmt;
 
 use serde::de::value::MapDeserializer;
 use serde::de::{Deserializer, Visitor};
 
 use super::access::{ChosenVariant, Elements, Tuple};
 use super::fields::Fields;
-use super::walk::{Identity, Mode, PassResult, TypeWalk, ValuePath};
+use super::mode::{Mode, PassAborted};
+use super::walk::{Identity, PassResult, TypeWalk, ValuePath};
 use super::{Form, IDENTIFIER, JSON_VALUE, UNTRACED, sample};
 
 /// The maximum nesting depth. Only a recursive type without any named type reaches it.
 const DEPTH_MAX: u32 = 64;
-
-/// Aborts a pass. The reason is in `TypeWalk::signal`.
-#[derive(Debug, Default)]
-pub(crate) struct PassAborted {
-    /// The own name of a field that the visitor has got twice.
-    pub(super) repeated_field: Option<&'static str>,
-}
-
-impl fmt::Display for PassAborted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the pass was aborted")
-    }
-}
-
-impl std::error::Error for PassAborted {}
-
-impl serde::de::Error for PassAborted {
-    fn custom<T: fmt::Display>(_: T) -> Self {
-        PassAborted::default()
-    }
-
-    fn duplicate_field(field: &'static str) -> Self {
-        PassAborted { repeated_field: Some(field) }
-    }
-}
 
 /// The deserializer for one value. `form` receives its shape; `None` if the type is already traced and any value will
 /// do.

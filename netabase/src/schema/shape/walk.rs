@@ -7,20 +7,9 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::mode::{Mode, PassAborted};
 use super::names::{Member, Names};
-use super::tracer::PassAborted;
 use super::{Field, Form, Kind, Shape, TypeShape, Variant, sample};
-
-/// How a type is traced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// For bincode, as the releases up to ad177f5b do it: aliases count as members, and a field that rejects every sample
-    /// hides the later ones. Their programs and directories know a version by this shape, so it must never change.
-    Released,
-    Bincode,
-    /// For serde_json. The fields of the record at these positions are merged, and stay in bincode.
-    Json(&'static [usize]),
-}
 
 /// A type, and its variant (0 for a struct).
 pub(super) type Owner = (usize, usize);

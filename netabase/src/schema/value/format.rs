@@ -2,12 +2,11 @@
 
 use std::any::TypeId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::OnceLock;
 
-use super::AnyRecord;
-use crate::schema::codec::Gap;
+use serde::{Deserialize, Serialize};
+
+use crate::schema::codec::{CodecError, Gap};
 use crate::schema::outline::Outline;
-use crate::schema::record::{Record, RecordRows};
 use crate::schema::shape::{self, Added, Mode, Shape, Traced, Tracer};
 
 #[doc(hidden)]
@@ -58,21 +57,13 @@ type Read = fn(&ValueFormat, &[u8]) -> Result<Box<dyn AnyRecord>, String>;
 
 /// The user's `Deserialize` and `Serialize` of one record type.
 #[derive(Clone, Copy)]
-struct Serde {
-    id: TypeId,
-    sample: fn(Tracer<'_, '_>) -> Option<Box<dyn AnyRecord>>,
-    read: Read,
+pub(super) struct Serde {
+    pub(super) id: TypeId,
+    pub(super) sample: fn(Tracer<'_, '_>) -> Option<Box<dyn AnyRecord>>,
+    pub(super) read: Read,
 }
 
 impl Serde {
-    fn of<R: Record>() -> Serde {
-        Serde {
-            id: TypeId::of::<R>(),
-            sample: |tracer| Some(Box::new((R::__reader().sample)(tracer)?)),
-            read: |format, payload| Ok(Box::new((R::__reader().read)(format, payload)?)),
-        }
-    }
-
     fn trace(self, mode: Mode) -> Option<Traced> {
         let encoding = if matches!(mode, Mode::Json(_)) { Encoding::Json } else { Encoding::Bincode };
         shape::trace(mode, &|tracer, samples| {
@@ -91,7 +82,7 @@ pub(super) fn attempt<T>(run: impl FnOnce() -> Option<T>) -> Option<T> {
 }
 
 impl ValueFormat {
-    fn new(declared: &Declared, serde: Serde) -> Result<ValueFormat, String> {
+    pub(super) fn new(declared: &Declared, serde: Serde) -> Result<ValueFormat, String> {
         let empty = Shape { root: shape::Form::Unseen, types: Vec::new() };
         let mut format = ValueFormat {
             id: serde.id,
@@ -167,42 +158,19 @@ impl ValueFormat {
     }
 }
 
-/// The formats of a struct, in a static of the generated `__format`. A generic struct has one for each list of arguments.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct Formats(OnceLock<Box<Known>>);
-
-#[derive(Debug)]
-struct Known {
-    id: TypeId,
-    format: Result<ValueFormat, String>,
-    others: Formats,
+/// A record of any type.
+pub(in crate::schema) trait AnyRecord {
+    fn fits(&self, shape: &Shape) -> bool;
+    fn bincode(&self, out: &mut Vec<u8>) -> Result<(), CodecError>;
+    fn outline(&self, encoding: Encoding) -> Result<Outline, String>;
+    fn rows(&self) -> RecordRows;
 }
 
-impl Formats {
-    #[expect(clippy::new_without_default, reason = "only used for statics")]
-    #[must_use]
-    pub const fn new() -> Formats {
-        Formats(OnceLock::new())
-    }
-
-    /// Returns the format of the values of `R`, or the reason why they cannot be stored.
-    #[inline]
-    pub fn of<R: Record>(&'static self, declared: &Declared) -> Result<&'static ValueFormat, String> {
-        match self.0.get().filter(|first| first.id == TypeId::of::<R>()) {
-            Some(first) => first.format.as_ref().map_err(String::clone),
-            None => self.find_or_add(declared, Serde::of::<R>()),
-        }
-    }
-
-    fn find_or_add(&'static self, declared: &Declared, serde: Serde) -> Result<&'static ValueFormat, String> {
-        let new =
-            || Box::new(Known { id: serde.id, format: ValueFormat::new(declared, serde), others: Formats::new() });
-        let known = self.0.get_or_init(new);
-        if known.id == serde.id {
-            known.format.as_ref().map_err(String::clone)
-        } else {
-            known.others.find_or_add(declared, serde)
-        }
-    }
+/// The rows that a stored record takes: one under its key, and one per index.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordRows {
+    pub key: Vec<u8>,
+    /// One key per index, in declaration order. `None` if the record is not in that index.
+    pub index_keys: Vec<Option<Vec<u8>>>,
 }

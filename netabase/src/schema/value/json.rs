@@ -4,9 +4,9 @@
 //! in what that accepts, since the shape does not show the inside of a tagged enum. A *draft* has no keys yet: a tool has
 //! written it, and a program with the Rust type must complete it.
 
+use super::RecordRows;
 use crate::schema::codec;
 use crate::schema::outline::place;
-use crate::schema::record::RecordRows;
 
 pub(in crate::schema) fn join(version: u8, keys: Option<RecordRows>, text: &[u8]) -> Vec<u8> {
     let mut value = codec::encode(&(version, keys)).expect("plain data always encodes");

@@ -4,14 +4,18 @@
 //! If a field has `#[netabase(store)]`, the derive generates a *mirror*: the struct without the attributes that skip the field.
 //! The functions then call the code that serde derives for the mirror.
 
+use std::any::TypeId;
+use std::sync::OnceLock;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::fits::fits;
-use super::{Encoding, ValueFormat, json};
+use super::format::Serde;
+use super::{AnyRecord, Declared, Encoding, RecordRows, ValueFormat, json};
 use crate::schema::codec::{self, CodecError};
 use crate::schema::outline::Outline;
-use crate::schema::record::{Record, RecordRows};
+use crate::schema::record::Record;
 use crate::schema::shape::{Shape, Tracer};
 
 #[doc(hidden)]
@@ -34,14 +38,6 @@ fn read<T: DeserializeOwned>(format: &ValueFormat, payload: &[u8]) -> Result<T, 
         Encoding::Bincode => codec::decode_with_gaps(payload, &format.gaps).map_err(|error| error.to_string()),
         Encoding::Json => serde_json::from_slice(payload).map_err(|error| json::reason(payload, &error)),
     }
-}
-
-/// A record of any type.
-pub(in crate::schema) trait AnyRecord {
-    fn fits(&self, shape: &Shape) -> bool;
-    fn bincode(&self, out: &mut Vec<u8>) -> Result<(), CodecError>;
-    fn outline(&self, encoding: Encoding) -> Result<Outline, String>;
-    fn rows(&self) -> RecordRows;
 }
 
 impl<R: Record> AnyRecord for R {
@@ -132,4 +128,54 @@ impl<'de, R: Mirror> Deserialize<'de> for Mirrored<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         R::__deserialize(deserializer).map(Mirrored)
     }
+}
+
+impl Serde {
+    fn of<R: Record>() -> Serde {
+        Serde {
+            id: TypeId::of::<R>(),
+            sample: |tracer| Some(Box::new((R::__reader().sample)(tracer)?)),
+            read: |format, payload| Ok(Box::new((R::__reader().read)(format, payload)?)),
+        }
+    }
+}
+
+/// The formats of a struct, in a static of the generated `__format`. A generic struct has one for each list of arguments.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Formats(OnceLock<Box<Known>>);
+
+impl Formats {
+    #[expect(clippy::new_without_default, reason = "only used for statics")]
+    #[must_use]
+    pub const fn new() -> Formats {
+        Formats(OnceLock::new())
+    }
+
+    /// Returns the format of the values of `R`, or the reason why they cannot be stored.
+    #[inline]
+    pub fn of<R: Record>(&'static self, declared: &Declared) -> Result<&'static ValueFormat, String> {
+        match self.0.get().filter(|first| first.id == TypeId::of::<R>()) {
+            Some(first) => first.format.as_ref().map_err(String::clone),
+            None => self.find_or_add(declared, Serde::of::<R>()),
+        }
+    }
+
+    fn find_or_add(&'static self, declared: &Declared, serde: Serde) -> Result<&'static ValueFormat, String> {
+        let new =
+            || Box::new(Known { id: serde.id, format: ValueFormat::new(declared, serde), others: Formats::new() });
+        let known = self.0.get_or_init(new);
+        if known.id == serde.id {
+            known.format.as_ref().map_err(String::clone)
+        } else {
+            known.others.find_or_add(declared, serde)
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Known {
+    id: TypeId,
+    format: Result<ValueFormat, String>,
+    others: Formats,
 }

@@ -144,7 +144,7 @@ fn inconsistent_byte_counters_are_damage() {
         vec![Floor { round: u64::MAX, dropped: 0 }.row()],
         vec![row(3, 500)],
         vec![row(u64::MAX, 500)],
-        vec![crate::storage::store::applied_row(u64::MAX)],
+        vec![crate::storage::layout::applied_row(u64::MAX)],
     ] {
         let opened = with(rows.clone());
         assert!(matches!(opened, Err(Error::DataDirectory { .. })), "{rows:?}: {opened:?}");

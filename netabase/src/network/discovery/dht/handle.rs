@@ -1,17 +1,15 @@
 //! How the rest of the program uses its DHT node, which has a thread of its own.
 
+use std::collections::BTreeMap;
 use std::{sync::Arc, time::Duration};
 
+use libp2p::PeerId;
 use libp2p::{Multiaddr, kad::K_VALUE};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{
-    limits::{PROVIDED_MAX, REQUESTS_MAX},
-    record_providers::Providers,
-    rendezvous::Rendezvous,
-    requests::{Found, Request},
-    signed_value::{SignedValue, ValueKey},
-};
+use super::limits::{PROVIDED_MAX, REQUESTS_MAX};
+use super::rendezvous::Rendezvous;
+use super::signed_value::{SignedValue, ValueKey};
 use crate::{
     error::{Error, Result},
     network::dialer::FoundPeers,
@@ -179,3 +177,47 @@ fn unreachable() -> Error {
                 .into(),
     }
 }
+
+/// A request of this program to its DHT node.
+#[derive(Debug)]
+pub(super) enum Request {
+    /// `done` gets how many other nodes store the value, or a newer version.
+    Publish {
+        value: SignedValue,
+        done: oneshot::Sender<usize>,
+    },
+    Fetch {
+        key: ValueKey,
+        found: watch::Sender<Found>,
+    },
+    /// `done` gets the value that this node itself stores for others.
+    OwnCopy {
+        key: ValueKey,
+        done: oneshot::Sender<Option<SignedValue>>,
+    },
+    /// `done` gets whether there is room for another record that this node provides.
+    StartProviding {
+        name: [u8; 32],
+        done: oneshot::Sender<bool>,
+    },
+    StopProviding {
+        name: [u8; 32],
+    },
+    FindProviders {
+        name: [u8; 32],
+        found: watch::Sender<Providers>,
+    },
+}
+
+/// The result of a fetch so far. It is complete when the sender is dropped.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Found {
+    pub(super) newest: Option<SignedValue>,
+    /// The nodes that have returned a valid value.
+    pub(super) values: usize,
+    /// Whether any node has answered.
+    pub(super) is_answered: bool,
+}
+
+/// Members with their addresses in the main network.
+pub(crate) type Providers = BTreeMap<PeerId, Vec<Multiaddr>>;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::StreamExt;
+use libp2p::identity::Keypair;
 use libp2p::{
     Multiaddr, PeerId, Swarm, identify,
     kad::{self, InboundRequest, ProviderRecord},
@@ -23,20 +24,17 @@ use tokio::{
     time::{Instant, Interval, MissedTickBehavior, interval},
 };
 
-use super::{
-    DhtConfig,
-    behaviour::{Behaviour, BehaviourEvent, build_swarm},
-    handle::NodeChannels,
-    limits::{
-        ADDRESSES_PER_NODE_MAX, CONTACT_LIFETIME, CONTACT_REQUESTS_MAX, DIALS_MAX, ISOLATED_PAUSE_MAX, LOOKUP_TIMEOUT,
-        NODES_PER_ADDRESS_MAX, REQUESTS_PER_QUERY_MAX, SEARCH_PAUSE_MAX, SEARCH_PAUSE_MIN,
-    },
-    record_providers::RecordProviders,
-    rendezvous::Rendezvous,
-    requests::{Request, RequestsInProgress},
-    saved_nodes::SavedNodes,
-    store::DhtStore,
+use super::behaviour::{Behaviour, BehaviourEvent, build_swarm};
+use super::handle::{NodeChannels, Request};
+use super::limits::{
+    ADDRESSES_PER_NODE_MAX, CONTACT_LIFETIME, CONTACT_REQUESTS_MAX, DIALS_MAX, ISOLATED_PAUSE_MAX, LOOKUP_TIMEOUT,
+    NODES_PER_ADDRESS_MAX, REQUESTS_PER_QUERY_MAX, SEARCH_PAUSE_MAX, SEARCH_PAUSE_MIN,
 };
+use super::record_providers::RecordProviders;
+use super::rendezvous::Rendezvous;
+use super::requests::RequestsInProgress;
+use super::saved_nodes::SavedNodes;
+use super::store::DhtStore;
 use crate::{
     clock,
     error::Result,
@@ -426,4 +424,13 @@ async fn resolve(nodes: Vec<(PeerId, Multiaddr)>) -> Nodes {
         }
     }
     resolved
+}
+
+/// The checked options of a DHT node.
+pub(in crate::network::discovery) struct DhtConfig {
+    pub(super) keypair: Keypair,
+    pub(super) bootstrap: Vec<(PeerId, Multiaddr)>,
+    /// `None` for a client, which only asks.
+    pub(super) listen: Option<Multiaddr>,
+    pub(super) saved_nodes: SavedNodes,
 }

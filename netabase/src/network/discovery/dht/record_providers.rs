@@ -11,13 +11,11 @@ use libp2p::{
 };
 use tokio::{sync::watch, time::Instant};
 
+use super::handle::Providers;
 use super::{
     limits::{CONTACT_REQUESTS_MAX, HANDSHAKE_TIMEOUT, PROVIDED_MAX, PROVIDER_LIFETIME},
     node::DhtNode,
 };
-
-/// Members with their addresses in the main network.
-pub(crate) type Providers = BTreeMap<PeerId, Vec<Multiaddr>>;
 
 #[derive(Debug, Default)]
 pub(super) struct RecordProviders {

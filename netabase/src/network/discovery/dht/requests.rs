@@ -18,57 +18,14 @@ use libp2p::{
 };
 use tokio::sync::{oneshot, watch};
 
-use super::{
-    limits::{ANSWERS_ENOUGH, REQUESTS_IN_PROGRESS_MAX},
-    node::DhtNode,
-    record_providers::Providers,
-    signed_value::{SignedValue, ValueKey},
-};
+use super::handle::{Found, Request};
+use super::limits::{ANSWERS_ENOUGH, REQUESTS_IN_PROGRESS_MAX};
+use super::node::DhtNode;
+use super::signed_value::SignedValue;
 use crate::clock;
 
 /// The address from which the values of this node itself come, in the limits of the store.
 const THIS_NODE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-
-/// A request of this program to its DHT node.
-#[derive(Debug)]
-pub(super) enum Request {
-    /// `done` gets how many other nodes store the value, or a newer version.
-    Publish {
-        value: SignedValue,
-        done: oneshot::Sender<usize>,
-    },
-    Fetch {
-        key: ValueKey,
-        found: watch::Sender<Found>,
-    },
-    /// `done` gets the value that this node itself stores for others.
-    OwnCopy {
-        key: ValueKey,
-        done: oneshot::Sender<Option<SignedValue>>,
-    },
-    /// `done` gets whether there is room for another record that this node provides.
-    StartProviding {
-        name: [u8; 32],
-        done: oneshot::Sender<bool>,
-    },
-    StopProviding {
-        name: [u8; 32],
-    },
-    FindProviders {
-        name: [u8; 32],
-        found: watch::Sender<Providers>,
-    },
-}
-
-/// The result of a fetch so far. It is complete when the sender is dropped.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Found {
-    pub(super) newest: Option<SignedValue>,
-    /// The nodes that have returned a valid value.
-    values: usize,
-    /// Whether any node has answered.
-    pub(super) is_answered: bool,
-}
 
 /// A value that is sent to other nodes, or read back from them.
 #[derive(Debug)]

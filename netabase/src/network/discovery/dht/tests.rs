@@ -12,13 +12,13 @@ use libp2p::{
 };
 use tokio::{sync::watch, task::JoinSet};
 
-use super::{
-    DhtConfig, Publisher, Rendezvous, RunningDht, SignedValue, Unsigned, ValueKey,
-    behaviour::{BehaviourEvent, build_swarm},
-    limits::{CONNECTIONS_PER_ADDRESS_MAX, PROVIDED_MAX, PROVIDERS_PER_ADDRESS_MAX, VALUES_BYTES_PER_ADDRESS_MAX},
-    node::DhtNode,
-    saved_nodes::SavedNodes,
+use super::behaviour::{BehaviourEvent, build_swarm};
+use super::limits::{
+    CONNECTIONS_PER_ADDRESS_MAX, PROVIDED_MAX, PROVIDERS_PER_ADDRESS_MAX, VALUES_BYTES_PER_ADDRESS_MAX,
 };
+use super::node::{DhtConfig, DhtNode};
+use super::saved_nodes::SavedNodes;
+use super::{Publisher, Rendezvous, RunningDht, SignedValue, Unsigned, ValueKey};
 use crate::{
     clock,
     network::{ClusterId, dialer::FoundPeers},

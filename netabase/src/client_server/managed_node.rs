@@ -1,0 +1,28 @@
+//! The calls that the client server makes on its node for tools.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use libp2p::PeerId;
+
+use crate::cluster::tool_message::Health;
+use crate::cluster::{Invite, Role, Round};
+use crate::command::InviteHash;
+use crate::error::Result;
+use crate::storage::archive::RandomAccessFile;
+
+/// The calls that need the whole node.
+pub(crate) trait ManagedNode: Send + Sync {
+    fn health(&self) -> Result<Health>;
+    fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>>;
+    fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>>;
+    fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>>;
+    /// Returns the round of a new backup, and the function that writes it.
+    fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>>;
+}
+
+pub(crate) type WriteBackup = Box<dyn FnOnce(RandomAccessFile) -> Result<(), String> + Send>;
+
+/// Empty until the node has started, which is after its client server. Does not keep the node running.
+pub(crate) type NodeSlot = Arc<OnceLock<Weak<dyn ManagedNode>>>;

@@ -1,0 +1,48 @@
+//! The state that a member keeps for a transaction of a client.
+
+use bytes::Bytes;
+
+use crate::cluster::Round;
+use crate::cluster::client_message::{LeaseRef, ServerError};
+use crate::command::Refusal;
+use crate::machine::OpenTransaction;
+
+/// One run of a closure that executes at the client.
+#[derive(Debug)]
+pub(super) struct TransactionRun {
+    pub(super) open_transaction: OpenTransaction,
+    /// Why each write so far was refused; `None` if it was not.
+    pub(super) refusals: Vec<Option<Refusal>>,
+    /// Whether any write was refused because of an expired record that is not removed yet.
+    pub(super) blocked_by_expired: bool,
+    /// How much its reads and writes take in an entry, approximately.
+    pub(super) bytes: usize,
+}
+
+impl TransactionRun {
+    pub(super) fn new(open_transaction: OpenTransaction) -> Self {
+        TransactionRun { open_transaction, refusals: Vec::new(), blocked_by_expired: false, bytes: 0 }
+    }
+
+    /// Fails once the transaction does not fit into an entry any more, which also bounds its memory.
+    pub(super) fn add_bytes(&mut self, bytes: usize, bytes_max: usize) -> Result<(), ServerError> {
+        self.bytes = self.bytes.saturating_add(bytes);
+        if self.bytes <= bytes_max {
+            return Ok(());
+        }
+        Err(ServerError::TransactionTooLarge {
+            reason: format!(
+                "its reads and writes take more than the {bytes_max} bytes of one log entry: split it into several \
+                 transactions"
+            ),
+        })
+    }
+}
+
+/// The writes of a step, and the transaction to which they belong.
+pub(super) struct Writes {
+    pub(super) seen: Round,
+    pub(super) lease: LeaseRef,
+    pub(super) first: u32,
+    pub(super) bytes: Bytes,
+}

@@ -1,0 +1,60 @@
+//! The tags of commands, and the steps that their encodings share. `encoded.rs` has the format.
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::write::Write;
+use crate::schema::RecordId;
+
+pub(super) const OPEN: u8 = 1;
+pub(super) const CLOSE: u8 = 2;
+pub(super) const PUT: u8 = 3;
+pub(super) const INSERT: u8 = 4;
+pub(super) const REMOVE: u8 = 5;
+pub(super) const TRANSACT: u8 = 6;
+pub(super) const REFORM: u8 = 7;
+pub(super) const SEAL: u8 = 8;
+pub(super) const UPGRADE: u8 = 9;
+pub(super) const EXPIRE: u8 = 10;
+pub(super) const UPGRADE_AT: u8 = 11;
+pub(super) const CONVERT: u8 = 12;
+
+/// The bytes are not a valid command or batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a command: {0}")]
+pub(crate) struct Undecodable(pub(crate) &'static str);
+
+pub(super) fn put_write_tag(out: &mut BytesMut, write: &Write) {
+    out.put_u8(match write {
+        Write::Put { .. } => PUT,
+        Write::Insert { .. } => INSERT,
+        Write::Remove { .. } => REMOVE,
+    });
+}
+
+pub(super) fn write_from_tag(tag: u8, record: RecordId, payload: Bytes) -> Option<Write> {
+    match tag {
+        PUT => Some(Write::Put { record, value: payload }),
+        INSERT => Some(Write::Insert { record, value: payload }),
+        REMOVE => Some(Write::Remove { record, key: payload }),
+        _ => None,
+    }
+}
+
+pub(super) fn take<const N: usize>(bytes: &mut Bytes) -> Result<[u8; N], Undecodable> {
+    let head = *bytes.first_chunk::<N>().ok_or(Undecodable("unexpected end"))?;
+    let _ = bytes.split_to(N);
+    Ok(head)
+}
+
+pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
+    out.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
+    out.put_slice(bytes);
+}
+
+pub(super) fn take_bytes(bytes: &mut Bytes) -> Result<Bytes, Undecodable> {
+    let length = u32::from_be_bytes(take(bytes)?) as usize;
+    if length > bytes.len() {
+        return Err(Undecodable("a field is longer than its command"));
+    }
+    Ok(bytes.split_to(length))
+}

@@ -1,0 +1,57 @@
+//! Turns the record of a write into its stored value, and checks it.
+
+use bytes::Bytes;
+
+use super::origin::Origin;
+use crate::error::{Error, Result};
+use crate::schema::{Record, RecordId, RecordOf, Schema, merge};
+
+/// Returns the stored value of a record. Fails if it is too large.
+pub(super) fn encode<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
+    let copy = merge::to_write(record);
+    let record = copy.as_ref().unwrap_or(record);
+    let value = match R::__VTABLE.before {
+        None => record.__encode()?,
+        Some(_) => encode_as_active::<S, R>(origin, record)?,
+    };
+    let value = Bytes::from(value);
+    // The changes to merged fields have a limit of their own.
+    let limited = R::__VTABLE.merged.and_then(|_| merge::plain(&value));
+    check_size(origin, R::NAME, limited.as_ref().unwrap_or(&value).len())?;
+    Ok(value)
+}
+
+/// Returns the stored value in the version that every member can read. An eventually consistent record without such a
+/// version is written in the newest one: the other members pass it on, and read it after their upgrade.
+fn encode_as_active<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Vec<u8>> {
+    let active = origin.active(RecordId::of_member::<S, R>())?;
+    match active.map(|active| record.__encode_as(active)).transpose()?.flatten() {
+        Some(value) => Ok(value),
+        None if R::__VTABLE.eventual => record.__encode(),
+        None => Err(Error::UpgradePending { record: R::__NAME.to_owned(), active }),
+    }
+}
+
+pub(super) fn check_size(origin: &Origin, record: &str, bytes: usize) -> Result<()> {
+    let bytes_max = origin.record_bytes_max();
+    if bytes > bytes_max {
+        return Err(Error::RecordTooLarge { record: record.to_owned(), bytes, bytes_max });
+    }
+    Ok(())
+}
+
+/// Applies the closure of `update_record`, which must not change the key.
+pub(super) fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)) -> Result<R> {
+    let key = record.key();
+    change(&mut record);
+    if record.key() != key {
+        return Err(Error::InvalidCall {
+            call: "update_record",
+            reason: format!(
+                "the closure changed the key of the `{}`: remove the record and insert another one",
+                R::NAME
+            ),
+        });
+    }
+    Ok(record)
+}

@@ -1,0 +1,60 @@
+//! The stored value of a record with merged fields. The plain fields are separate, so that they keep their bytes when
+//! contributions arrive, and nodes can exchange them alone.
+//!
+//! ```text
+//! [value of the plain fields][codec(merged fields, each encoded)][length of the part before BE4]
+//! ```
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::Result;
+use crate::schema::codec;
+
+/// Splits a stored value into the value of the plain fields and the encoded merged fields.
+pub(in crate::schema) fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (parts, length) = value.split_last_chunk::<4>()?;
+    parts.split_at_checked(parts.len().checked_sub(u32::from_be_bytes(*length) as usize)?)
+}
+
+/// Returns the value of the plain fields. It shares the memory of the stored value.
+pub(crate) fn plain(value: &Bytes) -> Option<Bytes> {
+    split(value).map(|(plain, _)| value.slice_ref(plain))
+}
+
+/// Returns the stored value with these plain fields and encoded merged fields.
+pub(in crate::schema) fn joined(plain: &[u8], fields: &[Bytes]) -> Result<Vec<u8>, String> {
+    let fields = encode(&fields)?;
+    let length = u32::try_from(fields.len()).map_err(|_| "the merged fields take more than 4 GiB".to_owned())?;
+    Ok([plain, &fields, &length.to_be_bytes()].concat())
+}
+
+/// Returns the value of the plain fields, and the encoded merged fields.
+#[cfg(feature = "json")]
+pub(in crate::schema) fn split_fields(value: &[u8]) -> Option<(&[u8], Vec<Bytes>)> {
+    let (plain, fields) = split(value)?;
+    Some((plain, decode(fields).ok()?))
+}
+
+/// Returns the encoded merged fields of a stored value.
+pub(super) fn merged_parts(value: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
+    decode_parts(split(value).ok_or("the value has no merged fields")?.1, fields)
+}
+
+/// Decodes a list with a part for each merged field.
+pub(super) fn decode_parts(encoded: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
+    let parts: Vec<Bytes> = decode(encoded)?;
+    if parts.len() != fields {
+        return Err(format!("the value has {} merged fields instead of {fields}", parts.len()));
+    }
+    Ok(parts)
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Result<Bytes, String> {
+    codec::encode(value).map(Bytes::from).map_err(|error| error.to_string())
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    codec::decode(bytes).map_err(|error| error.to_string())
+}

@@ -1,0 +1,39 @@
+//! How a type is traced, and how a pass ends early.
+
+use std::fmt;
+
+/// How a type is traced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// For bincode, as the releases up to ad177f5b do it: aliases count as members, and a field that rejects every sample
+    /// hides the later ones. Their programs and directories know a version by this shape, so it must never change.
+    Released,
+    Bincode,
+    /// For serde_json. The fields of the record at these positions are merged, and stay in bincode.
+    Json(&'static [usize]),
+}
+
+/// Aborts a pass. The reason is in `TypeWalk::signal`.
+#[derive(Debug, Default)]
+pub(crate) struct PassAborted {
+    /// The own name of a field that the visitor has got twice.
+    pub(super) repeated_field: Option<&'static str>,
+}
+
+impl fmt::Display for PassAborted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the pass was aborted")
+    }
+}
+
+impl std::error::Error for PassAborted {}
+
+impl serde::de::Error for PassAborted {
+    fn custom<T: fmt::Display>(_: T) -> Self {
+        PassAborted::default()
+    }
+
+    fn duplicate_field(field: &'static str) -> Self {
+        PassAborted { repeated_field: Some(field) }
+    }
+}
