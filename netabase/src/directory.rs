@@ -76,12 +76,7 @@ impl Directory {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             sync_directory(parent)?;
         }
-        let lock = lock(path).map_err(|error| match error.into_error() {
-            Error::DataDirectory { reason } => {
-                Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()) }
-            }
-            other => other,
-        })?;
+        let lock = lock(path).map_err(|error| in_directory(path, error.into_error()))?;
         let disk_full_policy = Arc::new(DiskFullPolicy::default());
         disk_full_policy.keep(lock);
         Ok(Directory {
@@ -167,4 +162,12 @@ pub(crate) fn sync_directory(path: &Path) -> Result<()> {
     system::sync_directory(path).map_err(|error| Error::DataDirectory {
         reason: format!("`{}` cannot be synced: {error}; use a directory on a local disk", path.display()),
     })
+}
+
+/// Adds the path to an error of the data directory.
+pub(crate) fn in_directory(path: &Path, error: Error) -> Error {
+    match error {
+        Error::DataDirectory { reason } => Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()) },
+        other => other,
+    }
 }

@@ -21,11 +21,10 @@ use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::client_message::{ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, MembersFile};
 use crate::collections::HashSet;
-use crate::entropy;
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
-use crate::tasks;
 use crate::tasks::time::{self, Instant};
+use crate::{entropy, tasks};
 
 /// How often the member is greeted, and how long it may be silent before it answers.
 const HELLO_EVERY: Duration = Duration::from_millis(500);

@@ -7,19 +7,17 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::ClientTarget;
 use super::command_sender::CommandSender;
 use super::copy::{CopyFiles, KnownCluster};
-use super::get_sender;
 use super::member_selector::MemberSelector;
 use super::read::MemberReader;
 use super::shared::{GetQueues, Shared};
+use super::{ClientTarget, get_sender};
 use crate::cluster::client_message::frame_bytes_max;
 use crate::cluster::{Invite, MembersFile, NetworkSource};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
-use crate::eventual::MERGED_BYTES_MAX;
-use crate::eventual::MESSAGE_BYTES_MAX;
+use crate::eventual::{MERGED_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::network::{Identity, Network, NetworkEvent, NetworkLimits};
 use crate::schema::Catalog;
 use crate::tasks;

@@ -13,9 +13,8 @@ use serde::de::DeserializeOwned;
 use crate::cluster::Role;
 use crate::cluster::client_message::{
     COMMANDS_IN_PROGRESS_MAX, CommandStatus, Confirmed, Hello, LEASES_MAX, LeaseRef, Page, REQUESTS_MAX, Read, Request,
-    ServerError, Step, StepResult, Submitted, Welcome,
+    ServerError, Step, StepResult, Submitted, Values, Watched, Welcome,
 };
-use crate::cluster::client_message::{Values, Watched};
 use crate::command::{Action, COMMANDS_MAX, Command, SessionId, Transaction, Write};
 use crate::event::Start;
 use crate::handle::ClientRules;

@@ -10,8 +10,7 @@
 
 use bytes::Bytes;
 
-use super::access::derived_id;
-use super::access::{Access, Client};
+use super::access::{Access, Client, derived_id};
 use super::recent_writes::WriteResult;
 use super::serve::ClientRequestHandler;
 use super::vtables::record_vtable;

@@ -20,9 +20,9 @@ use tokio::sync::mpsc;
 use super::genesis::Admission;
 use super::invite::Invite;
 use super::message::{HeartbeatMessage, JoinAnswer, JoinRequest};
-use super::network_source::TemporaryNetwork;
+use super::network_source::NetworkSource;
 use crate::error::{Error, Result};
-use crate::network::{self, Channel, Identity, Network, NetworkConfig, NetworkEvent, NetworkLimits};
+use crate::network::{Channel, Identity, Network, NetworkEvent, NetworkLimits};
 use crate::schema::{Catalog, codec};
 use crate::tasks::time::{Instant, interval};
 
@@ -38,37 +38,24 @@ const REDIAL_MAX: Duration = Duration::from_millis(250);
 
 /// Connects to `peers` as `identity`, and runs `talk` on that network.
 pub(crate) async fn with_network<T>(
-    temporary_network: TemporaryNetwork,
+    temporary_network: NetworkSource,
     identity: &Identity,
     peers: Vec<(PeerId, Vec<Multiaddr>)>,
     talk: impl AsyncFnOnce(Network, mpsc::Receiver<NetworkEvent>) -> Result<T>,
 ) -> Result<T> {
-    match temporary_network {
-        TemporaryNetwork::Libp2p(sockets) => {
-            let config = NetworkConfig {
-                keypair: identity.keypair().clone(),
-                listen: Vec::new(),
-                peers,
-                key: None,
-                limits: NetworkLimits { redial_max: REDIAL_MAX, ..NetworkLimits::default() },
-                sockets,
-            };
-            let (network, events, driver) = network::start(config).await?;
-            tokio::select! {
-                biased;
-                said = talk(network, events) => said,
-                () = driver => Err(Error::Network { reason: "the network stopped before a member answered".into() }),
-            }
-        }
-        #[cfg(any(test, feature = "testing"))]
-        TemporaryNetwork::InMemory(network, events) => talk(network, events).await,
+    let limits = NetworkLimits { redial_max: REDIAL_MAX, ..NetworkLimits::default() };
+    let (network, events, driver) = temporary_network.start(identity, peers, None, limits).await?;
+    tokio::select! {
+        biased;
+        said = talk(network, events) => said,
+        () = driver => Err(Error::Network { reason: "the network stopped before a member answered".into() }),
     }
 }
 
 /// Asks the cluster of the invite to admit `member`. The error says whether the invite, the schema or the network is
 /// the reason. `record_bytes_max` is `None` for a client, which has no limit of its own.
 pub(crate) async fn join_request(
-    temporary_network: TemporaryNetwork,
+    temporary_network: NetworkSource,
     invite: &Invite,
     member: PeerId,
     catalog: &Catalog,
@@ -80,7 +67,7 @@ pub(crate) async fn join_request(
 
 /// Like [`join_request`], but only the members check the expiry. They accept an expired invite from the member that has used it.
 pub(crate) async fn request_admission(
-    temporary_network: TemporaryNetwork,
+    temporary_network: NetworkSource,
     invite: &Invite,
     member: PeerId,
     catalog: &Catalog,

@@ -50,7 +50,7 @@ pub(crate) use self::{
     invite::MembersFile,
     join::{RETRY_DELAY, join_request, request_admission, with_network},
     message::{HeartbeatMessage, Inquiry, InquiryAnswer, Recall},
-    network_source::{TemporaryNetwork, TemporaryNetworks},
+    network_source::TemporaryNetworks,
     relay::{CancelOutcome, CommandKey, CommandOutcome},
     submit::{ErrorFactory, OUTSTANDING_MAX, OutgoingCommand, Submitter},
 };

@@ -3,7 +3,7 @@
 #[cfg(any(test, feature = "testing"))]
 use std::sync::Arc;
 
-use futures::future::{FutureExt as _, OptionFuture};
+use futures::future::{Either, pending};
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
@@ -22,7 +22,12 @@ pub(crate) enum NetworkSource {
 }
 
 impl NetworkSource {
-    /// Starts the network, or returns the one that is already running. The caller must spawn the future, which drives it.
+    /// Returns a libp2p network that does not listen.
+    pub(crate) fn dialling(sockets: Sockets) -> Self {
+        NetworkSource::Sockets { listen: Vec::new(), sockets }
+    }
+
+    /// Starts the network, or returns the one that is already running. The caller must poll the future, which drives it.
     pub(crate) async fn start(
         self,
         identity: &Identity,
@@ -38,17 +43,8 @@ impl NetworkSource {
             }
             NetworkSource::Joined(network, events) => (network, events, None),
         };
-        Ok((network, events, OptionFuture::from(driver).map(drop)))
+        Ok((network, events, driver.map_or_else(|| Either::Left(pending()), Either::Right)))
     }
-}
-
-/// A network under another identity than that of the node.
-pub(crate) enum TemporaryNetwork {
-    /// A libp2p network that is still to be started.
-    Libp2p(Sockets),
-    /// An in-memory network that was joined under that identity.
-    #[cfg(any(test, feature = "testing"))]
-    InMemory(Network, mpsc::Receiver<NetworkEvent>),
 }
 
 /// Creates networks under other identities.
@@ -83,6 +79,7 @@ impl TemporaryNetworks {
     }
 
     /// Finds the members of this cluster also beyond the local network, if the discovery can.
+    #[cfg(feature = "client")]
     pub(crate) fn search_for(&self, cluster: ClusterId) {
         match self {
             TemporaryNetworks::Libp2p(sockets) => sockets.search_for(cluster),
@@ -96,13 +93,13 @@ impl TemporaryNetworks {
         not(any(test, feature = "testing")),
         expect(unused_variables, reason = "sockets are not bound to a peer")
     )]
-    pub(crate) fn open(&self, peer: PeerId) -> TemporaryNetwork {
+    pub(crate) fn open(&self, peer: PeerId) -> NetworkSource {
         match self {
-            TemporaryNetworks::Libp2p(sockets) => TemporaryNetwork::Libp2p(sockets.clone()),
+            TemporaryNetworks::Libp2p(sockets) => NetworkSource::dialling(sockets.clone()),
             #[cfg(any(test, feature = "testing"))]
             TemporaryNetworks::InMemory(JoinInMemory(join)) => {
                 let (network, events) = join(peer);
-                TemporaryNetwork::InMemory(network, events)
+                NetworkSource::Joined(network, events)
             }
         }
     }

@@ -39,7 +39,6 @@ use super::wire::{
     CLOSE, CONVERT, EXPIRE, INSERT, OPEN, PUT, REFORM, REMOVE, SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable,
     put_write_tag, take, write_from_tag,
 };
-use super::write::Write;
 use crate::schema::RecordId;
 
 /// The size of the tag, session, number and floor.
@@ -213,6 +212,7 @@ mod tests {
     use std::ops::Bound;
 
     use super::*;
+    use crate::command::Write;
     use crate::command::{
         ConvertedValue, Digest, MemberId, MemberRole, MembershipChange, RangeRead, Read, RequestId, Seal, VoteLogId,
     };

@@ -62,9 +62,7 @@ pub(super) use self::tombstones::tombstones_kept;
 pub(super) use self::unread::load_unread;
 use super::layout;
 use super::row::{Content, CurrentWrite, DroppedTombstones, HybridTime, Row, Timestamp, Vector, WriterId};
-use crate::clock;
 use crate::command::{Outcome, Write};
-use crate::entropy;
 use crate::error::Result;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema};
 use crate::network::ClusterId;
@@ -73,6 +71,7 @@ use crate::storage::{
     Draft, Engine, Flush, FlushDone, PatchedEngine, Rows, Store, StoreError, View, Views, WriteSet,
     layout as store_layout,
 };
+use crate::{clock, entropy};
 
 /// The maximum number of batches in a flush.
 const FLUSH_BATCHES_MAX: u64 = 16;

@@ -178,6 +178,7 @@ impl EventualStore {
     }
 
     /// Stores meta rows by their names. A shutdown waits for this.
+    #[cfg(feature = "client")]
     pub(crate) async fn put_meta(&self, rows: impl IntoIterator<Item = (&'static str, Bytes)>) -> Result<()> {
         let _running = self.threads.lock().await;
         for (name, row) in rows {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Netabase;
 use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
-use crate::cluster::{Invite, NetworkSource, Role, TemporaryNetwork, request_admission};
+use crate::cluster::{Invite, NetworkSource, Role, request_admission};
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
@@ -267,13 +267,13 @@ impl<S: Schema> Connect<S> {
                 if !may_be_member {
                     invite.check_now()?;
                 }
-                let temporary_network = TemporaryNetwork::Libp2p(sockets.clone());
+                let temporary_network = NetworkSource::dialling(sockets.clone());
                 let admission =
                     request_admission(temporary_network, &invite, identity.peer_id(), &catalog, None).await?;
                 ClientTarget::of(admission.genesis.cluster, &admission.peers, &invite)
             }
         };
-        let network_source = NetworkSource::Sockets { listen: Vec::new(), sockets };
+        let network_source = NetworkSource::dialling(sockets);
         let parts =
             ClientParts { catalog, identity, target, network_source, request_timeout, token, files, members_file };
         Client::connect(parts).await.map(Netabase::of_client)

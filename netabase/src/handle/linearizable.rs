@@ -1,6 +1,5 @@
 //! Linearizable reads: local reads after this node has applied every write that any node acknowledged before the call.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::origin::Origin;
@@ -163,15 +162,18 @@ impl<S: Schema> Linearizable<S> {
     }
 
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&Netabase<S>) -> Answer<T> + Send + 'static) -> Answer<T> {
-        let db = self.0.clone();
-        if let Origin::Client { client, .. } = &db.origin {
+        let mut db = self.0.clone();
+        match &mut db.origin {
             // The member confirms and reads in one request.
-            let origin = Origin::Client { client: Arc::clone(client), linearizable: true };
-            return read(&Netabase { origin, ..db });
+            Origin::Client { linearizable, .. } => {
+                *linearizable = true;
+                read(&db)
+            }
+            #[cfg(feature = "native")]
+            _ => Answer::pending(async move {
+                db.origin.confirm_reads().await?;
+                read(&db).await
+            }),
         }
-        Answer::pending(async move {
-            db.origin.confirm_reads().await?;
-            read(&db).await
-        })
     }
 }

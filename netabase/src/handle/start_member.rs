@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use super::Start;
 use crate::cluster::{Invite, NetworkSource, Role, TemporaryNetworks};
-use crate::directory::{Directory, wait_until_unlocked};
-use crate::error::{Error, Result};
+use crate::directory::{Directory, in_directory, wait_until_unlocked};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
 use crate::network::Identity;
 use crate::node::{Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
 use crate::schema::{Catalog, Schema};
@@ -211,17 +213,11 @@ impl<S: Schema> Start<S> {
 
 pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<Arc<Node>> {
     let (listen, announced) = (options.listen_addresses()?, options.announced()?);
-    let directory = options.data_dir.clone();
-    let in_directory = move |error| match error {
-        Error::DataDirectory { reason } => {
-            Error::DataDirectory { reason: format!("`{}`: {reason}", directory.display()) }
-        }
-        other => other,
-    };
+    let in_directory = |error| in_directory(&options.data_dir, error);
     wait_until_unlocked(&options.data_dir).await;
     let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, options.tuning.cache_bytes)?);
     if options.cluster.recover_alone.is_some() {
-        read_used_metadata(&*volume).map_err(in_directory.clone())?;
+        read_used_metadata(&*volume).map_err(in_directory)?;
     }
     let is_known = options.identity.is_some() || Identity::is_in(&options.data_dir);
     let identity = options.load_identity()?;
@@ -234,14 +230,14 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
     if let Some(left) = &options.cluster.recover_alone {
         leave_cluster(&volume, &identity, &catalog, options.cluster.store, left, &temporary_networks)
             .await
-            .map_err(in_directory.clone())?;
+            .map_err(in_directory)?;
     }
     let mut bootstrap_options = options.bootstrap_options(identity.peer_id(), is_known)?;
     if let Some(invite) = &options.cluster.join {
         let (me, record_bytes_max) = (identity.peer_id(), options.limits.record_bytes());
         apply_invite(&mut bootstrap_options, &temporary_networks, invite, me, &catalog, record_bytes_max, &*volume)
             .await
-            .map_err(in_directory.clone())?;
+            .map_err(in_directory)?;
     }
     let role = options.cluster.join.as_ref().map(Invite::role);
     if role == Some(Role::Voter) && options.listen.is_empty() {

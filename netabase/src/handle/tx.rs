@@ -158,6 +158,7 @@ impl Run {
     }
 
     /// Reads the stored value under `key`, and decodes it.
+    #[cfg_attr(not(feature = "paxos"), expect(unused_variables, reason = "a client reads by the id alone"))]
     pub(super) fn get<T: 'static>(
         &self,
         (record, vtable): (RecordId, &RecordVtable),

@@ -10,18 +10,17 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::actions::MutableState;
-use super::convert;
 use super::expire::is_due;
 use super::hash::HashableState;
 #[cfg(test)]
 use super::hash::StateHash;
-use super::level;
 use super::requests::Requests;
 use super::roster::Roster;
 use super::schema::bind_schema;
 use super::sessions::{self, Admission, CapturedSession, LogPosition, SessionLimits, Sessions, WriteReply};
 use super::versions::{RoundSource, Versions};
 use super::write_rules::WriteRules;
+use super::{convert, level};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{Action, Batch, Command, Conversion, Entry, RecordKey, Refusal, SessionId};

@@ -14,9 +14,8 @@ use super::bootstrap_options::{BootstrapOptions, BootstrapResult};
 use super::lost_votes::start_log_at_store;
 use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
-use super::snapshot_files;
 use super::volume::Volume;
-use super::{consistency, format_5};
+use super::{consistency, format_5, snapshot_files};
 use crate::client_server::Rules;
 use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
@@ -28,13 +27,12 @@ use crate::consensus::{
     LogOwner, ReadQueue, Replica, Report, add_missing, incarnations_in, member_id, voters_of,
 };
 use crate::directory::FULL_BYTES;
-use crate::entropy;
 use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{Machine, Roster};
 use crate::network::{Identity, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::schema::Catalog;
 use crate::storage::{Store, StoreKind};
-use crate::tasks;
+use crate::{entropy, tasks};
 
 /// The configuration and the dependencies of a node.
 #[derive(Debug)]
@@ -266,11 +264,8 @@ impl NodeParts {
             }),
         };
         let (member, inbox, local_status) = ConsensusTask::new(parts);
-        let volume = self.volume;
-        Ok(BuiltNode {
-            member,
-            inbox,
-            events,
+        let (volume, genesis, recovery) = (self.volume, metadata.genesis, metadata.recovery);
+        let shared = SharedParts {
             local_status,
             submitter,
             reads,
@@ -278,12 +273,12 @@ impl NodeParts {
             views,
             network,
             volume,
-            temporary_networks: self.temporary_networks,
             admitted,
-            genesis: metadata.genesis,
+            genesis,
             addresses,
-            recovery: metadata.recovery,
-        })
+            recovery,
+        };
+        Ok(BuiltNode { member, inbox, events, temporary_networks: self.temporary_networks, shared })
     }
 
     /// Collects the addresses of the other nodes from the options and from the node metadata file.
@@ -306,8 +301,7 @@ impl NodeParts {
         &mut self,
         peers: Vec<(PeerId, Vec<Multiaddr>)>,
     ) -> Result<(Network, mpsc::Receiver<NetworkEvent>)> {
-        let nothing = NetworkSource::Sockets { listen: Vec::new(), sockets: Sockets::System };
-        let source = std::mem::replace(&mut self.network_source, nothing);
+        let source = std::mem::replace(&mut self.network_source, NetworkSource::dialling(Sockets::System));
         let limits = self.limits.raise(self.network_limits, &self.catalog);
         let (network, events, driver) = source.start(&self.identity, peers, None, limits).await?;
         tasks::spawn_local(driver);
@@ -326,11 +320,17 @@ pub(super) fn founding_roster(metadata: &NodeMetadata) -> Roster {
         .with_vote_logs(|id| *vote_logs.get(id)?)
 }
 
-/// A member that is ready to run, and the parts of it that handles use.
+/// A member that is ready to run.
 pub(super) struct BuiltNode {
     pub(super) member: ConsensusTask,
     pub(super) inbox: mpsc::Receiver<Report>,
     pub(super) events: mpsc::Receiver<NetworkEvent>,
+    pub(super) temporary_networks: TemporaryNetworks,
+    pub(super) shared: SharedParts,
+}
+
+/// The parts of a member that its tasks and its handles use.
+pub(super) struct SharedParts {
     pub(super) local_status: tokio::sync::watch::Receiver<crate::consensus::LocalStatus>,
     pub(super) submitter: Arc<Submitter>,
     pub(super) reads: ReadQueue,
@@ -338,7 +338,6 @@ pub(super) struct BuiltNode {
     pub(super) views: crate::storage::Views,
     pub(super) network: Network,
     pub(super) volume: Arc<dyn Volume>,
-    pub(super) temporary_networks: TemporaryNetworks,
     pub(super) admitted: Round,
     pub(super) genesis: Genesis,
     pub(super) addresses: Addresses,

@@ -10,7 +10,7 @@ use super::bootstrap_options::BootstrapOptions;
 use super::metadata::NodeMetadata;
 use super::volume::Volume;
 use crate::cluster::{
-    Admission, HeartbeatMessage, Incarnation, Inquiry, InquiryAnswer, Invite, RETRY_DELAY, TemporaryNetwork,
+    Admission, HeartbeatMessage, Incarnation, Inquiry, InquiryAnswer, Invite, NetworkSource, RETRY_DELAY,
     TemporaryNetworks, join_request, with_network,
 };
 use crate::error::{Error, Result};
@@ -55,7 +55,7 @@ pub(crate) async fn apply_invite(
 
 /// Returns the answers of those `peers` that are voters, and have this identity as a member of their cluster.
 pub(super) async fn voters_that_answer(
-    temporary_network: TemporaryNetwork,
+    temporary_network: NetworkSource,
     identity: &Identity,
     peers: Vec<(PeerId, Vec<Multiaddr>)>,
     catalog: &Catalog,

@@ -59,31 +59,13 @@ pub(crate) struct PrivateNode {
 impl PrivateNode {
     /// Starts the node. Returns when its records are open and its network listens.
     pub(crate) async fn start(parts: PrivateNodeParts) -> Result<Arc<PrivateNode>> {
-        let PrivateNodeParts { catalog, key, limits, .. } = &parts;
-        let network_id = key.network_id();
-        #[cfg(feature = "dht")]
-        let publisher = Publisher::from_secret(key.publisher_secret());
-        let (catalog, record_bytes_max) = (catalog.clone(), limits.record_bytes());
-        let event_bus = EventBus::new();
         let (ready, started) = oneshot::channel();
-        let (stop, stopped) = oneshot::channel();
-        let bus = Arc::clone(&event_bus);
         tasks::spawn_thread("netabase-node", async move || {
-            run(parts, network_id, ready, stopped, &bus).await;
-            bus.close();
+            let event_bus = EventBus::new();
+            run(parts, ready, &event_bus).await;
+            event_bus.close();
         })?;
-        let (network, eventual) = started.await.map_err(|_| Error::ShutDown)??;
-        Ok(Arc::new(PrivateNode {
-            network_id,
-            #[cfg(feature = "dht")]
-            publisher,
-            catalog,
-            record_bytes_max,
-            network,
-            event_bus,
-            eventual,
-            running: Mutex::new(Some(stop)),
-        }))
+        started.await.map_err(|_| Error::ShutDown)?.map(Arc::new)
     }
 
     /// Stops the node. Resolves when its files are closed.
@@ -94,60 +76,60 @@ impl PrivateNode {
     }
 }
 
-type Started = Result<(Network, Arc<EventualStore>)>;
-
-async fn run(
-    parts: PrivateNodeParts,
-    network_id: ClusterId,
-    ready: oneshot::Sender<Started>,
-    stopped: oneshot::Receiver<()>,
-    event_bus: &Arc<EventBus<Event>>,
-) {
-    let disk = Arc::clone(&parts.disk);
-    match open(parts, network_id, event_bus).await {
-        Ok((network, events, eventual)) => {
-            let eventual = StopOnDrop(eventual);
-            tasks::spawn_local(publish_refusals(network.clone(), Arc::clone(event_bus)));
-            tasks::spawn_local(space::watch(disk, |_| (), Arc::clone(event_bus)));
-            let _ = ready.send(Ok((network, Arc::clone(&eventual.0))));
-            tokio::select! {
-                biased;
-                _ = stopped => {}
-                () = publish_connections(events, event_bus) => {}
-            }
-            eventual.0.stop().await;
-        }
-        Err(error) => {
-            // Close the directory first: the caller may try again as soon as it receives the error.
-            drop(disk);
-            let _ = ready.send(Err(error));
-        }
+async fn run(parts: PrivateNodeParts, ready: oneshot::Sender<Result<PrivateNode>>, event_bus: &Arc<EventBus<Event>>) {
+    let (stop, stopped) = oneshot::channel();
+    // After an error, the directory is closed: the caller may try again as soon as it receives the error.
+    let (node, events) = match open(parts, stop, event_bus).await {
+        Ok(opened) => opened,
+        Err(error) => return drop(ready.send(Err(error))),
+    };
+    let eventual = StopOnDrop(Arc::clone(&node.eventual));
+    let _ = ready.send(Ok(node));
+    tokio::select! {
+        biased;
+        _ = stopped => {}
+        () = publish_connections(events, event_bus) => {}
     }
+    eventual.0.stop().await;
 }
 
+/// Opens the network and the records, and starts the tasks of the node.
 async fn open(
     parts: PrivateNodeParts,
-    network_id: ClusterId,
+    stop: oneshot::Sender<()>,
     event_bus: &Arc<EventBus<Event>>,
-) -> Result<(Network, mpsc::Receiver<NetworkEvent>, Arc<EventualStore>)> {
-    let PrivateNodeParts { catalog, identity, key, peers, network_source, disk, network_limits, .. } = parts;
+) -> Result<(PrivateNode, mpsc::Receiver<NetworkEvent>)> {
+    let PrivateNodeParts { catalog, identity, key, peers, network_source, disk, limits, network_limits } = parts;
     if let NetworkSource::Sockets { listen, .. } = &network_source {
         twin::check(identity.peer_id(), &key, &peers, listen).await?;
     }
-    let limits = NetworkLimits { sync_bytes_max: MESSAGE_BYTES_MAX, ..network_limits };
-    let (network, events, driver) = network_source.start(&identity, peers, Some(key), limits).await?;
+    let network_limits = NetworkLimits { sync_bytes_max: MESSAGE_BYTES_MAX, ..network_limits };
+    let (network, events, driver) = network_source.start(&identity, peers, Some(key.clone()), network_limits).await?;
     let eventual = EventualStore::open(EventualParts {
-        cluster: network_id,
-        catalog,
+        cluster: key.network_id(),
+        catalog: catalog.clone(),
         record_bytes_max: RECORD_BYTES_CEILING,
         engine: disk.open_eventual_store()?,
-        disk,
+        disk: Arc::clone(&disk),
         network: network.clone(),
         peers: Peers::all(),
         event_bus: Arc::clone(event_bus),
     })?;
     tasks::spawn_local(driver);
-    Ok((network, events, eventual))
+    tasks::spawn_local(publish_refusals(network.clone(), Arc::clone(event_bus)));
+    tasks::spawn_local(space::watch(disk, |_| (), Arc::clone(event_bus)));
+    let node = PrivateNode {
+        network_id: key.network_id(),
+        #[cfg(feature = "dht")]
+        publisher: Publisher::from_secret(key.publisher_secret()),
+        catalog,
+        record_bytes_max: limits.record_bytes(),
+        network,
+        event_bus: Arc::clone(event_bus),
+        eventual,
+        running: Mutex::new(Some(stop)),
+    };
+    Ok((node, events))
 }
 
 /// Publishes which peers connect and disconnect.

@@ -27,14 +27,13 @@ use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::cluster::{Epoch, Founder, Genesis, Incarnation, Round, TemporaryNetworks};
 use crate::command::{BatchBuilder, Entry, EntryIds};
 use crate::consensus::{Addresses, Log, LogOwner, member_id, voters_of};
-use crate::entropy;
 use crate::error::{Error, Result};
 use crate::machine::Machine;
 use crate::network::Identity;
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::ArchiveError;
 use crate::storage::{Engine, Store, StoreError, StoreKind, Sum, layout};
-use crate::tasks;
+use crate::{entropy, tasks};
 
 /// Distinguishes this marker from that of a snapshot installation.
 pub(super) const MAGIC: &[u8; 8] = b"netalone";

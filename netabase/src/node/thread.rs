@@ -10,16 +10,14 @@ use std::time::Duration;
 use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::assemble::{BuiltNode, NodeParts};
+use super::assemble::{BuiltNode, NodeParts, SharedParts};
 use super::bootstrap_options::BootstrapResult;
 use super::metadata::Recovery;
-use super::node_events;
 use super::recall::Recaller;
-use super::recover_alone;
-use super::space;
 use super::volume::Volume;
+use super::{node_events, recover_alone, space};
 use crate::client_server::{self, ClientServer, NodeSlot};
-use crate::cluster::{ErrorFactory, Event, Genesis, Round, Submitter};
+use crate::cluster::{ErrorFactory, Event, Round, Submitter};
 use crate::consensus::{Addresses, Control, LocalStatus, ReadQueue, Replica};
 use crate::directory::{CLOSE_TIMEOUT, wait_until_closed};
 use crate::error::{Error, NodeFailure, Result};
@@ -103,46 +101,38 @@ impl Node {
             drop(ending);
             drop(running);
         })?;
-        let started = started.await.map_err(|_| Error::ShutDown)??;
+        let (shared, hub, eventual, slot) = started.await.map_err(|_| Error::ShutDown)??;
+        let SharedParts { replica, views, volume, genesis, .. } = shared;
         let node = Arc::new(Node {
             peer_id,
             identity,
-            cluster: started.genesis.cluster,
+            cluster: genesis.cluster,
             #[cfg(feature = "dht")]
-            publisher: started
-                .genesis
-                .publisher_secret()
-                .map(Publisher::from_secret)
-                .map(OnceLock::from)
-                .unwrap_or_default(),
-            admitted: started.admitted,
-            recovery: started.recovery,
-            submitter: started.submitter,
-            reads: started.reads,
-            hub: started.hub,
-            eventual: started.eventual,
+            publisher: genesis.publisher_secret().map(Publisher::from_secret).map(OnceLock::from).unwrap_or_default(),
+            admitted: shared.admitted,
+            recovery: shared.recovery,
+            submitter: shared.submitter,
+            reads: shared.reads,
+            hub,
+            eventual,
             event_bus,
             shutting_down: watch::Sender::new(false),
-            files: RwLock::new(Some(OpenFiles {
-                replica: started.replica,
-                views: started.views,
-                volume: started.volume,
-            })),
+            files: RwLock::new(Some(OpenFiles { replica, views, volume })),
             disk_full_policy,
-            network: started.network,
+            network: shared.network,
             record_bytes_max,
             write_rules: WriteRules::new(&catalog),
             catalog,
-            local_status: started.local_status,
+            local_status: shared.local_status,
             control,
-            addresses: started.addresses,
+            addresses: shared.addresses,
             request_timeout,
             failure,
             ended,
             killed,
             thread: Mutex::new(Some(thread)),
         });
-        started.slot.get_or_init(|| Arc::<Node>::downgrade(&node));
+        slot.get_or_init(|| Arc::<Node>::downgrade(&node));
         // Not a node that lost its votes: it can only follow.
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
@@ -299,22 +289,7 @@ struct OpenFiles {
     volume: Arc<dyn Volume>,
 }
 
-struct StartedNode {
-    submitter: Arc<Submitter>,
-    reads: ReadQueue,
-    replica: Arc<Replica>,
-    views: Views,
-    eventual: Option<Arc<EventualStore>>,
-    hub: Arc<Hub>,
-    network: Network,
-    local_status: watch::Receiver<LocalStatus>,
-    genesis: Genesis,
-    admitted: Round,
-    addresses: Addresses,
-    recovery: Option<Recovery>,
-    volume: Arc<dyn Volume>,
-    slot: NodeSlot,
-}
+type Started = (SharedParts, Arc<Hub>, Option<Arc<EventualStore>>, NodeSlot);
 
 /// Closes the event bus when the thread ends, even after a panic.
 struct CloseEventsOnDrop(Arc<EventBus<Event>>);
@@ -344,7 +319,7 @@ async fn find_cluster(node_parts: &mut NodeParts) -> Result<Option<BootstrapResu
 
 async fn run(
     mut node_parts: NodeParts,
-    ready: oneshot::Sender<Result<StartedNode>>,
+    ready: oneshot::Sender<Result<Started>>,
     control_requests: mpsc::Receiver<Control>,
     mut kill: watch::Receiver<bool>,
     event_bus: &Arc<EventBus<Event>>,
@@ -364,43 +339,28 @@ async fn run(
             Err(error)
         }
     };
-    let BuiltNode {
-        member,
-        inbox,
-        events,
-        local_status,
-        submitter,
-        reads,
-        replica,
-        views,
-        network,
-        volume,
-        temporary_networks,
-        admitted,
-        genesis,
-        addresses,
-        recovery,
-    } = match built {
+    let BuiltNode { member, inbox, events, temporary_networks, shared } = match built {
         Ok(built) => built,
         Err(error) => return drop(ready.send(Err(error))),
     };
-    let (stopping, cluster) = (Arc::clone(&submitter), genesis.cluster);
+    let SharedParts { local_status, submitter, replica, views, network, volume, genesis, addresses, .. } = &shared;
+    let (stopping, cluster) = (Arc::clone(submitter), genesis.cluster);
     let recaller = Recaller {
         local_status: local_status.clone(),
-        replica: Arc::clone(&replica),
+        replica: Arc::clone(replica),
         network: network.clone(),
         addresses: addresses.clone(),
         genesis: genesis.clone(),
-        admitted,
+        admitted: shared.admitted,
         temporary_networks,
     };
     tasks::spawn_local(recaller.run());
     #[cfg(feature = "dht")]
     if !genesis.has_incarnations() {
         let status = local_status.clone();
-        tasks::spawn_local(super::format_5::agree_on_publisher(status, Arc::clone(&replica), Arc::clone(&submitter)));
+        tasks::spawn_local(super::format_5::agree_on_publisher(status, Arc::clone(replica), Arc::clone(submitter)));
     }
-    let refuser = Arc::clone(&submitter);
+    let refuser = Arc::clone(submitter);
     let refuse_writes = move |reason: Option<String>| refuser.refuse(reason.map(storage_error));
     tasks::spawn_local(space::watch(volume.clone(), refuse_writes, Arc::clone(event_bus)));
     tasks::spawn_local(node_events::publish_events(local_status.clone(), Arc::clone(event_bus)));
@@ -432,11 +392,11 @@ async fn run(
         addresses: addresses.clone(),
         network: network.clone(),
         views: views.clone(),
-        replica: Arc::clone(&replica),
+        replica: Arc::clone(replica),
         hub: Arc::clone(&hub),
         eventual: eventual_records,
-        submitter: Arc::clone(&submitter),
-        reads: reads.clone(),
+        submitter: Arc::clone(submitter),
+        reads: shared.reads.clone(),
         local_status: local_status.clone(),
         rules,
         node: Arc::clone(&slot),
@@ -445,22 +405,8 @@ async fn run(
         Ok(client_server) => client_server,
         Err(error) => return drop(ready.send(Err(error))),
     };
-    let _ = ready.send(Ok(StartedNode {
-        submitter,
-        reads,
-        replica,
-        views,
-        eventual: eventual.as_ref().map(|eventual| Arc::clone(&eventual.0)),
-        hub: Arc::clone(&hub),
-        network,
-        local_status,
-        genesis,
-        admitted,
-        addresses,
-        recovery,
-        volume: Arc::clone(&volume),
-        slot,
-    }));
+    let store = eventual.as_ref().map(|eventual| Arc::clone(&eventual.0));
+    let _ = ready.send(Ok((shared, Arc::clone(&hub), store, slot)));
     let failed = tokio::select! {
         biased;
         () = killed(&mut kill) => {

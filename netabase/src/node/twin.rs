@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
+use crate::cluster::NetworkSource;
 use crate::error::{Error, Result};
-use crate::network::{self, Identity, NetworkConfig, NetworkEvent, NetworkKey, NetworkLimits, Sockets};
+use crate::network::{Identity, NetworkEvent, NetworkKey, NetworkLimits, Sockets};
 use crate::tasks::time;
 
 /// By how much an address that does not answer delays the start.
@@ -28,15 +29,9 @@ pub(super) async fn check(
     if addresses.is_empty() {
         return Ok(());
     }
-    let config = NetworkConfig {
-        keypair: Identity::generate().keypair().clone(),
-        listen: Vec::new(),
-        peers: vec![(me, addresses)],
-        key: Some(key.clone()),
-        limits: NetworkLimits::default(),
-        sockets: Sockets::System,
-    };
-    let (_network, mut events, driver) = network::start(config).await?;
+    let (source, peers) = (NetworkSource::dialling(Sockets::System), vec![(me, addresses)]);
+    let (_network, mut events, driver) =
+        source.start(&Identity::generate(), peers, Some(key.clone()), NetworkLimits::default()).await?;
     tokio::select! {
         biased;
         Some(NetworkEvent::Connected(_)) = events.recv() => {

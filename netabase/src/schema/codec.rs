@@ -64,5 +64,13 @@ pub(super) fn decode_from<T: DeserializeOwned>(input: &mut &[u8]) -> Result<T, C
     bounded::decode_from(input, None)
 }
 
+/// The encoding of the stored values of a version.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    Bincode,
+    Json,
+}
+
 #[cfg(test)]
 mod tests;

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 pub use self::describe::describe;
 use self::stored::StoredVersion;
 use super::codec;
+use super::codec::Encoding;
 use super::fingerprint::Fingerprint;
 use super::key::KeyForm;
 use super::shape::Shape;
-use super::value::Encoding;
 use crate::error::Error;
 
 /// Domain separation for the hashes below. Change it with every change to what is hashed, or how.

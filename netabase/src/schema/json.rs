@@ -36,11 +36,12 @@ use self::layout::{Layout, merged_type};
 use self::read::Reader;
 pub(crate) use self::typescript::typescript;
 use self::write::Writer;
+use super::codec::Encoding;
 use super::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
 use super::key::KeyForm;
 use super::merge;
 use super::shape::{Field, Form, Kind};
-use super::value::{Encoding, json as stored};
+use super::value::json as stored;
 
 impl RecordDescriptor {
     /// Returns a stored value as JSON. If that is impossible, returns an object with the reason and the bytes.

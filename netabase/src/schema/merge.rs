@@ -30,9 +30,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::counter::Counter;
-use self::joined::Encoded;
 pub use self::joined::Joined;
-use self::joined::JoinedField;
+use self::joined::{Encoded, JoinedField};
 pub(crate) use self::joined::{JoinedFields, OwnWrite};
 pub(super) use self::names::TYPE_NAMES;
 pub(crate) use self::parts::plain;

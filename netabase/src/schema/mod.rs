@@ -35,6 +35,7 @@ mod value;
 mod version_traits;
 
 pub(crate) use self::catalog::Catalog;
+pub use self::codec::Encoding;
 pub(crate) use self::descriptor::Descriptor;
 #[cfg(test)]
 pub(crate) use self::descriptor::IndexDescriptor;
@@ -73,8 +74,7 @@ pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading
 #[cfg(test)]
 pub(crate) use self::value::RecordRows;
 pub use self::value::{
-    Declared, Encoding, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode,
-    encode,
+    Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::codec::Encoding;
 use super::merge;
 use super::outline::place;
 use super::record::RecordVtable;
-use super::value::Encoding;
 
 impl RecordVtable {
     /// Returns the Rust type of this version if a part of it may change without a change of the shape.

@@ -4,13 +4,14 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::codec::Encoding;
 use super::descriptor::RecordDescriptor;
 use super::ids::IndexId;
 use super::key::{Key, KeyForm};
 use super::merge::{MergedField, NewMergedFields, SeparateFields};
 use super::query::Query;
 use super::selection::{IntoPrefix, IntoRange};
-use super::value::{AnyRecord, Encoding, Reader, RecordRows, ValueFormat, Writer};
+use super::value::{AnyRecord, Reader, RecordRows, ValueFormat, Writer};
 use crate::error::Error;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.

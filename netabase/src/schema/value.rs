@@ -18,8 +18,9 @@ mod serde_code;
 
 pub(super) use self::format::AnyRecord;
 pub(crate) use self::format::RecordRows;
-pub use self::format::{Declared, Encoding, ValueFormat};
+pub use self::format::{Declared, ValueFormat};
 pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
+use super::codec::Encoding;
 use super::record::{Record, unknown_version};
 use crate::error::Error;
 

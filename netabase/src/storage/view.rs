@@ -16,8 +16,7 @@ use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::scan::Scan;
 use super::sum::Sum;
-use crate::Error;
-use crate::clock;
+use crate::{Error, clock};
 
 /// Rows that are not in the engine yet. `None` is a removed row.
 pub(super) type Overlay = OrdMap<OverlayKey, Option<Bytes>>;

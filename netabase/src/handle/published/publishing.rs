@@ -25,7 +25,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::content;
 use super::progress::{Progress, PublishedLog};
-use crate::clock;
 use crate::collections::{HashMap, HashSet};
 use crate::error::{Error, Result};
 use crate::event::{Hub, PAGE_BYTES};
@@ -33,7 +32,7 @@ use crate::handle::origin::{LocalRecords, Origin, RecordsOrigin};
 use crate::network::{CONTENT_BYTES_MAX, ClusterId, DhtHandle, SignedValue, Unsigned};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{ChangePosition, Changes, Pages, RowsExt};
-use crate::tasks;
+use crate::{clock, tasks};
 
 /// How often all records are published again. The copies of one walk are enough for a day, but nodes of the DHT disappear.
 const WALK_INTERVAL: Duration = Duration::from_secs(3_600);

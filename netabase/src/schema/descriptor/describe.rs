@@ -1,11 +1,12 @@
 //! Builds the descriptor of a record type from its vtable.
 
 use super::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+use crate::schema::codec::Encoding;
 use crate::schema::key::{KeyForm, Spelling};
 use crate::schema::merge;
 use crate::schema::record::{IndexVtable, RecordVtable};
 use crate::schema::shape::Form;
-use crate::schema::value::{Encoding, ValueFormat};
+use crate::schema::value::ValueFormat;
 
 /// Returns the descriptor of this version and the earlier ones, for the generated `__VTABLE`. The fields have their names in
 /// Rust.

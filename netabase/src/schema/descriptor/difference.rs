@@ -1,8 +1,8 @@
 //! Says how two descriptions of the same version differ, and how a program declares that change.
 
 use super::{IndexDescriptor, VersionDescriptor};
+use crate::schema::codec::Encoding;
 use crate::schema::expiry::EXPIRY;
-use crate::schema::value::Encoding;
 
 impl VersionDescriptor {
     /// Describes this version where the other one differs, such as "with `age: u8` in `Account`".

@@ -8,10 +8,10 @@ use std::mem::replace;
 use serde::{Deserialize, Serialize};
 
 use super::{IndexDescriptor, VersionDescriptor};
+use crate::schema::codec::Encoding;
 use crate::schema::fingerprint::Fingerprint;
 use crate::schema::key::KeyForm;
 use crate::schema::shape::{Field, Form, Kind, Shape, TypeShape};
-use crate::schema::value::Encoding;
 
 const EXTENSION: &str = "netabase::Extension";
 

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::{Layout, is_name, is_nullable, merged_type};
+use crate::schema::codec::Encoding;
 use crate::schema::descriptor::{Descriptor, VersionDescriptor};
 use crate::schema::key::moment::{Library, TimeKind, TimeStyle};
 use crate::schema::key::{KeyForm, Spelling};
 use crate::schema::merge;
 use crate::schema::shape::{Field, Form, Kind, TypeShape};
-use crate::schema::value::Encoding;
 
 /// Large integers are strings, because JavaScript would round them.
 const PRELUDE: &str =

@@ -5,10 +5,12 @@ use bytes::Bytes;
 use super::parts::{joined, merged_parts, split};
 use super::{MergedField, TYPE_NAMES};
 use crate::error::Result;
+use crate::schema::codec::Encoding;
 use crate::schema::outline::place;
 use crate::schema::record::Record;
 use crate::schema::shape::{Form, Shape};
-use crate::schema::value::{self, AnyRecord, Encoding, codec_error};
+use crate::schema::value;
+use crate::schema::value::{AnyRecord, codec_error};
 
 fn decode_fields(value: &[u8], fields: Vec<&mut dyn MergedField>) -> Result<(), String> {
     merged_parts(value, fields.len())?.iter().zip(fields).try_for_each(|(part, field)| field.decode(part))

@@ -3,7 +3,8 @@
 //! A variant gets the number under which it is read: serde counts skipped variants when it writes, but not when it reads. The
 //! fields that a later version has added are removed.
 
-use super::{Encoding, ValueFormat};
+use super::ValueFormat;
+use crate::schema::codec::Encoding;
 use crate::schema::outline::{Outline, WrittenField, WrittenVariant};
 use crate::schema::shape::{Field, Form, Kind, TypeShape};
 

@@ -5,16 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::{Deserialize, Serialize};
 
-use crate::schema::codec::{CodecError, Gap};
+use crate::schema::codec::{CodecError, Encoding, Gap};
 use crate::schema::outline::Outline;
 use crate::schema::shape::{self, Added, Mode, Shape, Traced, Tracer};
-
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    Bincode,
-    Json,
-}
 
 /// What the derive knows about the stored values of a version.
 #[doc(hidden)]

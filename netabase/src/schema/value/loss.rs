@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::{Encoding, OTHER_KEYS, ValueFormat};
+use super::{OTHER_KEYS, ValueFormat};
+use crate::schema::codec::Encoding;
 use crate::schema::outline::place;
 
 impl ValueFormat {

@@ -4,8 +4,9 @@
 
 use super::adjust::{Deviation, Found, adjust};
 use super::format::attempt;
-use super::{AnyRecord, Encoding, ValueFormat, json};
+use super::{AnyRecord, ValueFormat, json};
 use crate::schema::codec;
+use crate::schema::codec::Encoding;
 use crate::schema::outline::{Outline, Path, place};
 
 /// How a round trip has failed.

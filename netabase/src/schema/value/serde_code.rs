@@ -12,7 +12,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::fits::fits;
 use super::format::Serde;
-use super::{AnyRecord, Declared, Encoding, RecordRows, ValueFormat, json};
+use super::{AnyRecord, Declared, RecordRows, ValueFormat, json};
+use crate::schema::codec::Encoding;
 use crate::schema::codec::{self, CodecError};
 use crate::schema::outline::Outline;
 use crate::schema::record::Record;
