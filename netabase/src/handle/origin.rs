@@ -34,8 +34,6 @@ mod cluster;
 pub(super) use self::cluster::InCluster;
 
 /// The node or the client connection behind a handle. Cheap to clone.
-///
-/// With the feature `handle` alone, it has no variant. Matches are on `*self`, so that they are exhaustive then, too.
 #[derive(Clone, Debug)]
 pub(crate) enum Origin {
     /// A member of a cluster in this process.
@@ -119,62 +117,67 @@ impl Origin {
     /// Returns where the records of this type are.
     #[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "a node has all types"))]
     pub(super) fn of(&self, vtable: &RecordVtable) -> RecordsOrigin {
-        RecordsOrigin::Local(match *self {
+        RecordsOrigin::Local(match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => LocalRecords::Member(Arc::clone(node)),
+            Origin::Member(node) => LocalRecords::Member(Arc::clone(node)),
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => LocalRecords::Eventual(Arc::clone(&node.eventual)),
+            Origin::Private(node) => LocalRecords::Eventual(Arc::clone(&node.eventual)),
             #[cfg(feature = "client")]
-            Origin::Client { ref client, linearizable } => match client.shared.copy.get() {
+            Origin::Client { client, linearizable } => match client.shared.copy.get() {
                 Some(copy) if vtable.eventual => LocalRecords::Eventual(Arc::clone(copy)),
-                _ => return RecordsOrigin::Member(MemberReader { shared: Arc::clone(&client.shared), linearizable }),
+                _ => {
+                    return RecordsOrigin::Member(MemberReader {
+                        shared: Arc::clone(&client.shared),
+                        linearizable: *linearizable,
+                    });
+                }
             },
         })
     }
 
     /// Returns the main network.
     pub(super) fn network(&self) -> &Network {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => &node.network,
+            Origin::Member(node) => &node.network,
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => &node.network,
+            Origin::Private(node) => &node.network,
             #[cfg(feature = "client")]
-            Origin::Client { ref client, .. } => &client.shared.network,
+            Origin::Client { client, .. } => &client.shared.network,
         }
     }
 
     pub(super) fn event_bus(&self) -> &EventBus<Event> {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => &node.event_bus,
+            Origin::Member(node) => &node.event_bus,
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => &node.event_bus,
+            Origin::Private(node) => &node.event_bus,
             #[cfg(feature = "client")]
-            Origin::Client { ref client, .. } => &client.shared.event_bus,
+            Origin::Client { client, .. } => &client.shared.event_bus,
         }
     }
 
     pub(super) fn record_bytes_max(&self) -> usize {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => node.record_bytes_max,
+            Origin::Member(node) => node.record_bytes_max,
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => node.record_bytes_max,
+            Origin::Private(node) => node.record_bytes_max,
             #[cfg(feature = "client")]
-            Origin::Client { ref client, .. } => client.shared.record_bytes_max(),
+            Origin::Client { client, .. } => client.shared.record_bytes_max(),
         }
     }
 
     /// Returns the version in which records of this type are written. `None` if they cannot be written yet.
     pub(super) fn active(&self, record: RecordId) -> Result<Option<u8>> {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => Ok(node.view()?.versions_of(record)?.map(|(_, active)| active)),
+            Origin::Member(node) => Ok(node.view()?.versions_of(record)?.map(|(_, active)| active)),
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => Ok(node.catalog.newest().get(&record).copied()),
+            Origin::Private(node) => Ok(node.catalog.newest().get(&record).copied()),
             #[cfg(feature = "client")]
-            Origin::Client { ref client, .. } => Ok(client.shared.active(record)),
+            Origin::Client { client, .. } => Ok(client.shared.active(record)),
         }
     }
 
@@ -182,11 +185,11 @@ impl Origin {
     /// have yet to agree on it.
     #[cfg(feature = "dht")]
     pub(super) fn publisher(&self) -> Result<&Publisher> {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => node.agreed_publisher(),
+            Origin::Member(node) => node.agreed_publisher(),
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => Ok(&node.publisher),
+            Origin::Private(node) => Ok(&node.publisher),
             #[cfg(feature = "client")]
             Origin::Client { .. } => Err(refused_on_client("publisher_id")),
         }
@@ -196,16 +199,16 @@ impl Origin {
     /// a copy, which cannot do what `call` does.
     #[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "only clients fail"))]
     pub(super) fn exchanged(&self, call: &str) -> Result<ExchangedRecords> {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => node.eventual()?.ok_or_else(|| Error::Configuration {
+            Origin::Member(node) => node.eventual()?.ok_or_else(|| Error::Configuration {
                 option: "schema",
                 reason: "it has no record with `consistency = \"eventual\"`".into(),
             }),
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => node.eventual.exchanged(),
+            Origin::Private(node) => node.eventual.exchanged(),
             #[cfg(feature = "client")]
-            Origin::Client { ref client, .. } => {
+            Origin::Client { client, .. } => {
                 client.shared.copy.get().ok_or_else(|| refused_on_client(call))?.exchanged()
             }
         }
@@ -213,13 +216,13 @@ impl Origin {
 
     /// Stops the node, or disconnects the client.
     pub(super) async fn shut_down(&self) -> Result<()> {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => node.shut_down().await?,
+            Origin::Member(node) => node.shut_down().await?,
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => node.shut_down().await,
+            Origin::Private(node) => node.shut_down().await,
             #[cfg(feature = "client")]
-            Origin::Client { ref client, .. } => client.shut_down().await,
+            Origin::Client { client, .. } => client.shut_down().await,
         }
         Ok(())
     }

@@ -53,13 +53,13 @@ impl<S: Schema> Netabase<S> {
 
 impl Origin {
     pub(crate) async fn status(&self) -> Result<Status> {
-        match *self {
+        match self {
             #[cfg(feature = "paxos")]
-            Origin::Member(ref node) => super::cluster::status(node),
+            Origin::Member(node) => super::cluster::status(node),
             #[cfg(feature = "native")]
-            Origin::Private(ref node) => super::private_network::status(node),
+            Origin::Private(node) => super::private_network::status(node),
             #[cfg(feature = "client")]
-            Origin::Client { ref client, .. } => super::client::status(&client.shared).await,
+            Origin::Client { client, .. } => super::client::status(&client.shared).await,
         }
     }
 }
