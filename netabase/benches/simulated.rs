@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 const ROUND_TRIPS_MS: [u64; 3] = [1, 50, 200];
-const IDLE: Duration = Duration::from_secs(20);
-const WRITES: u64 = 50;
+const IDLE: Duration = Duration::from_secs(5);
+const WRITES: u64 = 20;
 const FAILOVERS: usize = 5;
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
@@ -41,7 +41,7 @@ fn main() {
     let is_chosen = |name: &str| part.as_ref().is_none_or(|part| part == name);
     let simulation = Simulation::of_seed(1).time_limit(Duration::from_secs(3_600));
     if is_chosen("speed") {
-        for callers in [0, 1, 4, 16] {
+        for callers in [0, 1, 4] {
             simulation.run(async |random| busy_minute(callers, random).await);
         }
     }

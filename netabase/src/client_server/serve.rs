@@ -217,8 +217,12 @@ impl ClientRequestHandler {
             return send(reply, self.health());
         }
         let Some(permission) = role.and_then(Permission::of) else {
-            reply.refuse(NOT_A_CLIENT);
-            return;
+            let status = self.local_status.borrow();
+            if status.working_leader().is_none() || status.applied < status.known {
+                let reason = "the member may lack the admission of this client".to_owned();
+                return send::<()>(reply, Err(ServerError::Elsewhere { reason }));
+            }
+            return reply.refuse(NOT_A_CLIENT);
         };
         let Some((request, id)) = decode_request(&payload) else {
             self.network.report_bad_message(&from, RefusalReason::Malformed);

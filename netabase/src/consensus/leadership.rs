@@ -30,6 +30,9 @@ use crate::tasks::time::Instant;
 const REJECTION_PAUSE: Duration = Duration::from_secs(1);
 const REJECTION_PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// After this many lost campaigns, the random delay before the next one grows no further.
+const LOST_CAMPAIGNS_MAX: u32 = 3;
+
 /// A busy node may need this long for an answer, even on the fastest network.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 
@@ -109,6 +112,8 @@ pub(crate) struct Leadership {
     can_cancel: bool,
     /// Until this time, other voters may not have entered the epoch in which this node campaigns first.
     campaigns_first_until: Option<Instant>,
+    /// The campaigns that this node has lost since there was a leader.
+    lost_campaigns: u32,
     /// Returns a random number from 0 to 1 for each wait.
     jitter: fn() -> f64,
 }
@@ -129,6 +134,7 @@ impl Leadership {
             stalled_at: None,
             can_cancel: false,
             campaigns_first_until: None,
+            lost_campaigns: 0,
             jitter,
         };
         if leadership.voters.len() > 1 {
@@ -282,6 +288,7 @@ impl Leadership {
         }
         self.role = LeadershipRole::Leader { ballot };
         self.leader = Some((ballot, self.me));
+        self.lost_campaigns = 0;
         self.next = now;
         self.answered = self.voters.iter().map(|voter| (*voter, now)).collect();
         true
@@ -289,6 +296,9 @@ impl Leadership {
 
     /// This node lost its campaign or its leadership.
     pub(crate) fn on_lost(&mut self, now: Instant) {
+        if self.role == LeadershipRole::Candidate {
+            self.lost_campaigns = LOST_CAMPAIGNS_MAX.min(self.lost_campaigns + 1);
+        }
         self.role = LeadershipRole::Follower;
         if self.leader.is_some_and(|(_, leader)| leader == self.me) {
             self.leader = None;
@@ -319,6 +329,7 @@ impl Leadership {
             LeadershipRole::Follower => {}
         }
         self.leader = Some((ballot, from));
+        self.lost_campaigns = 0;
         self.last_heartbeat = Some(now);
         self.wait(now, self.timing.election_timeout);
         true
@@ -374,7 +385,9 @@ impl Leadership {
     }
 
     fn wait(&mut self, now: Instant, at_least: Duration) {
-        self.next = now + at_least + self.timing.jitter.mul_f64((self.jitter)().clamp(0.0, 1.0));
+        // A campaign needs a few round trips in which no other one begins. So the more voters compete, the wider they spread.
+        let spread = 1 + self.lost_campaigns * self.voters.len().saturating_sub(1) as u32;
+        self.next = now + at_least + (self.timing.jitter * spread).mul_f64((self.jitter)().clamp(0.0, 1.0));
     }
 }
 

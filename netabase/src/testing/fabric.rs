@@ -1,6 +1,6 @@
 //! An in-memory network with faults on demand. Nodes use it through the same `Network` handle as libp2p.
 //!
-//! One `Fabric` is one network, and `join` connects a peer with all others. One task per peer delivers messages,
+//! One `Fabric` is one network, and `join` connects a peer with all others, but not two clients with each other. One task per peer delivers messages,
 //! through the same bounded queue as over sockets.
 //!
 //! Invariants:
@@ -24,7 +24,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::collections::HashMap;
+use crate::collections::{HashMap, HashSet};
 use crate::level::Level;
 use crate::network::{
     AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits, PartitionMode,
@@ -61,6 +61,8 @@ pub(crate) struct Fabric {
 
 struct State {
     ports: HashMap<PeerId, Port>,
+    /// The peers that do not listen.
+    clients: HashSet<PeerId>,
     faults: Faults,
     wires: Wires,
     filter: Option<Filter>,
@@ -96,6 +98,7 @@ impl Fabric {
         Fabric {
             state: Arc::new(Mutex::new(State {
                 ports: HashMap::default(),
+                clients: HashSet::default(),
                 faults: Faults::new(seed),
                 wires: Wires::default(),
                 filter: None,
@@ -124,6 +127,11 @@ impl Fabric {
         drop(state);
         let link = FabricLink { fabric: self.clone(), peer, incarnation, routes, refusals: RefusalCounters::default() };
         (Network::new(peer, Arc::new(link)), receiver)
+    }
+
+    /// Records that a peer does not listen. It must join afterwards.
+    pub(crate) fn add_client(&self, peer: PeerId) {
+        self.lock().clients.insert(peer);
     }
 
     /// Returns what a node needs to join the network under another identity.
@@ -287,7 +295,8 @@ impl State {
 
     /// Returns whether the connection between two peers is open.
     fn connected(&self, a: PeerId, b: PeerId) -> bool {
-        a != b && self.ports.contains_key(&a) && self.ports.contains_key(&b) && self.faults.keeps_open(a, b)
+        let can_dial = !self.clients.contains(&a) || !self.clients.contains(&b);
+        a != b && can_dial && self.ports.contains_key(&a) && self.ports.contains_key(&b) && self.faults.keeps_open(a, b)
     }
 
     /// Decides whether this message is delivered.
@@ -311,10 +320,12 @@ impl State {
     /// Tells every port which peers are connected to it now, and ends pending requests on closed connections.
     fn announce(&mut self) {
         let peers: Vec<PeerId> = self.ports.keys().copied().collect();
+        let nodes: Vec<PeerId> = peers.iter().copied().filter(|peer| !self.clients.contains(peer)).collect();
         for peer in &peers {
-            let others = peers.iter().filter(|other| self.connected(*peer, **other));
+            let others = if self.clients.contains(peer) { &nodes } else { &peers };
+            let others = others.iter().filter(|other| self.connected(*peer, **other));
             let others = others.map(|other| (*other, self.ports[other].incarnation)).collect();
-            self.ports[peer].announce(others);
+            self.ports.entry(*peer).and_modify(|port| port.announce(others));
         }
         let faults = &self.faults;
         self.pending.retain(|_, pending| faults.keeps_open(pending.from, pending.to));

@@ -17,7 +17,7 @@ use netabase_tests::{Note, test_in_simulation, write_until_accepted};
 
 test_in_simulation!(
     a_client_survives_a_crash_of_each_member,
-    results_of_several_answers_are_from_one_state,
+    a_member_that_lacks_the_admission_does_not_report_a_revoked_invite,
     a_reader_cannot_write,
     a_handle_never_reads_older_records_than_before,
     a_member_without_a_leader_reports_no_quorum,
@@ -133,6 +133,7 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
+#[tokio::test(flavor = "multi_thread")]
 async fn results_of_several_answers_are_from_one_state() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     let client = cluster.client().await?;
@@ -273,6 +274,22 @@ async fn a_member_without_a_leader_reports_no_quorum() -> netabase::Result<()> {
     }
     write_until_accepted(&client, 4).await?;
     assert!(client.get_record::<Note>(3).await?.is_none(), "a write that failed with `NoQuorum` happened");
+    cluster.shutdown().await
+}
+
+/// Regression test: the client took the word of that member, and told its user to ask for a new invite.
+async fn a_member_that_lacks_the_admission_does_not_report_a_revoked_invite() -> netabase::Result<()> {
+    let mut cluster = Cluster::<Note>::start(3).await?;
+    let leader = cluster.leader().await?;
+    let (follower, lagging) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.crash(lagging).await;
+    let client = cluster.client().await?;
+    cluster.crash_all(netabase::testing::Unsynced::Kept).await;
+    cluster.restart(lagging).await?;
+    let refused = client.get_record::<Note>(1).await;
+    assert!(matches!(refused, Err(Error::NoQuorum)), "{refused:?}");
+    cluster.restart(follower).await?;
+    write_until_accepted(&client, 1).await?;
     cluster.shutdown().await
 }
 

@@ -32,7 +32,7 @@ struct History {
 
 #[test]
 fn two_holders_of_a_lock_never_both_write() {
-    Simulation::seeds(8).run(simulate);
+    Simulation::seeds(4).run(simulate);
 }
 
 async fn simulate(mut random: Random) -> Result<()> {

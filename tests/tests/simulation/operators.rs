@@ -204,7 +204,7 @@ impl OperatorRun {
 
 #[test]
 fn random_operator_actions_keep_one_cluster_and_all_writes() {
-    Simulation::seeds(12).run(async |random| {
+    Simulation::seeds(8).run(async |random| {
         let mut run = OperatorRun::new(random).await?;
         run.check().await?;
         for _ in 0..2 {

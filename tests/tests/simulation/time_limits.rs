@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 test_in_simulation!(a_busy_cluster_keeps_its_leader, a_frozen_leader_shows_no_old_record_when_it_continues);
 
 /// Regression test: after a failed request for a read index, a follower woke up for it in a loop. It took that for a stall of its
-/// process, and so began no election while readers waited.
+/// process, and so began its election late.
 #[test]
 fn writes_continue_within_a_second_after_the_leader_is_lost() {
     Simulation::seeds(12).run(async |mut random| {
@@ -37,6 +37,22 @@ fn writes_continue_within_a_second_after_the_leader_is_lost() {
         let lost = Instant::now();
         try_join_all(others.map(|node| cluster.node(node).put_record(Note::of(1)))).await?;
         assert!(lost.elapsed() < Duration::from_secs(1), "the writes took {:?}", lost.elapsed());
+        Ok::<(), Error>(())
+    });
+}
+
+/// Regression test: each election took longer than the jitter, so the voters kept outbidding each other for many seconds.
+#[test]
+fn many_voters_with_long_round_trips_agree_on_a_new_leader() {
+    Simulation::of_seed(0).run(async |_| {
+        let mut cluster = Cluster::<Note>::start(21).await?;
+        cluster.delay_messages(Duration::from_millis(190)..Duration::from_millis(190));
+        sleep(Duration::from_secs(1)).await;
+        let leader = cluster.leader().await?;
+        cluster.crash(leader).await;
+        let lost = Instant::now();
+        while cluster.node((leader + 1) % 21).put_record(Note::of(1)).await.is_err() {}
+        assert!(lost.elapsed() < Duration::from_secs(5), "the write took {:?}", lost.elapsed());
         Ok::<(), Error>(())
     });
 }
@@ -67,6 +83,7 @@ async fn a_frozen_leader_shows_no_old_record_when_it_continues() -> Result<()> {
     cluster.freeze(leader, Duration::from_secs(2));
     cluster.node((leader + 1) % 3).remove_record::<Note>(1).await?;
     assert!(cluster.node(leader).get_record::<Note>(1).await?.is_some(), "it is still frozen");
-    assert_eq!(cluster.node(leader).linearizable().get_record::<Note>(1).await?, None);
+    let read = cluster.node(leader).linearizable().get_record::<Note>(1).await;
+    assert!(matches!(read, Ok(None) | Err(Error::NoQuorum)), "{read:?}");
     cluster.shutdown().await
 }

@@ -21,6 +21,9 @@ impl TestNetwork {
     pub(super) fn network_source(&self, peer: PeerId, listens: bool) -> NetworkSource {
         match self {
             TestNetwork::Memory(fabric) => {
+                if !listens {
+                    fabric.add_client(peer);
+                }
                 let (network, events) = fabric.join(peer);
                 NetworkSource::Joined(network, events)
             }

@@ -34,6 +34,7 @@ pub(super) struct Port {
     pub(super) incarnation: u64,
     requests: mpsc::Sender<QueuedRequest>,
     connected: Arc<Connected>,
+    peers: PortNumbers,
     /// When the last request of each (sender, channel) is due. The next one is not due earlier, so they stay in order.
     last_due: HashMap<(PeerId, Channel), Instant>,
 }
@@ -44,7 +45,7 @@ pub(super) type PortNumbers = BTreeMap<PeerId, u64>;
 /// The peers that are connected to the port now. The delivery task reports changes to the node.
 #[derive(Default)]
 struct Connected {
-    peers: Mutex<PortNumbers>,
+    unreported: Mutex<Option<PortNumbers>>,
     changed: Notify,
 }
 
@@ -67,7 +68,7 @@ impl Port {
             under_way: BinaryHeap::new(),
         };
         drop(crate::tasks::spawn(delivery.run()));
-        Port { incarnation, requests, connected, last_due: HashMap::default() }
+        Port { incarnation, requests, connected, peers: PortNumbers::new(), last_due: HashMap::default() }
     }
 
     pub(super) fn deliver(&mut self, mut request: QueuedRequest, overtakes: bool) -> Result<(), RequestError> {
@@ -82,9 +83,12 @@ impl Port {
         })
     }
 
-    pub(super) fn announce(&self, peers: PortNumbers) {
-        *self.connected.peers.lock().unwrap_or_else(PoisonError::into_inner) = peers;
-        self.connected.changed.notify_one();
+    pub(super) fn announce(&mut self, peers: PortNumbers) {
+        if self.peers != peers {
+            self.peers.clone_from(&peers);
+            *self.connected.unreported.lock().unwrap_or_else(PoisonError::into_inner) = Some(peers);
+            self.connected.changed.notify_one();
+        }
     }
 }
 
@@ -121,7 +125,9 @@ impl Delivery {
 
     /// Reports to the node which peers have connected and disconnected since the last call.
     async fn report_connections(&mut self) -> Result<(), Closed> {
-        let now = self.connected.peers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(now) = self.connected.unreported.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+            return Ok(());
+        };
         for peer in self.announced.keys().filter(|peer| !now.contains_key(peer)) {
             self.events.send(NetworkEvent::Disconnected(*peer)).await.map_err(|_| Closed)?;
         }

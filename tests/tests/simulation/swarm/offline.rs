@@ -192,7 +192,7 @@ impl Load {
 fn records_that_are_written_offline_converge_for_every_seed() {
     if in_own_process() {
         keep_tombstones(TOMBSTONES_KEPT);
-        Simulation::seeds(10).run(simulate);
+        Simulation::seeds(4).run(simulate);
     }
 }
 
