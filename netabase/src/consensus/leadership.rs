@@ -306,6 +306,9 @@ impl Leadership {
         }
         // Give the winner time to send its first heartbeat.
         self.wait(now, self.timing.election_timeout);
+        // A campaign needs a few round trips in which no other one begins. So the more voters compete, the wider they spread.
+        let spread = self.timing.jitter * self.lost_campaigns * self.voters.len().saturating_sub(1) as u32;
+        self.next += spread.mul_f64((self.jitter)().clamp(0.0, 1.0));
     }
 
     /// Handles a heartbeat. Returns `true` if this node accepts the sender as leader. `promised` is the greatest ballot
@@ -385,9 +388,7 @@ impl Leadership {
     }
 
     fn wait(&mut self, now: Instant, at_least: Duration) {
-        // A campaign needs a few round trips in which no other one begins. So the more voters compete, the wider they spread.
-        let spread = 1 + self.lost_campaigns * self.voters.len().saturating_sub(1) as u32;
-        self.next = now + at_least + (self.timing.jitter * spread).mul_f64((self.jitter)().clamp(0.0, 1.0));
+        self.next = now + at_least + self.timing.jitter.mul_f64((self.jitter)().clamp(0.0, 1.0));
     }
 }
 

@@ -182,7 +182,10 @@ pub(super) fn spawn(file: LogFile, mirror: Arc<Mutex<Mirror>>, size: Arc<Mutex<L
     let writer = Writer { file, mirror, size, epoch, watch: Arc::clone(&watch) };
     tasks::spawn_thread("netabase-log", async move || {
         writer.run(&mut receiver).await;
-        drop((receiver, alive));
+        // Dropping the receiver would miss a request that is being sent, and its caller would wait forever.
+        receiver.close();
+        while receiver.recv().await.is_some() {}
+        drop(alive);
     })?;
     Ok(Queue { sender, watch, ended })
 }

@@ -159,6 +159,8 @@ impl PaxosDriver {
     ///
     /// A time that has passed gets one more turn. If it is still due then, its work waits for an event, such as a new leader.
     pub(super) fn plan_wakeup(&mut self, now: Instant, others: [Option<Instant>; 3], latest: Instant) -> Instant {
+        // The process may have been suspended during this turn.
+        self.detect_stall(now);
         let leadership = if self.takes_part_in_elections() { self.leadership.next() } else { None };
         let handover = self.handover.as_ref().map(Handover::deadline);
         let campaign = self.campaign_after.filter(|_| self.leadership.role() == LeadershipRole::Candidate);
