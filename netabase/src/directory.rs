@@ -20,7 +20,7 @@ use crate::storage::CurrentEngine;
 use crate::storage::{CompactLimits, CompactingEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError};
 use crate::system;
 use crate::system::space::free_bytes;
-use crate::tasks::time;
+use crate::tasks;
 
 mod compaction_files;
 mod lock;
@@ -151,11 +151,9 @@ impl Disk for Directory {
 }
 
 /// Resolves when the files are closed, so that another node can open them.
-pub(crate) async fn wait_until_closed(disk_full_policy: &DiskFullPolicy) {
-    let deadline = time::Instant::now() + CLOSE_TIMEOUT;
-    while disk_full_policy.has_open_files() && time::Instant::now() < deadline {
-        time::sleep(Duration::from_millis(1)).await;
-    }
+pub(crate) async fn wait_until_closed(disk_full_policy: &Arc<DiskFullPolicy>) {
+    let disk_full_policy = Arc::clone(disk_full_policy);
+    tasks::wait_for_threads(CLOSE_TIMEOUT, move || !disk_full_policy.has_open_files()).await;
 }
 
 pub(crate) fn sync_directory(path: &Path) -> Result<()> {

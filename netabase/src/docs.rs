@@ -51,6 +51,7 @@ pages! {
     format_messages: "format-messages.md",
     glossary: "glossary.md",
     architecture: "architecture.md",
+    paths: "paths.md",
     consensus: "consensus.md",
     membership: "membership.md",
     state: "state.md",

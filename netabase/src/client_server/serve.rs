@@ -99,16 +99,16 @@ async fn serve(
         tokio::select! {
             biased;
             _ = &mut closed => return,
-            request = requests.recv() => match request {
-                Some(NetworkEvent::Request(request)) => handler.begin(request),
-                Some(_) => {}
-                None => return,
-            },
             _ = expire.tick() => {
                 handler.leases.borrow_mut().expire(Instant::now());
                 handler.backup.expire(Instant::now());
                 handler.logins.borrow_mut().expire(Instant::now());
             }
+            request = requests.recv() => match request {
+                Some(NetworkEvent::Request(request)) => handler.begin(request),
+                Some(_) => {}
+                None => return,
+            },
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Threads, each with a tokio runtime.
 
 use std::thread;
+use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::runtime;
@@ -133,12 +134,36 @@ fn start_in_background(work: Box<dyn FnOnce() + Send>) -> Result<()> {
     thread.map(drop).map_err(|error| Error::storage("cannot start a thread to copy the state", error))
 }
 
+/// How often a thread checks whether another one has made progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Waits until other threads have made a condition true, or until the timeout. It uses no timer of the caller's runtime, whose
+/// clock a test of an application may have paused.
+#[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a directory has files to wait for"))]
+pub(crate) async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Send + 'static) {
+    #[cfg(any(test, feature = "testing"))]
+    if World::current().is_some() {
+        let deadline = time::Instant::now() + timeout;
+        while !is_done() && time::Instant::now() < deadline {
+            time::sleep(POLL_INTERVAL).await;
+        }
+        return;
+    }
+    let deadline = Instant::now() + timeout;
+    let wait = move || {
+        while !is_done() && Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+        }
+    };
+    let _ = spawn_blocking(wait).await;
+}
+
 /// Blocks this thread for a moment, so that another one can make progress.
 #[cfg(feature = "paxos")]
 pub(crate) fn wait_for_progress() {
     #[cfg(any(test, feature = "testing"))]
     assert!(World::current().is_none(), "a queue is full, and a simulation cannot block: use a shorter disk delay");
-    thread::sleep(std::time::Duration::from_millis(1));
+    thread::sleep(POLL_INTERVAL);
 }
 
 #[cfg(all(test, feature = "paxos", target_os = "linux"))]

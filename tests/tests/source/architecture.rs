@@ -161,7 +161,7 @@ const BANNED: &[(&str, &str)] = &[
 const SLEEP_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/schema/recheck.rs", "lets the clock advance between two calls of a default"),
     ("netabase/src/storage/fjall.rs", "polls the threads of fjall, which do not report when they have finished"),
-    ("netabase/src/tasks/native.rs", "waits for room in the queue of the log, from code that cannot await"),
+    ("netabase/src/tasks/native.rs", "polls for closed files, and for room in the queue of the log"),
     ("tests/src/processes.rs", "polls another process, with a deadline"),
     ("tests/src/processes/dht.rs", "polls another process, with a deadline"),
     ("tests/src/processes/acknowledged.rs", "polls the output of other processes, with a deadline"),

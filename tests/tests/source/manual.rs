@@ -34,6 +34,14 @@ fn each_page_is_listed_and_compiled() {
 }
 
 #[test]
+fn the_files_on_the_paths_exist() {
+    let page = read(&root().join(MANUAL).join("paths.md"));
+    let files: Vec<&str> = page.split('`').filter(|code| code.ends_with(".rs")).collect();
+    let missing: Vec<_> = files.iter().filter(|file| !root().join("netabase/src").join(file).exists()).collect();
+    assert!(!files.is_empty() && missing.is_empty(), "paths.md names {missing:?}");
+}
+
+#[test]
 fn links_and_headings_are_found_only_outside_of_code() {
     let text = "# Which `kind`?\n[a](a.md#b) `[c](d)` ![e](f.svg)\n```sh\n# comment [g](h)\n```\n## Counters, sets\n";
     assert_eq!(links(text), ["a.md#b", "f.svg"]);

@@ -72,8 +72,8 @@ impl<S: Schema> Cluster<S> {
     /// It calls [`fault`], so a simulation can leave it out.
     pub async fn inject_random_fault(&mut self, random: &mut Random) {
         let mut random = Random::new(random.next_number());
-        let leader = self.leader_now().filter(|_| random.happens(400));
-        let node = leader.unwrap_or(random.index(self.len()));
+        let (prefers_leader, any) = (random.happens(400), random.index(self.len()));
+        let node = self.leader_now().filter(|_| prefers_leader).unwrap_or(any);
         let other = (node + 1 + random.index(self.len().max(2) - 1)) % self.len();
         let chosen = Fault::draw(&mut random, node, other);
         if fault(format_args!("{chosen:?}")) {
@@ -139,7 +139,7 @@ impl<S: Schema> Cluster<S> {
     }
 
     /// Ends all faults of the network, the disks and the clocks, and starts each node that is down or has failed. A node that
-    /// was removed from the cluster stays down.
+    /// was removed from the cluster stays down. A frozen node continues by itself, after 3 seconds at most.
     ///
     /// # Errors
     /// The error of a node's start.
