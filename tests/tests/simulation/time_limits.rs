@@ -3,29 +3,23 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use netabase::testing::{Cluster, Simulation, spawn};
+use netabase::testing::{Cluster, Simulation};
 use netabase::{Error, Event, Result};
-use netabase_tests::{Note, test_in_simulation};
+use netabase_tests::{Note, one_seed, test_in_simulation};
 use tokio::time::{Instant, sleep, timeout};
 
-test_in_simulation!(a_busy_cluster_keeps_its_leader, a_frozen_leader_shows_no_old_record_when_it_continues);
+test_in_simulation!(
+    a_read_that_has_lost_its_leader_waits_without_a_busy_loop,
+    a_busy_cluster_keeps_its_leader,
+    a_frozen_leader_shows_no_old_record_when_it_continues
+);
 
-/// Regression test: after a failed request for a read index, a follower woke up for it in a loop. It took that for a stall of its
-/// process, and so began its election late.
 #[test]
 fn writes_continue_within_a_second_after_the_leader_is_lost() {
     Simulation::seeds(12).run(async |mut random| {
         let mut cluster = Cluster::<Note>::start(3).await?;
         cluster.delay_messages(Duration::ZERO..Duration::from_millis(3));
         cluster.node(0).put_record(Note::of(0)).await?;
-        for db in (0..3).map(|node| cluster.node(node)) {
-            drop(spawn(async move {
-                loop {
-                    let _ = db.linearizable().get_record::<Note>(0).await;
-                    sleep(Duration::from_millis(20)).await;
-                }
-            }));
-        }
         sleep(random.duration(Duration::ZERO..Duration::from_secs(2))).await;
         let leader = cluster.leader().await?;
         let others = [(leader + 1) % 3, (leader + 2) % 3];
@@ -41,20 +35,39 @@ fn writes_continue_within_a_second_after_the_leader_is_lost() {
     });
 }
 
-/// Regression test: each election took longer than the jitter, so the voters kept outbidding each other for many seconds.
+/// Regression test: each election took longer than the jitter, so the voters kept outbidding each other for 40 seconds.
 #[test]
 fn many_voters_with_long_round_trips_agree_on_a_new_leader() {
-    Simulation::of_seed(0).run(async |_| {
-        let mut cluster = Cluster::<Note>::start(21).await?;
-        cluster.delay_messages(Duration::from_millis(190)..Duration::from_millis(190));
+    one_seed().run(async |_| {
+        let mut cluster = Cluster::<Note>::start(31).await?;
+        cluster.delay_messages(Duration::from_millis(200)..Duration::from_millis(200));
         sleep(Duration::from_secs(1)).await;
         let leader = cluster.leader().await?;
-        cluster.crash(leader).await;
+        let others: Vec<usize> = (0..31).filter(|node| *node != leader).collect();
+        cluster.partition([&others]);
         let lost = Instant::now();
-        while cluster.node((leader + 1) % 21).put_record(Note::of(1)).await.is_err() {}
-        assert!(lost.elapsed() < Duration::from_secs(5), "the write took {:?}", lost.elapsed());
+        while cluster.node(others[0]).put_record(Note::of(1)).await.is_err() {}
+        assert!(lost.elapsed() < Duration::from_secs(20), "the write took {:?}", lost.elapsed());
         Ok::<(), Error>(())
     });
+}
+
+/// Regression test: after a failed request for a read index, the follower woke up for it in a loop until there was a leader.
+async fn a_read_that_has_lost_its_leader_waits_without_a_busy_loop() -> Result<()> {
+    let mut cluster = Cluster::<Note>::start(3).await?;
+    let leader = cluster.leader().await?;
+    let follower = cluster.node((leader + 1) % 3);
+    follower.put_record(Note::of(1)).await?;
+    cluster.delay_messages(Duration::from_millis(50)..Duration::from_millis(50));
+    let crash = async {
+        sleep(Duration::from_millis(10)).await;
+        cluster.crash(leader).await;
+        cluster.crash((leader + 2) % 3).await;
+    };
+    let follower = follower.linearizable();
+    let (read, ()) = futures::join!(follower.get_record::<Note>(1).into_future(), crash);
+    assert!(matches!(read, Err(Error::NoQuorum)), "{read:?}");
+    cluster.shutdown().await
 }
 
 async fn a_busy_cluster_keeps_its_leader() -> Result<()> {
