@@ -37,12 +37,19 @@ impl Addresses {
         self.told.keys().copied().chain(self.recalled_by.iter().map(|(peer, _)| *peer))
     }
 
-    /// Returns the members that hold a full copy, with their addresses.
+    /// Returns the members that hold a full copy, with their addresses. Each client asks for them twice a second, so this must not
+    /// do any work for the other clients.
     pub(crate) fn nodes(&self, roster: &Roster) -> Vec<(PeerId, Vec<Multiaddr>)> {
-        let is_node = |peer: &PeerId| roster.member(&member_id(peer)).is_some_and(|member| member.role.is_node());
-        let mut nodes = self.members(roster);
-        nodes.retain(|(peer, _)| is_node(peer));
-        nodes
+        let nodes = roster.members().filter(|(_, membership)| membership.role.is_node());
+        let nodes = nodes.filter_map(|(member, membership)| {
+            let peer = peer_of(member)?;
+            let mut addresses = self.told.get(&peer).cloned().unwrap_or_default();
+            let recalled = self.recalled_by.iter().filter(|(named, _)| *named == peer);
+            add_missing(&mut addresses, recalled.flat_map(|(_, addresses)| addresses.iter().cloned()));
+            add_missing(&mut addresses, membership.addresses.iter().filter_map(|address| address.parse().ok()));
+            Some((peer, addresses))
+        });
+        nodes.collect::<BTreeMap<_, _>>().into_iter().collect()
     }
 
     /// Returns the same list, with the current addresses of this node.
@@ -69,15 +76,9 @@ impl Addresses {
         for (peer, addresses) in &self.recalled_by {
             add_missing(peers.entry(*peer).or_default(), addresses.iter().cloned());
         }
-        for (member, membership) in roster.members() {
-            let Some(peer) = peer_of(member) else { continue };
-            let addresses = peers.entry(peer).or_default();
-            if membership.role.is_node() {
-                add_missing(addresses, membership.addresses.iter().filter_map(|address| address.parse().ok()));
-            }
-        }
-        let silent = roster.voters.iter().map(|voter| &voter.id).chain(roster.departed()).filter_map(peer_of);
-        for peer in silent.chain(roster.invites().filter_map(invite_holder)) {
+        peers.extend(self.nodes(roster));
+        let silent = roster.members().map(|(member, _)| member).chain(roster.voters.iter().map(|voter| &voter.id));
+        for peer in silent.filter_map(peer_of).chain(roster.invites().filter_map(invite_holder)) {
             peers.entry(peer).or_default();
         }
         for gone in roster.departed().filter_map(peer_of) {
@@ -135,16 +136,17 @@ pub(crate) fn add_missing(known: &mut Vec<Multiaddr>, addresses: impl Iterator<I
     }
 }
 
-/// Returns the peer id of the invite's holder. The log only stores the public key of the invite's secret.
+/// The start of a peer id: an identity multihash of 36 bytes, with the protobuf of an Ed25519 key of 32 bytes.
+const BEFORE_KEY: [u8; 6] = [0, 36, 8, 1, 18, 32];
+
+/// Returns the peer id of the invite's holder. The log only stores the public key of the invite's secret. This decodes no key,
+/// since it runs for all invites after each change of the roster.
 pub(crate) fn invite_holder(invite: &InviteHash) -> Option<PeerId> {
-    let key = libp2p::identity::ed25519::PublicKey::try_from_bytes(invite).ok()?;
-    Some(PeerId::from_public_key(&key.into()))
+    PeerId::from_bytes(&[&BEFORE_KEY[..], invite].concat()).ok()
 }
 
-/// The reverse of [`invite_holder`]. It decodes no key, since it runs for each request of a client.
+/// The reverse of [`invite_holder`].
 pub(crate) fn invite_of(holder: &PeerId) -> Option<InviteHash> {
-    /// An identity multihash of 36 bytes, with the protobuf of an Ed25519 key of 32 bytes.
-    const BEFORE_KEY: [u8; 6] = [0, 36, 8, 1, 18, 32];
     holder.to_bytes().strip_prefix(&BEFORE_KEY)?.try_into().ok()
 }
 
