@@ -157,12 +157,14 @@ impl<S: Schema> Cluster<S> {
             }
         }
         for node in 0..self.len() {
-            let Some(running) = &self.hosts[node].node else { continue };
-            if self.log_disk(node).syncs_failed() + self.store_disk(node).syncs_failed() > 0 {
+            let has_failed_sync = self.log_disk(node).syncs_failed() + self.store_disk(node).syncs_failed() > 0;
+            let running = self.hosts[node].node.as_ref();
+            if let Some(running) = running.filter(|_| has_failed_sync) {
                 // The node stops by itself after a failed sync, but may need a moment.
                 until(async || Ok(running.failure())).await?;
             }
-            if running.failure().is_some() {
+            // Also if the sync failed during a start: the cache must not keep the lost writes.
+            if has_failed_sync || running.is_some_and(|running| running.failure().is_some()) {
                 self.crash(node).await;
             }
         }

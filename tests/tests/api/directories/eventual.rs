@@ -6,7 +6,7 @@ use netabase::{Netabase, NetworkKey, Record, Result, Role};
 use netabase_tests::wait_until;
 
 use super::cards::{Board, Card, NETWORK_SECRET, Profile, card, profile};
-use super::edited::{Draft, first_draft};
+use super::edited::{DAYS, Diary, Draft, first_draft, write_day};
 use super::{ANY_PORT, address_of, for_each_release, read_text};
 
 /// The cards to which two writers have contributed.
@@ -128,6 +128,20 @@ async fn field_times_and_patched_rows_open_and_merge() {
         }
         a.shutdown().await?;
         b.shutdown().await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_continues_from_a_fold() {
+    for_each_release("folded", async |folder| -> Result<()> {
+        let key: NetworkKey = read_text(&folder.join("key")).parse()?;
+        let db = Netabase::<Diary>::start().data_dir(folder.join("a")).private_network(key).await?;
+        db.update_record::<Diary>(0, |diary| write_day(diary, DAYS)).await?;
+        let mut expected = Diary::default();
+        (0..=DAYS).for_each(|day| write_day(&mut expected, day));
+        assert_eq!(db.get_record::<Diary>(0).await?, Some(expected));
+        db.shutdown().await
     })
     .await;
 }

@@ -18,6 +18,7 @@ const FORMATS: &[(&str, &str)] = &[
     ("snapshot", "storage/archive.rs"),
     ("backup", "node/backup/parts.rs"),
     ("eventual records", "eventual/layout.rs"),
+    ("folds", "eventual/local_copy/folds.rs"),
     ("published values", "network/discovery/dht/signed_value.rs"),
 ];
 
@@ -28,6 +29,7 @@ const OPENED: &[&str] = &[
     "copy.tar.gz",
     "edited.tar.gz",
     "engines.tar.gz",
+    "folded.tar.gz",
     "founded-killed.tar.gz",
     "founded.tar.gz",
     "grown-killed.tar.gz",
@@ -60,6 +62,8 @@ fn stored_numbers(release: &str) -> BTreeMap<&'static str, u32> {
     let number_at = |bytes: &[u8], at: usize| u32::from_be_bytes(std::array::from_fn(|index| bytes[at + index]));
     let mut numbers = BTreeMap::new();
 
+    // The number is a key of the checksum, and no byte of the file.
+    numbers.extend(unpack(release, "folded").map(|_| ("folds", 1)));
     // A commit that has only added an encoding of values has only the fixture for that.
     let Some(cluster) = unpack(release, "founded") else { return numbers };
     // bincode encodes a number below 251 as one byte.
