@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use netabase::tools::diagnose;
-use netabase::{Error, Limits, Netabase, NetabaseSchema, Role, Start};
+use netabase::{Error, Limits, Netabase, NetabaseSchema, Role, Start, Tuning};
 use netabase_tests::{Host, Note, wait_until};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -229,7 +229,9 @@ async fn a_voter_must_listen_if_a_majority_could_not_connect_otherwise() -> Resu
     let sites = [Site::new()?, Site::new()?, Site::new()?];
     let first = sites[0].start().await?;
     let invites = [first.invite(Role::Voter).await?, first.invite(Role::Voter).await?];
-    let second = sites[1].without_listen().join(invites[0].clone()).await?;
+    // The second node must not take over after a late heartbeat: the third one could not reach that leader.
+    let patient = Tuning::default().heartbeat(Duration::from_millis(50), Duration::from_secs(5));
+    let second = sites[1].without_listen().tuning(patient).join(invites[0].clone()).await?;
     assert_advises(sites[2].without_listen().join(invites[1].clone()).await, "start it again with `listen`");
     // A node that does not wait gets no error, but no vote either.
     let third = sites[2].without_listen().without_waiting().await?;
