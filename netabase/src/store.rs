@@ -32,7 +32,7 @@ use crate::error::{Error, Result};
 pub use crate::machine::Verified;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, verify};
 use crate::receipt::Receipt;
-use crate::schema::{Catalog, IntoKey, Key, Query, RecordId, RecordOf, Schema, assert_no_merged_fields};
+use crate::schema::{Catalog, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, assert_no_merged_fields};
 use crate::storage::{self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views};
 
 /// The largest record: the engines accept little more.
@@ -232,17 +232,8 @@ impl<S: Schema> Store<S> {
     ) -> Result<Option<R>> {
         let key = key.into_key();
         self.transaction(|tx| {
-            let Some(mut record) = tx.get_record::<R>(key.clone())? else { return Ok(None) };
-            change(&mut record);
-            if record.key() != key {
-                return Err(Error::InvalidCall {
-                    call: "update_record",
-                    reason: format!(
-                        "the closure changed the key of the `{}`: remove the record and insert another one",
-                        R::NAME
-                    ),
-                });
-            }
+            let Some(record) = tx.get_record::<R>(key)? else { return Ok(None) };
+            let record = apply_change(record, change)?;
             tx.put_record(record.__clone())?;
             Ok(Some(record))
         })

@@ -78,7 +78,7 @@ pub(crate) fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -
     Task::Real(tokio::task::spawn_local(task))
 }
 
-/// Marks a place before or after which this thread waits for its disk. In a simulation, time passes here and other tasks run.
+/// Marks that this thread will now block on its disk. In a simulation, time passes here and other tasks run.
 #[cfg_attr(not(any(test, feature = "testing")), expect(clippy::unused_async, reason = "a real disk blocks by itself"))]
 pub(crate) async fn wait_for_disk() {
     #[cfg(any(test, feature = "testing"))]

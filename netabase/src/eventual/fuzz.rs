@@ -1,6 +1,7 @@
 //! Entry points for `crate::fuzzing`: a copy that receives the messages of any member, next to a map that must have the
 //! same rows.
 
+mod any_message;
 mod audit;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,14 +11,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::any_message::encode_answer;
+pub(crate) use self::any_message::{AnyMessage, next_page};
 use super::content_hash;
 use super::local_copy::{Batch, LocalCopy, load_dropped, load_unread, page, start_session};
 use super::message::{Answer, Message, Page, Request, SessionStart, Then, WritePosition, WriteRange};
-use super::row::{Content, DroppedTombstones, HybridTime, Row, Timestamp, Vector, WriterId};
+use super::row::{Content, DroppedTombstones, HybridTime, Row, Vector, WriterId};
 use crate::command::Write;
 use crate::error::Result;
 use crate::machine::{WriteRules, verify};
-use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::{Engine, MemoryEngine, RowsExt, View};
 
@@ -27,83 +29,6 @@ const PAGE_BYTES: usize = 100;
 const RECORD_BYTES_MAX: usize = 1_000;
 /// The position before all writes.
 const START: WritePosition = (WriterId(0), 0);
-
-/// A valid encoding of any contents.
-#[derive(Debug, Default)]
-pub(crate) struct AnyMessage {
-    rows: Vec<Row>,
-    vector: Vector,
-    dropped: DroppedTombstones,
-    start: Option<SessionStart>,
-    held: Vec<WriteRange>,
-}
-
-impl AnyMessage {
-    /// Adds a write; `None` removes the record.
-    pub(crate) fn add_row(
-        &mut self,
-        (record, key, value): (RecordId, Bytes, Option<Bytes>),
-        (writer, sequence): (u64, u64),
-        time_ms: u64,
-    ) {
-        let timestamp = Timestamp { time: HybridTime::of_clock(time_ms), writer: WriterId(writer) };
-        let content = value.map_or(Content::Removal, Content::Record);
-        self.rows.push(Row::new(record, key, timestamp, sequence, content));
-    }
-
-    /// Lets the vector cover the writes up to this one.
-    pub(crate) fn cover(&mut self, (writer, sequence): (u64, u64)) {
-        self.vector.raise(WriterId(writer), sequence);
-    }
-
-    /// Lets the sender drop this tombstone.
-    pub(crate) fn drop_tombstone(&mut self, (writer, sequence): (u64, u64), time_ms: u64) {
-        self.dropped.writes.raise(WriterId(writer), sequence);
-        self.dropped.until = self.dropped.until.max(HybridTime::of_clock(time_ms));
-    }
-
-    /// Lets the page be the first one of a session.
-    pub(crate) fn start(&mut self, is_complete: bool, is_sender_behind: bool) {
-        self.start = Some(SessionStart { is_complete, is_sender_behind, dropped: self.dropped.clone() });
-    }
-
-    /// Lets the sender have these writes, which the receiver already has.
-    pub(crate) fn hold(&mut self, (writer, first): (u64, u64), more: u8) {
-        let last = first.saturating_add(more.into());
-        self.held.push(WriteRange { writer: WriterId(writer), first, last });
-    }
-
-    pub(crate) fn push(self) -> Vec<u8> {
-        encode_request(Request::Push { rows: self.rows })
-    }
-
-    /// Returns a fetch of everything that the vector does not cover.
-    pub(crate) fn fetch(self) -> Vec<u8> {
-        encode_request(Request::Fetch { id: 1, above: self.vector, dropped: self.dropped.writes })
-    }
-
-    /// Returns a page of rows. It is the last one if there is no position of a next one.
-    pub(crate) fn page(self, next: Option<(u64, u64)>) -> Vec<u8> {
-        let then = match next {
-            Some((writer, sequence)) => Then::Continue((WriterId(writer), sequence)),
-            None => Then::Adopt(self.vector),
-        };
-        encode_answer(Page { start: self.start, rows: self.rows, held: self.held, then })
-    }
-}
-
-/// Returns the request for the page that starts at this write.
-pub(crate) fn next_page((writer, sequence): (u64, u64)) -> Vec<u8> {
-    encode_request(Request::Continue { id: 1, from: (WriterId(writer), sequence) })
-}
-
-fn encode_request(request: Request) -> Vec<u8> {
-    codec::encode(&Message { cluster: ClusterId([7; 16]), request }).expect("plain data encodes")
-}
-
-fn encode_answer(page: Page) -> Vec<u8> {
-    codec::encode(&Answer::Page(page)).expect("plain data encodes")
-}
 
 /// The rows and the vectors that a copy must have.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::origin::Origin;
 use crate::error::{Error, Result};
-use crate::schema::{Record, RecordId, RecordOf, Schema, merge};
+use crate::schema::{RecordId, RecordOf, Schema, merge};
 
 /// Returns the stored value of a record. Fails if it is too large.
 pub(super) fn encode<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
@@ -38,20 +38,4 @@ pub(super) fn check_size(origin: &Origin, record: &str, bytes: usize) -> Result<
         return Err(Error::RecordTooLarge { record: record.to_owned(), bytes, bytes_max });
     }
     Ok(())
-}
-
-/// Applies the closure of `update_record`, which must not change the key.
-pub(super) fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)) -> Result<R> {
-    let key = record.key();
-    change(&mut record);
-    if record.key() != key {
-        return Err(Error::InvalidCall {
-            call: "update_record",
-            reason: format!(
-                "the closure changed the key of the `{}`: remove the record and insert another one",
-                R::NAME
-            ),
-        });
-    }
-    Ok(record)
 }

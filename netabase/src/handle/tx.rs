@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Answer;
-use super::encode::{apply_change, encode};
+use super::encode::encode;
 use super::origin::{InCluster, Origin};
 use super::renewable::RenewableReads;
 use crate::client::{self, PredictedRefusals, RunResult};
@@ -27,7 +27,7 @@ use crate::error::{Error, Result};
 use crate::machine::{OpenTransaction, RefusedWrite};
 #[cfg(feature = "paxos")]
 use crate::node::Node;
-use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, RecordVtable, Schema};
+use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, RecordVtable, Schema, apply_change};
 
 /// How long the reads of one run can use the same view.
 pub(super) const VIEW_HELD: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::encode::{apply_change, check_size, encode};
+use super::encode::{check_size, encode};
 use super::origin::Origin;
 use super::pipeline::put_all;
 use super::{Answer, Netabase, Receipt};
@@ -10,7 +10,7 @@ use super::{Answer, Netabase, Receipt};
 use super::{agreed_write, idempotent};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
-use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, merge};
+use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, apply_change, merge};
 
 impl<S: Schema> Netabase<S> {
     /// Stores a record. Replaces the record with the same key, if there is one.

@@ -10,6 +10,8 @@ use std::{
 
 use libp2p::PeerId;
 
+use crate::simulated::Random;
+
 /// How a partition appears to the peers that it separates.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum PartitionMode {
@@ -29,7 +31,7 @@ pub(crate) struct Faults {
     /// Links that carry nothing, as (sender, receiver).
     blocked: BTreeSet<(PeerId, PeerId)>,
     delay: Range<Duration>,
-    random: u64,
+    random: Random,
 }
 
 impl Faults {
@@ -40,7 +42,7 @@ impl Faults {
             partition_mode: PartitionMode::default(),
             blocked: BTreeSet::new(),
             delay: Duration::ZERO..Duration::ZERO,
-            random: seed,
+            random: Random::new(seed),
         }
     }
 
@@ -92,20 +94,11 @@ impl Faults {
 
     pub(crate) fn draw_delay(&mut self) -> Duration {
         let span = self.delay.end.saturating_sub(self.delay.start).as_nanos() as u64;
-        if span == 0 { self.delay.start } else { self.delay.start + Duration::from_nanos(self.draw() % span) }
+        if span == 0 { self.delay.start } else { self.delay.start + Duration::from_nanos(self.random.below(span)) }
     }
 
     /// Draws whether an event happens that has this probability.
     pub(crate) fn happens(&mut self, per_thousand: u64) -> bool {
-        per_thousand > 0 && self.draw() % 1000 < per_thousand
-    }
-
-    /// Returns the next random number (splitmix64, Steele et al. 2014).
-    fn draw(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        per_thousand > 0 && self.random.happens(per_thousand)
     }
 }

@@ -60,6 +60,7 @@ pub(crate) use self::plan::{After, Plan, successor};
 pub use self::query::Query;
 #[cfg(any(feature = "json", feature = "paxos"))]
 pub(crate) use self::question::Question;
+pub(crate) use self::record::apply_change;
 pub use self::record::{
     IndexVtable, Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual,
     is_unused_name, is_version, merged, named, published, retired, vtable,

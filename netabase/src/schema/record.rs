@@ -384,3 +384,19 @@ impl<T: Send + Sync + Unpin> RecordSendSyncFor<'_> for T {}
 pub const fn merged(vtable: RecordVtable, fields: NewMergedFields) -> RecordVtable {
     RecordVtable { merged: Some(fields), ..vtable }
 }
+
+/// Applies the closure of `update_record`, which must not change the key.
+pub(crate) fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)) -> Result<R, Error> {
+    let key = record.key();
+    change(&mut record);
+    if record.key() != key {
+        return Err(Error::InvalidCall {
+            call: "update_record",
+            reason: format!(
+                "the closure changed the key of the `{}`: remove the record and insert another one",
+                R::NAME
+            ),
+        });
+    }
+    Ok(record)
+}

@@ -27,7 +27,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("command", &["clock", "schema"]),
     ("storage", &["clock", "schema", "system"]),
     ("machine", &["schema", "command", "storage"]),
-    ("network", &["clock", "entropy", "system", "tasks"]),
+    ("network", &["clock", "entropy", "simulated", "system", "tasks"]),
     ("directory", &["storage", "system", "tasks"]),
     ("cluster", &["clock", "entropy", "schema", "command", "storage", "machine", "network", "event", "tasks"]),
     (

@@ -2,43 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{AnyMessage, CheckedCopy, START, encode_request, is_modelled, position};
+use super::{CheckedCopy, START, is_modelled, position};
 use crate::eventual::audit::answer;
 use crate::eventual::layout;
 use crate::eventual::local_copy::{compare_sums, lacking_rows, page};
-use crate::eventual::message::{Answer, AuditAnswer, AuditRequest, KeyRange, RangePage, RangeSum, Request};
+use crate::eventual::message::{AuditAnswer, AuditRequest, KeyRange};
 use crate::eventual::row::{Row, Vector};
-use crate::schema::codec;
-
-impl AnyMessage {
-    fn range(&self) -> KeyRange {
-        let [start, end] = [0, 1].map(|row| self.rows.get(row).map(layout::key_of));
-        KeyRange { start: start.unwrap_or_default(), end }
-    }
-
-    /// Returns a request of an audit.
-    pub(crate) fn audit(self, kind: u8) -> Vec<u8> {
-        let range = self.range();
-        encode_request(Request::Audit(match kind % 8 {
-            0 => AuditRequest::Start { vector: self.vector },
-            1 => AuditRequest::Rows { range },
-            2..=4 => AuditRequest::Sums { range, level: kind % 8 - 2 },
-            _ => AuditRequest::Repair { rows: self.rows },
-        }))
-    }
-
-    /// Returns an answer to a request of this node's audit.
-    pub(crate) fn audit_answer(self, kind: u8) -> Vec<u8> {
-        let (range, rows) = (self.range(), self.rows);
-        let sums = rows.iter().map(|row| RangeSum { end: Some(layout::key_of(row)), sum: [kind; 16] });
-        let answer = match kind % 3 {
-            0 => AuditAnswer::Sums(sums.collect()),
-            1 => AuditAnswer::Rows(RangePage { rows, end: range.end }),
-            _ => AuditAnswer::Repaired { repaired: 1, rows },
-        };
-        codec::encode(&Answer::Audit(answer)).expect("plain data encodes")
-    }
-}
 
 impl CheckedCopy {
     pub(super) fn audit(&mut self, request: &AuditRequest) {
