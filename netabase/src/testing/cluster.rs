@@ -52,8 +52,7 @@ use crate::storage::StoreKind;
 /// cluster.crash(0).await;                    // unsynced writes are lost
 /// cluster.restart(0).await?;
 /// cluster.converged().await?;
-/// let db = cluster.node(0).linearizable();   // reads the write even if no other node has applied it yet
-/// assert_eq!(db.get_record::<Account>(1).await?.map(|account| account.balance), Some(10));
+/// assert_eq!(cluster.node(0).get_record::<Account>(1).await?.map(|account| account.balance), Some(10));
 /// # cluster.shutdown().await
 /// # }
 /// ```

@@ -6,6 +6,7 @@ mod fuzz_corpus;
 mod locks;
 mod machines;
 mod operators;
+mod repairs;
 mod swarm;
 mod sync_model;
 mod time_limits;

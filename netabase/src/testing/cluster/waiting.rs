@@ -34,7 +34,8 @@ impl<S: Schema> Cluster<S> {
         (0..self.len()).find(leads)
     }
 
-    /// Waits until all running nodes have applied the same rounds, and checks that they hold the same state.
+    /// Waits until all running nodes have applied the same rounds, and checks that they hold the same state. If they can form a
+    /// majority, those rounds include every acknowledged write.
     ///
     /// # Errors
     /// [`Error::Timeout`] if the nodes do not reach the same round in time.
@@ -42,6 +43,7 @@ impl<S: Schema> Cluster<S> {
     /// # Panics
     /// If two nodes hold different states at the same round. This is the fault that a test looks for.
     pub async fn converged(&self) -> Result<StateHash> {
+        self.wait_for_acknowledged_writes().await;
         until(|| async {
             let mut hashes: Vec<(usize, StateHash)> = Vec::new();
             for host in (0..self.len()).filter(|&host| self.is_running(host)) {
@@ -60,6 +62,20 @@ impl<S: Schema> Cluster<S> {
             Ok(hashes.first().filter(|_| same).map(|(_, hash)| *hash))
         })
         .await
+    }
+
+    /// After a power cut of all nodes, they have applied the same rounds, but not yet the last ones: the next leader chooses
+    /// those again.
+    async fn wait_for_acknowledged_writes(&self) {
+        let running: Vec<_> = self.hosts.iter().flat_map(|host| &host.node).collect();
+        let Some(node) = running.first() else { return };
+        let voting = running.iter().filter(|node| node.local_status().votes).count();
+        if voting > node.local_status().voters.len() / 2 {
+            let confirm = |host: usize| self.node(host).caught_up().into_future();
+            let confirms = (0..self.len()).filter(|host| self.is_running(*host)).map(confirm);
+            // In a partition without a majority, the nodes are compared as they are.
+            let _ = tokio::time::timeout(DEADLINE, futures::future::select_ok(confirms)).await;
+        }
     }
 }
 
