@@ -1,7 +1,8 @@
 //! The content of a [`ForgetfulDisk`](super::ForgetfulDisk): the synced bytes, the bytes that a reader sees, and the
-//! versions in between.
+//! writes in between.
 //!
-//! It is sparse: a sector that was never written takes no memory and reads as zeros.
+//! It is sparse: a page that was never written takes no memory and reads as zeros. A power cut tears writes by sectors, but they
+//! are stored by pages, as redb writes them.
 
 use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
 
@@ -10,31 +11,43 @@ use crate::testing::Random;
 
 /// The unit of a disk write: a sector is written as a whole or not at all.
 const SECTOR_BYTES: usize = 512;
+const PAGE_BYTES: usize = SECTOR_BYTES * SectorSet::BITS as usize;
 
-type Sector = Arc<[u8; SECTOR_BYTES]>;
-type Sectors = BTreeMap<u64, Sector>;
+/// One bit for each sector of a page.
+type SectorSet = u8;
+type Pages = BTreeMap<u64, Page>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Image {
     /// The synced content, which survives every power cut.
-    platter: Sectors,
+    platter: Pages,
     platter_len: u64,
     /// The content that readers see.
-    cache: Sectors,
+    cache: Pages,
     cache_len: u64,
-    /// The sectors that may differ between the two.
-    pending: BTreeMap<u64, Pending>,
+    /// The written sectors of the cache.
+    sectors_used: u64,
+    /// The writes since the last sync, in order.
+    pending: Vec<PageWrite>,
+    /// The writes of failed syncs, in order. A later sync skips them.
+    abandoned: Vec<PageWrite>,
     /// Every length since the last sync, in order.
     pending_lens: Vec<u64>,
 }
 
-/// A sector written since the last sync.
-#[derive(Clone, Debug, Default)]
-struct Pending {
-    /// Every content since the last sync, in order; never empty.
-    versions: Vec<Sector>,
-    /// Whether a sync of this sector failed. Later syncs skip it until it is written again.
-    abandoned: bool,
+#[derive(Clone, Debug)]
+struct Page {
+    bytes: Arc<[u8]>,
+    written: SectorSet,
+}
+
+#[derive(Clone, Debug)]
+struct PageWrite {
+    number: u64,
+    /// The sectors that the write has changed.
+    sectors: SectorSet,
+    /// The page after the write.
+    page: Page,
 }
 
 impl Image {
@@ -47,12 +60,10 @@ impl Image {
         if end.is_none_or(|end| end > self.cache_len) {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the read goes beyond the end of the disk"));
         }
-        let mut written = self.cache.range(sectors(offset, out.len())).peekable();
         for piece in pieces(offset, out.len()) {
-            let target = &mut out[piece.position..piece.position + piece.len];
-            match written.next_if(|(number, _)| **number == piece.sector) {
-                Some((_, sector)) => target.copy_from_slice(&sector[piece.start..piece.start + piece.len]),
-                None => target.fill(0),
+            match self.cache.get(&piece.number) {
+                Some(page) => out[piece.in_buffer].copy_from_slice(&page.bytes[piece.in_page]),
+                None => out[piece.in_buffer].fill(0),
             }
         }
         Ok(())
@@ -60,17 +71,18 @@ impl Image {
 
     /// Writes the data, and extends the disk if necessary.
     pub(super) fn write(&mut self, offset: u64, data: &[u8]) {
-        let end = offset + data.len() as u64;
-        if end > self.cache_len {
-            self.set_len(end);
-        }
-        for piece in pieces(offset, data.len()) {
-            let is_whole = piece.len == SECTOR_BYTES;
-            let before = if is_whole { None } else { self.cache.get(&piece.sector) };
-            let mut content = before.map_or([0; SECTOR_BYTES], |sector| **sector);
-            content[piece.start..piece.start + piece.len]
-                .copy_from_slice(&data[piece.position..piece.position + piece.len]);
-            self.put(piece.sector, content);
+        self.set_len(self.cache_len.max(offset + data.len() as u64));
+        for Piece { number, in_page, in_buffer } in pieces(offset, data.len()) {
+            let sectors = sectors_of(in_page.clone());
+            let page = if in_page.len() == PAGE_BYTES {
+                Page { bytes: data[in_buffer].into(), written: sectors }
+            } else {
+                let mut page = self.cache.get(&number).cloned().unwrap_or_default();
+                Arc::make_mut(&mut page.bytes)[in_page].copy_from_slice(&data[in_buffer]);
+                page.written |= sectors;
+                page
+            };
+            self.put(PageWrite { number, sectors, page });
         }
     }
 
@@ -78,17 +90,12 @@ impl Image {
         if len < self.cache_len {
             // The removed bytes must read as zeros if the disk grows again. Like any other write, this is not durable
             // before the next sync.
-            let boundary = (len % SECTOR_BYTES as u64) as usize;
-            let cut: Vec<u64> = self.cache.range(len / SECTOR_BYTES as u64..).map(|(number, _)| *number).collect();
-            for number in cut {
-                let mut content = [0; SECTOR_BYTES];
-                if number == len / SECTOR_BYTES as u64 {
-                    content[..boundary].copy_from_slice(&self.cache[&number][..boundary]);
-                }
-                self.put(number, content);
-                if number >= len.div_ceil(SECTOR_BYTES as u64) {
-                    self.cache.remove(&number);
-                }
+            let cut: Vec<_> = self.cache.range(len / PAGE_BYTES as u64..).map(|(n, page)| (*n, page.clone())).collect();
+            for (number, mut page) in cut {
+                let end = len.saturating_sub(number * PAGE_BYTES as u64) as usize;
+                Arc::make_mut(&mut page.bytes)[end..].fill(0);
+                page.written &= sectors_of(0..end);
+                self.put(PageWrite { number, sectors: sectors_of(end..PAGE_BYTES), page });
             }
         }
         if len != self.cache_len {
@@ -97,106 +104,122 @@ impl Image {
         }
     }
 
-    /// Copies all pending sectors to the platter, except those of an earlier failed sync.
+    /// Copies the pending writes to the platter.
     pub(super) fn sync(&mut self) {
-        self.pending.retain(|number, pending| {
-            if pending.abandoned {
-                return true;
+        for write in self.pending.drain(..) {
+            for older in self.abandoned.iter_mut().filter(|older| older.number == write.number) {
+                older.sectors &= !write.sectors;
             }
-            match self.cache.get(number) {
-                Some(sector) => self.platter.insert(*number, Arc::clone(sector)),
-                None => self.platter.remove(number),
-            };
-            false
-        });
+            write.apply_to(&mut self.platter);
+        }
         self.platter_len = self.cache_len;
         self.pending_lens.clear();
     }
 
-    /// Handles a failed sync: the pending sectors can still be read, but no later sync writes them.
+    /// Handles a failed sync: the pending writes can still be read, but no later sync repeats them.
     pub(super) fn abandon(&mut self) {
-        for pending in self.pending.values_mut() {
-            pending.abandoned = true;
-        }
+        self.abandoned.append(&mut self.pending);
     }
 
     pub(super) fn lose_power(&mut self, unsynced: Unsynced) {
-        let pending = std::mem::take(&mut self.pending);
-        let lens = std::mem::take(&mut self.pending_lens);
-        match unsynced {
-            Unsynced::Lost => {}
+        let writes = self.abandoned.drain(..).chain(self.pending.drain(..)).collect::<Vec<_>>();
+        let len = match unsynced {
+            Unsynced::Lost => self.platter_len,
             Unsynced::Kept => {
                 self.platter = self.cache.clone();
-                self.platter_len = self.cache_len;
+                self.cache_len
             }
             Unsynced::Torn { seed } => {
                 let mut random = Random::new(seed);
-                // 0 selects the synced version, a greater number one of the later versions.
-                if let Some(survivor) = random.index(lens.len() + 1).checked_sub(1) {
-                    self.platter_len = lens[survivor];
+                // A commit of which only one sector is missing is the hardest to detect.
+                let survival = [500, 900, 990][random.index(3)];
+                for write in writes {
+                    let surviving = (0..SectorSet::BITS).filter(|_| random.happens(survival));
+                    let sectors = write.sectors & surviving.map(|sector| 1 << sector).sum::<SectorSet>();
+                    PageWrite { sectors, ..write }.apply_to(&mut self.platter);
                 }
-                for (number, mut pending) in pending {
-                    if let Some(survivor) = random.index(pending.versions.len() + 1).checked_sub(1) {
-                        self.platter.insert(number, pending.versions.swap_remove(survivor));
-                    }
-                }
-                self.platter.split_off(&self.platter_len.div_ceil(SECTOR_BYTES as u64));
+                self.pending_lens.get(random.index(self.pending_lens.len() + 1)).copied().unwrap_or(self.platter_len)
             }
-        }
+        };
         self.cache = self.platter.clone();
-        self.cache_len = self.platter_len;
+        self.sectors_used = self.cache.values().map(|page| u64::from(page.written.count_ones())).sum();
+        // Removes the sectors that have survived beyond the end.
+        self.cache_len = u64::MAX;
+        self.set_len(len);
+        self.sync();
     }
 
     pub(super) fn bytes_used(&self) -> u64 {
-        (self.cache.len() * SECTOR_BYTES) as u64
+        self.sectors_used * SECTOR_BYTES as u64
     }
 
     /// Returns the same as `bytes_used` after a write of `len` bytes at `offset`.
     pub(super) fn bytes_used_after(&self, offset: u64, len: usize) -> u64 {
-        let sectors = sectors(offset, len);
-        let new = sectors.end - sectors.start - self.cache.range(sectors).count() as u64;
-        self.bytes_used() + new * SECTOR_BYTES as u64
+        let new_sectors = |piece: Piece| {
+            let written = self.cache.get(&piece.number).map_or(0, |page| page.written);
+            u64::from((sectors_of(piece.in_page) & !written).count_ones())
+        };
+        self.bytes_used() + pieces(offset, len).map(new_sectors).sum::<u64>() * SECTOR_BYTES as u64
     }
 
-    fn put(&mut self, number: u64, content: [u8; SECTOR_BYTES]) {
-        let sector = Arc::new(content);
-        let pending = self.pending.entry(number).or_default();
-        pending.versions.push(Arc::clone(&sector));
-        pending.abandoned = false;
-        self.cache.insert(number, sector);
+    fn put(&mut self, write: PageWrite) {
+        self.sectors_used += u64::from(write.page.written.count_ones());
+        let replaced = write.page.clone().store(write.number, &mut self.cache);
+        self.sectors_used -= replaced.map_or(0, |page| u64::from(page.written.count_ones()));
+        self.pending.push(write);
     }
 }
 
-/// Returns the numbers of the sectors to which these bytes belong.
-fn sectors(offset: u64, len: usize) -> Range<u64> {
-    offset / SECTOR_BYTES as u64..(offset + len as u64).div_ceil(SECTOR_BYTES as u64)
+impl Default for Page {
+    fn default() -> Self {
+        Page { bytes: Arc::new([0; PAGE_BYTES]), written: 0 }
+    }
 }
 
-/// The part of a read or write that falls into one sector.
+impl Page {
+    /// Returns the page that this one replaces.
+    fn store(self, number: u64, pages: &mut Pages) -> Option<Page> {
+        if self.written == 0 { pages.remove(&number) } else { pages.insert(number, self) }
+    }
+}
+
+impl PageWrite {
+    fn apply_to(self, pages: &mut Pages) {
+        let PageWrite { number, sectors, page } = self;
+        if sectors == SectorSet::MAX {
+            page.store(number, pages);
+            return;
+        }
+        let mut target = pages.remove(&number).unwrap_or_default();
+        let pairs = Arc::make_mut(&mut target.bytes).chunks_mut(SECTOR_BYTES).zip(page.bytes.chunks(SECTOR_BYTES));
+        for (_, (old, new)) in pairs.enumerate().filter(|(sector, _)| sectors >> sector & 1 == 1) {
+            old.copy_from_slice(new);
+        }
+        target.written = target.written & !sectors | page.written & sectors;
+        target.store(number, pages);
+    }
+}
+
+/// Returns the sectors to which these bytes of a page belong.
+fn sectors_of(bytes: Range<usize>) -> SectorSet {
+    ((1_u16 << bytes.end.div_ceil(SECTOR_BYTES)) - (1 << (bytes.start / SECTOR_BYTES))) as SectorSet
+}
+
+/// The part of a read or write that falls into one page.
 struct Piece {
-    sector: u64,
-    /// The first byte within the sector.
-    start: usize,
-    /// The first byte within the caller's buffer.
-    position: usize,
-    len: usize,
+    number: u64,
+    in_page: Range<usize>,
+    in_buffer: Range<usize>,
 }
 
 fn pieces(offset: u64, len: usize) -> impl Iterator<Item = Piece> {
     let mut position = 0;
     std::iter::from_fn(move || {
-        if position == len {
-            return None;
-        }
         let at = offset + position as u64;
-        let start = (at % SECTOR_BYTES as u64) as usize;
-        let piece = Piece {
-            sector: at / SECTOR_BYTES as u64,
-            start,
-            position,
-            len: (SECTOR_BYTES - start).min(len - position),
-        };
-        position += piece.len;
-        Some(piece)
+        let start = (at % PAGE_BYTES as u64) as usize;
+        let count = (PAGE_BYTES - start).min(len - position);
+        let in_buffer = position..position + count;
+        position += count;
+        (count > 0).then_some(Piece { number: at / PAGE_BYTES as u64, in_page: start..start + count, in_buffer })
     })
 }

@@ -78,7 +78,7 @@ fn torn_writes_leave_a_sound_database() {
                 }
             }
             disk.fail_syncs(true);
-            let _unsynced_on_purpose = put(&database, started + 1, b"in a commit that fails", Durability::Immediate);
+            let _unsynced_on_purpose = put(&database, started + 1, &(started + 1).to_be_bytes(), Durability::Immediate);
             disk.fail_syncs(false);
             disk = disk.power_cut(Unsynced::Torn { seed: random.next_number() });
             drop(database);
