@@ -101,7 +101,7 @@ impl Acceptor {
     }
 
     async fn prepare(&self, from: &PeerId, round: Round, ballot: Ballot) -> Option<PaxosAnswer> {
-        let Some(local) = self.unapplied(round) else { return Some(self.converged(round)) };
+        let Some(local) = self.local_round_if_unapplied(round) else { return Some(self.converged(round)) };
         match self.handler.handle_prepare(local, ballot).await {
             Ok(promise) => {
                 self.check_active()?;
@@ -122,7 +122,7 @@ impl Acceptor {
     }
 
     async fn propose(&self, from: &PeerId, round: Round, ballot: Ballot, entry: Entry) -> Option<PaxosAnswer> {
-        let Some(local) = self.unapplied(round) else { return Some(self.converged(round)) };
+        let Some(local) = self.local_round_if_unapplied(round) else { return Some(self.converged(round)) };
         let _passing = self.context.gate.read().await;
         self.context.note_seal(round, &entry);
         match self.handler.handle_proposal(local, ballot, Arc::new(entry.clone())).await {
@@ -153,7 +153,7 @@ impl Acceptor {
     ) -> Option<PaxosAnswer> {
         self.check(from, round, ballot)?;
         self.context.note_decided(round);
-        let Some(local) = self.unapplied(round) else { return Some(PaxosAnswer::Committed) };
+        let Some(local) = self.local_round_if_unapplied(round) else { return Some(PaxosAnswer::Committed) };
         // The store is slower than that of the leader. This node fetches the round after its flush, as if the commit were lost.
         if self.context.replica.machine().overlay_bytes() >= 2 * self.context.config.write_buffer_bytes {
             return Some(PaxosAnswer::Unknown);
@@ -171,7 +171,7 @@ impl Acceptor {
 
     /// Commits a chosen row that this node fetched from a peer.
     pub(crate) async fn learn(&self, row: AcceptedRow) {
-        if let Some(local) = self.unapplied(row.round) {
+        if let Some(local) = self.local_round_if_unapplied(row.round) {
             let committed = self.handler.handle_commit(local, row.ballot.max(1), Arc::new(row.entry)).await;
             if committed.is_err() {
                 tracing::debug!(round = row.round, "paxakos refused a chosen row");
@@ -180,7 +180,7 @@ impl Acceptor {
     }
 
     /// Returns the number that paxakos uses for `round`, or `None` if the round is already applied.
-    fn unapplied(&self, round: Round) -> Option<u64> {
+    fn local_round_if_unapplied(&self, round: Round) -> Option<u64> {
         if round <= self.context.replica.applied() { None } else { self.base.local(round) }
     }
 

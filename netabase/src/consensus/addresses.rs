@@ -28,7 +28,7 @@ pub(crate) struct Addresses {
 
 impl Addresses {
     /// Returns the addresses at which others reach this node.
-    pub(crate) fn own(&self, network: &Network) -> Vec<Multiaddr> {
+    pub(crate) fn of_this_node(&self, network: &Network) -> Vec<Multiaddr> {
         if self.announced.is_empty() { network.listen_addresses() } else { self.announced.clone() }
     }
 
@@ -56,7 +56,7 @@ impl Addresses {
     pub(crate) fn nodes_from(&self, network: &Network, roster: &Roster) -> Vec<(PeerId, Vec<Multiaddr>)> {
         let mut nodes = self.nodes(roster);
         if let Some((_, addresses)) = nodes.iter_mut().find(|(peer, _)| *peer == network.peer_id()) {
-            *addresses = self.own(network);
+            *addresses = self.of_this_node(network);
         }
         nodes
     }

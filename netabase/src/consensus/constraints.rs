@@ -43,13 +43,18 @@ pub(crate) struct Phase1Constraints {
 
 impl Phase1Constraints {
     /// Starts a campaign with the entries that this node itself has accepted.
-    pub(crate) fn begin_campaign(&mut self, ballot: Ballot, needed: usize, own: impl Iterator<Item = Accepted>) {
+    pub(crate) fn begin_campaign(
+        &mut self,
+        ballot: Ballot,
+        needed: usize,
+        accepted_here: impl Iterator<Item = Accepted>,
+    ) {
         *self = Phase1Constraints {
             ballot,
             needed,
             counted: 0,
             applied: 0,
-            required: own.map(|row| (row.round, (row.ballot, row.entry.id))).collect(),
+            required: accepted_here.map(|row| (row.round, (row.ballot, row.entry.id))).collect(),
         };
     }
 

@@ -50,7 +50,8 @@ pub(crate) async fn run(
         (constraints.ballot(), constraints.greatest_constrained_round())
     };
     applied(context, round).await?;
-    // Earlier leaders may have left entries in the rounds up to this one. Each append completes one such round.
+    // Earlier leaders may have left entries in the rounds up to this one. Each append completes one such round: paxakos
+    // proposes the earlier entry instead of the no-op, and the append is `Railroaded`.
     loop {
         let done = context.replica.applied() >= greatest_constrained_round
             && no_op_round.is_some_and(|round| round >= greatest_constrained_round);

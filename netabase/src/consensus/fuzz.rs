@@ -169,9 +169,9 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
         codec::encode(&HeartbeatMessage::InEpoch(envelope(HeartbeatRequest::Heartbeat {
             ballot,
             decided: 10,
-            held: 9,
+            synced_by_all_round: 9,
             comparison: Some(CheckpointComparison::Agreed(checkpoint)),
-            stores: vec![9, 8, 9],
+            synced_rounds: vec![9, 8, 9],
         }))),
     );
     add(

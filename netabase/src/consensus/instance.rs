@@ -22,7 +22,7 @@ use super::context::EpochContext;
 use super::id::Round;
 use super::paxakos_types::{Applier, BaseRound, LocalExecutor, NoBuffer, PaxosTypes, Position};
 use super::replica::ReplicaFailed;
-use super::snapshot;
+use super::resume;
 use crate::command::Entry;
 use crate::tasks;
 
@@ -71,7 +71,7 @@ impl PaxosInstance {
         }
         let base = BaseRound(context.replica.applied());
         let voters = context.config.voters.len();
-        let snapshot = context.log.durable(|log| snapshot::resume(log, base, voters)).map_err(|error| {
+        let snapshot = context.log.durable(|log| resume::from_log(log, base, voters)).map_err(|error| {
             tracing::error!(%error, "cannot start a Paxos instance from the log");
             InstanceError::Panicked
         })?;

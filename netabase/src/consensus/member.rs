@@ -112,7 +112,7 @@ impl ConsensusTask {
         let membership = Membership::new(&parts);
         let retention = Retention::new(now, &parts, reporter.clone());
         let ConsensusTaskParts { context, submitter, timing, snapshot_files, rebuilding, .. } = parts;
-        let identity = VoteIdentity::new(now, &context, parts.identity_store, parts.own, parts.starts);
+        let identity = VoteIdentity::new(now, &context, parts.identity_store, parts.vote_log, parts.starts);
         let (status, watching) = watch::channel(LocalStatus {
             votes: identity.votes(),
             applied: context.replica.applied(),

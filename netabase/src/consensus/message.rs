@@ -70,14 +70,14 @@ impl From<log::Accepted> for AcceptedRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum HeartbeatRequest {
     /// The heartbeat of a leader. Rounds up to `decided` are decided, and the store of every voter is durable up to
-    /// `held`. `comparison` is the result of comparing the voters' checkpoints. `stores` is the durable round of each
+    /// `synced_by_all_round`. `comparison` is the result of comparing the voters' checkpoints. `synced_rounds` has that of each
     /// voter's store, in the order of the voters. The receivers record it to detect an older copy of a data directory.
     Heartbeat {
         ballot: Ballot,
         decided: Round,
-        held: Round,
+        synced_by_all_round: Round,
         comparison: Option<CheckpointComparison>,
-        stores: Vec<Round>,
+        synced_rounds: Vec<Round>,
     },
     /// A pre-vote: the sender no longer receives heartbeats and asks whether the receiver still does.
     PreVote,

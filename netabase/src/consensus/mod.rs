@@ -18,10 +18,10 @@
 //! - **D3** In a cluster of one, paxakos sees two nodes: the voter and its disk (`communicator`, `paxakos_types`).
 //! - **D4** One writer thread commits the log in groups. The copy in memory changes only after the commit (`log`).
 //! - **D5, D6, D7** A Paxos instance starts from the log: with one promise, a ballot that was never used, and the
-//!   entries that were accepted above its base round (`snapshot`).
+//!   entries that were accepted above its base round (`resume`).
 //! - **D8** A snapshot is never installed into a running Paxos instance (`member::advance`, `member::install`).
 //! - **D9** A node whose log is missing, or older than it was, never votes again in the epoch (`handshake`,
-//!   `member::identity`).
+//!   `member::identity`, `node::lost_votes`).
 //! - **D10** A chosen row never changes. Only chosen rows are served to peers. The log holds a chosen row durably
 //!   before the store does (`log`, `member::retention`, `member::snapshot_server`).
 //! - **D11** Every chosen entry can be applied. No command is acknowledged before its outcome exists (`replica`).
@@ -62,7 +62,7 @@ mod reads;
 #[cfg(test)]
 mod regressions;
 mod replica;
-mod snapshot;
+mod resume;
 mod snapshot_files;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Each round is applied once, after all earlier rounds.
-//! - The log records a row as chosen before any other module learns of it.
+//! - The mark that a row is chosen is queued for the log before any other module learns of it. It is synced later.
 //! - An answer is only sent after this node has applied the entry (D11).
 //! - An entry that was chosen after the seal of its epoch has no effect.
 //!

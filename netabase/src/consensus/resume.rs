@@ -42,7 +42,7 @@ enum ParticipationMirror {
 }
 
 /// Returns the snapshot for a Paxos instance that starts at `base`, the last applied round.
-pub(crate) fn resume(log: &Mirror, base: BaseRound, voters: usize) -> Result<Snapshot, CodecError> {
+pub(crate) fn from_log(log: &Mirror, base: BaseRound, voters: usize) -> Result<Snapshot, CodecError> {
     let accepted: SortedMap<u64, (Ballot, Arc<Entry>)> = log
         .accepted_from(base.0 + 1)
         .filter_map(|row| base.local(row.round).map(|local| (local, (row.ballot, Arc::new(row.entry)))))

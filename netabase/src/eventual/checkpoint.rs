@@ -37,9 +37,10 @@ impl Checkpoint {
 }
 
 /// Returns the writes that a sender with the vector `own` does not send to a node with the vector `above`.
-pub(super) fn skipped(above: &Vector, checkpoints: &[Checkpoint], own: &Vector) -> Vector {
+pub(super) fn skipped(above: &Vector, checkpoints: &[Checkpoint], own_vector: &Vector) -> Vector {
     let mut skipped = above.clone();
-    let usable = checkpoints.iter().take(CHECKPOINTS_MAX).filter(|checkpoint| own.covers_all(&checkpoint.vector));
+    let usable =
+        checkpoints.iter().take(CHECKPOINTS_MAX).filter(|checkpoint| own_vector.covers_all(&checkpoint.vector));
     usable.for_each(|checkpoint| checkpoint.raise(&mut skipped));
     skipped
 }
@@ -74,13 +75,13 @@ pub(super) struct Checkpoints(Vec<Reached>);
 
 impl Checkpoints {
     /// Returns the checkpoints that skip more than the vector `own` does. A damaged row only costs a longer fetch.
-    pub(super) fn load(view: &View, own: &Vector) -> Result<Self> {
+    pub(super) fn load(view: &View, own_vector: &Vector) -> Result<Self> {
         let row = view.get(&meta_key(META_CHECKPOINTS))?;
         let Checkpoints(mut all) = row.and_then(|row| codec::decode(&row).ok()).unwrap_or_default();
         all.retain(|reached| {
             let mut skipped = Vector::default();
             reached.checkpoint.raise(&mut skipped);
-            !own.covers_all(&skipped)
+            !own_vector.covers_all(&skipped)
         });
         Ok(Checkpoints(all))
     }

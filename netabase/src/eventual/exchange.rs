@@ -219,15 +219,15 @@ impl ExchangeParts {
 
     /// Answers whether a peer has the same writes, apart from those of the writers in `pushing`.
     fn answer_comparison(&self, peer: PeerId, vector: VectorHash, pushing: &Vector, reply: Reply) {
-        let (own, has_more) = match load_vector_and_rest(&self.records.durable_view()) {
+        let (own_vector, has_more) = match load_vector_and_rest(&self.records.durable_view()) {
             Ok(loaded) => loaded,
             Err(error) => return reply.refuse(error.to_string()),
         };
-        let compared = own.without(pushing);
+        let compared = own_vector.without(pushing);
         // The peer may lack the rest of a writer whose disk was lost.
         let are_same = compared.hash() == vector && !has_more;
         if are_same {
-            self.peers.note_received(peer, compared.count().saturating_add(own.count_common(pushing)));
+            self.peers.note_received(peer, compared.count().saturating_add(own_vector.count_common(pushing)));
         }
         send(reply, &Answer::Compared { are_same });
     }
@@ -244,11 +244,11 @@ impl ExchangeParts {
     ) -> Option<(PeerId, Session)> {
         let start = || {
             let view = self.records.durable_view();
-            let own = load_vector(&view)?;
-            self.peers.note_received(peer, own.count_common(above));
+            let own_vector = load_vector(&view)?;
+            self.peers.note_received(peer, own_vector.count_common(above));
             let start = start_session(&view, above, dropped)?;
             // Nodes ask each other in turn, but there may be many clients.
-            if start.is_none() || self.peers.is_client(peer) && !own.covers_all(above) {
+            if start.is_none() || self.peers.is_client(peer) && !own_vector.covers_all(above) {
                 let _ = behind.try_send(peer);
             }
             start.map_or(Ok((Answer::Behind, None)), |start| {
@@ -267,12 +267,12 @@ impl ExchangeParts {
         }
     }
 
-    pub(super) async fn are_same(&self, peer: PeerId, own: &Vector) -> Result<bool, FetchError> {
-        let pushing = self.pushing.part_of(own, Instant::now());
+    pub(super) async fn are_same(&self, peer: PeerId, own_vector: &Vector) -> Result<bool, FetchError> {
+        let pushing = self.pushing.part_of(own_vector, Instant::now());
         let request = if pushing != Vector::default() && self.network.level_with(peer) >= Some(Level::SECOND) {
-            Request::CompareWithout { vector: own.without(&pushing).hash(), pushing }
+            Request::CompareWithout { vector: own_vector.without(&pushing).hash(), pushing }
         } else {
-            Request::Compare { vector: own.hash() }
+            Request::Compare { vector: own_vector.hash() }
         };
         match self.compare(peer, request).await? {
             Answer::Compared { are_same } => Ok(are_same),

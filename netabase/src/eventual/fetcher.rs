@@ -175,7 +175,7 @@ impl ExchangeParts {
             };
             has_rows |= !page.rows.is_empty();
             let bytes = page.rows.iter().map(|row| row.bytes() as u64).sum();
-            let is_empty = page.rows.is_empty() && page.held.is_empty();
+            let is_empty = page.rows.is_empty() && page.known_ranges.is_empty();
             if is_first_level {
                 refused = refused.or(future_rows::remove(&mut page.rows));
             }

@@ -172,13 +172,13 @@ impl CheckedCopy {
     }
 
     /// Drops all tombstones that are older than this, unless the node is receiving pages.
-    pub(crate) fn drop_tombstones(&mut self, kept: Duration) {
+    pub(crate) fn drop_tombstones(&mut self, retention: Duration) {
         if self.fetch.is_some() {
             return;
         }
-        self.commit(|batch| batch.drop_tombstones(None, kept));
-        let kept_ms = u64::try_from(kept.as_millis()).expect("it is short");
-        let before = HybridTime::of_clock(self.now_ms - kept_ms);
+        self.commit(|batch| batch.drop_tombstones(None, retention));
+        let retention_ms = u64::try_from(retention.as_millis()).expect("it is short");
+        let before = HybridTime::of_clock(self.now_ms - retention_ms);
         let Expected { rows, vector, dropped } = &mut self.expected;
         rows.retain(|_, row| {
             let is_old = row.content == Content::Removal && row.timestamp.time < before;
@@ -268,7 +268,7 @@ impl CheckedCopy {
             self.begin_fetch();
         }
         let mut fetch = self.fetch.take().expect("it has begun");
-        let Page { mut start, rows, held, then } = page;
+        let Page { mut start, rows, known_ranges, then } = page;
         if let Some(start) = &start {
             fetch.start = start.clone();
             let until = start.dropped.until.min(HybridTime::CLOCK_MAX);
@@ -278,7 +278,7 @@ impl CheckedCopy {
             // In a page of its own, to see whether it is refused.
             let (rows, then) = (vec![row.clone()], Then::Continue(fetch.next));
             let (is_new, page) =
-                (self.expected.is_new(row), Page { start: start.take(), rows, held: Vec::new(), then });
+                (self.expected.is_new(row), Page { start: start.take(), rows, known_ranges: Vec::new(), then });
             let received = self.commit(|batch| batch.receive(&page));
             assert_eq!(received.is_new, is_new && received.refused.is_none(), "{row:?}: {:?}", received.refused);
             fetch.has_refused |= received.refused.is_some();
@@ -287,11 +287,11 @@ impl CheckedCopy {
             }
         }
         let of_row = |row: &Row| WriteRange { writer: row.timestamp.writer, first: row.sequence, last: row.sequence };
-        let held: Vec<WriteRange> = rows.iter().map(of_row).chain(held).collect();
+        let known_ranges: Vec<WriteRange> = rows.iter().map(of_row).chain(known_ranges).collect();
         if fetch.start.is_complete {
-            self.find_missing(&mut fetch, &held, &then);
+            self.find_missing(&mut fetch, &known_ranges, &then);
         }
-        let page = Page { start, rows: Vec::new(), held, then };
+        let page = Page { start, rows: Vec::new(), known_ranges, then };
         self.commit(|batch| batch.receive(&page));
         match page.then {
             Then::Continue(next) => self.fetch = Some(ExpectedFetch { next, ..fetch }),
@@ -301,10 +301,10 @@ impl CheckedCopy {
         self.check();
     }
 
-    fn find_missing(&self, fetch: &mut ExpectedFetch, held: &[WriteRange], then: &Then) {
+    fn find_missing(&self, fetch: &mut ExpectedFetch, known_ranges: &[WriteRange], then: &Then) {
         // In this order, the longest range counts if a page names a write twice.
         let ranges: BTreeSet<(WriterId, u64, u64)> =
-            held.iter().map(|range| (range.writer, range.first, range.last)).collect();
+            known_ranges.iter().map(|range| (range.writer, range.first, range.last)).collect();
         let is_held = |(writer, sequence): WritePosition| {
             let range = ranges.range(..=(writer, sequence, u64::MAX)).next_back();
             range.is_some_and(|(of, _, last)| *of == writer && sequence <= *last)
@@ -353,11 +353,11 @@ impl CheckedCopy {
         }
         let sent: Vec<&Row> = pages.iter().flat_map(|page| &page.rows).collect();
         assert_eq!(sent, expected);
-        let ranges = pages.iter().flat_map(|page| &page.held);
-        let held: Vec<WritePosition> =
+        let ranges = pages.iter().flat_map(|page| &page.known_ranges);
+        let known_ranges: Vec<WritePosition> =
             ranges.flat_map(|range| (range.first..=range.last).map(|sequence| (range.writer, sequence))).collect();
         let covered = covered.into_iter().filter(|_| *is_complete).map(position);
-        assert_eq!(held, covered.collect::<Vec<_>>());
+        assert_eq!(known_ranges, covered.collect::<Vec<_>>());
         pages
     }
 

@@ -81,7 +81,7 @@ pub(super) struct Page {
     pub(super) start: Option<SessionStart>,
     pub(super) rows: Vec<Row>,
     /// In a complete session, the rows in this part of the view that the receiver has received earlier.
-    pub(super) held: Vec<WriteRange>,
+    pub(super) known_ranges: Vec<WriteRange>,
     pub(super) then: Then,
 }
 

@@ -100,8 +100,8 @@ impl Peers {
 
     /// Returns the peers, and for each one how many of the writes in `own` it lacked when it last fetched. `None` if it
     /// has not fetched since this node started.
-    pub(super) fn missing(&self, own: &Vector, network: &Network) -> SortedMap<PeerId, Option<u64>> {
-        let (received, writes) = (self.received(), own.count());
+    pub(super) fn missing(&self, own_vector: &Vector, network: &Network) -> SortedMap<PeerId, Option<u64>> {
+        let (received, writes) = (self.received(), own_vector.count());
         let known: Vec<PeerId> = match &self.cluster {
             Some(cluster) => cluster.list(),
             None => network.connected_peers().into_iter().chain(received.keys().copied()).collect(),

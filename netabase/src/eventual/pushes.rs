@@ -103,8 +103,8 @@ struct Window {
 impl Window {
     fn queue(&mut self, payloads: &[Bytes], now: Instant) {
         self.drop_late(now);
-        let room = WAITING_MAX - self.waiting.len();
-        self.waiting.extend(payloads.iter().take(room).map(|payload| (now, payload.clone())));
+        let free_places = WAITING_MAX - self.waiting.len();
+        self.waiting.extend(payloads.iter().take(free_places).map(|payload| (now, payload.clone())));
     }
 
     /// Returns the next message if it may be sent. One always fits.

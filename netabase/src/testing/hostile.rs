@@ -284,8 +284,13 @@ impl VoterCredentials {
     /// Returns the heartbeat of a leader, for the channel `heartbeat`.
     #[must_use]
     pub fn heartbeat(&self, epoch: u64, ballot: u64) -> Vec<u8> {
-        let heartbeat =
-            HeartbeatRequest::Heartbeat { ballot, decided: 0, held: 0, comparison: None, stores: Vec::new() };
+        let heartbeat = HeartbeatRequest::Heartbeat {
+            ballot,
+            decided: 0,
+            synced_by_all_round: 0,
+            comparison: None,
+            synced_rounds: Vec::new(),
+        };
         encoded(&HeartbeatMessage::InEpoch(self.envelope(epoch, heartbeat)))
     }
 

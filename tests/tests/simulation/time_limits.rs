@@ -8,6 +8,8 @@ use netabase::{Error, Event, Result};
 use netabase_tests::{Note, one_seed, test_in_simulation};
 use tokio::time::{Instant, sleep, timeout};
 
+const MINUTE: Duration = Duration::from_secs(60);
+
 test_in_simulation!(
     a_read_that_has_lost_its_leader_waits_without_a_busy_loop,
     a_busy_cluster_keeps_its_leader,
@@ -26,11 +28,26 @@ fn writes_continue_within_a_second_after_the_leader_is_lost() {
         match random.below(3) {
             0 => cluster.crash(leader).await,
             1 => cluster.partition([&others]),
-            _ => cluster.freeze(leader, Duration::from_secs(60)),
+            _ => cluster.freeze(leader, MINUTE),
         }
         let lost = Instant::now();
         try_join_all(others.map(|node| cluster.node(node).put_record(Note::of(1)))).await?;
         assert!(lost.elapsed() < Duration::from_secs(1), "the writes took {:?}", lost.elapsed());
+        Ok::<(), Error>(())
+    });
+}
+
+#[test]
+fn writes_continue_within_four_seconds_after_the_disk_of_the_leader_hangs() {
+    Simulation::seeds(4).run(async |mut random| {
+        let cluster = Cluster::<Note>::start(3).await?;
+        cluster.node(0).put_record(Note::of(0)).await?;
+        sleep(random.duration(Duration::ZERO..Duration::from_secs(2))).await;
+        let leader = cluster.leader().await?;
+        cluster.delay_disk(leader, Some(MINUTE..MINUTE));
+        let hung = Instant::now();
+        cluster.node((leader + 1) % 3).put_record(Note::of(1)).await?;
+        assert!(hung.elapsed() < Duration::from_secs(4), "the write took {:?}", hung.elapsed());
         Ok::<(), Error>(())
     });
 }

@@ -60,6 +60,6 @@ impl LogFile {
 
 impl fmt::Debug for LogFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Home").finish_non_exhaustive()
+        f.debug_struct("LogFile").finish_non_exhaustive()
     }
 }

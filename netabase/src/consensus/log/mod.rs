@@ -14,6 +14,8 @@
 //! - After a later epoch was entered, nothing of an earlier one is logged.
 
 mod file;
+#[cfg(test)]
+mod fixture;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
 mod layout;

@@ -101,10 +101,10 @@ impl ConsensusTask {
             Some(PaxosAction::SendHeartbeats { ballot }) => {
                 let synced_by_all_round = self.retention.count_synced_by_all(context, &self.peers);
                 let (comparison, decided) = (self.integrity.comparison(), context.decided());
-                let stores = self.retention.voters_durable_rounds(context, &self.peers);
-                self.identity.record_progress(now, context, &stores);
+                let synced_rounds = self.retention.voters_durable_rounds(context, &self.peers);
+                self.identity.record_progress(now, context, &synced_rounds);
                 let heartbeat =
-                    HeartbeatRequest::Heartbeat { ballot, decided, held: synced_by_all_round, comparison, stores };
+                    HeartbeatRequest::Heartbeat { ballot, decided, synced_by_all_round, comparison, synced_rounds };
                 self.peers.send_heartbeats(context, heartbeat);
             }
             None => {}

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::ConsensusTask;
 use super::seal::objection_to_removing;
-use super::wire::{answer_pulse, answer_with};
+use super::wire::{answer_heartbeat, answer_with};
 use crate::clock;
 use crate::consensus::addresses::member_id;
 use crate::consensus::id::{Ballot, Incarnation};
@@ -151,7 +151,7 @@ impl ConsensusTask {
         self.peers.on_entered(&self.context, from);
         let now = Instant::now();
         let answer = match envelope.body {
-            HeartbeatRequest::Heartbeat { ballot, decided, held: synced_by_all_round, comparison, stores } => {
+            HeartbeatRequest::Heartbeat { ballot, decided, synced_by_all_round, comparison, synced_rounds } => {
                 let promised = self.context.log.durable(Mirror::ballot);
                 if let Some(is_new_leader) = self.paxos.on_heartbeat(now, &self.context, from, ballot, promised) {
                     self.context.note_claim(decided);
@@ -159,7 +159,7 @@ impl ConsensusTask {
                     self.fetch.on_progress(now, &self.context);
                     self.integrity.on_comparison(comparison);
                     self.check_integrity()?;
-                    self.identity.record_progress(now, &self.context, &stores);
+                    self.identity.record_progress(now, &self.context, &synced_rounds);
                     if is_new_leader {
                         self.fetch.on_new_leader(from);
                         self.submitter.resend_all();
@@ -190,7 +190,7 @@ impl ConsensusTask {
                 None => return Ok(()),
             },
         };
-        answer_pulse(reply, &HeartbeatMessage::InEpoch(self.context.envelope(answer)));
+        answer_heartbeat(reply, &HeartbeatMessage::InEpoch(self.context.envelope(answer)));
         Ok(())
     }
 
@@ -221,7 +221,7 @@ impl ConsensusTask {
         if self.peers.has_greeted(&peer) {
             self.peers.compare_consistencies(&self.context, peer);
             if let Some(seen) = theirs.seen.filter(|_| !self.context.has_left(&peer))
-                && self.identity.on_seen(&self.context, peer, seen)?
+                && self.identity.is_old_copy(&self.context, peer, seen)?
             {
                 let reason = format!("its directory is an older copy: {peer} has recorded later progress of this node");
                 self.give_up_vote(&reason)?;

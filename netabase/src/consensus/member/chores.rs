@@ -229,7 +229,7 @@ impl Chores {
 
 /// The addresses of this node, sorted so that the list is stable.
 fn sorted_addresses(context: &EpochContext, addresses: &Addresses) -> Vec<String> {
-    let mut addresses: Vec<String> = addresses.own(&context.network).iter().map(ToString::to_string).collect();
+    let mut addresses: Vec<String> = addresses.of_this_node(&context.network).iter().map(ToString::to_string).collect();
     addresses.retain(|address| address.len() <= ADDRESS_BYTES_MAX);
     addresses.sort_unstable();
     addresses.dedup();

@@ -21,7 +21,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::report::{Report, Reporter};
-use super::wire::{answer_with, ask_leader, decode_pulse, encode_pulse};
+use super::wire::{answer_with, ask_leader, decode_heartbeat, encode_heartbeat};
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::{Ballot, Incarnation, Round};
 use crate::consensus::leadership::{Leadership, LeadershipRole};
@@ -100,7 +100,7 @@ impl ReadConfirmer {
             }
             return;
         }
-        let Some(payload) = encode_pulse(context, HeartbeatRequest::Confirm { ballot }) else { return };
+        let Some(payload) = encode_heartbeat(context, HeartbeatRequest::Confirm { ballot }) else { return };
         let number = self.reads.ask_voters(ballot, index, voters.majority() - 1, voters.len() - 1);
         for &peer in voters.iter().filter(|peer| **peer != context.config.me) {
             let answer = context.network.request(peer, Channel::Heartbeat, payload.clone(), self.answer_timeout);
@@ -233,7 +233,8 @@ fn answer_reader(context: &EpochContext, reader: PendingRead, index: Result<Roun
 
 /// Decodes a voter's answer: the incarnation of its directory, and the greatest ballot that it has used.
 fn promise(context: &EpochContext, peer: &PeerId, bytes: &[u8]) -> Option<(Incarnation, Ballot)> {
-    let envelope = decode_pulse(context, bytes).filter(|envelope| !context.is_other_process(peer, envelope.start))?;
+    let envelope =
+        decode_heartbeat(context, bytes).filter(|envelope| !context.is_other_process(peer, envelope.start))?;
     let HeartbeatAnswer::Confirm { promised } = envelope.body else { return None };
     Some((envelope.incarnation, promised))
 }

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use super::disk::copy_error;
 use super::peers::Peers;
 use super::report::{FetchResult, Report, Reporter};
-use super::wire::SYNC_BYTES_MAX;
+use super::wire::FETCH_BYTES_MAX;
 use crate::command::Entry;
 use crate::consensus::acceptor::Acceptor;
 use crate::consensus::context::EpochContext;
@@ -278,7 +278,7 @@ impl Fetch {
 /// Asks `peer` for a page of chosen rows that begins with the first missing round and has no gap.
 async fn ask(context: &EpochContext, peer: PeerId, page_timeout: Duration) -> Option<Page> {
     let from = context.replica.applied() + 1;
-    let payload = context.envelope(SyncRequest::Rows { from, bytes_max: SYNC_BYTES_MAX }).encode().ok()?;
+    let payload = context.envelope(SyncRequest::Rows { from, bytes_max: FETCH_BYTES_MAX }).encode().ok()?;
     let answer = context.network.request(peer, Channel::Sync, payload, page_timeout).await.ok()?;
     // The answer may be of a later epoch: these rows lead this node there.
     let envelope = Envelope::<SyncAnswer>::decode(&answer).ok()?;

@@ -80,12 +80,12 @@ impl VoteIdentity {
     }
 
     /// Records the progress of the other voters in the log.
-    pub(super) fn record_progress(&mut self, now: Instant, context: &EpochContext, stores: &[Round]) {
-        if now < self.next_progress_record || stores.len() != context.config.voters.len() {
+    pub(super) fn record_progress(&mut self, now: Instant, context: &EpochContext, synced_rounds: &[Round]) {
+        if now < self.next_progress_record || synced_rounds.len() != context.config.voters.len() {
             return;
         }
         self.next_progress_record = now + RECORD_INTERVAL;
-        for (peer, &durable) in context.config.voters.iter().zip(stores) {
+        for (peer, &durable) in context.config.voters.iter().zip(synced_rounds) {
             if context.log.durable(|log| log.seen(peer)).is_some_and(|seen| seen.durable < durable) {
                 // If the queue is full, the next call records the progress.
                 let _ = context.log.update_last_seen(*peer, LastSeenUpdate::Synced(durable));
@@ -94,7 +94,7 @@ impl VoteIdentity {
     }
 
     /// Compares a peer's record of this node with its directory. Returns whether the directory is an older copy.
-    pub(super) fn on_seen(&mut self, context: &EpochContext, by: PeerId, mut seen: LastSeen) -> Result<bool> {
+    pub(super) fn is_old_copy(&mut self, context: &EpochContext, by: PeerId, mut seen: LastSeen) -> Result<bool> {
         if context.config.own_incarnations.contains(seen.incarnation) {
             // The peer may have met this directory in an epoch in which it used its other incarnation.
             seen.incarnation = context.config.incarnation;

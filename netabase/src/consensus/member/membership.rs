@@ -23,7 +23,7 @@ use libp2p::PeerId;
 use tokio::sync::watch;
 
 use super::parts::{ConsensusTaskParts, IdentityStore};
-use super::wire::answer_pulse;
+use super::wire::answer_heartbeat;
 use crate::clock;
 use crate::command::{Action, InviteHash, MemberId, MembershipChange, MembershipRefusal};
 use crate::consensus::addresses::{Addresses, invite_of, member_id, peer_of};
@@ -217,7 +217,7 @@ impl Membership {
         } else {
             InquiryAnswer::Unknown { cluster }
         };
-        answer_pulse(reply, &HeartbeatMessage::InquiryAnswer(Box::new(known)));
+        answer_heartbeat(reply, &HeartbeatMessage::InquiryAnswer(Box::new(known)));
     }
 
     /// Handles the claim of a member that this node belongs to its cluster.
@@ -233,7 +233,7 @@ impl Membership {
         if self.addresses.recaller != Some(from) {
             return Ok(());
         }
-        answer_pulse(reply, &HeartbeatMessage::Recalled);
+        answer_heartbeat(reply, &HeartbeatMessage::Recalled);
         let (theirs, replica) = (recall.admission.genesis.cluster, &context.replica);
         if !recall.is_led {
             return Ok(());
@@ -304,7 +304,7 @@ fn reason_of(refusal: MembershipRefusal) -> String {
 }
 
 fn answer(reply: Reply, answer: JoinAnswer) {
-    answer_pulse(reply, &HeartbeatMessage::JoinAnswer(Box::new(answer)));
+    answer_heartbeat(reply, &HeartbeatMessage::JoinAnswer(Box::new(answer)));
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ pub(crate) struct ConsensusTaskParts {
     pub(crate) ids: EntryIds,
     /// The record types, as greetings describe them.
     pub(crate) schema: Summary,
-    pub(crate) own: VoteLogId,
+    pub(crate) vote_log: VoteLogId,
     /// The start numbers that the directory contains, including the current one.
     pub(crate) starts: Vec<u64>,
     /// The last round that the cluster had reached when it admitted this node. Before that round, this node's roster is
@@ -56,7 +56,7 @@ pub(crate) struct ConsensusTaskParts {
     /// Whether the store survives a restart. If not, the log must keep all rows.
     pub(crate) store_is_durable: bool,
     /// The round of the snapshot with which an in-memory store began.
-    pub(crate) kept: Round,
+    pub(crate) snapshot_round: Round,
     pub(crate) snapshot_files: Arc<dyn SnapshotFiles>,
     /// Maximum size of the log rows that are kept for members that lag.
     pub(crate) log_bytes_max: u64,

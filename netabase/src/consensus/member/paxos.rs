@@ -16,7 +16,7 @@ use super::local_status::Control;
 use super::peers::Peers;
 use super::report::{Report, Reporter};
 use super::retention::is_store_lagging;
-use super::wire::{decode_pulse, encode_pulse};
+use super::wire::{decode_heartbeat, encode_heartbeat};
 use crate::command::{BATCH_BYTES, Batch, COMMANDS_MAX, EncodedCommand, EntryIds, Seal, single_command_body_bytes};
 use crate::consensus::acceptor::Acceptor;
 use crate::consensus::context::EpochContext;
@@ -443,11 +443,11 @@ impl PaxosDriver {
             Some(HandoverAction::Ask(peer)) => {
                 tracing::info!(%peer, "this leader is stopping: asking a voter to succeed it");
                 let request = HeartbeatRequest::TransferLeadership { ballot, decided: context.decided() };
-                let Some(payload) = encode_pulse(context, request) else { return };
+                let Some(payload) = encode_heartbeat(context, request) else { return };
                 let answer = context.network.request(peer, Channel::Heartbeat, payload, self.timing.answer_timeout());
                 let context = Arc::clone(context);
                 self.reporter.spawn(async move {
-                    let answer = answer.await.ok().and_then(|bytes| Some(decode_pulse(&context, &bytes)?.body));
+                    let answer = answer.await.ok().and_then(|bytes| Some(decode_heartbeat(&context, &bytes)?.body));
                     let agrees = matches!(answer, Some(HeartbeatAnswer::TransferLeadership { agrees: true }));
                     Report::SuccessionAnswered { agrees }
                 });

@@ -15,7 +15,7 @@ use libp2p::PeerId;
 
 use super::membership::heartbeat_receivers;
 use super::report::{Report, Reporter};
-use super::wire::{answer_pulse, decode_pulse, encode_pulse};
+use super::wire::{answer_heartbeat, decode_heartbeat, encode_heartbeat};
 use crate::cluster::message::ProgramConsistencies;
 use crate::collections::{HashMap, HashSet, SortedMap};
 use crate::consensus::addresses::peer_of;
@@ -130,7 +130,7 @@ impl Peers {
     }
 
     pub(super) fn send_heartbeats(&self, context: &Arc<EpochContext>, heartbeat: HeartbeatRequest) {
-        let Some(payload) = encode_pulse(context, heartbeat) else { return };
+        let Some(payload) = encode_heartbeat(context, heartbeat) else { return };
         let epoch = context.config.epoch;
         for peer in heartbeat_receivers(context) {
             let answer = self.ask(context, peer, payload.clone());
@@ -146,7 +146,7 @@ impl Peers {
 
     /// Asks every voter whether it still receives heartbeats from a leader.
     pub(super) fn request_pre_votes(&self, context: &Arc<EpochContext>) {
-        let Some(payload) = encode_pulse(context, HeartbeatRequest::PreVote) else { return };
+        let Some(payload) = encode_heartbeat(context, HeartbeatRequest::PreVote) else { return };
         let mut asked = Vec::new();
         let epoch = context.config.epoch;
         for &peer in context.config.voters.iter().filter(|peer| **peer != context.config.me) {
@@ -181,7 +181,7 @@ impl Peers {
                 reporter.send(Report::Greeted { peer, greeting }).await;
                 return None;
             }
-            Some(decode_pulse(&context, &answer)?.body)
+            Some(decode_heartbeat(&context, &answer)?.body)
         }
     }
 
@@ -243,7 +243,7 @@ impl Peers {
 
     pub(super) fn answer_greeting(&self, context: &EpochContext, peer: &PeerId, reply: Reply) {
         let mine = handshake::greeting(context, &self.schema, peer);
-        answer_pulse(reply, &HeartbeatMessage::Greeting(Box::new(mine)));
+        answer_heartbeat(reply, &HeartbeatMessage::Greeting(Box::new(mine)));
     }
 
     /// Handles a peer's greeting. Returns the reason if it shows that this node has lost votes (D9, D14).
@@ -299,7 +299,7 @@ impl Peers {
         theirs: &ProgramConsistencies,
         reply: Reply,
     ) {
-        answer_pulse(reply, &HeartbeatMessage::Consistencies(Box::new(local_consistencies(context))));
+        answer_heartbeat(reply, &HeartbeatMessage::Consistencies(Box::new(local_consistencies(context))));
         self.on_consistencies(context, peer, theirs);
     }
 

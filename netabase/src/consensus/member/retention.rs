@@ -51,7 +51,7 @@ impl Retention {
     pub(super) fn new(now: Instant, parts: &ConsensusTaskParts, reporter: Reporter) -> Self {
         Retention {
             store_is_durable: parts.store_is_durable,
-            snapshot_round: parts.kept,
+            snapshot_round: parts.snapshot_round,
             log_bytes_max: parts.log_bytes_max,
             synced_by_all_round: 0,
             pruned_round: 0,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::report::{Report, Reporter};
-use super::wire::{SYNC_BYTES_MAX, answer_with};
+use super::wire::{FETCH_BYTES_MAX, answer_with};
 use crate::collections::HashMap;
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
@@ -263,7 +263,7 @@ impl SnapshotServer {
 
 /// Reads the rows on another thread: a page takes milliseconds, which would delay heartbeats.
 fn serve_rows(context: Arc<EpochContext>, from: Round, bytes_max: u64, reply: Reply) {
-    let bytes_max = usize::try_from(bytes_max.min(SYNC_BYTES_MAX)).unwrap_or(0);
+    let bytes_max = usize::try_from(bytes_max.min(FETCH_BYTES_MAX)).unwrap_or(0);
     drop(tasks::spawn_blocking(move || {
         let through = context.log.durable(Mirror::chosen);
         match context.log.read_chosen(from, bytes_max) {

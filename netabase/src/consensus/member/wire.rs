@@ -13,7 +13,7 @@ use crate::network::{Channel, Reply, RequestError};
 use crate::schema::codec;
 
 /// Maximum size of the chosen rows in one answer.
-pub(super) const SYNC_BYTES_MAX: u64 = 1 << 20;
+pub(super) const FETCH_BYTES_MAX: u64 = 1 << 20;
 
 /// Answers a request on the Paxos, forward or sync channel.
 pub(super) fn answer_with<T: Serialize>(context: &EpochContext, reply: Reply, answer: T) {
@@ -24,19 +24,19 @@ pub(super) fn answer_with<T: Serialize>(context: &EpochContext, reply: Reply, an
 }
 
 /// Answers a request on the heartbeat channel.
-pub(super) fn answer_pulse(reply: Reply, answer: &HeartbeatMessage<HeartbeatAnswer>) {
+pub(super) fn answer_heartbeat(reply: Reply, answer: &HeartbeatMessage<HeartbeatAnswer>) {
     if let Ok(bytes) = codec::encode(answer) {
         reply.send(Bytes::from(bytes));
     }
 }
 
 /// Encodes a request of this epoch for the heartbeat channel.
-pub(super) fn encode_pulse(context: &EpochContext, request: HeartbeatRequest) -> Option<Bytes> {
+pub(super) fn encode_heartbeat(context: &EpochContext, request: HeartbeatRequest) -> Option<Bytes> {
     codec::encode(&HeartbeatMessage::InEpoch(context.envelope(request))).ok().map(Bytes::from)
 }
 
 /// Decodes an answer from the heartbeat channel. Returns `None` unless it belongs to this cluster and epoch.
-pub(super) fn decode_pulse(context: &EpochContext, answer: &[u8]) -> Option<Envelope<HeartbeatAnswer>> {
+pub(super) fn decode_heartbeat(context: &EpochContext, answer: &[u8]) -> Option<Envelope<HeartbeatAnswer>> {
     match codec::decode(answer).ok()? {
         HeartbeatMessage::InEpoch(envelope) if context.belongs(&envelope) => Some(envelope),
         _ => None,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::harness::{Harness, agree_until, eager, item, passive, put_until_acknowledged, until};
+use super::harness::{Harness, OTHER, agree_until, eager, item, passive, put_until_acknowledged, until};
 use crate::cluster::Role;
 use crate::consensus::id::Incarnation;
 use crate::consensus::log::LastSeen;
@@ -11,8 +11,6 @@ use crate::consensus::message::PaxosAnswer;
 use crate::node::Tuning;
 use crate::testing::fixture::Item;
 use crate::testing::{Cluster, Unsynced};
-
-const OTHER: Incarnation = Incarnation([77; 16]);
 
 /// Starts a node that was elected by the first peer alone: the second peer never answered.
 async fn elected_by_first_peer() -> (Harness, Vec<super::scripted_peer::ScriptedPeer>) {

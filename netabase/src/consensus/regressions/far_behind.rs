@@ -23,13 +23,13 @@ use crate::testing::{Cluster, ForgetfulDisk, Fuse, Unsynced};
 
 const SNAPSHOT: u64 = 5;
 
-fn cluster_of(harness: &Harness) -> ClusterId {
+pub(super) fn cluster_of(harness: &Harness) -> ClusterId {
     harness.greeting(Incarnation([0; 16])).cluster
 }
 
 /// Returns a snapshot of a node that has applied this many rounds. Each round after the first puts a record with a name
 /// of `size` bytes.
-fn snapshot(cluster: ClusterId, rounds: u64, size: usize) -> (SnapshotId, Vec<u8>) {
+pub(super) fn snapshot(cluster: ClusterId, rounds: u64, size: usize) -> (SnapshotId, Vec<u8>) {
     let store = Store::open(Arc::new(MemoryEngine::default())).unwrap();
     let mut machine = {
         let catalog = Catalog::of::<Item>().unwrap();
@@ -50,7 +50,7 @@ fn snapshot(cluster: ClusterId, rounds: u64, size: usize) -> (SnapshotId, Vec<u8
     (packed.id, bytes)
 }
 
-fn offer_snapshot(peers: &[ScriptedPeer], snapshot: &(SnapshotId, Vec<u8>)) {
+pub(super) fn offer_snapshot(peers: &[ScriptedPeer], snapshot: &(SnapshotId, Vec<u8>)) {
     peers.iter().for_each(|scripted_peer| scripted_peer.script().snapshot = Some(snapshot.clone()));
 }
 

@@ -28,10 +28,13 @@ use crate::handle::Netabase;
 use crate::network::Identity;
 use crate::node::{BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, StoredMetadata, Tuning};
 use crate::schema::{Catalog, RecordId};
+use crate::simulated::Host;
 use crate::testing::fixture::Item;
 use crate::testing::{Cluster, Disks, Fabric, ForgetfulDisk, Unsynced};
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
+/// The incarnation of a directory that has replaced the one of a voter.
+pub(super) const OTHER: Incarnation = Incarnation([77; 16]);
 
 /// Returns the timing of a node that follows any leader and never campaigns.
 pub(super) fn passive() -> Tuning {
@@ -60,6 +63,7 @@ pub(super) struct Harness {
     pub(super) voters: Voters,
     pub(super) position: usize,
     pub(super) tuning: Tuning,
+    pub(super) machine: Host,
     identities: Vec<Identity>,
     genesis: Genesis,
     disks: Disks,
@@ -88,6 +92,7 @@ impl Harness {
             voters: list,
             position,
             tuning,
+            machine: Host::default(),
             identities,
             genesis,
             disks,
@@ -152,6 +157,11 @@ impl Harness {
         self.node.take().expect("the node is running").kill().await;
     }
 
+    pub(super) async fn stop(&mut self) {
+        self.node.take().expect("the node is running").shut_down().await.expect("the disks work");
+        self.fabric.cut(self.me());
+    }
+
     pub(super) async fn restart(&mut self, peers: &[ScriptedPeer]) {
         let is_new = NodeMetadata::read(&self.disks.mount()).unwrap().is_none();
         let admission = Admission { genesis: self.genesis.clone(), peers: Vec::new(), applied: 0 };
@@ -165,7 +175,7 @@ impl Harness {
             tuning: self.tuning,
             ..self.fabric.node_parts(self.catalog.clone(), identity, volume)
         };
-        self.node = Some(Node::start(node_parts).await.expect("the node starts"));
+        self.node = Some(self.machine.clone().run(Node::start(node_parts)).await.expect("the node starts"));
         for scripted_peer in peers {
             scripted_peer.greet().await;
         }

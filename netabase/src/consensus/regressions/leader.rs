@@ -8,7 +8,7 @@ use crate::consensus::message::PaxosAnswer;
 use crate::testing::Unsynced;
 use crate::testing::fixture::Item;
 
-/// Both peers have promised, but the sync of the candidate's own promise is held: it must not propose yet.
+/// Both peers have promised, but the sync of the candidate's own promise is synced_by_all_round: it must not propose yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn d2_a_campaign_is_not_won_before_the_candidate_s_own_promise_is_durable() {
     let (harness, mut peers) = Harness::start(3, 0, eager()).await;

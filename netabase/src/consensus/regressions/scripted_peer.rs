@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use libp2p::PeerId;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::harness::{DEADLINE, Harness};
 use crate::command::Entry;
@@ -19,6 +19,7 @@ use crate::consensus::message::{
 use crate::machine::{CHUNK_BYTES, SnapshotId};
 use crate::network::{Channel, Network, NetworkEvent, Reply, RequestError};
 use crate::schema::codec;
+use crate::tasks;
 
 /// After this many answered messages, an answer that does not wait for the disk would have arrived.
 const PROBES: usize = 20;
@@ -90,6 +91,12 @@ impl PendingRequest {
         self.reply.send(Envelope { cluster, epoch, incarnation, start, body: answer }.encode().unwrap());
     }
 
+    /// Makes the answer come from another directory.
+    pub(super) fn with_incarnation(mut self, incarnation: Incarnation) -> Self {
+        self.envelope.incarnation = incarnation;
+        self
+    }
+
     /// Returns round, ballot and entry of a proposal.
     pub(super) fn proposal(&self) -> (Round, Ballot, Entry) {
         match &self.request {
@@ -156,7 +163,7 @@ impl ScriptedPeer {
         let script = Arc::new(Mutex::new(script));
         let (ask, asked) = mpsc::channel(ASKED_MAX);
         let plays = Arc::clone(&script);
-        tokio::spawn(async move {
+        drop(tasks::spawn(async move {
             while let Some(event) = events.recv().await {
                 let NetworkEvent::Request(inbound) = event else { continue };
                 let mut script = plays.lock().unwrap_or_else(PoisonError::into_inner);
@@ -173,7 +180,7 @@ impl ScriptedPeer {
                     }
                 }
             }
-        });
+        }));
         ScriptedPeer { peer, to: harness.me(), network, script, asked }
     }
 
@@ -219,7 +226,9 @@ impl ScriptedPeer {
     pub(super) fn ask(&self, request: PaxosRequest) -> PendingAnswer {
         let payload = self.script().envelope(request).encode().unwrap();
         let answer = self.network.request(self.to, Channel::Paxos, payload, DEADLINE);
-        PendingAnswer(tokio::spawn(async move { answer.await.map(|bytes| Envelope::decode(&bytes).unwrap().body) }))
+        let (done, pending) = oneshot::channel();
+        drop(tasks::spawn(async move { done.send(answer.await.map(|bytes| Envelope::decode(&bytes).unwrap().body)) }));
+        PendingAnswer(pending)
     }
 
     pub(super) async fn prepare(&self, round: Round, ballot: Ballot) -> Result<PaxosAnswer, RequestError> {
@@ -246,7 +255,14 @@ impl ScriptedPeer {
 
     /// Sends a heartbeat, as the leader of this ballot.
     pub(super) async fn heartbeat(&self, ballot: Ballot, decided: Round) -> HeartbeatAnswer {
-        self.pulse(HeartbeatRequest::Heartbeat { ballot, decided, held: 0, comparison: None, stores: Vec::new() }).await
+        self.pulse(HeartbeatRequest::Heartbeat {
+            ballot,
+            decided,
+            synced_by_all_round: 0,
+            comparison: None,
+            synced_rounds: Vec::new(),
+        })
+        .await
     }
 
     /// Asks the node to campaign, as a leader that is about to stop. Returns whether the node agrees.
@@ -259,11 +275,8 @@ impl ScriptedPeer {
 
     /// Asks the node to confirm a ballot, as its leader. `None` if the node does not answer.
     pub(super) async fn confirm(&self, ballot: Ballot) -> Option<Ballot> {
-        let confirm = HeartbeatRequest::Confirm { ballot };
-        let payload = Bytes::from(codec::encode(&HeartbeatMessage::InEpoch(self.script().envelope(confirm))).unwrap());
-        let answer = self.network.request(self.to, Channel::Heartbeat, payload, DEADLINE).await.ok()?;
-        match codec::decode(&answer).unwrap() {
-            HeartbeatMessage::InEpoch(Envelope { body: HeartbeatAnswer::Confirm { promised }, .. }) => Some(promised),
+        match self.send_on_heartbeat_channel(HeartbeatRequest::Confirm { ballot }).await? {
+            HeartbeatAnswer::Confirm { promised } => Some(promised),
             other => panic!("not an answer to a confirm: {other:?}"),
         }
     }
@@ -277,12 +290,21 @@ impl ScriptedPeer {
     }
 
     async fn pulse(&self, request: HeartbeatRequest) -> HeartbeatAnswer {
+        self.send_on_heartbeat_channel(request).await.expect("the node is running")
+    }
+
+    /// Sends a request on the heartbeat channel. Its answer can be awaited later, and is `None` if the node sends none.
+    pub(super) fn send_on_heartbeat_channel(
+        &self,
+        request: HeartbeatRequest,
+    ) -> impl Future<Output = Option<HeartbeatAnswer>> + use<> {
         let payload = Bytes::from(codec::encode(&HeartbeatMessage::InEpoch(self.script().envelope(request))).unwrap());
-        let answer =
-            self.network.request(self.to, Channel::Heartbeat, payload, DEADLINE).await.expect("the node is running");
-        match codec::decode(&answer).unwrap() {
-            HeartbeatMessage::InEpoch(Envelope { body, .. }) => body,
-            other => panic!("not an answer on the heartbeat channel: {other:?}"),
+        let answer = tasks::spawn(self.network.request(self.to, Channel::Heartbeat, payload, DEADLINE));
+        async move {
+            match codec::decode(&answer.await?.ok()?).unwrap() {
+                HeartbeatMessage::InEpoch(Envelope { body, .. }) => Some(body),
+                other => panic!("not an answer on the heartbeat channel: {other:?}"),
+            }
         }
     }
 
@@ -450,11 +472,11 @@ impl Script {
 }
 
 /// A Paxos request whose answer may still be pending.
-pub(super) struct PendingAnswer(tokio::task::JoinHandle<Result<PaxosAnswer, RequestError>>);
+pub(super) struct PendingAnswer(oneshot::Receiver<Result<PaxosAnswer, RequestError>>);
 
 impl PendingAnswer {
     pub(super) fn is_open(&self) -> bool {
-        !self.0.is_finished()
+        self.0.is_empty()
     }
 
     pub(super) async fn answer(self) -> Result<PaxosAnswer, RequestError> {

@@ -7,7 +7,7 @@ use crate::testing::ForgetfulDisk;
 
 /// Returns the fields of the snapshot that paxakos gets, which are private there.
 fn snapshot_fields(log: &Log, base: u64) -> SnapshotMirror {
-    let snapshot = log.durable(|log| resume(log, BaseRound(base), 3)).unwrap();
+    let snapshot = log.durable(|log| from_log(log, BaseRound(base), 3)).unwrap();
     assert_eq!(snapshot.round(), 0);
     assert!(snapshot.state().is_some());
     let VersionedMirror::V1(mirror) = codec::decode(&codec::encode(&snapshot).unwrap()).unwrap();

@@ -18,7 +18,7 @@ pub(crate) struct AnyMessage {
     vector: Vector,
     dropped: DroppedTombstones,
     start: Option<SessionStart>,
-    held: Vec<WriteRange>,
+    known_ranges: Vec<WriteRange>,
 }
 
 impl AnyMessage {
@@ -53,7 +53,7 @@ impl AnyMessage {
     /// Lets the sender have these writes, which the receiver already has.
     pub(crate) fn hold(&mut self, (writer, first): (u64, u64), more: u8) {
         let last = first.saturating_add(more.into());
-        self.held.push(WriteRange { writer: WriterId(writer), first, last });
+        self.known_ranges.push(WriteRange { writer: WriterId(writer), first, last });
     }
 
     pub(crate) fn push(self) -> Vec<u8> {
@@ -71,7 +71,7 @@ impl AnyMessage {
             Some((writer, sequence)) => Then::Continue((WriterId(writer), sequence)),
             None => Then::Adopt(self.vector),
         };
-        encode_answer(Page { start: self.start, rows: self.rows, held: self.held, then })
+        encode_answer(Page { start: self.start, rows: self.rows, known_ranges: self.known_ranges, then })
     }
 
     fn range(&self) -> KeyRange {

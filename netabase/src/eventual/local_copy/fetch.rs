@@ -98,8 +98,8 @@ impl Batch<'_> {
     /// Adds the rows of this node that the page should name, but does not.
     fn find_missing(&self, fetch: &mut Fetch, page: &Page) -> Result<()> {
         let rows = page.rows.iter().map(|row| (row.timestamp.writer, row.sequence, row.sequence));
-        let held = page.held.iter().map(|range| (range.writer, range.first, range.last));
-        let mut named: Vec<(WriterId, u64, u64)> = rows.chain(held).collect();
+        let known_ranges = page.known_ranges.iter().map(|range| (range.writer, range.first, range.last));
+        let mut named: Vec<(WriterId, u64, u64)> = rows.chain(known_ranges).collect();
         named.sort_unstable();
         let is_named = |(writer, sequence): WritePosition| {
             let after = named.partition_point(|(of, first, _)| (*of, *first) <= (writer, sequence));

@@ -71,7 +71,7 @@ pub(in crate::eventual) fn page(
     from: WritePosition,
     bytes_max: usize,
 ) -> Result<Page> {
-    let (mut rows, mut held, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let (mut rows, mut known_ranges, mut bytes) = (Vec::new(), Vec::new(), 0);
     let (mut timestamps, mut records) = (InOrder::new(view), InOrder::new(view));
     let has_field_times = view.scan_prefix(&layout::field_times_prefix())?.next().is_some();
     let mut start = Bound::Included(layout::write_key(from.0, from.1));
@@ -86,10 +86,10 @@ pub(in crate::eventual) fn page(
                 continue 'scan;
             }
             if bytes >= bytes_max {
-                return Ok(Page { start: None, rows, held, then: Then::Continue((writer, sequence)) });
+                return Ok(Page { start: None, rows, known_ranges, then: Then::Continue((writer, sequence)) });
             }
             if is_covered {
-                bytes += WriteRange::extend(&mut held, (writer, sequence));
+                bytes += WriteRange::extend(&mut known_ranges, (writer, sequence));
                 continue;
             }
             let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
@@ -112,7 +112,7 @@ pub(in crate::eventual) fn page(
             bytes += row.bytes();
             rows.push(row);
         }
-        return Ok(Page { start: None, rows, held, then: Then::Adopt(load_vector(view)?) });
+        return Ok(Page { start: None, rows, known_ranges, then: Then::Adopt(load_vector(view)?) });
     }
 }
 

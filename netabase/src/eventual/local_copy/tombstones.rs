@@ -37,10 +37,10 @@ impl Batch<'_> {
     pub(in crate::eventual) fn drop_tombstones(
         &mut self,
         start: Option<Bytes>,
-        kept: Duration,
+        retention: Duration,
     ) -> Result<Option<Bytes>> {
-        let kept_ms = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
-        let before = HybridTime::of_clock(self.now_ms.saturating_sub(kept_ms));
+        let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
+        let before = HybridTime::of_clock(self.now_ms.saturating_sub(retention_ms));
         let (rows, next) = next_rows(&self.draft, &layout::timestamp_prefix(), start.as_ref())?;
         for (row_key, row) in rows {
             let (record, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;

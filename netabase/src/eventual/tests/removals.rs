@@ -80,7 +80,7 @@ fn a_dropped_tombstone_leaves_no_rows() -> Result<()> {
     assert_eq!(node.texts(), texts(&[(1, "kept")]));
     let mut other = Node::new(0);
     other.fetch_and(&node, usize::MAX, |_, page| {
-        assert!(page.rows.len() <= 1 && page.held.is_empty(), "a new node gets only the records: {page:?}");
+        assert!(page.rows.len() <= 1 && page.known_ranges.is_empty(), "a new node gets only the records: {page:?}");
         Ok(())
     })?;
     assert_eq!(other.texts(), texts(&[(1, "kept")]));
@@ -222,7 +222,7 @@ fn rows_with_consecutive_numbers_are_listed_as_one_range() -> Result<()> {
     let nodes = with_notes()?;
     let view = nodes[0].copy.durable_view();
     let page = page(&view, &load_vector(&view)?, true, (WriterId(0), 0), usize::MAX)?;
-    let [WriteRange { first: 1, last: 4, .. }] = page.held[..] else { panic!("{page:?}") };
+    let [WriteRange { first: 1, last: 4, .. }] = page.known_ranges[..] else { panic!("{page:?}") };
     assert_eq!(page.rows, []);
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Random faults of a cluster, and their repair.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -11,8 +12,6 @@ use crate::schema::Schema;
 use crate::simulated::World;
 use crate::testing::{Random, Unsynced, fault};
 
-/// The space that a disk still has before it is full.
-const LEFT_BYTES: u64 = 96 << 10;
 const YEAR_S: i64 = 365 * 86_400;
 
 /// The numbers are the indexes of nodes.
@@ -32,8 +31,8 @@ enum Fault {
     Duplicates,
     SlowLinks { bytes_per_second: u64 },
     WrongClock { node: usize, seconds: i64 },
-    FailingSyncs { node: usize, of_log: bool },
-    FullDisk { node: usize, of_log: bool },
+    FailingSyncs { node: usize, of_log: bool, error: ErrorKind },
+    FullDisk { node: usize, of_log: bool, free_bytes: u64 },
     SlowDisk { node: usize, of_log: bool, delay: Duration },
 }
 
@@ -57,8 +56,10 @@ impl Fault {
             13 => Fault::Duplicates,
             14 => Fault::SlowLinks { bytes_per_second: 4_000 << random.below(5) },
             15 => Fault::WrongClock { node, seconds: [-20 * YEAR_S, -300, 300, 20 * YEAR_S][random.index(4)] },
-            16 => Fault::FailingSyncs { node, of_log },
-            17 => Fault::FullDisk { node, of_log },
+            16 => {
+                Fault::FailingSyncs { node, of_log, error: [ErrorKind::Other, ErrorKind::StorageFull][random.index(2)] }
+            }
+            17 => Fault::FullDisk { node, of_log, free_bytes: [0, 96 << 10][random.index(2)] },
             _ => Fault::SlowDisk { node, of_log, delay },
         }
     }
@@ -117,12 +118,14 @@ impl<S: Schema> Cluster<S> {
             Fault::Duplicates => self.double_messages(300),
             Fault::SlowLinks { bytes_per_second } => self.limit_bandwidth(Some(bytes_per_second)),
             Fault::WrongClock { node, seconds } => self.skew_clock_of(node, seconds),
-            Fault::FailingSyncs { node, of_log } if self.can_spare_a_vote() => disk(node, of_log).fail_syncs(true),
+            Fault::FailingSyncs { node, of_log, error } if self.can_spare_a_vote() => {
+                disk(node, of_log).fail_syncs_with(Some(error))
+            }
             Fault::FailingSyncs { .. } => {}
-            Fault::FullDisk { node, of_log } => {
+            Fault::FullDisk { node, of_log, free_bytes } => {
                 // A full store blocks its thread.
                 let disk = disk(node, of_log || is_simulated);
-                disk.limit_bytes(Some(disk.bytes_used() + LEFT_BYTES));
+                disk.limit_bytes(Some(disk.bytes_used() + free_bytes));
             }
             Fault::SlowDisk { node, delay, .. } if is_simulated => self.delay_disk(node, Some(Duration::ZERO..delay)),
             Fault::SlowDisk { node, of_log, .. } => disk(node, of_log).hold_syncs(true),

@@ -27,9 +27,9 @@ fn heartbeats_with_impossible_numbers_change_nothing() {
                 let heartbeat = HeartbeatRequest::Heartbeat {
                     ballot,
                     decided: number,
-                    held: number,
+                    synced_by_all_round: number,
                     comparison: None,
-                    stores: Vec::new(),
+                    synced_rounds: Vec::new(),
                 };
                 cluster.voter.ask_both(Channel::Heartbeat, cluster.voter.credentials.pulse(heartbeat)).await;
                 cluster
@@ -60,8 +60,13 @@ fn a_false_leader_with_one_heartbeat_is_forgotten() {
         for _ in 0..3 {
             let ballot =
                 cluster.voter.credentials.own_ballot_above(cluster.voter.credentials.seen() + BALLOT_JUMP_MAX - 10);
-            let heartbeat =
-                HeartbeatRequest::Heartbeat { ballot, decided: 0, held: 0, comparison: None, stores: Vec::new() };
+            let heartbeat = HeartbeatRequest::Heartbeat {
+                ballot,
+                decided: 0,
+                synced_by_all_round: 0,
+                comparison: None,
+                synced_rounds: Vec::new(),
+            };
             cluster.voter.ask_both(Channel::Heartbeat, cluster.voter.credentials.pulse(heartbeat)).await;
             cluster.assert_works_after("one heartbeat of a false leader").await;
         }
@@ -98,9 +103,9 @@ fn a_false_leader_is_forgotten_when_it_stops() {
             let heartbeat = cluster.voter.credentials.pulse(HeartbeatRequest::Heartbeat {
                 ballot,
                 decided: 0,
-                held: 0,
+                synced_by_all_round: 0,
                 comparison: None,
-                stores: Vec::new(),
+                synced_rounds: Vec::new(),
             });
             let writes = cluster.writes_under_way();
             for _ in 0..10 {

@@ -50,9 +50,9 @@ pub(super) fn inputs(credentials: &FounderCredentials, round: u64) -> Vec<(&'sta
                 credentials.pulse(HeartbeatRequest::Heartbeat {
                     ballot,
                     decided: round,
-                    held: round,
+                    synced_by_all_round: round,
                     comparison: None,
-                    stores: Vec::new(),
+                    synced_rounds: Vec::new(),
                 }),
             ),
         ),

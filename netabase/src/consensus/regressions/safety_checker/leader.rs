@@ -1,0 +1,161 @@
+//! One real voter that always campaigns. The other voters answer it late or never, and elect a rival from time to time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use tokio::time::{Instant, sleep};
+
+use super::{Observer, draw_power_cut};
+use crate::consensus::fixture::{entry, row};
+use crate::consensus::id::{Ballot, Round};
+use crate::consensus::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
+use crate::consensus::regressions::harness::{Harness, OTHER, eager, item};
+use crate::consensus::regressions::scripted_peer::{PendingRequest, ScriptedPeer};
+use crate::error::Result;
+use crate::testing::{Random, Simulation, fault};
+
+/// The acceptor of a scripted voter. It learns no commit.
+#[derive(Default)]
+struct Acceptor {
+    promised: Ballot,
+    accepted: BTreeMap<Round, AcceptedRow>,
+}
+
+impl Acceptor {
+    fn answer(&mut self, request: &PaxosRequest) -> PaxosAnswer {
+        match *request {
+            PaxosRequest::Prepare { ballot, .. } | PaxosRequest::Propose { ballot, .. } if ballot < self.promised => {
+                PaxosAnswer::Supplanted { ballot: self.promised }
+            }
+            PaxosRequest::Prepare { round, ballot } => {
+                self.promised = ballot;
+                PaxosAnswer::Promise(self.accepted.range(round..).map(|(_, row)| row.clone()).collect())
+            }
+            PaxosRequest::Propose { round, ballot, ref entry } => {
+                self.promised = ballot;
+                self.accepted.insert(round, row(round, ballot, entry));
+                PaxosAnswer::Accepted
+            }
+            PaxosRequest::Commit { .. } | PaxosRequest::CommitById { .. } => PaxosAnswer::Committed,
+        }
+    }
+}
+
+struct LeaderRun {
+    harness: Harness,
+    peers: Vec<ScriptedPeer>,
+    acceptors: Vec<Acceptor>,
+    observer: Observer,
+    /// The answers that are on their way, with the times of their arrival.
+    answers: Vec<(Instant, PendingRequest, PaxosAnswer)>,
+    /// The ballot of the last campaign since the start of the node.
+    campaign: Ballot,
+    committed: BTreeSet<Round>,
+}
+
+#[test]
+fn a_leader_follows_the_rules_under_random_answers() {
+    Simulation::seeds(12).run(simulate);
+}
+
+async fn simulate(mut random: Random) -> Result<()> {
+    let voters = [3, 5][random.index(2)];
+    let (harness, peers) = Harness::start(voters, random.index(voters), eager()).await;
+    peers.iter().for_each(|scripted_peer| scripted_peer.script().agrees = true);
+    let observer = Observer::of_harness(&harness, &peers);
+    let acceptors = peers.iter().map(|_| Acceptor::default()).collect();
+    let mut run =
+        LeaderRun { harness, peers, acceptors, observer, answers: Vec::new(), campaign: 0, committed: BTreeSet::new() };
+    for id in 0..400 {
+        run.exchange(&mut random, true).await;
+        match random.index(200) {
+            0..=29 => run.observer.start_write(item(id), &mut random),
+            30..=32 if fault("a rival is elected") => run.elect_rival(&mut random),
+            33 if fault("reboot") => run.reboot(&mut random).await,
+            34 | 35 => {
+                run.harness.machine.delay_disk(Some(Duration::ZERO..Duration::from_millis(1 << random.below(7))))
+            }
+            36..=39 => run.observer.check_node(run.harness.node(), &run.harness.log_disk()),
+            _ => {}
+        }
+    }
+    let (db, observer) = (run.harness.handle(), run.observer.clone());
+    let mut checked = pin!(async {
+        while db.put_record(item(u64::MAX)).await.is_err() {}
+        observer.check_writes(&db).await
+    });
+    loop {
+        run.exchange(&mut random, false).await;
+        if let Some(result) = checked.as_mut().now_or_never() {
+            run.observer.check_node(run.harness.node(), &run.harness.log_disk());
+            return result;
+        }
+    }
+}
+
+impl LeaderRun {
+    /// Lets a moment pass. Then the peers handle the new requests, and send the answers that are due.
+    async fn exchange(&mut self, random: &mut Random, has_faults: bool) {
+        sleep(random.duration(Duration::from_millis(1)..Duration::from_millis(10))).await;
+        let (now, earlier_campaign) = (Instant::now(), self.campaign);
+        for (scripted_peer, acceptor) in self.peers.iter_mut().zip(&mut self.acceptors) {
+            while let Ok(asked) = scripted_peer.asked.try_recv() {
+                match asked.request {
+                    PaxosRequest::Prepare { ballot, .. } => self.campaign = ballot,
+                    // A voter that answers late gets the commit of an append that has ended.
+                    PaxosRequest::Commit { round, .. } | PaxosRequest::CommitById { round, .. }
+                        if !self.committed.insert(round) => {}
+                    PaxosRequest::Propose { ballot, .. }
+                    | PaxosRequest::Commit { ballot, .. }
+                    | PaxosRequest::CommitById { ballot, .. } => {
+                        assert!(
+                            ballot >= earlier_campaign,
+                            "D12: an append under {ballot} runs in campaign {earlier_campaign}"
+                        );
+                    }
+                }
+                let delay = match if has_faults { random.index(40) } else { 39 } {
+                    0 => continue,
+                    1 => {
+                        asked.with_incarnation(OTHER).agree();
+                        continue;
+                    }
+                    2..=9 => random.duration(Duration::ZERO..Duration::from_millis(600)),
+                    _ => Duration::ZERO,
+                };
+                let answer = acceptor.answer(&asked.request);
+                self.answers.push((now + delay, asked, answer));
+            }
+        }
+        for (_, asked, answer) in self.answers.extract_if(.., |(due, ..)| *due <= now) {
+            asked.answer(answer);
+        }
+    }
+
+    /// The peers are a majority without the node. They promise a greater ballot, and one accepts an entry for a new round.
+    fn elect_rival(&mut self, random: &mut Random) {
+        let promised = self.acceptors.iter().map(|acceptor| acceptor.promised).max().unwrap_or(0);
+        let ballot =
+            (promised + 1..).find(|ballot| self.harness.voters.owner(*ballot) != Some(&self.harness.me())).unwrap();
+        let last = self.acceptors.iter().filter_map(|acceptor| acceptor.accepted.keys().next_back()).max();
+        let round = last.unwrap_or(&0) + 1 + random.below(3);
+        self.acceptors.iter_mut().for_each(|acceptor| acceptor.promised = ballot);
+        self.peers.iter().for_each(|scripted_peer| scripted_peer.script().promised = ballot);
+        self.acceptors[random.index(self.peers.len())].answer(&PaxosRequest::Propose {
+            round,
+            ballot,
+            entry: entry(ballot),
+        });
+    }
+
+    async fn reboot(&mut self, random: &mut Random) {
+        self.harness.crash(draw_power_cut(random)).await;
+        self.exchange(random, true).await;
+        // A power cut can lose the promise of the last campaign.
+        self.campaign = 0;
+        self.harness.restart(&self.peers).await;
+        self.observer.follow([self.harness.node()]);
+    }
+}
