@@ -186,6 +186,7 @@ mod receipt;
 mod schema;
 mod storage;
 pub mod store;
+mod sync;
 mod system;
 
 // Nodes and clients both use these modules.

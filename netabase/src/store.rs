@@ -22,7 +22,7 @@ use std::fmt;
 use std::iter;
 use std::marker::PhantomData;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
@@ -34,6 +34,7 @@ use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, verify};
 use crate::receipt::Receipt;
 use crate::schema::{Catalog, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, assert_no_merged_fields};
 use crate::storage::{self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views};
+use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
 const RECORD_BYTES_MAX: usize = 1 << 30;
@@ -278,7 +279,7 @@ impl<S: Schema> Store<S> {
 
 impl Inner {
     fn writer(&self) -> Result<MutexGuard<'_, Writer>> {
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = lock(&self.writer);
         if writer.failed {
             return Err(
                 StoreError::Failed("an earlier write did not reach the disk: reopen the store".into()).into_error()

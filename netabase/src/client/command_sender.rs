@@ -21,6 +21,7 @@ use crate::cluster::client_message::{CommandStatus, Request, ServerError, Submit
 use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX, Command};
 use crate::machine::{CommandAnswer, WriteReply};
+use crate::sync::lock;
 use crate::tasks::time::Instant;
 use crate::tasks::{self, time};
 
@@ -151,7 +152,7 @@ impl CommandSender {
             let reply = match settled {
                 CommandStatus::Opened(session) => {
                     if let Some(CommandKey::Opening(nonce)) = name(outgoing) {
-                        *self.shared.session_member() = Some(member.peer);
+                        *lock(&self.shared.session_member) = Some(member.peer);
                         answers.push(CommandAnswer::Opened { nonce, session });
                     }
                     continue;
@@ -190,7 +191,7 @@ impl CommandSender {
 impl Shared {
     /// Ends the session of a client that stops. Otherwise the cluster keeps it until newer ones replace it.
     pub(super) async fn close_session(&self) {
-        let Some(member) = self.session_member().take() else { return };
+        let Some(member) = lock(&self.session_member).take() else { return };
         let _ = self.ask_peer::<()>(member, &Request::Close, CLOSE_TIMEOUT).await;
     }
 }

@@ -13,7 +13,7 @@
 //! - What the member keeps for a run is used by that run only, and only until the client leaves the member.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +31,7 @@ use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::schema::{Plan, RecordId};
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 /// How long a write waits for the removal of an expired record that prevents it. Usually the leader removes the record
@@ -134,23 +135,15 @@ impl Run {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn predicted_refusals(&self) -> MutexGuard<'_, PredictedRefusals> {
-        self.predicted_refusals.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Ends a run that takes too long: if the closure continues to use it, the closure must run again.
     pub(crate) fn release(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         (state.released, state.place) = (true, None);
     }
 
     /// Ends the run without a result, also at the member. If a step is running, its lease ends when the run is dropped.
     pub(crate) fn abandon(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         (state.over, state.place) = (true, None);
         if let Some(member) = self.sent_writes.try_lock().ok().and_then(|mut sent_writes| sent_writes.member.take()) {
             self.shared.release(member.peer, self.id);
@@ -159,15 +152,15 @@ impl Run {
 
     /// Keeps a write, and returns its predicted result.
     pub(crate) fn write(&self, write: Write) -> Result<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.check_running()?;
-        let refusal = self.predicted_refusals().of(state.writes.len(), &write);
+        let refusal = lock(&self.predicted_refusals).of(state.writes.len(), &write);
         state.writes.push((write, refusal.clone()));
         refusal.map_or(Ok(()), |refusal| Err(refusal.into_error(&self.shared.catalog)))
     }
 
     pub(crate) async fn get(&self, record: RecordId, key: Vec<u8>) -> Result<Option<Bytes>> {
-        self.state().check_running()?;
+        lock(&self.state).check_running()?;
         self.step(Step::Get { record, key: key.into() }).await
     }
 
@@ -175,7 +168,7 @@ impl Run {
         self.shared.check_index(&plan)?;
         let mut all = Vec::new();
         loop {
-            self.state().check_running()?;
+            lock(&self.state).check_running()?;
             let Page { values, next, .. } = self.step(Step::Page { plan: plan.clone() }).await?;
             plan = rest(plan, values.len(), &next);
             all.extend(values);
@@ -188,23 +181,23 @@ impl Run {
     /// Ends the run after the closure has returned. Asks the member for what the run has read if that is needed: to
     /// commit writes, to verify a predicted refusal, and always for a `named` call, which has a request id.
     pub(crate) async fn end(&self, returned_ok: bool, named: bool) -> Result<RunResult> {
-        self.state().over = true;
+        lock(&self.state).over = true;
         let (is_told, writes) = {
             let sent = self.sent_writes.lock().await.sent;
-            let state = self.state();
+            let state = lock(&self.state);
             let done = state.writes.iter().filter(|(_, refusal)| refusal.is_none());
             (sent == state.writes.len(), done.map(|(write, _)| write.clone()).collect::<Vec<_>>())
         };
         let needed = !is_told || (returned_ok && (named || !writes.is_empty()));
         let mut transaction = Transaction { writes, ..Transaction::default() };
-        if needed && !self.state().again {
+        if needed && !lock(&self.state).again {
             match self.step::<Bytes>(Step::Conclude).await {
                 Ok(notes) => {
                     // This step has ended the lease.
                     self.sent_writes.lock().await.member = None;
                     match Transaction::decode(notes) {
                         Ok(noted) => transaction.reads = noted.reads,
-                        Err(_) => self.state().again = true,
+                        Err(_) => lock(&self.state).again = true,
                     }
                 }
                 Err(Error::Conflict) => {}
@@ -212,7 +205,7 @@ impl Run {
             }
         }
         self.abandon();
-        Ok(RunResult { transaction, again: self.state().again })
+        Ok(RunResult { transaction, again: lock(&self.state).again })
     }
 
     /// Sends the writes since the last step to the member, then takes a step. If the run cannot continue, the closure
@@ -226,7 +219,7 @@ impl Run {
         };
         sent_writes.member = Some(member);
         let writes: Vec<(Write, Option<Refusal>)> =
-            self.state().writes.get(sent_writes.sent..).unwrap_or_default().to_vec();
+            lock(&self.state).writes.get(sent_writes.sent..).unwrap_or_default().to_vec();
         let told =
             Transaction { writes: writes.iter().map(|(write, _)| write.clone()).collect(), ..Transaction::default() };
         let request = Request::Transact {
@@ -237,7 +230,9 @@ impl Run {
             step,
         };
         match self.ask::<StepResult<T>>(member, &request).await {
-            Ok(StepResult { blocked_by_expired: true, .. }) if self.predicted_refusals().awaits_expiry_removal() => {
+            Ok(StepResult { blocked_by_expired: true, .. })
+                if lock(&self.predicted_refusals).awaits_expiry_removal() =>
+            {
                 Err(self.run_again())
             }
             Ok(StepResult { refusals, result, .. }) if refusals.len() == writes.len() => {
@@ -245,7 +240,7 @@ impl Run {
                 for ((number, (write, expected)), refusal) in (sent_writes.sent..).zip(&writes).zip(refusals) {
                     if *expected != refusal {
                         as_predicted = false;
-                        self.predicted_refusals().learn(number, write, refusal);
+                        lock(&self.predicted_refusals).learn(number, write, refusal);
                     }
                 }
                 sent_writes.sent += writes.len();
@@ -272,7 +267,7 @@ impl Run {
     }
 
     fn run_again(&self) -> Error {
-        self.state().again = true;
+        lock(&self.state).again = true;
         Error::Conflict
     }
 }
@@ -299,6 +294,6 @@ impl Drop for Run {
 
 impl fmt::Debug for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Run").field("writes", &self.state().writes.len()).finish_non_exhaustive()
+        f.debug_struct("Run").field("writes", &lock(&self.state).writes.len()).finish_non_exhaustive()
     }
 }

@@ -1,7 +1,7 @@
 //! The state that the handle and the client's thread share: the current member, and what the client has seen.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use crate::event::EventBus;
 use crate::eventual::EventualStore;
 use crate::network::Network;
 use crate::schema::{Catalog, Plan, RecordId};
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 /// The member that the client uses, until the client leaves it.
@@ -55,7 +56,7 @@ pub(crate) struct Shared {
     pub(super) connection: watch::Sender<ConnectionState>,
     seen: AtomicU64,
     /// The member through which the session was opened.
-    session_member: Mutex<Option<PeerId>>,
+    pub(super) session_member: Mutex<Option<PeerId>>,
     record_bytes_max: AtomicUsize,
     /// The version in which each record type is written, as last reported by the member.
     active: Mutex<SortedMap<RecordId, u8>>,
@@ -124,10 +125,6 @@ impl Shared {
         self.seen.load(Ordering::Acquire)
     }
 
-    pub(super) fn session_member(&self) -> MutexGuard<'_, Option<PeerId>> {
-        self.session_member.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn note_seen(&self, round: Round) {
         self.seen.fetch_max(round, Ordering::AcqRel);
     }
@@ -139,14 +136,14 @@ impl Shared {
 
     /// Returns the version in which records of this type are written.
     pub(crate) fn active(&self, record: RecordId) -> Option<u8> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner).get(&record).copied()
+        lock(&self.active).get(&record).copied()
     }
 
     /// Fails if the index of a plan has other keys in this program than it has in the store: the member would search
     /// for keys that do not exist.
     pub(super) fn check_index(&self, plan: &Plan) -> Result<()> {
         let (Some(index), Some(vtable)) = (plan.index, self.catalog.record(plan.record)) else { return Ok(()) };
-        let eventual = self.eventual.lock().unwrap_or_else(PoisonError::into_inner).get(&plan.record).copied();
+        let eventual = lock(&self.eventual).get(&plan.record).copied();
         let version = eventual.or_else(|| self.active(plan.record));
         let written = version.and_then(|version| vtable.at(version)?.index(index));
         match (vtable.index(index), written) {
@@ -158,21 +155,21 @@ impl Shared {
     }
 
     pub(super) fn hello(&self) -> Request {
-        let token = self.token.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let token = lock(&self.token).clone();
         Request::Hello(Hello { cluster: self.target.cluster, schema: self.catalog.summary(), token })
     }
 
     /// Replaces the token from the next greeting on.
     pub(crate) fn set_token(&self, token: String) {
-        *self.token.lock().unwrap_or_else(PoisonError::into_inner) = token;
+        *lock(&self.token) = token;
     }
 
     /// Updates the state after a member has accepted this client.
     pub(super) fn on_welcome(&self, welcome: &Welcome) {
         let bytes_max = usize::try_from(welcome.record_bytes_max).unwrap_or(usize::MAX);
         self.record_bytes_max.store(bytes_max, Ordering::Relaxed);
-        self.active.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&welcome.active);
-        self.eventual.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&welcome.eventual);
+        lock(&self.active).clone_from(&welcome.active);
+        lock(&self.eventual).clone_from(&welcome.eventual);
         self.set_unavailable_error(None);
         self.submitter.hold(None);
         self.submitter.refuse(match welcome.permission {
@@ -186,13 +183,13 @@ impl Shared {
     /// Sets what is known from an earlier start, until a member accepts this client.
     pub(super) fn assume(&self, known: &KnownCluster) {
         self.record_bytes_max.store(usize::try_from(known.record_bytes_max).unwrap_or(usize::MAX), Ordering::Relaxed);
-        self.active.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&known.active);
+        lock(&self.active).clone_from(&known.active);
     }
 
     /// Sets why every operation fails, until a member accepts this client.
     pub(super) fn set_unavailable_error(&self, unavailable_error: Option<ErrorFactory>) {
         self.submitter.set_unavailable_error(unavailable_error.clone());
-        *self.unavailable_error.lock().unwrap_or_else(PoisonError::into_inner) = unavailable_error;
+        *lock(&self.unavailable_error) = unavailable_error;
     }
 
     /// Fails all calls and watches with this error, until a member accepts this client.
@@ -209,11 +206,7 @@ impl Shared {
     }
 
     pub(super) fn unavailable_error(&self) -> Option<Error> {
-        self.unavailable_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .as_ref()
-            .map(|unavailable_error| unavailable_error())
+        lock(&self.unavailable_error).as_ref().map(|unavailable_error| unavailable_error())
     }
 
     pub(crate) fn has_ended(&self) -> bool {

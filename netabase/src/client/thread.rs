@@ -2,7 +2,7 @@
 //!
 //! Invariant: every owner of the `Client` can stop it, and it stops by itself when the last owner drops it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -20,6 +20,7 @@ use crate::error::{Error, Result};
 use crate::eventual::{MERGED_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::network::{Identity, Network, NetworkEvent, NetworkLimits};
 use crate::schema::Catalog;
+use crate::sync::lock;
 use crate::tasks;
 use crate::tasks::time::{self, Instant};
 
@@ -144,8 +145,8 @@ impl Client {
             copy.close().await;
         }
         self.shared.close();
-        self.stop.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        lock(&self.stop).take();
+        let thread = lock(&self.thread).take();
         if let Some(thread) = thread {
             thread.ended().await;
         }

@@ -1,13 +1,14 @@
 //! Limits the writes to eventually consistent records that are in progress, and numbers them.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::cluster::client_message::{WRITES_MAX, WriteId};
 use crate::entropy;
 use crate::error::{Error, Result};
+use crate::sync::lock;
 
 /// The maximum size of the writes that are sent at the same time, except for a single larger one. More would delay the regular
 /// question whether the member is alive.
@@ -37,7 +38,7 @@ impl WriteSlots {
     pub(super) async fn take(&self) -> Result<WriteSlot<'_>> {
         let permit = self.permits.acquire().await.map_err(|_| Error::ShutDown)?;
         // There are as many permits as slots, so this never fails.
-        let slot = self.free().pop().ok_or(Error::Overloaded { limit: WRITES_MAX })?;
+        let slot = lock(&self.free).pop().ok_or(Error::Overloaded { limit: WRITES_MAX })?;
         Ok(WriteSlot { slots: self, slot, _permit: permit })
     }
 
@@ -45,10 +46,6 @@ impl WriteSlots {
     pub(super) async fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, SENT_BYTES_MAX);
         self.sent_bytes.acquire_many(bytes).await.map_err(|_| Error::ShutDown)
-    }
-
-    fn free(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -68,6 +65,6 @@ impl WriteSlot<'_> {
 
 impl Drop for WriteSlot<'_> {
     fn drop(&mut self) {
-        self.slots.free().push(self.slot);
+        lock(&self.slots.free).push(self.slot);
     }
 }

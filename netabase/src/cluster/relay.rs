@@ -13,7 +13,7 @@
 //! - Everything is bounded, and a command is dropped when no one waits for it.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, oneshot};
 
@@ -21,6 +21,7 @@ use super::submit::{CommandSource, OutgoingCommand};
 use crate::collections::HashMap;
 use crate::command::{Action, Command, EncodedCommand, SessionId};
 use crate::machine::CommandAnswer;
+use crate::sync::lock;
 
 /// The maximum number of clients' commands in progress on one node, and their maximum size.
 const COMMANDS_MAX: usize = 16_384;
@@ -109,17 +110,13 @@ impl Relay {
         Relay { state: Mutex::default(), wake }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Submits a client's command. Dropping the result cancels it, unless it was already sent.
     pub(crate) fn submit(
         self: &Arc<Self>,
         name: CommandKey,
         command: EncodedCommand,
     ) -> Result<RelayedCommand, RelayFull> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let bytes = command.as_bytes().len();
         if state.closed || state.waiting.len() >= COMMANDS_MAX || state.bytes.saturating_add(bytes) > BYTES_MAX {
             return Err(RelayFull { limit: COMMANDS_MAX });
@@ -138,7 +135,7 @@ impl Relay {
 
     /// Moves commands that are due to `outgoing`.
     pub(super) fn take(&self, commands_max: usize, bytes_max: usize, outgoing: &mut Vec<OutgoingCommand>) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let (mut commands, mut bytes) = (0, 0);
         while let Some(&ticket) = state.queue.front() {
             let Some(waiting) = state.waiting.get_mut(&ticket) else {
@@ -161,7 +158,7 @@ impl Relay {
 
     /// The command was definitely not taken, and is sent again.
     pub(super) fn requeue(&self, ticket: RelayId) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some(waiting) = state.waiting.get_mut(&ticket) {
             waiting.uncertain_sends = waiting.uncertain_sends.saturating_sub(1);
             state.queue_again(ticket);
@@ -170,7 +167,7 @@ impl Relay {
 
     /// The leader changed, so all commands are sent again.
     pub(super) fn resend_all(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let mut tickets: Vec<RelayId> = state.waiting.keys().copied().collect();
         // Keep the order in which they were submitted.
         tickets.sort_unstable();
@@ -179,7 +176,7 @@ impl Relay {
 
     /// There is no quorum: fails every command that was never sent.
     pub(super) fn fail_unproposed(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let unproposed =
             state.waiting.iter().filter(|(_, waiting)| waiting.uncertain_sends == 0).map(|(&ticket, _)| ticket);
         for ticket in unproposed.collect::<Vec<_>>() {
@@ -189,7 +186,7 @@ impl Relay {
 
     /// Delivers the answers of an applied entry.
     pub(super) fn on_answers(&self, answers: &[CommandAnswer]) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.waiting.is_empty() {
             return;
         }
@@ -208,7 +205,7 @@ impl Relay {
 
     /// Closes the relay. Commands in progress get no outcome.
     pub(super) fn close(&self) {
-        *self.state() = State { closed: true, ..State::default() };
+        *lock(&self.state) = State { closed: true, ..State::default() };
     }
 }
 
@@ -261,12 +258,12 @@ impl RelayedCommand {
 
     /// Returns whether the command was never sent.
     pub(crate) fn is_unsent(&self) -> bool {
-        self.relay.state().waiting.get(&self.ticket).is_some_and(|waiting| waiting.uncertain_sends == 0)
+        lock(&self.relay.state).waiting.get(&self.ticket).is_some_and(|waiting| waiting.uncertain_sends == 0)
     }
 
     /// Stops waiting. Returns whether the command can still be applied.
     pub(crate) fn cancel(self) -> CancelOutcome {
-        match self.relay.state().forget(self.ticket) {
+        match lock(&self.relay.state).forget(self.ticket) {
             Some(waiting) if waiting.uncertain_sends == 0 => CancelOutcome::NotTaken,
             _ => CancelOutcome::Unknown,
         }
@@ -282,7 +279,7 @@ pub(crate) enum CancelOutcome {
 
 impl Drop for RelayedCommand {
     fn drop(&mut self) {
-        self.relay.state().forget(self.ticket);
+        lock(&self.relay.state).forget(self.ticket);
     }
 }
 

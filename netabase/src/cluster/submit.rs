@@ -9,7 +9,7 @@
 mod session;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -24,6 +24,7 @@ use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKe
 use crate::error::{Error, Result};
 use crate::machine::CommandAnswer;
 use crate::schema::Catalog;
+use crate::sync::lock;
 use crate::tasks::time;
 use crate::tasks::time::Instant;
 use crate::timing::Histogram;
@@ -110,10 +111,6 @@ impl Submitter {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Submits a write or a transaction, and returns its outcome once it is applied on this node.
     ///
     /// Waits first if too many commands are in progress. Dropping the future stops the wait, but the write may still
@@ -157,7 +154,7 @@ impl Submitter {
         let _permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| self.end())?;
         let (answer, answered) = oneshot::channel();
         let number = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             if let Some(end) = &state.closed {
                 return Err(end());
             }
@@ -180,7 +177,7 @@ impl Submitter {
 
     /// Waits while other sessions have had a conflict on this record earlier than this one, and not committed since.
     pub(crate) async fn wait_for_turn(&self, key: &RecordKey) {
-        let session = self.state().session.id();
+        let session = lock(&self.state).session.id();
         self.turns.wait(key, session).await;
     }
 
@@ -191,7 +188,7 @@ impl Submitter {
 
     /// Ends the session of a client, if that is possible soon.
     pub(crate) fn close_session(&self, session: SessionId) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.closing.len() < OUTSTANDING_MAX {
             state.closing.push(session);
             self.wake.notify_one();
@@ -205,17 +202,17 @@ impl Submitter {
 
     /// Returns the number of commands that wait for their outcome.
     pub(crate) fn waiting(&self) -> usize {
-        self.state().session.waiting()
+        lock(&self.state).session.waiting()
     }
 
     /// Returns the commands to send to the leader now: those of this node and of clients that were never sent, or not
     /// answered for too long.
     pub(crate) fn take(&self, now: Instant, commands_max: usize, bytes_max: usize) -> Vec<OutgoingCommand> {
-        let mut outgoing = self.state().session.take(now, commands_max, bytes_max, &self.wake);
+        let mut outgoing = lock(&self.state).session.take(now, commands_max, bytes_max, &self.wake);
         let bytes: usize = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().len()).sum();
         self.relay.take(commands_max - outgoing.len(), bytes_max.saturating_sub(bytes), &mut outgoing);
         if outgoing.is_empty()
-            && let Some(session) = self.state().closing.pop()
+            && let Some(session) = lock(&self.state).closing.pop()
         {
             outgoing
                 .push(OutgoingCommand { source: CommandSource::Closing, command: Command::Close { session }.encode() });
@@ -225,7 +222,7 @@ impl Submitter {
 
     /// These commands were definitely not taken, and are sent again.
     pub(crate) fn requeue(&self, outgoing: &[OutgoingCommand]) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         for outgoing in outgoing {
             match outgoing.source {
                 CommandSource::Opening => state.session.requeue_opening(),
@@ -239,14 +236,14 @@ impl Submitter {
     /// There is no quorum: fails every command that was never sent, and therefore did not happen.
     pub(crate) fn fail_unproposed(&self) {
         self.relay.fail_unproposed();
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let no_quorum = state.no_quorum();
         state.session.fail_unproposed(&*no_quorum);
     }
 
     /// The leader changed or is unreachable, so all commands are sent again.
     pub(crate) fn resend_all(&self) {
-        self.state().session.resend_all();
+        lock(&self.state).session.resend_all();
         self.relay.resend_all();
         self.wake.notify_one();
     }
@@ -257,29 +254,29 @@ impl Submitter {
             return;
         }
         self.relay.on_answers(&answers);
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         answers.into_iter().for_each(|answer| state.session.on_answer(answer, &self.wake));
     }
 
     /// Returns the error for a command that fails without a quorum.
     pub(crate) fn no_quorum(&self) -> Error {
-        let no_quorum = self.state().no_quorum();
+        let no_quorum = lock(&self.state).no_quorum();
         no_quorum()
     }
 
     /// Sets or clears a more precise error than [`Error::NoQuorum`].
     pub(crate) fn set_unavailable_error(&self, unavailable_error: Option<ErrorFactory>) {
-        self.state().unavailable_error = unavailable_error;
+        lock(&self.state).unavailable_error = unavailable_error;
     }
 
     /// Refuses new commands with this error, until it is cleared with `None`.
     pub(crate) fn refuse(&self, refusal: Option<ErrorFactory>) {
-        self.state().refusal = refusal;
+        lock(&self.state).refusal = refusal;
     }
 
     /// Returns the error for new commands, if they are refused at the moment.
     pub(crate) fn refusal(&self) -> Option<Error> {
-        let state = self.state();
+        let state = lock(&self.state);
         if state.retired {
             return Some(Error::ShutDown);
         }
@@ -288,20 +285,20 @@ impl Submitter {
 
     /// Refuses new commands because the node is stopping. Commands in progress continue.
     pub(crate) fn retire(&self) {
-        self.state().retired = true;
+        lock(&self.state).retired = true;
         self.permits.close();
     }
 
     /// Returns the error for commands after the submitter was closed.
     fn end(&self) -> Error {
-        self.state().closed.as_ref().map_or(Error::ShutDown, |end| end())
+        lock(&self.state).closed.as_ref().map_or(Error::ShutDown, |end| end())
     }
 
     /// Stops all progress for this reason, until it is cleared with `None`. New commands are refused, and those that
     /// were never sent fail.
     pub(crate) fn hold(&self, reason: Option<ErrorFactory>) {
         let held = reason.is_some();
-        self.state().hold = reason;
+        lock(&self.state).hold = reason;
         if held {
             self.fail_unproposed();
         }
@@ -311,7 +308,7 @@ impl Submitter {
     pub(crate) fn close(&self, error: impl Fn() -> Error + Send + Sync + 'static) {
         self.permits.close();
         self.relay.close();
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let error: ErrorFactory = Arc::new(error);
         state.closed.get_or_insert_with(|| Arc::clone(&error));
         state.session.fail_all(&*error);
@@ -332,14 +329,14 @@ struct PendingGuard<'a> {
 
 impl PendingGuard<'_> {
     fn give_up(self) -> Error {
-        let was_never_proposed = self.submitter.state().session.remove(self.number);
+        let was_never_proposed = lock(&self.submitter.state).session.remove(self.number);
         if was_never_proposed { self.submitter.no_quorum() } else { Error::Timeout }
     }
 }
 
 impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.submitter.state().session.remove(self.number);
+        lock(&self.submitter.state).session.remove(self.number);
     }
 }
 

@@ -10,7 +10,7 @@
 //! - Turns only delay transactions, and no outcome depends on them. Older programs and clients have no queues, and never wait.
 //! - A session that does not try again loses its place after [`PLACE_LIFETIME`].
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use crate::collections::HashMap;
 use crate::collections::prune;
 use crate::command::{RecordKey, SessionId};
 use crate::machine::Attempt;
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 /// How long the first session of a queue has for its next attempt.
@@ -73,16 +74,12 @@ impl Queue {
 }
 
 impl Turns {
-    fn queues(&self) -> MutexGuard<'_, HashMap<RecordKey, Queue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for the earlier updates of this record in this session. The later ones wait until the result is dropped.
     ///
     /// The wait is limited, because an application can stop polling an update without dropping it.
     pub(crate) async fn wait_in_session(&self, key: &RecordKey, is_nested: bool) -> Option<OwnedSemaphorePermit> {
         let place = {
-            let mut places = self.local_places.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut places = lock(&self.local_places);
             prune(&mut places, |place| place.strong_count() > 0);
             let known = places.entry((key.clone(), is_nested)).or_default();
             let place = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(1)));
@@ -97,7 +94,7 @@ impl Turns {
         if attempts.is_empty() {
             return;
         }
-        let (mut queues, now) = (self.queues(), Instant::now());
+        let (mut queues, now) = (lock(&self.queues), Instant::now());
         queues.retain(|_, queue| queue.advance(now));
         for attempt in attempts {
             if attempt.had_conflict && queues.len() < QUEUES_MAX {
@@ -120,7 +117,7 @@ impl Turns {
         let end = began + WAIT_MAX;
         loop {
             let (changed, now) = (self.changed.notified(), Instant::now());
-            let deadline = self.queues().get_mut(key).and_then(|queue| {
+            let deadline = lock(&self.queues).get_mut(key).and_then(|queue| {
                 (queue.advance(now) && queue.sessions.first().is_some_and(is_ahead)).then_some(queue.deadline)
             });
             let Some(deadline) = deadline.filter(|_| now < end) else { return };

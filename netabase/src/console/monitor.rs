@@ -1,13 +1,14 @@
 //! Follows the cluster in the background, so that no page waits for a dead node.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
 use crate::error::Result;
 use crate::handle::{JsonQuery, JsonRecords};
+use crate::sync::lock;
 use crate::tasks::{self, time};
 use crate::tools::{Fault, Finding, Inspector, Overview, short_id};
 
@@ -75,7 +76,7 @@ impl Monitor {
 
     /// Returns the number of records of a type. `None` if they cannot be read.
     pub(super) async fn count(&self, records: &JsonRecords, name: &str) -> Option<u64> {
-        let counts = || self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = || lock(&self.counts);
         let (began, known) = (Instant::now(), counts().get(name).copied());
         if self.state.borrow().error.is_some() || known.is_some_and(|(_, until)| began < until) {
             return known.map(|(count, _)| count);

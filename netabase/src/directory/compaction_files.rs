@@ -3,10 +3,11 @@
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::space::LOW_WATER_BYTES;
 use crate::storage::{CompactionFiles, DiskFullPolicy, Engine, OverflowFile, RedbEngine, StoreError, file_backend};
+use crate::sync::lock;
 use crate::system::space::{allocated_bytes, free_bytes};
 use crate::system::{CAN_REPLACE_OPEN_FILES, sync_directory, sync_file};
 
@@ -38,10 +39,6 @@ impl DirectoryCompactionFiles {
             in_use: Mutex::default(),
         }
     }
-
-    fn in_use(&self) -> MutexGuard<'_, Arc<AtomicBool>> {
-        self.in_use.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl CompactionFiles for DirectoryCompactionFiles {
@@ -59,7 +56,7 @@ impl CompactionFiles for DirectoryCompactionFiles {
         self.remove();
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&self.copy)?;
         let in_use = Arc::new(AtomicBool::new(false));
-        *self.in_use() = Arc::clone(&in_use);
+        *lock(&self.in_use) = Arc::clone(&in_use);
         let file = OverflowFile::with_in_use_flag(file_backend(file)?, Arc::clone(&self.disk_full_policy), in_use);
         Ok(Arc::new(RedbEngine::open_cached(file, self.cache_bytes)?))
     }
@@ -68,7 +65,7 @@ impl CompactionFiles for DirectoryCompactionFiles {
         sync_file(&self.copy)?;
         fs::rename(&self.copy, &self.file)?;
         sync_directory(&self.directory)?;
-        self.in_use().store(true, Ordering::SeqCst);
+        lock(&self.in_use).store(true, Ordering::SeqCst);
         Ok(())
     }
 

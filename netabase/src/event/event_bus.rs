@@ -8,8 +8,10 @@
 //! - Dropping a reader unsubscribes it.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
+
+use crate::sync::lock;
 
 /// The maximum number of events that wait for a reader.
 const QUEUE_EVENTS: usize = 256;
@@ -26,13 +28,9 @@ impl<T: Clone> EventBus<T> {
         Arc::new(EventBus { readers: Mutex::new(Some(Vec::new())) })
     }
 
-    fn readers(&self) -> MutexGuard<'_, Option<Vec<Weak<Queue<T>>>>> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Subscribes a reader to all events from now on.
     pub(crate) fn read(&self) -> EventReader<T> {
-        let mut readers = self.readers();
+        let mut readers = lock(&self.readers);
         let queue = Arc::new(Queue::new(readers.is_none()));
         if let Some(readers) = &mut *readers {
             readers.retain(|reader| reader.strong_count() > 0);
@@ -50,14 +48,14 @@ impl<T: Clone> EventBus<T> {
 
     /// Closes the bus. Readers still get the queued events.
     pub(crate) fn close(&self) {
-        let readers = self.readers().take().unwrap_or_default();
+        let readers = lock(&self.readers).take().unwrap_or_default();
         for reader in readers.iter().filter_map(Weak::upgrade) {
             wake(reader.close());
         }
     }
 
     fn queues(&self) -> Vec<Arc<Queue<T>>> {
-        self.readers().iter().flatten().filter_map(Weak::upgrade).collect()
+        lock(&self.readers).iter().flatten().filter_map(Weak::upgrade).collect()
     }
 }
 
@@ -82,7 +80,7 @@ pub(crate) enum ReadItem<T> {
 impl<T> EventReader<T> {
     /// Returns the next item; `None` after the last event of a closed bus.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<ReadItem<T>>> {
-        let mut state = self.0.lock();
+        let mut state = lock(&self.0.0);
         match std::mem::take(&mut state.missed) {
             0 => {}
             missed => return Poll::Ready(Some(ReadItem::Missed(missed))),
@@ -114,13 +112,8 @@ impl<T> Queue<T> {
         Queue(Mutex::new(State { events: VecDeque::new(), missed: 0, closed, reader: None }))
     }
 
-    /// No operation panics with a half-changed state, so a poisoned lock is safe to use.
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, event: T) -> Option<Waker> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if state.events.len() >= QUEUE_EVENTS {
             // Drop the oldest event, because new events matter more.
             state.events.pop_front();
@@ -131,7 +124,7 @@ impl<T> Queue<T> {
     }
 
     fn close(&self) -> Option<Waker> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.closed = true;
         state.reader.take()
     }
@@ -182,7 +175,7 @@ mod tests {
         event_bus.publish(&0);
         let stays = event_bus.read();
         (0..100).for_each(|_| drop(event_bus.read()));
-        assert!(event_bus.readers().as_ref().unwrap().len() <= 2);
+        assert!(lock(&event_bus.readers).as_ref().unwrap().len() <= 2);
         event_bus.publish(&1);
         assert_eq!(next(&mut { stays }), event(1), "earlier events are not delivered");
     }

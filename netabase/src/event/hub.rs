@@ -9,7 +9,7 @@
 //!   lock that a writer needs.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 use tokio::sync::{Notify, watch};
@@ -21,6 +21,7 @@ use super::inbox::Inbox;
 use crate::collections::HashMap;
 use crate::error::{Error, NodeFailure, Result};
 use crate::storage::{Change, ChangePosition, Changes, View, Views};
+use crate::sync::lock;
 use crate::tasks::{self, Thread};
 
 pub(crate) struct Hub {
@@ -69,14 +70,9 @@ impl Hub {
         Arc::new(Hub { state: Mutex::new(state), applied, awake: Notify::new() })
     }
 
-    /// No operation panics with a half-changed state, so a poisoned lock is safe to use.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the newest view; `None` once the hub is closed.
     pub(crate) fn view(&self) -> Option<View> {
-        let views = self.lock().views.clone();
+        let views = lock(&self.state).views.clone();
         views.map(|views| views.view())
     }
 
@@ -89,12 +85,12 @@ impl Hub {
 
     /// Returns the error that closed the hub; `None` if the node did not fail.
     pub(crate) fn failure(&self) -> Option<Error> {
-        self.lock().failure.as_ref().map(NodeFailure::to_error)
+        lock(&self.state).failure.as_ref().map(NodeFailure::to_error)
     }
 
     /// Registers a watcher that reads the table from `from` on. The hub feeds it after it has joined.
     pub(super) fn register(self: &Arc<Self>, filter: &Filter, from: ChangePosition) -> Result<(WatcherId, Arc<Inbox>)> {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let Some(views) = &state.views else { return Err(Error::ShutDown) };
         if !state.running {
             let next = ChangePosition::after_round(views.view().applied());
@@ -113,7 +109,7 @@ impl Hub {
     /// queued. The watcher must read the changes between the two positions from the table, because the hub has already
     /// passed them.
     pub(super) fn join(&self, inbox: &Inbox, from: ChangePosition) -> ChangePosition {
-        let state = self.lock();
+        let state = lock(&self.state);
         let fed = from.max(state.next);
         inbox.feed_from(fed);
         fed
@@ -121,11 +117,11 @@ impl Hub {
 
     /// Returns the position up to which all changes are delivered to the inboxes.
     pub(super) fn delivered_up_to(&self) -> ChangePosition {
-        self.lock().next
+        lock(&self.state).next
     }
 
     pub(super) fn deregister(&self, id: WatcherId, filter: &Filter) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.filter_index.remove(id, filter);
         state.inboxes.remove(&id);
         if state.inboxes.is_empty() {
@@ -148,7 +144,7 @@ impl Hub {
     }
 
     fn end(&self, failure: Option<&Error>) -> Option<Thread> {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.views = None;
         state.failure = state.failure.take().or_else(|| failure.map(NodeFailure::of));
         let wakers: Vec<Waker> = state.inboxes.values().filter_map(|inbox| inbox.close()).collect();
@@ -180,7 +176,7 @@ impl Hub {
     /// Delivers one page of changes.
     fn pass(&self) -> Pass {
         let (views, next) = {
-            let mut state = self.lock();
+            let mut state = lock(&self.state);
             if state.inboxes.is_empty() || state.views.is_none() {
                 // The next watcher that registers starts a new thread.
                 state.running = false;
@@ -203,7 +199,7 @@ impl Hub {
             // The whole table was replaced before this thread could read it: all watchers have to read the table
             // themselves.
             Ok(Changes::Pruned { oldest }) => {
-                let mut state = self.lock();
+                let mut state = lock(&self.state);
                 let cut = state.next;
                 state.next = ChangePosition::start_of(oldest);
                 let wakers: Vec<Waker> = state.inboxes.values().filter_map(|inbox| inbox.cut(cut)).collect();
@@ -221,7 +217,7 @@ impl Hub {
 
     fn deliver(&self, changes: &[(ChangePosition, Change)], next: ChangePosition) {
         let (mut found, mut wakers) = (Vec::new(), Vec::new());
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let State { filter_index, inboxes, .. } = &mut *state;
         for (place, change) in changes {
             filter_index.find(change, &mut found);
@@ -241,19 +237,19 @@ impl Hub {
     /// Returns the number of watchers.
     #[cfg(all(feature = "paxos", any(test, feature = "testing")))]
     pub(crate) fn watchers(&self) -> usize {
-        self.lock().inboxes.len()
+        lock(&self.state).inboxes.len()
     }
 
     /// Whether the thread runs or is about to start.
     #[cfg(test)]
     pub(super) fn is_running(&self) -> bool {
-        self.lock().running
+        lock(&self.state).running
     }
 }
 
 impl fmt::Debug for Hub {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = self.lock();
+        let state = lock(&self.state);
         f.debug_struct("Hub").field("watchers", &state.inboxes.len()).field("next", &state.next).finish_non_exhaustive()
     }
 }

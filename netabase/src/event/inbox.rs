@@ -6,11 +6,12 @@
 //!   continues at that position of the change table and misses nothing.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 use super::Event;
 use crate::storage::{Change, ChangePosition};
+use crate::sync::lock;
 
 /// The maximum number of events that wait for a watcher.
 const QUEUE_EVENTS: usize = 1_024;
@@ -57,19 +58,14 @@ impl Inbox {
         Inbox(Mutex::new(State { queue, bytes: 0, feed, closed: false, reader: None }))
     }
 
-    /// No operation panics with a half-changed state, so a poisoned lock is safe to use.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues all changes from `from` on. Called by the hub when a watcher joins.
     pub(super) fn feed_from(&self, from: ChangePosition) {
-        self.lock().feed = Feed::From(from);
+        lock(&self.0).feed = Feed::From(from);
     }
 
     /// Queues a change that matches the watcher's filter. If the queue is full, cuts the feed here.
     pub(super) fn push(&self, place: ChangePosition, change: &Arc<Change>) -> Option<Waker> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         match state.feed {
             Feed::From(from) if place >= from => {
                 let bytes = state.bytes + change.encoded_bytes();
@@ -88,7 +84,7 @@ impl Inbox {
 
     /// Cuts the feed: no change from `place` on will be queued.
     pub(super) fn cut(&self, place: ChangePosition) -> Option<Waker> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if let Feed::From(from) = state.feed {
             state.feed = Feed::Cut(place.max(from));
         }
@@ -97,14 +93,14 @@ impl Inbox {
 
     /// Closes the inbox. Queued events can still be taken.
     pub(super) fn close(&self) -> Option<Waker> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.closed = true;
         state.reader.take()
     }
 
     /// Returns the position before which every change was taken. The hub must have delivered up to `delivered` before the call.
     pub(super) fn first_unread(&self, delivered: ChangePosition) -> ChangePosition {
-        let state = self.lock();
+        let state = lock(&self.0);
         match (state.queue.front(), state.feed) {
             (Some(event), _) => event.place,
             (None, Feed::Cut(place)) => place,
@@ -113,7 +109,7 @@ impl Inbox {
     }
 
     pub(super) fn take(&self, reader: &Waker) -> TakeResult {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if let Some(event) = state.queue.pop_front() {
             state.bytes -= event.change.encoded_bytes();
             return TakeResult::Event(event);

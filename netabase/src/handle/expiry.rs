@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::tx::{Run, Tx, lock};
+use super::tx::{Run, Tx};
 use crate::clock::{skew_clock, skew_thread_clock};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::schema::{Record as _, RecordId};
+use crate::sync::lock;
 use crate::testing::isolated::isolated;
 use crate::testing::{Cluster, Unsynced};
 use crate::{Change, Netabase};

@@ -11,10 +11,11 @@
 use std::sync::Arc;
 
 use super::origin::Origin;
-use super::tx::{Run, Tx, lock};
+use super::tx::{Run, Tx};
 use crate::command::{Read, Transaction};
 use crate::error::Result;
 use crate::schema::{Key, RecordId, RecordOf, RecordVtable, Schema};
+use crate::sync::lock;
 
 /// The renewable reads of one run.
 #[derive(Default)]

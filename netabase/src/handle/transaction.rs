@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use super::origin::Origin;
 use super::renewable::RenewableReads;
-use super::tx::{self, Run, VIEW_HELD, lock};
+use super::tx::{self, Run, VIEW_HELD};
 use super::{Netabase, Receipt, Tx};
 use crate::client::nesting::{is_nested, with_nesting};
 use crate::client::{PredictedRefusals, RunResult};
 use crate::command::{Action, Applied, IdempotentRequest, RecordKey, Transaction};
 use crate::error::{Error, Result};
 use crate::schema::Schema;
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 /// How often the closure runs before the transaction fails with [`Error::Conflict`].

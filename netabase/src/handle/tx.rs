@@ -12,7 +12,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +28,7 @@ use crate::machine::{OpenTransaction, RefusedWrite};
 #[cfg(feature = "paxos")]
 use crate::node::Node;
 use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, RecordVtable, Schema, apply_change};
+use crate::sync::lock;
 
 /// How long the reads of one run can use the same view.
 pub(super) const VIEW_HELD: Duration = Duration::from_secs(5);
@@ -200,10 +201,6 @@ impl Run {
         self.write_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
-}
-
-pub(super) fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Fails if a transaction of this size does not fit into a log entry.

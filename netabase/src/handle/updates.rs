@@ -18,7 +18,7 @@ use futures::future::{BoxFuture, Shared};
 use super::encode::encode;
 use super::origin::Origin;
 use super::transaction::transact;
-use super::tx::{Tx, lock};
+use super::tx::Tx;
 use super::update_queues::{BatchOutcome, NewestBatch, Update, Updates};
 use super::{Netabase, Receipt};
 use crate::client::nesting::{is_nested, with_nesting};
@@ -26,6 +26,7 @@ use crate::collections::prune;
 use crate::command::{Applied, RecordKey, Write};
 use crate::error::{Error, Result};
 use crate::schema::{Key, RecordId, RecordOf, RecordVtable, Schema};
+use crate::sync::lock;
 
 /// A batch takes no further update after it has written this much, so that it fits into a log entry.
 const BATCH_BYTES_MAX: usize = 256 << 10;

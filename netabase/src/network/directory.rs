@@ -6,7 +6,7 @@
 use std::{
     array,
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use super::{
     transfer::{NewTransfers, Transfer},
 };
 use crate::level::Level;
+use crate::sync::lock;
 use crate::tasks::time::Instant;
 
 /// A request that waits for its substream.
@@ -94,15 +95,11 @@ impl Peer {
         self.connections.iter().rev().find(|(_, outbound)| outbound.is_open())
     }
 
-    fn silent_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.silent_since.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_silent(&self, now: Instant) -> bool {
         let is_old = |at: Instant| now.saturating_duration_since(at) >= SILENCE_MAX;
         // Requests use this connection. Another one that works must not hide that it is dead.
         let moved_at = self.newest_open().and_then(|(_, outbound)| outbound.transfer.moved_at());
-        self.silent_since().is_some_and(is_old) && moved_at.is_none_or(is_old)
+        lock(&self.silent_since).is_some_and(is_old) && moved_at.is_none_or(is_old)
     }
 
     /// All connections count, since they share the link.
@@ -236,7 +233,7 @@ impl Directory {
     pub(super) fn take_silent_connections(&self, peer: PeerId, new: ConnectionId, now: Instant) -> Vec<ConnectionId> {
         let mut peers = self.peers_mut();
         let Some(peer) = peers.get_mut(&peer).filter(|peer| peer.is_silent(now)) else { return Vec::new() };
-        *peer.silent_since() = None;
+        *lock(&peer.silent_since) = None;
         peer.connections
             .extract_if(.., |(connection, _)| *connection != new)
             .map(|(connection, _)| connection)
@@ -315,7 +312,7 @@ impl Transport for Directory {
 
     fn note_answer(&self, peer: &PeerId, answered: bool) {
         if let Some(peer) = self.peers().get(peer) {
-            let mut since = peer.silent_since();
+            let mut since = lock(&peer.silent_since);
             *since = if answered { None } else { since.or_else(|| Some(Instant::now())) };
         }
     }

@@ -5,9 +5,11 @@
 //! - All waiting tasks are woken when an item is released.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
 };
+
+use crate::sync::lock;
 
 /// The greatest number of waiting tasks. Peers have far fewer connections and requests.
 const WAKERS_MAX: usize = 1024;
@@ -45,12 +47,12 @@ impl InFlightLimit {
     }
 
     pub(super) fn try_acquire(self: &Arc<Self>, bytes: usize) -> Option<InFlightPermit> {
-        self.acquire(&mut self.lock(), bytes)
+        self.acquire(&mut lock(&self.usage), bytes)
     }
 
     /// Admits an item, or registers the task to be woken when it may try again.
     pub(super) fn poll_acquire(self: &Arc<Self>, bytes: usize, cx: &Context<'_>) -> Poll<InFlightPermit> {
-        let mut usage = self.lock();
+        let mut usage = lock(&self.usage);
         match self.acquire(&mut usage, bytes) {
             Some(permit) => Poll::Ready(permit),
             None => {
@@ -69,10 +71,6 @@ impl InFlightLimit {
         usage.bytes += bytes;
         Some(InFlightPermit { in_flight: self.clone(), bytes })
     }
-
-    fn lock(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// An admitted item. Dropping it releases its share of the limits.
@@ -86,7 +84,7 @@ impl InFlightPermit {
     /// Ready while the admitted bytes are within the limit, or if all of them belong to this item: then waiting would
     /// not help.
     pub(super) fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
-        let mut usage = self.in_flight.lock();
+        let mut usage = lock(&self.in_flight.usage);
         if usage.bytes <= self.in_flight.bytes_max || usage.bytes <= self.bytes {
             return Poll::Ready(());
         }
@@ -96,7 +94,7 @@ impl InFlightPermit {
 
     /// Changes the size of this item, even beyond the limit, since the bytes are already in memory.
     pub(super) fn resize(&mut self, bytes: usize) {
-        let mut usage = self.in_flight.lock();
+        let mut usage = lock(&self.in_flight.usage);
         usage.bytes = usage.bytes - self.bytes + bytes;
         self.bytes = bytes;
     }
@@ -104,7 +102,7 @@ impl InFlightPermit {
 
 impl Drop for InFlightPermit {
     fn drop(&mut self) {
-        let mut usage = self.in_flight.lock();
+        let mut usage = lock(&self.in_flight.usage);
         usage.count -= 1;
         usage.bytes -= self.bytes;
         let wakers = std::mem::take(&mut usage.wakers);
@@ -148,7 +146,7 @@ mod tests {
         let cx = Context::from_waker(&waker);
         assert!(in_flight.poll_acquire(1, &cx).is_pending());
         assert!(in_flight.poll_acquire(1, &cx).is_pending());
-        assert_eq!(in_flight.lock().wakers.len(), 1, "a task waits once");
+        assert_eq!(lock(&in_flight.usage).wakers.len(), 1, "a task waits once");
         drop(first);
         assert_eq!(woken.0.load(std::sync::atomic::Ordering::SeqCst), 1);
         assert!(in_flight.poll_acquire(1, &cx).is_ready());
@@ -162,7 +160,7 @@ mod tests {
             let (waker, _) = counting_waker();
             assert!(in_flight.poll_acquire(1, &Context::from_waker(&waker)).is_pending());
         }
-        assert!(in_flight.lock().wakers.len() <= WAKERS_MAX);
+        assert!(lock(&in_flight.usage).wakers.len() <= WAKERS_MAX);
     }
 
     struct Woken(std::sync::atomic::AtomicUsize);

@@ -6,7 +6,6 @@
 //! - Answers are always written. A peer that reads none of them for too long loses its connection.
 
 use std::{
-    fmt,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},

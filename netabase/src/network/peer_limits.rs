@@ -8,13 +8,14 @@ use std::collections::HashMap;
 use std::{
     array,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use libp2p::{Multiaddr, PeerId};
 
+use crate::sync::lock;
 use crate::tasks::time::Instant;
 
 use super::bucket::TokenBucket;
@@ -76,20 +77,20 @@ impl PeerLimits {
     }
 
     pub(super) fn set_access(&self, access: Access) {
-        *locked(&self.access) = access;
+        *lock(&self.access) = access;
     }
 
     pub(super) fn is_node(&self) -> bool {
-        *locked(&self.access) == Access::Node
+        *lock(&self.access) == Access::Node
     }
 
     pub(super) fn is_shared(&self) -> bool {
-        matches!(*locked(&self.access), Access::Shared { .. })
+        matches!(*lock(&self.access), Access::Shared { .. })
     }
 
     /// Returns the limits of a new connection. `None` if the peer may no longer connect.
     pub(super) fn for_connection(self: Arc<Self>, limits: &NetworkLimits) -> Option<Arc<Self>> {
-        let access = *locked(&self.access);
+        let access = *lock(&self.access);
         match access {
             Access::Shared { expires_at_ms } => {
                 (crate::clock::now_ms() < expires_at_ms).then(|| PeerLimits::new(limits, access, Instant::now()))
@@ -99,7 +100,7 @@ impl PeerLimits {
     }
 
     pub(super) fn may_use(&self, channel: Channel) -> bool {
-        match *locked(&self.access) {
+        match *lock(&self.access) {
             Access::Node | Access::Former => true,
             Access::Only(channels) => channels.contains(&channel),
             Access::Shared { .. } => channel == Channel::Client,
@@ -108,10 +109,10 @@ impl PeerLimits {
 
     /// Admits another request, or returns the time at which it may be admitted.
     pub(super) fn take_request(&self, now: Instant) -> Result<(), Instant> {
-        if let Some(next_token) = locked(&self.bad_messages).next_token(now) {
+        if let Some(next_token) = lock(&self.bad_messages).next_token(now) {
             return Err(next_token);
         }
-        if self.is_node() { Ok(()) } else { locked(&self.requests).take(now) }
+        if self.is_node() { Ok(()) } else { lock(&self.requests).take(now) }
     }
 
     pub(super) fn count_delayed_request(&self) {
@@ -124,22 +125,18 @@ impl PeerLimits {
 
     /// Counts a bad message of this peer.
     pub(super) fn count_bad_message(&self, now: Instant) {
-        locked(&self.bad_messages).force_take(now);
+        lock(&self.bad_messages).force_take(now);
     }
 
     /// Admits another connection if the rate allows it. Nodes are always admitted, since they reconnect after failures.
     pub(super) fn take_connection(&self, now: Instant) -> bool {
-        self.is_node() || locked(&self.connections).take(now).is_ok()
+        self.is_node() || lock(&self.connections).take(now).is_ok()
     }
 
     /// Admits another stream if the rate allows it.
     pub(super) fn take_stream(&self, now: Instant) -> bool {
-        locked(&self.streams).take(now).is_ok()
+        lock(&self.streams).take(now).is_ok()
     }
-}
-
-fn locked<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The peers that may connect, with the addresses at which to dial them.

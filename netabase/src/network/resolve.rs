@@ -17,7 +17,7 @@ use std::{
     io,
     net::IpAddr,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::Duration,
 };
@@ -35,6 +35,8 @@ use libp2p::{
     },
     multiaddr::Protocol,
 };
+
+use crate::sync::lock;
 
 /// How long the dial of one address runs alone before the next address is dialled, too. RFC 8305 recommends this value.
 const DIAL_STAGGER: Duration = Duration::from_millis(250);
@@ -154,10 +156,6 @@ fn check_peer(output: Output, wanted: Option<PeerId>) -> io::Result<Output> {
         Some(wanted) if wanted != output.0 => Err(io::Error::other(format!("{} answers there", output.0))),
         _ => Ok(output),
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

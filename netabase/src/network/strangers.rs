@@ -5,11 +5,7 @@
 //! - Memory is bounded, however many addresses there are.
 //! - An address is accepted again after a pause.
 
-use std::{
-    collections::HashMap,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, net::IpAddr, sync::Mutex};
 
 use libp2p::Multiaddr;
 
@@ -18,6 +14,7 @@ use super::{
     bucket::TokenBucket,
     limits::STRANGER_ADDRESSES_MAX,
 };
+use crate::sync::lock;
 use crate::tasks::time::Instant;
 
 #[derive(Debug)]
@@ -42,7 +39,7 @@ impl StrangerLimits {
     /// Counts a stranger that came from this address.
     pub(super) fn note(&self, from: &Multiaddr, now: Instant) {
         let Some(address_key) = ip_of(from).map(host_prefix) else { return };
-        let mut buckets = self.lock();
+        let mut buckets = lock(&self.buckets);
         if !buckets.by_address.contains_key(&address_key) && buckets.by_address.len() >= STRANGER_ADDRESSES_MAX {
             buckets.by_address.retain(|_, bucket| !bucket.is_full(now));
         }
@@ -63,16 +60,12 @@ impl StrangerLimits {
     /// Whether connections from this address are refused now.
     pub(super) fn is_blocked(&self, from: &Multiaddr, now: Instant) -> bool {
         let Some(address_key) = ip_of(from).map(host_prefix) else { return false };
-        let mut buckets = self.lock();
+        let mut buckets = lock(&self.buckets);
         let full = buckets.by_address.len() >= STRANGER_ADDRESSES_MAX;
         match buckets.by_address.get_mut(&address_key) {
             Some(bucket) => bucket.is_empty(now),
             None => full && buckets.others.is_empty(now),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Buckets> {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -107,10 +100,10 @@ mod tests {
         let strangers = StrangerLimits::new(10, now);
         let all = (0..=255).flat_map(|a| (0..=255).map(move |b| at(&format!("10.1.{a}.{b}"))));
         all.clone().for_each(|address| strangers.note(&address, now));
-        assert_eq!(strangers.lock().by_address.len(), STRANGER_ADDRESSES_MAX);
+        assert_eq!(lock(&strangers.buckets).by_address.len(), STRANGER_ADDRESSES_MAX);
         assert!(strangers.is_blocked(&at("10.2.0.0"), now), "all other addresses share one bucket");
         let later = now + Duration::from_secs(60);
         strangers.note(&at("10.2.0.0"), later);
-        assert_eq!(strangers.lock().by_address.len(), 1, "addresses with a full bucket are removed");
+        assert_eq!(lock(&strangers.buckets).by_address.len(), 1, "addresses with a full bucket are removed");
     }
 }

@@ -7,11 +7,12 @@
 //! Only parts of messages count. Heartbeats and pings arrive whole, so they do not hide a peer that has stopped answering.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use libp2p::PeerId;
 
+use crate::sync::lock;
 use crate::tasks::time::Instant;
 
 /// The progress of the messages on one connection, in both directions.
@@ -32,7 +33,7 @@ impl Transfer {
     /// Records that a part of a message has arrived at the peer.
     pub(super) fn on_receipt(&self) {
         self.steps.fetch_add(1, Ordering::Relaxed);
-        *self.moved_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *lock(&self.moved_at) = Some(Instant::now());
     }
 
     /// Returns whether a part has arrived since the last call.
@@ -47,7 +48,7 @@ impl Transfer {
 
     /// Returns the time of the last part or receipt.
     pub(super) fn moved_at(&self) -> Option<Instant> {
-        *self.moved_at.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.moved_at)
     }
 
     pub(super) fn has_moved_within(&self, time: Duration, now: Instant) -> bool {
@@ -61,14 +62,14 @@ pub(super) struct NewTransfers(Mutex<Vec<(PeerId, Weak<Transfer>)>>);
 
 impl NewTransfers {
     pub(super) fn add(&self, peer: PeerId, transfer: &Arc<Transfer>) {
-        let mut new = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut new = lock(&self.0);
         new.retain(|(_, transfer)| transfer.strong_count() > 0);
         new.push((peer, Arc::downgrade(transfer)));
     }
 
     /// Returns that of the oldest handshake with this peer. QUIC has none, and needs none: its streams get each packet at once.
     pub(super) fn take(&self, peer: PeerId) -> Arc<Transfer> {
-        let mut new = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut new = lock(&self.0);
         new.extract_if(.., |(of, _)| *of == peer).find_map(|(_, transfer)| transfer.upgrade()).unwrap_or_default()
     }
 }

@@ -5,7 +5,7 @@
 //! - Chosen rounds are replayed without a gap (D7).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
@@ -32,6 +32,7 @@ use crate::machine::{Machine, Roster};
 use crate::network::{Identity, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::schema::Catalog;
 use crate::storage::{Store, StoreKind};
+use crate::sync::lock;
 use crate::{entropy, tasks};
 
 /// The configuration and the dependencies of a node.
@@ -353,7 +354,7 @@ struct MetadataStore {
 
 impl MetadataStore {
     fn change(&self, change: impl FnOnce(NodeMetadata) -> NodeMetadata) -> Result<()> {
-        let mut metadata = self.metadata.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut metadata = lock(&self.metadata);
         let changed = change(metadata.clone());
         changed.write(&*self.volume)?;
         *metadata = changed;
@@ -379,7 +380,7 @@ impl IdentityStore for MetadataStore {
     }
 
     fn supersede(&self, recall: &Recall) -> Result<Option<String>> {
-        let metadata = self.metadata.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let metadata = lock(&self.metadata).clone();
         let me = Founder { peer: metadata.peer, incarnation: metadata.incarnation };
         let was_there =
             recall.incarnation != metadata.incarnation && self.identity.has_made_incarnation(&recall.incarnation.0);

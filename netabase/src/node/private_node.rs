@@ -4,7 +4,7 @@
 //! - Every owner of the `PrivateNode` can stop it. It stops by itself when its last owner drops it.
 //! - When a shutdown returns, another node can open the directory.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::{mpsc, oneshot};
@@ -22,6 +22,7 @@ use crate::eventual::{EventualParts, EventualStore, MESSAGE_BYTES_MAX, Peers, St
 use crate::network::Publisher;
 use crate::network::{ClusterId, Identity, Network, NetworkEvent, NetworkKey, NetworkLimits};
 use crate::schema::Catalog;
+use crate::sync::lock;
 use crate::tasks;
 
 /// The configuration and the dependencies of the node.
@@ -71,7 +72,7 @@ impl PrivateNode {
     /// Stops the node. Resolves when its files are closed.
     pub(crate) async fn shut_down(&self) {
         // Dropping the sender stops the thread.
-        drop(self.running.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(lock(&self.running).take());
         self.eventual.close().await;
     }
 }

@@ -29,6 +29,7 @@ use crate::network::Publisher;
 use crate::network::{Channel, ClusterId, Identity, Network};
 use crate::schema::{Catalog, RecordVtable};
 use crate::storage::{DiskFullPolicy, View, Views};
+use crate::sync::lock;
 use crate::tasks;
 
 /// The capacity of the queue of requests to the member.
@@ -274,7 +275,7 @@ impl Node {
     }
 
     async fn join(&self) {
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = lock(&self.thread).take();
         if let Some(thread) = thread {
             thread.ended().await;
         }

@@ -27,6 +27,7 @@ use bytes::Bytes;
 use super::engine::{Engine, Rows, Snapshot, StoreError};
 use super::redb::row_bytes;
 use super::view::EngineKeepAlive;
+use crate::sync::lock;
 
 #[cfg(all(test, unix, feature = "client"))]
 mod growth;
@@ -147,13 +148,13 @@ impl CompactingEngine {
             self.shared.closing.notify_all();
         }
         // The copier's thread holds the engine, which keeps the file locked.
-        if let Some(copier) = self.copier.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(copier) = lock(&self.copier).take() {
             let _ = copier.join();
         }
     }
 
     fn start_copier(&self) {
-        let mut copier = self.copier.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut copier = lock(&self.copier);
         let runs = copier.as_ref().is_some_and(|copier| !copier.is_finished());
         if runs || self.shared.closed.load(Ordering::SeqCst) {
             return;
@@ -421,12 +422,12 @@ pub(crate) struct CurrentEngine(Mutex<Weak<CompactingEngine>>);
 #[cfg(feature = "client")]
 impl CurrentEngine {
     pub(crate) fn set(&self, engine: &Arc<CompactingEngine>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(engine);
+        *lock(&self.0) = Arc::downgrade(engine);
     }
 
     /// Stops the compaction: the engine renames no files from now on.
     pub(crate) fn close(&self) {
-        let engine = self.0.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let engine = lock(&self.0).upgrade();
         if let Some(engine) = engine {
             engine.close();
         }

@@ -14,12 +14,13 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use redb::{BackendError, StorageBackend};
 
 use crate::error::is_disk_full;
+use crate::sync::lock;
 
 /// How often to check whether there is space again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,28 +57,28 @@ struct State {
 impl DiskFullPolicy {
     /// Sets whether syncs wait for space. `false` also ends the syncs that are waiting.
     pub(crate) fn set(&self, waits: bool) {
-        self.lock().waits = waits;
+        lock(&self.state).waits = waits;
         self.changed.notify_all();
     }
 
     fn is_set(&self) -> bool {
-        self.lock().waits
+        lock(&self.state).waits
     }
 
     /// Waits until the next attempt is due. Returns whether syncs still may wait.
     fn wait(&self) -> bool {
-        let waited = self.changed.wait_timeout_while(self.lock(), RETRY_INTERVAL, |state| state.waits);
+        let waited = self.changed.wait_timeout_while(lock(&self.state), RETRY_INTERVAL, |state| state.waits);
         waited.unwrap_or_else(PoisonError::into_inner).0.waits
     }
 
     /// Returns whether a file is open, so that they cannot be reopened yet.
     pub(crate) fn has_open_files(&self) -> bool {
-        self.lock().files > 0
+        lock(&self.state).files > 0
     }
 
     /// Keeps this file, and the lock on it, until all counted files are closed.
-    pub(crate) fn keep(&self, lock: File) {
-        self.lock().lock = Some(lock);
+    pub(crate) fn keep(&self, file: File) {
+        lock(&self.state).lock = Some(file);
     }
 
     /// Counts as an open file until the returned guard is dropped.
@@ -87,15 +88,11 @@ impl DiskFullPolicy {
     }
 
     fn count(&self, opened: bool) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.files = if opened { state.files + 1 } else { state.files.saturating_sub(1) };
         if state.files == 0 {
             state.lock = None;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -141,10 +138,6 @@ impl<B: StorageBackend> OverflowFile<B> {
         }
     }
 
-    fn buffered(&self) -> MutexGuard<'_, BTreeMap<u64, Vec<u8>>> {
-        self.buffered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stores the data in memory, in blocks of a fixed size, because later writes may overlap it with other lengths.
     fn keep(&self, buffered: &mut BTreeMap<u64, Vec<u8>>, offset: u64, data: &[u8]) -> io::Result<()> {
         self.has_buffered.store(true, Ordering::SeqCst);
@@ -176,7 +169,7 @@ impl<B: StorageBackend> OverflowFile<B> {
 
     /// Writes the blocks in memory to the file.
     fn write_buffered(&self) -> io::Result<()> {
-        let mut buffered = self.buffered();
+        let mut buffered = lock(&self.buffered);
         while let Some(block) = buffered.first_entry() {
             self.file.write(block.key() * BLOCK, block.get())?;
             block.remove();
@@ -196,7 +189,7 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
             return self.file.read(offset, out);
         }
         // Holds the lock during both reads. Otherwise a block could be written and dropped from memory between them.
-        let buffered = self.buffered();
+        let buffered = lock(&self.buffered);
         self.file.read(offset, out)?;
         let end = offset + out.len() as u64;
         for (block, bytes) in buffered.range(offset / BLOCK..end.div_ceil(BLOCK)) {
@@ -211,7 +204,7 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut buffered = self.buffered();
+        let mut buffered = lock(&self.buffered);
         self.file.set_len(len)?;
         buffered.split_off(&len.div_ceil(BLOCK));
         // The block in which the file ends, or ended before: it must be exactly as long as the rest of the file.
@@ -223,7 +216,7 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut buffered = self.buffered();
+        let mut buffered = lock(&self.buffered);
         if buffered.is_empty() {
             match self.file.write(offset, data) {
                 Err(error)

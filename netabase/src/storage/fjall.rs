@@ -21,7 +21,7 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ::fjall::compaction::Leveled;
@@ -33,6 +33,7 @@ use super::catch_panic::catch_panic;
 use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
 use super::layout::ROWS_TABLE;
 use super::store_directory::{self, StoreDirectory};
+use crate::sync::lock;
 
 /// The size at which a memtable is full, which a write can exceed, and the size of the tables. The larger the tables,
 /// the longer it takes to merge some, and closing the database waits for that. fjall stores both with the keyspace.
@@ -139,14 +140,14 @@ impl Engine for FjallEngine {
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         // When a thread of fjall has written a table, it makes all earlier sequence numbers visible, also that of a batch that
         // is only partly inserted.
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writer = lock(&self.writer);
         let snapshot = catch_panic("reading the database", || Ok(self.database.fjall().1.snapshot()))?;
         Ok(Arc::new(FjallSnapshot { snapshot, database: Arc::clone(&self.database) }))
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {
         // Protects the long rows, which are read, changed and written. fjall itself refuses writes after a panic.
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writer = lock(&self.writer);
         let (keyspace, database) = self.database.fjall();
         let mode = if sync { PersistMode::SyncAll } else { PersistMode::Buffer };
         catch_panic("writing to the database", || {

@@ -17,7 +17,7 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
@@ -25,6 +25,7 @@ use super::engine::{Engine, Rows, Snapshot, StoreError};
 use super::layout;
 use super::patch::{Base, Patch};
 use crate::schema::codec;
+use crate::sync::lock;
 
 /// The last byte is the version.
 const MARK: &[u8] = b"\xffnetabase-patch\x01";
@@ -91,7 +92,7 @@ impl Engine for PatchedEngine {
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = NewRow>, sync: bool) -> Result<(), StoreError> {
-        let mut bases = self.bases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bases = lock(&self.bases);
         let mut write = PatchedWrite { engine: self, bases: &mut bases, used: Vec::new(), more_rows: Vec::new() };
         let mut stored = rows.map(|(key, value)| write.row(key, value)).collect::<Result<Vec<NewRow>, _>>()?;
         if stored.iter().any(|(_, row)| row.as_ref().is_some_and(|row| row.starts_with(MARK))) {

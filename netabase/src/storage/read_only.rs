@@ -8,12 +8,13 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use redb::StorageBackend;
 
 use super::engine::StoreError;
 use super::redb::open_database;
+use crate::sync::lock;
 
 const BLOCK_BYTES: usize = 4_096;
 
@@ -44,10 +45,6 @@ impl ReadOnlyFile {
     /// Compares every page that is in use with its checksum.
     pub(crate) fn check_pages(self) -> Result<(), StoreError> {
         open_database(self).map(drop)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -85,11 +82,11 @@ impl State {
 
 impl StorageBackend for ReadOnlyFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.state().bytes)
+        Ok(lock(&self.0).bytes)
     }
 
     fn read(&self, at: u64, out: &mut [u8]) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         for (block, within, part) in state.split(at, out.len())? {
             out[part].copy_from_slice(&state.block(block)?[within]);
         }
@@ -98,7 +95,7 @@ impl StorageBackend for ReadOnlyFile {
 
     /// redb only sets lengths of whole pages.
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         (state.bytes, state.file_bytes) = (bytes, state.file_bytes.min(bytes));
         state.blocks.split_off(&bytes);
         Ok(())
@@ -109,7 +106,7 @@ impl StorageBackend for ReadOnlyFile {
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         for (at, within, part) in state.split(at, bytes.len())? {
             let mut block = state.block(at)?;
             block[within].copy_from_slice(&bytes[part]);

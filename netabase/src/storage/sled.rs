@@ -20,7 +20,7 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use ::sled::{Batch, IVec};
 use bytes::Bytes;
@@ -30,10 +30,12 @@ use self::revision::{Before, Revision, comes_before};
 use super::catch_panic::catch_panic;
 use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
 use super::select::as_slice;
+use crate::sync::lock;
 
 /// Rows in a sled database.
 pub(crate) struct SledEngine {
     directory: Arc<SledDirectory>,
+    /// Both locks protect values that are replaced as a whole, so they are intact after a panic.
     writer: Mutex<Writer>,
     now: RwLock<Arc<Revision>>,
 }
@@ -57,11 +59,6 @@ impl SledEngine {
         Ok(SledEngine { directory, writer: Mutex::default(), now: RwLock::default() })
     }
 
-    /// Both locks protect values that are replaced as a whole, so they are intact after a panic.
-    fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn now(&self) -> Arc<Revision> {
         Arc::clone(&self.now.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -73,7 +70,7 @@ impl Engine for SledEngine {
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {
-        let mut writer = self.writer();
+        let mut writer = lock(&self.writer);
         if writer.failed {
             return Err(StoreError::Failed("an earlier write to the store failed: it accepts no more".to_owned()));
         }

@@ -20,6 +20,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("error", &[]),
     ("level", &[]),
     ("simulated", &[]),
+    ("sync", &[]),
     ("system", &[]),
     ("tasks", &["simulated", "system"]),
     ("timing", &[]),
@@ -131,7 +132,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that all others may use.
-const USED_BY_ALL: &[&str] = &["collections", "error", "level", "timing"];
+const USED_BY_ALL: &[&str] = &["collections", "error", "level", "sync", "timing"];
 
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[

@@ -94,7 +94,7 @@ fn the_relay_is_bounded_and_drops_canceled_commands() {
     let (name, bytes) = command(9);
     assert_eq!(relay.submit(name, bytes).map(drop), Err(RelayFull { limit: COMMANDS_MAX }));
     drop(waiting);
-    let state = relay.state();
+    let state = lock(&relay.state);
     assert_eq!((state.waiting.len(), state.named.len(), state.bytes), (0, 0, 0));
     assert!(state.queue.len() <= 16, "{}", state.queue.len());
     drop(state);

@@ -3,11 +3,12 @@
 //! Its vtables have the names, versions and indexes, which is enough to read records and to send writes. They cannot decode a value,
 //! so no node may run with them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::{Catalog, Inner};
 use crate::schema::ids::RecordId;
 use crate::schema::{Descriptor, IndexVtable, KeyForm, RecordDescriptor, RecordVtable};
+use crate::sync::lock;
 
 const NO_TYPES: &str = "this needs the Rust type of the record, which only the program itself has";
 
@@ -34,7 +35,7 @@ impl Catalog {
 
 /// Returns the vtable of the newest version. `None` if there is no version.
 fn vtable(record: &RecordDescriptor, eventual: bool) -> Option<&'static RecordVtable> {
-    let mut created = CREATED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut created = lock(&CREATED);
     if let Some((_, vtable)) = created.iter().find(|(known, vtable)| known == record && vtable.eventual == eventual) {
         return Some(vtable);
     }
