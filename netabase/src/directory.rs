@@ -8,16 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::compaction_files::DirectoryCompactionFiles;
-#[cfg(feature = "paxos")]
-pub(crate) use self::lock::LOCK;
 use self::lock::lock;
-pub(crate) use self::lock::wait_until_unlocked;
+pub(crate) use self::lock::{LOCK, wait_until_unlocked};
 pub(crate) use self::reserve_file::ReserveFile;
 pub(crate) use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 use crate::error::{Error, Result};
-#[cfg(feature = "paxos")]
-use crate::storage::CurrentEngine;
-use crate::storage::{CompactLimits, CompactingEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError};
+use crate::storage::{
+    CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError,
+};
 use crate::system;
 use crate::system::space::free_bytes;
 use crate::tasks;
@@ -51,7 +49,6 @@ pub(crate) struct Directory {
     pub(crate) disk_full_policy: Arc<DiskFullPolicy>,
     compact_limits: CompactLimits,
     /// The replicated records. Their compaction must end before another store replaces them.
-    #[cfg(feature = "paxos")]
     pub(crate) store: CurrentEngine,
     _open: OpenFileGuard,
 }
@@ -85,7 +82,6 @@ impl Directory {
             _open: disk_full_policy.hold(),
             disk_full_policy,
             compact_limits: CompactLimits::default(),
-            #[cfg(feature = "paxos")]
             store: CurrentEngine::default(),
         })
     }

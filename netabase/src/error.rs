@@ -407,7 +407,6 @@ impl Error {
     }
 
     /// Returns whether the operation can succeed once the disk has free space.
-    #[cfg(feature = "client")]
     pub(crate) fn is_disk_full(&self) -> bool {
         let Error::Storage { source: Some(source), .. } = self else { return false };
         source.downcast_ref().is_some_and(is_disk_full)

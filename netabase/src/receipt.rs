@@ -30,7 +30,6 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    #[cfg(feature = "client")]
     pub(crate) fn of(applied: Applied) -> Self {
         Receipt { round: applied.round, existed: applied.existed }
     }

@@ -25,11 +25,9 @@ pub(crate) mod space;
 
 /// Whether a rename can be relied on to replace a file that is open. On Windows, that depends on the file system, and on the
 /// other programs that have opened the file.
-#[cfg(feature = "native")]
 pub(crate) const CAN_REPLACE_OPEN_FILES: bool = cfg!(unix);
 
 /// Makes the contents of a file durable, including what other handles have written.
-#[cfg(any(feature = "native", feature = "fjall", feature = "sled"))]
 pub(crate) fn sync_file(path: &Path) -> io::Result<()> {
     // Windows syncs only through a handle that may write.
     std::fs::OpenOptions::new().read(true).write(true).open(path)?.sync_all()

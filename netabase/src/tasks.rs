@@ -30,7 +30,6 @@ pub(crate) use self::native::{Thread, spawn, spawn_blocking, spawn_thread, time}
 pub(crate) use self::native::{spawn_in_background, wait_for_progress};
 
 /// Returns a value for the future of a call, and a function that tells the call's tasks whether that value still exists.
-#[cfg(feature = "paxos")]
 pub(crate) fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static) {
     let caller = std::sync::Arc::new(());
     let weak = std::sync::Arc::downgrade(&caller);
@@ -45,7 +44,6 @@ pub(crate) enum Task<T> {
     Simulated(simulated::Task<T>),
 }
 
-#[cfg(feature = "paxos")]
 impl<T> Task<T> {
     pub(crate) fn abort(&self) {
         match self {

@@ -79,7 +79,6 @@ impl TemporaryNetworks {
     }
 
     /// Finds the members of this cluster also beyond the local network, if the discovery can.
-    #[cfg(feature = "client")]
     pub(crate) fn search_for(&self, cluster: ClusterId) {
         match self {
             TemporaryNetworks::Libp2p(sockets) => sockets.search_for(cluster),

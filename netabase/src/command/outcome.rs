@@ -104,10 +104,6 @@ impl Refusal {
             },
         }
     }
-}
-
-#[cfg(feature = "client")]
-impl Refusal {
     /// Removes the text of the reason, which may differ between programs.
     pub(crate) fn clear_reason(&mut self) {
         if let Refusal::Undecodable { reason, .. } = self {

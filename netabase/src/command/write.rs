@@ -33,7 +33,6 @@ impl Write {
     }
 
     /// Returns the new value. `None` if the write removes the record.
-    #[cfg(feature = "client")]
     pub(crate) fn value(&self) -> Option<&[u8]> {
         match self {
             Write::Put { value, .. } | Write::Insert { value, .. } => Some(value),

@@ -60,7 +60,6 @@ impl Current {
     }
 
     /// Returns the position of the last record that was read.
-    #[cfg(feature = "client")]
     pub(super) fn last(&self) -> Option<&At> {
         self.last.as_ref()
     }

@@ -190,7 +190,6 @@ impl Watcher {
 }
 
 /// For the client server, which continues the watch of a client with another watcher.
-#[cfg(feature = "client")]
 impl Watcher {
     /// Returns the start for another watcher that continues after `event`.
     pub(crate) fn start_after(&self, event: &Event) -> Start {

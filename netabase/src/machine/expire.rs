@@ -18,7 +18,6 @@ use bytes::Bytes;
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
-#[cfg(feature = "client")]
 use crate::command::{Outcome, Refusal, Write};
 use crate::level::Level;
 use crate::schema::RecordId;
@@ -82,7 +81,6 @@ pub(crate) fn expire(
 
 /// Returns the removal of a record that has caused this outcome of `write`, and that the last step would have removed
 /// without its limits.
-#[cfg(feature = "client")]
 pub(super) fn overdue_removal(
     (write_rules, versions): (&WriteRules, &Versions),
     rows: &dyn Rows,

@@ -120,7 +120,6 @@ impl Machine {
         self.store.overlay_bytes()
     }
 
-    #[cfg(feature = "paxos")]
     pub(crate) fn catalog(&self) -> &Catalog {
         &self.catalog
     }

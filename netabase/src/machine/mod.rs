@@ -44,18 +44,13 @@ mod fixture;
 mod replay;
 
 pub(crate) use expire::{CLOCK_AHEAD_MS, RemovalLimits, expire};
-#[cfg(feature = "paxos")]
-pub(crate) use identity::consistencies;
-#[cfg(feature = "client")]
-pub(crate) use identity::{Consistencies, stored_consistencies, with_other_consistency};
-#[cfg(feature = "handle")]
-pub(crate) use identity::{has_records, other_consistency};
+pub(crate) use identity::{
+    Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
+};
 pub(crate) use schema::bind_schema;
 pub(crate) use upgrade::{next_standalone_upgrade, upgrade_standalone};
 pub use verify::Verified;
-pub(crate) use verify::verify;
-#[cfg(feature = "paxos")]
-pub(crate) use verify::verify_while;
+pub(crate) use verify::{verify, verify_while};
 pub(crate) use versions::{RoundSource, Versions};
 pub(crate) use write_rules::WriteRules;
 

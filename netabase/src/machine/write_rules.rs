@@ -134,7 +134,6 @@ impl WriteRules {
     }
 
     /// Returns the key of the record that `write` changes. `None` if its value cannot be decoded.
-    #[cfg(feature = "handle")]
     pub(crate) fn key(&self, write: &Write) -> Option<Bytes> {
         match write {
             Write::Put { record, value } | Write::Insert { record, value } => {

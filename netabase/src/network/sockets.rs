@@ -1,6 +1,5 @@
 //! The kinds of sockets that a network can use.
 
-#[cfg(feature = "client")]
 use super::cluster_id::ClusterId;
 #[cfg(feature = "dht")]
 use super::discovery::Rendezvous;
@@ -22,7 +21,6 @@ pub(crate) enum Sockets {
 
 impl Sockets {
     /// Finds the members of this cluster also beyond the local network, if the discovery can.
-    #[cfg(feature = "client")]
     #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT searches for a cluster"))]
     pub(crate) fn search_for(&self, cluster: ClusterId) {
         #[cfg(feature = "dht")]

@@ -11,7 +11,6 @@ use super::fingerprint::Fingerprint;
 use super::ids::{IndexId, RecordId};
 use super::record::RecordVtable;
 use super::schema_type::Schema;
-#[cfg(feature = "handle")]
 use super::summary::Summary;
 use crate::collections::SortedMap;
 use crate::error::Error;
@@ -79,7 +78,6 @@ impl Catalog {
     }
 
     /// Returns the eventually consistent record types. `None` if there are none.
-    #[cfg(feature = "handle")]
     pub(crate) fn only_eventual(&self) -> Result<Option<Catalog>, Error> {
         let records: SortedMap<_, _> = self.records().filter(|(_, vtable)| vtable.eventual).collect();
         for vtable in records.values() {
@@ -108,7 +106,6 @@ impl Catalog {
     }
 
     /// Contributions have no version, so all versions of a record type must read them alike.
-    #[cfg(feature = "handle")]
     fn keeps_merged_fields(&self, vtable: &RecordVtable) -> bool {
         let merged =
             |known: &RecordVtable| Some(self.descriptor().version(vtable.name, known.version)?.shape.merged_part());
@@ -141,7 +138,6 @@ impl Catalog {
     }
 
     /// Returns the record types and versions that this program supports, for a peer to compare.
-    #[cfg(feature = "handle")]
     pub(crate) fn summary(&self) -> Summary {
         Summary::of(&self.inner.descriptor)
     }

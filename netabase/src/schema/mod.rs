@@ -22,19 +22,17 @@ pub(crate) mod merge;
 mod outline;
 mod plan;
 mod query;
-#[cfg(any(feature = "json", feature = "paxos"))]
 mod question;
 mod recheck;
 mod record;
 mod schema_type;
 mod selection;
 mod shape;
-#[cfg(feature = "handle")]
 mod summary;
 mod value;
 mod version_traits;
 
-pub(crate) use self::catalog::Catalog;
+pub(crate) use self::catalog::{Catalog, RECORD_TYPES_MAX};
 pub use self::codec::Encoding;
 pub(crate) use self::descriptor::Descriptor;
 #[cfg(test)]
@@ -44,6 +42,7 @@ pub use self::descriptor::describe;
 pub(crate) use self::descriptor::{RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form};
 pub(crate) use self::expiry::{expiry_key, expiry_of_key};
+pub(crate) use self::fingerprint::Fingerprint;
 pub(crate) use self::ids::{IndexId, RecordId};
 #[cfg(feature = "json")]
 pub(crate) use self::json::{key_from_json, key_from_text, key_to_json, text_prefix, typescript, unreadable_value};
@@ -58,7 +57,6 @@ pub use self::merge::{
 };
 pub(crate) use self::plan::{After, Plan, successor};
 pub use self::query::Query;
-#[cfg(any(feature = "json", feature = "paxos"))]
 pub(crate) use self::question::Question;
 pub(crate) use self::record::apply_change;
 pub use self::record::{
@@ -73,20 +71,14 @@ pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
 pub(crate) use self::selection::Bounds;
 pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
 #[cfg(test)]
+pub(crate) use self::shape::{Form, Shape};
+pub(crate) use self::summary::Summary;
+#[cfg(test)]
 pub(crate) use self::value::RecordRows;
 pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
-
-#[cfg(feature = "client")]
-pub(crate) use self::catalog::RECORD_TYPES_MAX;
-#[cfg(any(feature = "dht", feature = "client"))]
-pub(crate) use self::fingerprint::Fingerprint;
-#[cfg(test)]
-pub(crate) use self::shape::{Form, Shape};
-#[cfg(feature = "handle")]
-pub(crate) use self::summary::Summary;
 
 #[cfg(test)]
 mod tests;

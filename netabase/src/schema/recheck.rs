@@ -42,7 +42,6 @@ impl RecordVtable {
 
     /// The same for the plain fields of a value of any version, if another program has written them in JSON. The write rules
     /// take the keys of such a value without a look at its text.
-    #[cfg(feature = "handle")]
     pub(crate) fn check_foreign(&self, plain: &[u8]) -> Result<(), String> {
         let format = plain.first().and_then(|version| (self.at(*version)?.format)().ok());
         format.filter(|format| format.encoding == Encoding::Json).map_or(Ok(()), |it| it.check_is_read_whole(plain))

@@ -179,7 +179,6 @@ impl RecordVtable {
 
     /// Returns the newest version whose definition of this index equals the one in the `active` version. If the active
     /// version has no such index, returns the newest version that has one.
-    #[cfg(feature = "client")]
     pub(crate) fn version_for_index(&self, id: IndexId, active: Option<u8>) -> Option<&RecordVtable> {
         let written = active.and_then(|version| self.at(version)?.index(id));
         let is_same = |index: &IndexVtable| written.is_none_or(|written| written.is_same(index));

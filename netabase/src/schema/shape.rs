@@ -101,7 +101,6 @@ impl Shape {
     }
 
     /// Returns the shape of the merged fields alone, without their names.
-    #[cfg(feature = "handle")]
     pub(crate) fn merged_part(&self) -> Shape {
         let is_merged = |form: &&Form| match form {
             Form::Type(id) => self.types.get(*id as usize).is_some_and(|it| merge::TYPE_NAMES.contains(&&*it.name)),

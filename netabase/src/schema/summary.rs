@@ -6,7 +6,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::descriptor::{Descriptor, RecordDescriptor, are_same};
-#[cfg(feature = "client")]
 use super::ids::RecordId;
 use crate::collections::SortedMap;
 
@@ -57,7 +56,6 @@ impl Summary {
     }
 
     /// Returns the first record type that differs in any way: ours and theirs, for the error message.
-    #[cfg(feature = "client")]
     pub(crate) fn first_difference(&self, theirs: &Summary) -> Option<(String, String)> {
         let show = |name: &str, known: Option<&SortedMap<u8, String>>| match known {
             None => format!("no `{name}`"),
@@ -74,7 +72,6 @@ impl Summary {
     }
 
     /// Returns the summary that a release up to ad177f5b has for the same record types.
-    #[cfg(feature = "paxos")]
     pub(crate) fn without_exact(&self) -> Summary {
         let hashes = |known: &SortedMap<u8, String>| {
             known
@@ -88,7 +85,6 @@ impl Summary {
 
     /// Returns the first stored version that `theirs` does not support, and the versions that it does support. `stored`
     /// has the oldest and the newest version in which rows may exist.
-    #[cfg(feature = "client")]
     pub(crate) fn first_unsupported(
         &self,
         theirs: &Summary,
@@ -106,14 +102,12 @@ impl Summary {
     }
 
     /// Keeps the record types that `other` has, too.
-    #[cfg(feature = "client")]
     pub(crate) fn intersection(&self, other: &Summary) -> Summary {
         let common = self.0.iter().filter(|(name, _)| other.0.contains_key(*name));
         Summary(common.map(|(name, versions)| (name.clone(), versions.clone())).collect())
     }
 
     /// Returns the first record type that `theirs` does not have.
-    #[cfg(feature = "client")]
     pub(crate) fn first_missing_in(&self, theirs: &Summary) -> Option<&str> {
         self.0.keys().find(|name| !theirs.0.contains_key(*name)).map(String::as_str)
     }

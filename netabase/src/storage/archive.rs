@@ -435,7 +435,6 @@ mod part;
 
 impl View {
     /// Returns the rows for an archive. Every round of this view must be durable.
-    #[cfg(feature = "client")]
     pub(crate) fn durable_state(&self) -> DurableState {
         let Layers { active, flushing, base, keep_alive } = &self.layers;
         debug_assert!(active.is_empty() && flushing.is_none(), "the archive would lack the rounds in memory");

@@ -268,7 +268,6 @@ impl View {
 
     /// Returns the newest changes of a record type, or of one of its records, the newest first: at most `limit`, and about half a
     /// page of bytes. May read the whole table.
-    #[cfg(any(feature = "paxos", feature = "json"))]
     pub(crate) fn history(
         &self,
         record: RecordId,

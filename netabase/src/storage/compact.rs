@@ -15,10 +15,8 @@
 
 use std::fmt;
 use std::ops::Bound;
-#[cfg(feature = "client")]
-use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -415,11 +413,9 @@ impl Snapshot for SnapshotWithEngine {
 }
 
 /// Refers to the engine that has the store's file open. Used to stop its compaction before another store is installed.
-#[cfg(feature = "client")]
 #[derive(Debug, Default)]
 pub(crate) struct CurrentEngine(Mutex<Weak<CompactingEngine>>);
 
-#[cfg(feature = "client")]
 impl CurrentEngine {
     pub(crate) fn set(&self, engine: &Arc<CompactingEngine>) {
         *lock(&self.0) = Arc::downgrade(engine);

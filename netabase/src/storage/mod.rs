@@ -49,10 +49,8 @@ mod conformance;
 pub(crate) use catch_panic::panic_message;
 pub(crate) use change::{Change, ChangePosition};
 pub(crate) use changes::Changes;
-#[cfg(feature = "client")]
-pub(crate) use compact::CurrentEngine;
 #[cfg(feature = "handle")]
-pub(crate) use compact::{CompactingEngine, CompactionFiles, Limits as CompactLimits};
+pub(crate) use compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
 pub(crate) use conversion_pass::{ConversionPass, ProposedPass, StuckRow};
 pub(crate) use disk_full::{DiskFullPolicy, OpenFileGuard, OverflowFile};
 pub(crate) use engine::{Engine, StoreError};
@@ -64,7 +62,6 @@ pub(crate) use flush::{Flush, FlushDone, RetiredRows};
 pub use kind::StoreKind;
 pub(crate) use layout::ROUND_MAX;
 pub(crate) use memory::MemoryEngine;
-#[cfg(feature = "handle")]
 pub(crate) use patch::{Base, Patch};
 pub(crate) use patched::PatchedEngine;
 #[cfg(feature = "tools")]

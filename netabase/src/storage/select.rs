@@ -182,7 +182,6 @@ pub(crate) trait RowsExt: Rows {
 
     /// Chooses the version of the record type with which to run a plan from another program. Its index is that of the
     /// version in which records are written, which both programs have. Returns `None` if the index is unknown.
-    #[cfg(feature = "client")]
     fn vtable_for_plan<'g>(&self, plan: &Plan, newest: &'g RecordVtable) -> Result<Option<&'g RecordVtable>, Error> {
         let Some(index) = plan.index else { return Ok(Some(newest)) };
         let stored = self.versions_of(plan.record)?;

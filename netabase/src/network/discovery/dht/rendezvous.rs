@@ -16,7 +16,6 @@ const PROOF_BYTES: usize = 32;
 pub(in crate::network) struct Rendezvous([u8; 32]);
 
 impl Rendezvous {
-    #[cfg_attr(not(feature = "paxos"), expect(dead_code, reason = "only clusters need it"))]
     pub(in crate::network) fn of_cluster(cluster: ClusterId) -> Self {
         Rendezvous(blake3::derive_key("netabase rendezvous of a cluster v1", &cluster.0))
     }
