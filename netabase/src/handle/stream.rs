@@ -12,34 +12,25 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::stream::{self, BoxStream, Stream};
 
 use super::Netabase;
 use super::origin::{LocalRecords, Origin, RecordsOrigin};
+#[cfg(feature = "client")]
+use crate::client::{MemberReader, rest};
 use crate::error::Result;
 use crate::schema::{Plan, Query, Record, RecordOf, RecordVtable, Schema};
 use crate::storage::Pages;
-
-#[cfg(feature = "client")]
-mod client_pages;
 
 /// The records that a query selects, one after the other. Created by [`Netabase::stream`].
 ///
 /// Call [`next`](Self::next) in a loop, or use it as a [`Stream`]. It ends after the first error.
 #[must_use = "nothing is read until you call `next`"]
 pub struct Records<R: Record> {
-    source: Box<dyn PageSource>,
+    pages: BoxStream<'static, Page>,
     page: Page,
+    has_ended: bool,
     record: PhantomData<fn() -> R>,
-}
-
-/// Where the pages come from.
-trait PageSource: Send {
-    /// Returns the next page, or `None` at the end.
-    fn poll_page(&mut self, vtable: &RecordVtable, cx: &mut Context<'_>) -> Poll<Option<Page>>;
-    /// Ends the stream.
-    fn end(&mut self);
-    fn has_ended(&self) -> bool;
 }
 
 /// The values of consecutive records.
@@ -80,14 +71,12 @@ impl<S: Schema> Netabase<S> {
 
 impl<R: Record> Records<R> {
     pub(super) fn new(origin: &Origin, plan: Plan) -> Self {
-        let source: Box<dyn PageSource> = match origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(records) => {
-                Box::new(LocalPages { records, pages: Pages::of(plan), has_yielded: true })
-            }
+        let pages = match origin.of(&R::__VTABLE) {
+            RecordsOrigin::Local(records) => local_pages(records, plan, R::__VTABLE),
             #[cfg(feature = "client")]
-            RecordsOrigin::Member(client) => Box::new(client_pages::ClientPages::new(client, plan)),
+            RecordsOrigin::Member(reader) => member_pages(reader, plan),
         };
-        Records { source, page: VecDeque::new(), record: PhantomData }
+        Records { pages, page: VecDeque::new(), has_ended: false, record: PhantomData }
     }
 
     /// Returns the next record, or `None` at the end.
@@ -102,38 +91,42 @@ impl<R: Record> Records<R> {
     }
 }
 
-/// The pages of records in this process.
-struct LocalPages {
-    records: LocalRecords,
-    pages: Pages,
-    /// Whether other tasks could run since the last page was read.
-    has_yielded: bool,
-}
-
-impl PageSource for LocalPages {
-    fn poll_page(&mut self, vtable: &RecordVtable, cx: &mut Context<'_>) -> Poll<Option<Page>> {
-        if self.pages.is_finished() {
+/// Returns the pages of records in this process.
+fn local_pages(records: LocalRecords, plan: Plan, vtable: RecordVtable) -> BoxStream<'static, Page> {
+    let (mut pages, mut has_yielded) = (Pages::of(plan), true);
+    Box::pin(stream::poll_fn(move |cx| {
+        if pages.is_finished() {
             return Poll::Ready(None);
         }
         // Yield once per page. Nothing else here waits, so a loop over a long stream would block its thread.
-        if !std::mem::replace(&mut self.has_yielded, true) {
+        if !std::mem::replace(&mut has_yielded, true) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        self.has_yielded = false;
-        Poll::Ready(Some(match self.records.read(vtable, |view| Ok(self.pages.read(view, vtable))) {
+        has_yielded = false;
+        Poll::Ready(Some(match records.read(&vtable, |view| Ok(pages.read(view, &vtable))) {
             Ok(rows) => rows.into_iter().map(|row| row.map(|row| row.value)).collect(),
             Err(error) => VecDeque::from([Err(error)]),
         }))
-    }
+    }))
+}
 
-    fn end(&mut self) {
-        self.pages.end();
-    }
-
-    fn has_ended(&self) -> bool {
-        self.pages.is_finished()
-    }
+/// Returns the pages that a client fetches from a member.
+#[cfg(feature = "client")]
+fn member_pages(reader: MemberReader, plan: Plan) -> BoxStream<'static, Page> {
+    Box::pin(stream::unfold((reader, Some(plan)), |(mut reader, plan)| async move {
+        let plan = plan?;
+        let (page, remaining_plan): (Page, _) = match reader.page(plan.clone()).await {
+            Ok((values, next)) => {
+                let remaining_plan = next.is_some().then(|| rest(plan, values.len(), &next));
+                (values.into_iter().map(Ok).collect(), remaining_plan)
+            }
+            Err(error) => (VecDeque::from([Err(error)]), None),
+        };
+        // Later pages are never older than the first one.
+        reader.linearizable = false;
+        Some((page, (reader, remaining_plan)))
+    }))
 }
 
 impl<R: Record> Stream for Records<R> {
@@ -141,15 +134,15 @@ impl<R: Record> Stream for Records<R> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         // A page can be empty, if all of its records have expired.
-        while self.page.is_empty() {
-            match ready!(self.source.poll_page(&R::__VTABLE, cx)) {
+        while self.page.is_empty() && !self.has_ended {
+            match ready!(self.pages.as_mut().poll_next(cx)) {
                 Some(page) => self.page = page,
-                None => return Poll::Ready(None),
+                None => self.has_ended = true,
             }
         }
         let record = self.page.pop_front().map(|value| R::__decode(&value?));
         if let Some(Err(_)) = record {
-            self.source.end();
+            self.has_ended = true;
             self.page.clear();
         }
         Poll::Ready(record)
@@ -158,9 +151,6 @@ impl<R: Record> Stream for Records<R> {
 
 impl<R: Record> fmt::Debug for Records<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Records")
-            .field("record", &R::NAME)
-            .field("ended", &self.source.has_ended())
-            .finish_non_exhaustive()
+        f.debug_struct("Records").field("record", &R::NAME).field("ended", &self.has_ended).finish_non_exhaustive()
     }
 }

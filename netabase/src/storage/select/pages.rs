@@ -44,11 +44,6 @@ impl Pages {
         self.plan.after.as_ref().filter(|_| !self.ended)
     }
 
-    /// Prevents further pages.
-    pub(crate) fn end(&mut self) {
-        self.ended = true;
-    }
-
     /// Returns the next page. If an error ended it, the error follows its rows.
     pub(crate) fn read<S: RowsExt>(&mut self, source: &S, vtable: &RecordVtable) -> VecDeque<Result<Row, Error>> {
         let mut page = VecDeque::new();
