@@ -224,8 +224,7 @@ impl Node {
     }
 
     fn with_files<T>(&self, look: impl FnOnce(&OpenFiles) -> T) -> Result<T> {
-        // These failures mean that the local records are wrong or obsolete. After any other failure they stay readable.
-        if let Some(failure @ (NodeFailure::Quarantined { .. } | NodeFailure::Superseded { .. })) = self.failure.get() {
+        if let Some(failure) = self.failure.get().filter(|failure| failure.invalidates_records()) {
             return Err(failure.to_error());
         }
         self.files.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(look).ok_or(Error::ShutDown)
