@@ -6,7 +6,7 @@
 //! | What is new | Who reads it | Ask |
 //! | --- | --- | --- |
 //! | a command, a rule of `apply`, a replicated row | every voter and learner | `Versions::level`, the active level of the cluster |
-//! | a request | its receiver | `Network::level_with` |
+//! | a request | its receiver | `Transport::level_with` |
 //! | an answer | the requester | `Reply::level` |
 //!
 //! Invariants:

@@ -12,7 +12,6 @@
 //! - No result that depends on a wrong prediction is returned or committed: the closure runs again with the right one.
 //! - What the member keeps for a run is used by that run only, and only until the client leaves the member.
 
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -289,11 +288,5 @@ impl State {
 impl Drop for Run {
     fn drop(&mut self) {
         self.abandon();
-    }
-}
-
-impl fmt::Debug for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Run").field("writes", &lock(&self.state).writes.len()).finish_non_exhaustive()
     }
 }

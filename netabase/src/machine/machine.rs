@@ -27,7 +27,7 @@ use crate::command::{Action, Batch, Command, Conversion, Entry, RecordKey, Refus
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::archive::DurableState;
-use crate::storage::{self, ConversionPass, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
+use crate::storage::{self, ConversionPass, FlushDone, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
 
 /// The result of a command, for the client that sent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -351,7 +351,7 @@ impl Machine {
 
     /// Finishes a flush: readers now read the flushed rows from the engine. Drop the result on a thread that may block.
     pub(crate) fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
-        self.store.end_flush(done.store)
+        self.store.end_flush(done)
     }
 }
 
@@ -362,7 +362,6 @@ impl fmt::Debug for Machine {
 }
 
 /// Rows and sessions of one round, to be written to disk.
-#[derive(Debug)]
 pub(crate) struct Flush {
     store: storage::Flush,
     sessions: Vec<CapturedSession>,
@@ -372,14 +371,8 @@ impl Flush {
     /// Writes them in one synced transaction. After an error the store must be reopened.
     pub(crate) fn run(self) -> Result<FlushDone, Error> {
         let rows = self.sessions.iter().map(sessions::row).collect::<Result<Vec<_>, _>>()?;
-        Ok(FlushDone { store: self.store.run(rows)? })
+        self.store.run(rows)
     }
-}
-
-/// A durable flush, for `end_flush`.
-#[derive(Debug)]
-pub(crate) struct FlushDone {
-    store: storage::FlushDone,
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ pub(crate) use self::machine::Flush;
 #[cfg(feature = "client")]
 pub(crate) use self::{
     level::announcement,
-    machine::{Attempt, CommandAnswer, DueUpgrade, FlushDone, Machine},
+    machine::{Attempt, CommandAnswer, DueUpgrade, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
     requests::{Recorded, recorded},
     roster::{Roster, Voter},
@@ -71,6 +71,6 @@ pub(crate) use self::{
 /// How a state is copied to and from other nodes: see `storage::archive`.
 #[cfg(feature = "client")]
 pub(crate) use crate::storage::{
-    ROUND_MAX, RetiredRows, Sum,
+    FlushDone, ROUND_MAX, RetiredRows, Sum,
     archive::{ArchiveId as SnapshotId, CHUNK_BYTES, DurableState},
 };

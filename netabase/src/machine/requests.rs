@@ -10,7 +10,6 @@
 //! Only the machine writes these rows. Readers use them to answer repeated requests.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -108,12 +107,6 @@ impl Requests {
             rows.remove(layout::request_key(oldest.0));
         }
         Ok(rows)
-    }
-}
-
-impl fmt::Debug for Requests {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Requests").field("known", &self.by_place.len()).finish_non_exhaustive()
     }
 }
 

@@ -4,7 +4,7 @@
 //! `request` queues the request immediately, in the order of the calls; the future only waits for the answer. It always
 //! resolves: with the answer, when the connection is lost, or at the timeout.
 
-use std::{fmt, pin::pin, sync::Arc, time::Duration};
+use std::{fmt, ops::Deref, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
@@ -51,11 +51,14 @@ pub(crate) trait Transport: Send + Sync {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<oneshot::Receiver<RequestResult>, RequestError>;
+    /// Returns the bound addresses, with the assigned port where port 0 was configured.
     fn listen_addresses(&self) -> Vec<Multiaddr>;
     fn is_connected(&self, peer: PeerId) -> bool;
+    /// Returns the highest protocol level that this program and a connected peer both support. On a new connection it
+    /// is the first level, until a request or an answer has arrived.
     fn level_with(&self, peer: PeerId) -> Option<Level>;
     fn connected_peers(&self) -> Vec<PeerId>;
-    /// Returns the counters of refused messages and connections.
+    /// Returns the counters of the messages and connections that this node has refused since it started.
     fn refusals(&self) -> &RefusalCounters;
     /// Counts a bad message of this peer. A peer that sends too many of them is read slowly.
     fn report_bad_message(&self, peer: &PeerId, reason: RefusalReason);
@@ -75,6 +78,8 @@ pub(crate) trait Transport: Send + Sync {
 }
 
 /// Sends requests to peers. Cheap to clone; usable from any thread of a tokio runtime.
+///
+/// It dereferences to its [`Transport`], which knows the connections.
 #[derive(Clone)]
 pub(crate) struct Network {
     peer_id: PeerId,
@@ -167,11 +172,6 @@ impl Network {
         self.peer_id
     }
 
-    /// Returns the bound addresses, with the assigned port where port 0 was configured.
-    pub(crate) fn listen_addresses(&self) -> Vec<Multiaddr> {
-        self.transport.listen_addresses()
-    }
-
     /// Returns the full addresses at which this node belongs to the DHT.
     pub(crate) fn dht_addresses(&self) -> Vec<Multiaddr> {
         #[cfg(feature = "dht")]
@@ -196,20 +196,6 @@ impl Network {
         self.dht.as_ref()
     }
 
-    pub(crate) fn is_connected(&self, peer: PeerId) -> bool {
-        self.transport.is_connected(peer)
-    }
-
-    /// Returns the highest protocol level that this program and a connected peer both support. On a new connection it is the
-    /// first level, until a request or an answer has arrived.
-    pub(crate) fn level_with(&self, peer: PeerId) -> Option<Level> {
-        self.transport.level_with(peer)
-    }
-
-    pub(crate) fn connected_peers(&self) -> Vec<PeerId> {
-        self.transport.connected_peers()
-    }
-
     /// Returns the queue in which the requests of this channel arrive from now on. Must be called only once per channel.
     pub(crate) fn serve(&self, channel: Channel) -> mpsc::Receiver<NetworkEvent> {
         let (queue, requests) = mpsc::channel(ROUTE_QUEUE_MAX);
@@ -223,25 +209,13 @@ impl Network {
         allowed_peers.retain(|(peer, _)| *peer != self.peer_id);
         self.transport.set_allowed_peers(allowed_peers, restricted);
     }
+}
 
-    /// Dials a peer at this address, too, until it is removed. Returns whether the address is new, or `None` if the peer may
-    /// not connect.
-    pub(crate) fn add_address(&self, peer: PeerId, address: Multiaddr) -> Option<bool> {
-        self.transport.add_address(peer, address)
-    }
+impl Deref for Network {
+    type Target = dyn Transport;
 
-    pub(crate) fn remove_address(&self, peer: PeerId, address: &Multiaddr) {
-        self.transport.remove_address(peer, address);
-    }
-
-    /// Counts a bad message of this peer. A peer that sends too many of them is read slowly.
-    pub(crate) fn report_bad_message(&self, peer: &PeerId, reason: RefusalReason) {
-        self.transport.report_bad_message(peer, reason);
-    }
-
-    /// Returns the counters of what this node has refused since it started.
-    pub(crate) fn refusals(&self) -> &RefusalCounters {
-        self.transport.refusals()
+    fn deref(&self) -> &Self::Target {
+        &*self.transport
     }
 }
 

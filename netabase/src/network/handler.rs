@@ -68,7 +68,6 @@ impl ViolationKind {
     }
 }
 
-#[derive(Debug)]
 pub(super) struct Handler {
     peer_limits: Arc<PeerLimits>,
     sources: PerChannel<Source>,

@@ -221,12 +221,6 @@ impl UnreadTimeout {
     }
 }
 
-impl<S> fmt::Debug for Inlet<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inlet").field("source", &self.source).finish_non_exhaustive()
-    }
-}
-
 type Permit = mpsc::OwnedPermit<NetworkEvent>;
 type Reserving = Pin<Box<dyn Future<Output = Result<Permit, mpsc::error::SendError<()>>> + Send>>;
 

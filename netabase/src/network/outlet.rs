@@ -34,7 +34,6 @@ pub(super) enum OutletAction {
     Close(FrameError),
 }
 
-#[derive(Debug)]
 pub(super) struct Outlet<S> {
     channel: Channel,
     payload_bytes_max: usize,
@@ -45,7 +44,6 @@ pub(super) struct Outlet<S> {
     transfer: Arc<Transfer>,
 }
 
-#[derive(Debug)]
 enum State<S> {
     /// Nothing was sent yet, or the substream failed. The next request opens a new one.
     Closed,

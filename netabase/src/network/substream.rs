@@ -28,7 +28,6 @@ pub(super) enum SubstreamError {
     Unread,
 }
 
-#[derive(Debug)]
 pub(super) struct Substream<S> {
     stream: S,
     codec: FrameCodec,

@@ -99,12 +99,6 @@ pub(crate) struct DurableState {
     _keep_alive: EngineKeepAlive,
 }
 
-impl std::fmt::Debug for DurableState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DurableState").field("round", &self.round).finish_non_exhaustive()
-    }
-}
-
 /// The id and the chunk hashes of a file that was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WrittenArchive {

@@ -4,7 +4,6 @@
 //! their checksum. So a restart finds a round completely or not at all. Until `end_flush`, readers find the same rows
 //! in the `flushing` overlay of the view.
 
-use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -54,51 +53,18 @@ impl Flush {
     }
 }
 
-impl fmt::Debug for Flush {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Flush").field("round", &self.round).field("rows", &self.rows.len()).finish_non_exhaustive()
-    }
-}
-
 /// The result of a durable flush, for `end_flush`.
 pub(crate) struct FlushDone {
-    base: Arc<dyn Snapshot>,
-    round: u64,
-    sum: Sum,
-}
-
-impl FlushDone {
-    pub(super) fn into_parts(self) -> (Arc<dyn Snapshot>, u64, Sum) {
-        (self.base, self.round, self.sum)
-    }
-}
-
-impl fmt::Debug for FlushDone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FlushDone").field("round", &self.round).finish_non_exhaustive()
-    }
+    pub(super) base: Arc<dyn Snapshot>,
+    pub(super) round: u64,
+    pub(super) sum: Sum,
 }
 
 /// Rows that no new view needs. Freeing them takes milliseconds, so it must not happen on the thread that applies
 /// rounds.
-#[derive(Debug)]
 #[must_use = "dropping it takes milliseconds: do it on a background thread"]
 pub(crate) struct RetiredRows {
-    _rows: Overlay,
+    pub(super) _rows: Overlay,
     /// Dropping the last snapshot of a file that is no longer in use closes the file.
-    _base: Base,
-}
-
-struct Base(#[expect(dead_code, reason = "only dropped")] Arc<dyn Snapshot>);
-
-impl fmt::Debug for Base {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Base").finish_non_exhaustive()
-    }
-}
-
-impl RetiredRows {
-    pub(super) fn new(rows: Overlay, base: Arc<dyn Snapshot>) -> Self {
-        RetiredRows { _rows: rows, _base: Base(base) }
-    }
+    pub(super) _base: Arc<dyn Snapshot>,
 }

@@ -4,7 +4,6 @@
 
 use std::cmp::Ordering;
 use std::collections::btree_map;
-use std::fmt;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -106,12 +105,6 @@ impl Iterator for Scan<'_> {
             (self.overlays, self.base, self.base_head) = ([None, None, None], None, None);
         }
         row.transpose()
-    }
-}
-
-impl fmt::Debug for Scan<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Scan").field("reverse", &self.reverse).finish_non_exhaustive()
     }
 }
 

@@ -5,7 +5,6 @@
 
 mod pages;
 
-use std::fmt;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -309,12 +308,6 @@ impl<R: Rows + ?Sized> Iterator for Select<'_, R> {
             }
             return Some(row);
         }
-    }
-}
-
-impl<R: ?Sized> fmt::Debug for Select<'_, R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Select").field("record", &self.record).field("left", &self.left).finish_non_exhaustive()
     }
 }
 

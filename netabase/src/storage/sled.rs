@@ -35,14 +35,11 @@ use crate::sync::lock;
 /// Rows in a sled database.
 pub(crate) struct SledEngine {
     directory: Arc<SledDirectory>,
+    /// Whether a write has failed. It is locked during a write.
+    ///
     /// Both locks protect values that are replaced as a whole, so they are intact after a panic.
-    writer: Mutex<Writer>,
+    has_failed: Mutex<bool>,
     now: RwLock<Arc<Revision>>,
-}
-
-#[derive(Default)]
-struct Writer {
-    failed: bool,
 }
 
 impl fmt::Debug for SledEngine {
@@ -56,7 +53,7 @@ impl SledEngine {
     /// Opens the store in the directory at `path`, or creates it.
     pub(crate) fn open_directory(path: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let directory = Arc::new(SledDirectory::open(path, cache_bytes)?);
-        Ok(SledEngine { directory, writer: Mutex::default(), now: RwLock::default() })
+        Ok(SledEngine { directory, has_failed: Mutex::default(), now: RwLock::default() })
     }
 
     fn now(&self) -> Arc<Revision> {
@@ -70,8 +67,8 @@ impl Engine for SledEngine {
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {
-        let mut writer = lock(&self.writer);
-        if writer.failed {
+        let mut has_failed = lock(&self.has_failed);
+        if *has_failed {
             return Err(StoreError::Failed("an earlier write to the store failed: it accepts no more".to_owned()));
         }
         let (mut batch, mut before) = (Batch::default(), Before::new());
@@ -83,13 +80,13 @@ impl Engine for SledEngine {
             let old = read(&self.directory, &key)?;
             before.insert(key, old);
         }
-        writer.failed = true;
+        *has_failed = true;
         let next = self.now().end(before);
         catch_panic("writing to the database", || self.directory.tree().apply_batch(batch).map_err(from_sled))?;
         if sync {
             self.directory.sync()?;
         }
-        writer.failed = false;
+        *has_failed = false;
         *self.now.write().unwrap_or_else(PoisonError::into_inner) = next;
         Ok(())
     }

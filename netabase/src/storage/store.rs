@@ -193,7 +193,7 @@ impl Store {
     /// Lets readers find the flushed rows in the engine. Drop the returned value on another thread, because it may be
     /// the last handle to a large map.
     pub(crate) fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
-        let (base, round, sum) = done.into_parts();
+        let FlushDone { base, round, sum } = done;
         let mut newest = self.views.write();
         let Some(flushed) = newest.layers.flushing.take() else {
             return Err(StoreError::Failed("`end_flush` was called without a running flush".to_owned()).into_error());
@@ -201,7 +201,7 @@ impl Store {
         let before = std::mem::replace(&mut newest.layers.base, base);
         self.flushing_bytes = 0;
         (self.durable, self.durable_sum) = (round, sum);
-        Ok(RetiredRows::new(flushed, before))
+        Ok(RetiredRows { _rows: flushed, _base: before })
     }
 
     /// Call this after a failed flush: readers return to the last durable round.
@@ -362,12 +362,6 @@ impl Rows for Draft<'_> {
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {
         Scan::over(Some(&self.pending), &self.below.layers, lower, upper, reverse)
-    }
-}
-
-impl fmt::Debug for Draft<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Draft").field("after", &self.below.applied).finish_non_exhaustive()
     }
 }
 

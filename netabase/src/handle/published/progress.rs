@@ -1,6 +1,5 @@
 //! How far a node has published its records.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,12 +117,6 @@ impl PublishedLog {
 /// Returns the last applied round. 0 if the node has stopped.
 fn applied(hub: &Hub) -> u64 {
     hub.view().map_or(0, |view| view.applied())
-}
-
-impl fmt::Debug for Progress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Progress").field("walks", &*self.walks.borrow()).finish_non_exhaustive()
-    }
 }
 
 #[cfg(test)]
