@@ -138,7 +138,7 @@ impl CommandSender {
                 submitter.requeue(outgoing);
                 self.pause();
                 if let RequestFailure::ServerError(ServerError::NotAuthorized { .. }) = failure {
-                    self.shared.set_unavailable_error(Some(repeated_error(failure)));
+                    self.shared.submitter.set_unavailable_error(Some(repeated_error(failure)));
                     submitter.fail_unproposed();
                 }
             }

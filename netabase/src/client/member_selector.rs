@@ -134,7 +134,7 @@ impl MemberSelector {
                     if failure.is_permanent() {
                         self.on_permanent_refusal(peer, repeated_error(failure));
                     } else {
-                        self.shared.set_unavailable_error(Some(repeated_error(failure)));
+                        self.shared.submitter.set_unavailable_error(Some(repeated_error(failure)));
                     }
                     if removed {
                         self.shared.close();
@@ -147,7 +147,7 @@ impl MemberSelector {
     }
 
     fn on_permanent_refusal(&mut self, peer: PeerId, error: ErrorFactory) {
-        self.shared.set_unavailable_error(Some(Arc::clone(&error)));
+        self.shared.submitter.set_unavailable_error(Some(Arc::clone(&error)));
         let first = || Refusals { since: Instant::now(), members: HashSet::default(), error };
         self.refusals.get_or_insert_with(first).members.insert(peer);
     }
@@ -166,13 +166,7 @@ impl MemberSelector {
         let member = CurrentMember { peer, stay: self.stays };
         self.shared.on_welcome(welcome);
         self.follow(welcome);
-        self.shared.connection.send_if_modified(|connection| {
-            let looks = matches!(connection, ConnectionState::Looking | ConnectionState::Refused);
-            if looks {
-                *connection = ConnectionState::At(member);
-            }
-            looks
-        });
+        self.shared.change_state(&[ConnectionState::Looking, ConnectionState::Refused], ConnectionState::At(member));
         let shared = Arc::clone(&self.shared);
         let (mut leaderless, mut delayed) = (0, welcome.delayed_requests);
         loop {

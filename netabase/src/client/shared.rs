@@ -64,8 +64,6 @@ pub(crate) struct Shared {
     eventual: Mutex<SortedMap<RecordId, u8>>,
     /// Notified when the member could not pass commands on, because it knows no leader.
     pub(super) leader_missing: Notify,
-    /// Why no member accepts this client, as last reported by one.
-    unavailable_error: Mutex<Option<ErrorFactory>>,
     /// The client's copy of the eventually consistent records, if it keeps one.
     pub(crate) copy: OnceLock<Arc<EventualStore>>,
     /// Publishes the events of this client.
@@ -103,7 +101,6 @@ impl Shared {
             active: Mutex::default(),
             eventual: Mutex::default(),
             leader_missing: Notify::new(),
-            unavailable_error: Mutex::default(),
             copy: OnceLock::new(),
             event_bus: EventBus::new(),
             gets,
@@ -113,11 +110,6 @@ impl Shared {
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             write_slots: WriteSlots::new(),
         }
-    }
-
-    /// Returns whether the client is connected to this member.
-    pub(crate) fn is_connected(&self, peer: PeerId) -> bool {
-        self.network.is_connected(peer)
     }
 
     /// Returns the greatest round that the handle has seen.
@@ -170,7 +162,7 @@ impl Shared {
         self.record_bytes_max.store(bytes_max, Ordering::Relaxed);
         lock(&self.active).clone_from(&welcome.active);
         lock(&self.eventual).clone_from(&welcome.eventual);
-        self.set_unavailable_error(None);
+        self.submitter.set_unavailable_error(None);
         self.submitter.hold(None);
         self.submitter.refuse(match welcome.permission {
             Permission::Write | Permission::Admin => None,
@@ -186,27 +178,11 @@ impl Shared {
         lock(&self.active).clone_from(&known.active);
     }
 
-    /// Sets why every operation fails, until a member accepts this client.
-    pub(super) fn set_unavailable_error(&self, unavailable_error: Option<ErrorFactory>) {
-        self.submitter.set_unavailable_error(unavailable_error.clone());
-        *lock(&self.unavailable_error) = unavailable_error;
-    }
-
     /// Fails all calls and watches with this error, until a member accepts this client.
     pub(super) fn refuse_calls(&self, error: ErrorFactory) {
-        self.set_unavailable_error(Some(Arc::clone(&error)));
+        self.submitter.set_unavailable_error(Some(Arc::clone(&error)));
         self.submitter.hold(Some(error));
-        self.connection.send_if_modified(|connection| {
-            let looks = *connection == ConnectionState::Looking;
-            if looks {
-                *connection = ConnectionState::Refused;
-            }
-            looks
-        });
-    }
-
-    pub(super) fn unavailable_error(&self) -> Option<Error> {
-        lock(&self.unavailable_error).as_ref().map(|unavailable_error| unavailable_error())
+        self.change_state(&[ConnectionState::Looking], ConnectionState::Refused);
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -248,18 +224,23 @@ impl Shared {
 
     /// Leaves a member that has failed. The client then looks for another one.
     pub(super) fn leave(&self, member: CurrentMember) {
-        self.connection.send_if_modified(|connection| {
-            let stays = *connection == ConnectionState::At(member);
-            if stays {
-                *connection = ConnectionState::Looking;
+        self.change_state(&[ConnectionState::At(member)], ConnectionState::Looking);
+    }
+
+    /// Changes the state of the connection, if it is one of `from`.
+    pub(super) fn change_state(&self, from: &[ConnectionState], to: ConnectionState) {
+        self.connection.send_if_modified(|state| {
+            let is_expected = from.contains(state);
+            if is_expected {
+                *state = to;
             }
-            stays
+            is_expected
         });
     }
 
     /// Returns why this client has ended.
     pub(super) fn ending(&self) -> Error {
-        match self.unavailable_error() {
+        match self.submitter.unavailable_error() {
             Some(Error::Removed) => Error::Removed,
             _ => Error::ShutDown,
         }

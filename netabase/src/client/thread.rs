@@ -105,7 +105,7 @@ impl Client {
         loop {
             match time::timeout(CHECK_INTERVAL, self.shared.member()).await {
                 Ok(member) => return member.map(drop),
-                Err(_) => match self.shared.unavailable_error() {
+                Err(_) => match self.shared.submitter.unavailable_error() {
                     // These errors are permanent, unless another member runs another program.
                     Some(
                         error @ (Error::SchemaMismatch { .. }

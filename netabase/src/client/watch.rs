@@ -168,7 +168,7 @@ async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start, wait
             Ok(Ok(member)) => member,
             Ok(Err(Error::ShutDown)) => return Asked::ShutDown,
             Ok(Err(error)) => return Asked::Answered(Err(error)),
-            Err(_) => match shared.unavailable_error() {
+            Err(_) => match shared.submitter.unavailable_error() {
                 Some(error @ Error::NotAuthorized { .. }) => return Asked::Refused(error),
                 _ => continue,
             },

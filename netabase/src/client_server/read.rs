@@ -30,7 +30,7 @@ impl ClientRequestHandler {
     ) -> Result<View, ServerError> {
         let Some(held) = held else { return self.view_of(vtable, seen).await };
         let newest = if held.new { Some(self.view_of(vtable, seen).await?) } else { None };
-        let make = || Lease::View(newest.unwrap_or_else(|| self.views.view()));
+        let make = || Lease::View(newest.unwrap_or_else(|| self.parts.views.view()));
         match self.leases.borrow_mut().find(Instant::now(), client.peer, held, make)? {
             Lease::View(view) => Ok(view.clone()),
             Lease::TransactionRun(_) => Err(ServerError::malformed("the lease belongs to a transaction")),
@@ -45,7 +45,7 @@ impl ClientRequestHandler {
         record: RecordId,
         keys: &[Bytes],
     ) -> Result<Values, ServerError> {
-        let vtable = record_vtable(&self.catalog, record)?;
+        let vtable = record_vtable(&self.parts.catalog, record)?;
         let view = self.view(client, seen, held, vtable).await?;
         let (mut values, mut bytes) = (Vec::new(), 0);
         for key in keys {
@@ -67,9 +67,9 @@ impl ClientRequestHandler {
         held: Option<LeaseRef>,
         plan: Plan,
     ) -> Result<Page, ServerError> {
-        let newest = record_vtable(&self.catalog, plan.record)?;
+        let newest = record_vtable(&self.parts.catalog, plan.record)?;
         let view = self.view(client, seen, held, newest).await?;
-        let vtable = vtable(&self.catalog, &view, &plan, &client.access)?;
+        let vtable = vtable(&self.parts.catalog, &view, &plan, &client.access)?;
         let applied = applied(&view, vtable);
         if client.access.is_unlimited() {
             let mut pages = Pages::of(plan);
@@ -92,9 +92,9 @@ impl ClientRequestHandler {
     /// Counts on another thread, and few at a time, since this reads every selected row.
     pub(super) async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {
         let permit = self.long_read_permit().await?;
-        let newest = record_vtable(&self.catalog, plan.record)?;
+        let newest = record_vtable(&self.parts.catalog, plan.record)?;
         let view = self.view_of(newest, seen).await?;
-        let vtable = vtable(&self.catalog, &view, &plan, &client.access)?;
+        let vtable = vtable(&self.parts.catalog, &view, &plan, &client.access)?;
         let applied = applied(&view, vtable);
         let access = client.access.clone();
         Ok(Count { applied, count: read_long(permit, move || count(&view, &plan, vtable, &access)).await? })
@@ -108,7 +108,7 @@ impl ClientRequestHandler {
         }
         let permit = self.long_read_permit().await?;
         drop(self.view_since(seen).await?);
-        let state = Arc::clone(&self.replica).machine().state();
+        let state = Arc::clone(&self.parts.replica).machine().state();
         let applied = state.applied();
         Ok(Hash { applied, hash: read_long(permit, move || state.hash()).await?.to_bytes() })
     }

@@ -115,20 +115,8 @@ async fn serve(
 
 /// Serves the requests of clients. Everything here runs on the thread of the client server.
 pub(super) struct ClientRequestHandler {
-    pub(super) cluster: ClusterId,
-    pub(super) catalog: Catalog,
+    pub(super) parts: ClientServerParts,
     pub(super) write_rules: WriteRules,
-    pub(super) record_bytes_max: usize,
-    addresses: Addresses,
-    network: Network,
-    pub(super) views: Views,
-    pub(super) replica: Arc<Replica>,
-    pub(super) hub: Arc<Hub>,
-    pub(super) eventual: Option<EventualRecords>,
-    pub(super) submitter: Arc<Submitter>,
-    reads: ReadQueue,
-    pub(super) local_status: watch::Receiver<LocalStatus>,
-    pub(super) node: NodeSlot,
     pub(super) backup: BackupSender,
     logins: RefCell<Logins>,
     pub(super) leases: RefCell<Leases>,
@@ -150,56 +138,28 @@ struct Load {
 
 impl ClientRequestHandler {
     fn new(parts: ClientServerParts) -> Self {
-        let ClientServerParts {
-            cluster,
-            catalog,
-            record_bytes_max,
-            addresses,
-            network,
-            views,
-            replica,
-            hub,
-            eventual,
-            submitter,
-            reads,
-            local_status,
-            rules,
-            node,
-        } = parts;
         ClientRequestHandler {
-            cluster,
-            write_rules: WriteRules::new(&catalog),
-            catalog,
-            record_bytes_max,
-            addresses,
-            network,
-            views,
-            replica,
-            hub,
-            eventual,
-            submitter,
-            reads,
-            local_status,
-            node,
+            write_rules: WriteRules::new(&parts.catalog),
             backup: BackupSender::default(),
-            logins: RefCell::new(Logins::new(rules)),
+            logins: RefCell::new(Logins::new(parts.rules.clone())),
             leases: RefCell::default(),
             cancellable: CancellableRequests::default(),
             recent_writes: RefCell::default(),
             sessions: RefCell::default(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             in_progress: Rc::default(),
+            parts,
         }
     }
 
     /// Serves a request in a task of its own.
     fn begin(self: &Rc<Self>, inbound: Inbound) {
         let Inbound { from, connection, delayed_requests, payload, reply, .. } = inbound;
-        if self.local_status.borrow().rebuilding {
+        if self.parts.local_status.borrow().rebuilding {
             reply.refuse("this node is fetching all records again");
             return;
         }
-        let (roster, id) = (self.replica.roster(), member_id(&from));
+        let (roster, id) = (self.parts.replica.roster(), member_id(&from));
         if roster.has_left(&id) {
             send::<()>(reply, Err(ServerError::Removed));
             return;
@@ -217,7 +177,7 @@ impl ClientRequestHandler {
             return send(reply, self.health());
         }
         let Some(permission) = role.and_then(Permission::of) else {
-            let status = self.local_status.borrow();
+            let status = self.parts.local_status.borrow();
             if status.working_leader().is_none() || status.applied < status.known {
                 let reason = "the member may lack the admission of this client".to_owned();
                 return send::<()>(reply, Err(ServerError::Elsewhere { reason }));
@@ -225,7 +185,7 @@ impl ClientRequestHandler {
             return reply.refuse(NOT_A_CLIENT);
         };
         let Some((request, id)) = decode_request(&payload) else {
-            self.network.report_bad_message(&from, RefusalReason::Malformed);
+            self.parts.network.report_bad_message(&from, RefusalReason::Malformed);
             reply.refuse("not a valid request");
             return;
         };
@@ -234,7 +194,7 @@ impl ClientRequestHandler {
             leases.iter().for_each(|id| self.release(peer, *id));
         }
         let Some(in_progress) = self.load(peer, Load { requests: 1, commands: 0 }) else {
-            self.network.refusals().count(RefusalReason::TooFast);
+            self.parts.network.refusals().count(RefusalReason::TooFast);
             reply.refuse("too many unanswered requests");
             return;
         };
@@ -276,7 +236,7 @@ impl ClientRequestHandler {
                 if linearizable && let Err(error) = self.confirm().await {
                     return send::<()>(reply, Err(error));
                 }
-                let _timer = self.reads.timings().reads.start();
+                let _timer = self.parts.reads.timings().reads.start();
                 match read {
                     Read::Get { record, keys } => send(reply, self.get(client, seen, view, record, &keys).await),
                     Read::Page { plan } => send(reply, self.page(client, seen, view, plan).await),
@@ -310,7 +270,7 @@ impl ClientRequestHandler {
 
     /// Fails if the client has lost its access while its request waited. Its next greeting is refused with the cause.
     fn check_still_admitted(&self, client: &Client) -> Result<(), ServerError> {
-        let roster = self.replica.roster();
+        let roster = self.parts.replica.roster();
         let is_admitted = match client.shared.as_ref().and_then(invite_of) {
             Some(invite) => roster.shared_invite(&invite).is_some_and(|(_, at_ms)| !Invite::has_expired(at_ms)),
             None => roster.member(&member_id(&client.peer)).is_some(),
@@ -329,16 +289,21 @@ impl ClientRequestHandler {
         delayed_requests: u64,
         hello: &Hello,
     ) -> Result<Welcome, ServerError> {
-        if hello.cluster != self.cluster {
-            return Err(ServerError::OtherCluster { cluster: self.cluster });
+        if hello.cluster != self.parts.cluster {
+            return Err(ServerError::OtherCluster { cluster: self.parts.cluster });
         }
-        let ours = self.catalog.summary();
-        let versions = self.replica.versions();
+        let ours = self.parts.catalog.summary();
+        let versions = self.parts.replica.versions();
         if let Some((member, client)) = ours.difference(&hello.schema) {
             return Err(ServerError::SchemaMismatch { member, client });
         }
-        let eventual: SortedMap<_, _> =
-            self.catalog.records().filter(|(_, known)| known.eventual).map(|(id, known)| (id, known.version)).collect();
+        let eventual: SortedMap<_, _> = self
+            .parts
+            .catalog
+            .records()
+            .filter(|(_, known)| known.eventual)
+            .map(|(id, known)| (id, known.version))
+            .collect();
         let returned = eventual.iter().map(|(record, version)| (*record, (*version, *version)));
         let stored = versions.stored().into_iter().chain(returned).collect();
         // A client may have fewer record types, but it must support every stored version of those that it has.
@@ -352,16 +317,16 @@ impl ClientRequestHandler {
         if permission != Permission::Admin {
             self.logins.borrow_mut().log_in(Instant::now(), peer, &hello.token)?;
         }
-        let local_status = self.local_status.borrow().clone();
+        let local_status = self.parts.local_status.borrow().clone();
         Ok(Welcome {
             permission,
             may_copy: permission == Permission::Write && !self.logins.borrow().has_rules(),
-            record_bytes_max: self.record_bytes_max as u64,
-            members: self.addresses.nodes_from(&self.network, &self.replica.roster()),
+            record_bytes_max: self.parts.record_bytes_max as u64,
+            members: self.parts.addresses.nodes_from(&self.parts.network, &self.parts.replica.roster()),
             epoch: local_status.epoch.0,
             voters: local_status.voters.iter().copied().collect(),
             leader: local_status.working_leader(),
-            applied: self.replica.applied(),
+            applied: self.parts.replica.applied(),
             durable: local_status.durable,
             active: versions.all_active(),
             eventual,
@@ -371,14 +336,14 @@ impl ClientRequestHandler {
     }
 
     async fn confirm(&self) -> Result<Confirmed, ServerError> {
-        self.reads.wait().await.ok_or_else(stopping_error)??;
-        Ok(Confirmed { applied: self.views.view().applied() })
+        self.parts.reads.wait().await.ok_or_else(stopping_error)??;
+        Ok(Confirmed { applied: self.parts.views.view().applied() })
     }
 
     /// Returns the newest view of the records of this type. It includes everything that the client has seen, except for
     /// eventually consistent records: there, this member may lack writes that the client has seen at another one.
     pub(super) async fn view_of(&self, vtable: &RecordVtable, seen: Round) -> Result<View, ServerError> {
-        match &self.eventual {
+        match &self.parts.eventual {
             Some(records) if vtable.eventual => Ok(records.view()),
             _ => self.view_since(seen).await,
         }
@@ -386,16 +351,16 @@ impl ClientRequestHandler {
 
     /// Returns a view that includes everything that the client has seen.
     pub(super) async fn view_since(&self, seen: Round) -> Result<View, ServerError> {
-        let view = self.views.view();
+        let view = self.parts.views.view();
         if view.applied() >= seen {
             return Ok(view);
         }
         drop(view);
-        let mut applied = self.replica.follow();
+        let mut applied = self.parts.replica.follow();
         let caught_up = applied.wait_for(|applied| *applied >= seen);
         // The result holds a lock, so it must not outlive this line.
         let is_caught_up = matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await, Ok(Ok(_)));
-        if is_caught_up { Ok(self.views.view()) } else { Err(ServerError::Behind) }
+        if is_caught_up { Ok(self.parts.views.view()) } else { Err(ServerError::Behind) }
     }
 
     /// Counts commands of a client as in progress, until the returned value is dropped.

@@ -33,14 +33,15 @@ const SESSIONS_MAX: usize = 4_096;
 impl ClientRequestHandler {
     pub(super) async fn submit(&self, client: &Client, commands: Vec<Bytes>) -> Result<Submitted, ServerError> {
         client.permission.check_write()?;
-        if let Some(refusal) = self.submitter.refusal() {
+        if let Some(refusal) = self.parts.submitter.refusal() {
             return Err(ServerError::Elsewhere { reason: refusal.to_string() });
         }
-        let bytes_max = entry_bytes_max(self.record_bytes_max);
+        let bytes_max = entry_bytes_max(self.parts.record_bytes_max);
         let open = |bytes: Bytes| {
             let (encoded, command) =
                 EncodedCommand::open(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
-            let is_eventual = |write: &Write| self.catalog.record(write.record()).is_some_and(|known| known.eventual);
+            let is_eventual =
+                |write: &Write| self.parts.catalog.record(write.record()).is_some_and(|known| known.eventual);
             let name = CommandKey::of(&command).filter(|_| !command.writes().iter().any(is_eventual));
             let name = name.ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
             let authorized = match (command.writes().iter().find_map(|write| self.unread(write)), &client.access) {
@@ -57,7 +58,7 @@ impl ClientRequestHandler {
         let commands = commands.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let _under_way = self.begin_commands(client.peer, commands.len())?;
         // Queue all commands before waiting for the first one.
-        let relay = self.submitter.relay();
+        let relay = self.parts.submitter.relay();
         let relayed: Vec<_> =
             commands.into_iter().map(|(name, command)| command.map(|command| relay.submit(name, command))).collect();
         let now = Instant::now();
@@ -77,7 +78,7 @@ impl ClientRequestHandler {
             };
             let mut fate = timeout_at(leaderless, relayed.settled()).await;
             if fate.is_err() {
-                if relayed.is_unsent() && self.local_status.borrow().leader.is_none() {
+                if relayed.is_unsent() && self.parts.local_status.borrow().leader.is_none() {
                     // A leader may have taken it in the meantime.
                     let untaken = relayed.cancel() == CancelOutcome::NotTaken;
                     settled.push(if untaken { CommandStatus::NoQuorum } else { CommandStatus::Unknown });
@@ -99,19 +100,19 @@ impl ClientRequestHandler {
                 }
                 sessions.push_back((client.peer, *session));
             } else if cfg!(feature = "metrics") {
-                self.submitter.writes.record(duration);
+                self.parts.submitter.writes.record(duration);
                 let has_failed = !matches!(status, CommandStatus::Done(Ok(_)));
-                self.submitter.failed_writes.fetch_add(has_failed.into(), Ordering::Relaxed);
+                self.parts.submitter.failed_writes.fetch_add(has_failed.into(), Ordering::Relaxed);
             }
         }
-        Ok(Submitted { applied: self.replica.applied(), settled })
+        Ok(Submitted { applied: self.parts.replica.applied(), settled })
     }
 
     /// Ends the sessions of a client. It does not name them, so it cannot end those of others.
     pub(super) fn close_sessions(&self, client: &Client) {
         self.sessions.borrow_mut().retain(|(owner, session)| {
             if *owner == client.peer {
-                self.submitter.close_session(*session);
+                self.parts.submitter.close_session(*session);
             }
             *owner != client.peer
         });
@@ -128,20 +129,20 @@ impl ClientRequestHandler {
         if command.writes().is_empty() {
             return Ok(Ok(command));
         }
-        let mut seen = OpenTransaction::new(self.views.view());
+        let mut seen = OpenTransaction::new(self.parts.views.view());
         for write in command.writes() {
             let record = write.record();
-            let vtable = record_vtable(&self.catalog, record)?;
+            let vtable = record_vtable(&self.parts.catalog, record)?;
             let key = self.write_rules.key(write);
             let key = key.ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
             let before = seen.get(record, vtable, &key)?;
             if !access.may_write(record, before.as_deref(), write.value()) {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
-                let is_applied = self.replica.machine().has_outcome(*session, *number);
+                let is_applied = self.parts.replica.machine().has_outcome(*session, *number);
                 return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });
             }
             // If a write is refused here, the log refuses it, too.
-            let _ = seen.write(&self.write_rules, &self.catalog, write)?;
+            let _ = seen.write(&self.write_rules, &self.parts.catalog, write)?;
         }
         let mut transaction = match action {
             Action::Transact(transaction) => Transaction::clone(transaction),

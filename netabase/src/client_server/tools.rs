@@ -70,7 +70,7 @@ impl ClientRequestHandler {
     }
 
     fn node(&self) -> Result<Arc<dyn ManagedNode>, ServerError> {
-        self.node.get().and_then(Weak::upgrade).ok_or_else(stopping_error)
+        self.parts.node.get().and_then(Weak::upgrade).ok_or_else(stopping_error)
     }
 
     pub(super) fn health(&self) -> Result<Health, ServerError> {
@@ -80,14 +80,16 @@ impl ClientRequestHandler {
     fn describe(&self) -> Description {
         // A retired type keeps its records until all members have retired it.
         let is_in_use = |id| {
-            self.replica.versions().active(id).is_some() || self.catalog.record(id).is_some_and(|known| !known.retired)
+            self.parts.replica.versions().active(id).is_some()
+                || self.parts.catalog.record(id).is_some_and(|known| !known.retired)
         };
         Description {
             descriptor: self
+                .parts
                 .catalog
                 .descriptor()
                 .only_active(|name| is_in_use(RecordId::named(name)).then_some(u8::MAX)),
-            eventual: self.catalog.records().filter(|(_, known)| known.eventual).map(|(id, _)| id).collect(),
+            eventual: self.parts.catalog.records().filter(|(_, known)| known.eventual).map(|(id, _)| id).collect(),
         }
     }
 
@@ -99,7 +101,7 @@ impl ClientRequestHandler {
         values: &[Bytes],
     ) -> Result<Vec<Result<Bytes, String>>, ServerError> {
         client.permission.check_write()?;
-        let vtable = record_vtable(&self.catalog, record)?;
+        let vtable = record_vtable(&self.parts.catalog, record)?;
         let (mut answers, mut bytes) = (Vec::new(), 0);
         for value in values {
             let answer = vtable.answer(question, value);
@@ -114,8 +116,8 @@ impl ClientRequestHandler {
 
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
         let _permit = self.long_reads.acquire().await;
-        let view = self.view_of(record_vtable(&self.catalog, plan.record)?, seen).await?;
-        let vtable = vtable(&self.catalog, &view, &plan, &client.access)?;
+        let view = self.view_of(record_vtable(&self.parts.catalog, plan.record)?, seen).await?;
+        let vtable = vtable(&self.parts.catalog, &view, &plan, &client.access)?;
         let (applied, access) = (applied(&view, vtable), client.access.clone());
         let (rows, has_more) = tasks::spawn_blocking(move || readable_rows(&view, &plan, vtable, &access)).await??;
         Ok(Entries { applied, rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(), has_more })
@@ -129,7 +131,7 @@ impl ClientRequestHandler {
         limit: u32,
     ) -> Result<Vec<WatchedChange>, ServerError> {
         let _permit = self.long_reads.acquire().await;
-        let view = self.view_of(record_vtable(&self.catalog, record)?, seen).await?;
+        let view = self.view_of(record_vtable(&self.parts.catalog, record)?, seen).await?;
         let changes = tasks::spawn_blocking(move || view.history(record, key.as_deref(), limit as usize)).await??;
         let changes = changes.into_iter().map(|(place, change)| WatchedChange {
             place,
@@ -143,8 +145,8 @@ impl ClientRequestHandler {
 
     async fn verify(&self) -> Result<Option<String>, ServerError> {
         let _permit = self.long_reads.acquire().await;
-        let mut stores = vec![(self.views.view(), self.catalog.clone())];
-        stores.extend(self.eventual.as_ref().map(|records| (records.view(), records.catalog().clone())));
+        let mut stores = vec![(self.parts.views.view(), self.parts.catalog.clone())];
+        stores.extend(self.parts.eventual.as_ref().map(|records| (records.view(), records.catalog().clone())));
         // A shutdown drops this task, and then waits for the stores.
         let task = Arc::new(());
         let waiting = Arc::downgrade(&task);

@@ -32,7 +32,7 @@ impl ClientRequestHandler {
         let mut leases = self.leases.borrow_mut();
         let make = || {
             Lease::TransactionRun(Box::new(TransactionRun::new(OpenTransaction::new(
-                newest.unwrap_or_else(|| self.views.view()),
+                newest.unwrap_or_else(|| self.parts.views.view()),
             ))))
         };
         let Lease::TransactionRun(run) = leases.find(Instant::now(), client.peer, lease, make)? else {
@@ -44,12 +44,12 @@ impl ClientRequestHandler {
             return Err(ServerError::malformed("writes of a transaction are missing"));
         };
         for write in transaction.writes.iter().skip(known) {
-            run.add_bytes(write.payload_bytes(), entry_bytes_max(self.record_bytes_max))?;
+            run.add_bytes(write.payload_bytes(), entry_bytes_max(self.parts.record_bytes_max))?;
             if let Some(refusal) = self.unread(write) {
                 run.refusals.push(Some(refusal));
                 continue;
             }
-            let written = run.open_transaction.write(&self.write_rules, &self.catalog, write)?;
+            let written = run.open_transaction.write(&self.write_rules, &self.parts.catalog, write)?;
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));
         }
@@ -65,9 +65,9 @@ impl ClientRequestHandler {
         record: RecordId,
         key: Bytes,
     ) -> Result<StepResult<Option<Bytes>>, ServerError> {
-        let vtable = record_vtable(&self.catalog, record)?;
+        let vtable = record_vtable(&self.parts.catalog, record)?;
         self.step(client, writes, |handler, run| {
-            run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(handler.record_bytes_max))?;
+            run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(handler.parts.record_bytes_max))?;
             let value = run.open_transaction.get(record, vtable, &key)?;
             Ok(value.filter(|value| client.access.may_read(record, value)))
         })
@@ -81,7 +81,7 @@ impl ClientRequestHandler {
         plan: Plan,
     ) -> Result<StepResult<Page>, ServerError> {
         self.step(client, writes, |handler, run| {
-            let vtable = vtable(&handler.catalog, run.open_transaction.rows(), &plan, &client.access)?;
+            let vtable = vtable(&handler.parts.catalog, run.open_transaction.rows(), &plan, &client.access)?;
             let (record, limit) = (plan.record, plan.limit.unwrap_or(usize::MAX));
             if limit == 0 {
                 return Ok(Page { applied: 0, values: Vec::new(), next: None });
@@ -99,7 +99,7 @@ impl ClientRequestHandler {
                     !is_full(&values, bytes)
                 })?;
                 let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
-                run.add_bytes(range_bytes, entry_bytes_max(handler.record_bytes_max))?;
+                run.add_bytes(range_bytes, entry_bytes_max(handler.parts.record_bytes_max))?;
                 // Otherwise, the page has ended at expired records, whose keys the client may not know.
                 if next.is_none() || client.access.is_unlimited() || is_full(&values, bytes) {
                     break next.filter(|_| values.len() < limit);

@@ -40,13 +40,13 @@ impl ClientRequestHandler {
         wait: Duration,
     ) -> Result<Watched, ServerError> {
         let base = if let Start::Rest { base, .. } = &start { *base } else { 0 };
-        let newest = record_vtable(&self.catalog, plan.record)?;
-        let (hub, log, view) = match &self.eventual {
+        let newest = record_vtable(&self.parts.catalog, plan.record)?;
+        let (hub, log, view) = match &self.parts.eventual {
             // Like the hub, without the rows that a power cut could undo.
             Some(records) if newest.eventual => (records.hub(), records.copy(), records.durable_view()),
-            _ => (&self.hub, self.cluster, self.view_since(seen.max(base)).await?),
+            _ => (&self.parts.hub, self.parts.cluster, self.view_since(seen.max(base)).await?),
         };
-        let (applied, vtable) = (view.applied(), vtable(&self.catalog, &view, &plan, &client.access)?);
+        let (applied, vtable) = (view.applied(), vtable(&self.parts.catalog, &view, &plan, &client.access)?);
         drop(view);
         let is_same_log = client_log.is_none_or(|client_log| client_log == log) && base <= applied;
         let start = match start {
@@ -123,7 +123,7 @@ impl ClientRequestHandler {
                 }
             }
         }
-        watched.applied = self.replica.applied();
+        watched.applied = self.parts.replica.applied();
         Ok(watched)
     }
 }

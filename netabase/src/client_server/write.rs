@@ -40,8 +40,8 @@ impl ClientRequestHandler {
 
     /// Checks everything that the handle of a node checks, and returns the records.
     fn check_write(&self, write: &Write, is_replacement: bool) -> Result<&EventualRecords, ServerError> {
-        let vtable = record_vtable(&self.catalog, write.record())?;
-        let records = self.eventual.as_ref().filter(|_| vtable.eventual);
+        let vtable = record_vtable(&self.parts.catalog, write.record())?;
+        let records = self.parts.eventual.as_ref().filter(|_| vtable.eventual);
         let records = records.ok_or_else(|| ServerError::malformed("the write needs consensus"))?;
         if is_replacement && !matches!(write, Write::Put { .. }) {
             return Err(ServerError::malformed("only a new value can replace a record"));
@@ -49,7 +49,7 @@ impl ClientRequestHandler {
         // Other members refuse larger records, and could then never catch up with this one.
         let limited = vtable.merged.and_then(|_| merge::plain(write.payload()));
         let key_bytes = self.write_rules.key(write).map_or(0, |key| key.len());
-        if limited.as_ref().unwrap_or(write.payload()).len().max(key_bytes) > self.record_bytes_max {
+        if limited.as_ref().unwrap_or(write.payload()).len().max(key_bytes) > self.parts.record_bytes_max {
             return Err(ServerError::malformed("the record is larger than the limit"));
         }
         Ok(records)
@@ -58,7 +58,7 @@ impl ClientRequestHandler {
     /// Refuses a value in JSON whose keys are forged, or of which the program of this member would lose a part.
     pub(super) fn unread(&self, write: &Write) -> Option<Refusal> {
         let (Write::Put { record, value } | Write::Insert { record, value }) = write else { return None };
-        let vtable = self.catalog.record(*record)?;
+        let vtable = self.parts.catalog.record(*record)?;
         let reason = vtable.check_foreign(vtable.plain(value)).err()?;
         Some(Refusal::undecodable(*record, format!("update the nodes first, which do not read it whole: {reason}")))
     }
@@ -71,13 +71,13 @@ impl ClientRequestHandler {
         write: Write,
     ) -> WriteResult {
         if let Some(refusal) = self.unread(&write) {
-            return Err(refusal.into_error(&self.catalog).into());
+            return Err(refusal.into_error(&self.parts.catalog).into());
         }
         if !access.is_unlimited() {
             let before = self.current_value(records, &write)?;
             if !access.may_write(write.record(), before.as_deref(), write.value()) {
                 let refusal = Refusal::NotAllowed { record: write.record() };
-                return Err(refusal.into_error(&self.catalog).into());
+                return Err(refusal.into_error(&self.parts.catalog).into());
             }
         }
         let replaced = match replaces {
@@ -91,7 +91,7 @@ impl ClientRequestHandler {
     }
 
     fn current_value(&self, records: &EventualRecords, write: &Write) -> Result<Option<Bytes>, ServerError> {
-        let vtable = record_vtable(&self.catalog, write.record())?;
+        let vtable = record_vtable(&self.parts.catalog, write.record())?;
         let key = self.write_rules.key(write).ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
         Ok(records.view().record(write.record(), vtable, &key)?.map(|(_, value)| value))
     }

@@ -269,6 +269,11 @@ impl Submitter {
         lock(&self.state).unavailable_error = unavailable_error;
     }
 
+    /// Returns the error that was set with [`set_unavailable_error`](Self::set_unavailable_error).
+    pub(crate) fn unavailable_error(&self) -> Option<Error> {
+        lock(&self.state).unavailable_error.as_ref().map(|error| error())
+    }
+
     /// Refuses new commands with this error, until it is cleared with `None`.
     pub(crate) fn refuse(&self, refusal: Option<ErrorFactory>) {
         lock(&self.state).refusal = refusal;

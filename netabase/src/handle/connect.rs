@@ -110,12 +110,6 @@ impl<S: Schema> Netabase<S> {
     /// - **Watches** report [`Error::Lagged`], and continue with the newest changes at the other member. A cursor is valid
     ///   only at the member from which it comes.
     pub fn connect(invite: Invite) -> Connect<S> {
-        Connect::new(invite)
-    }
-}
-
-impl<S: Schema> Connect<S> {
-    fn new(invite: Invite) -> Self {
         Connect {
             invite,
             identity: None,
@@ -129,7 +123,9 @@ impl<S: Schema> Connect<S> {
             schema: PhantomData,
         }
     }
+}
 
+impl<S: Schema> Connect<S> {
     /// Sets the key pair of the client. Without a key and a key file, the client has a new identity each time, and
     /// needs a new invite or a [shared one](Netabase::shared_invite).
     pub fn identity(mut self, identity: impl Into<Identity>) -> Self {

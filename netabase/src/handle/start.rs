@@ -100,15 +100,11 @@ impl<S: Schema> Netabase<S> {
         const {
             crate::schema::assert_only_eventual_records::<S>()
         };
-        Start::new()
+        Start { options: Options { data_dir: "netabase-data".into(), ..Options::default() }, schema: PhantomData }
     }
 }
 
 impl<S: Schema> Start<S> {
-    pub(super) fn new() -> Self {
-        Start { options: Options::default(), schema: PhantomData }
-    }
-
     /// Sets the directory in which the node stores its files. It is created if it does not exist. The default is
     /// `./netabase-data`. Each running node needs its own directory.
     pub fn data_dir(mut self, path: impl AsRef<Path>) -> Self {

@@ -68,7 +68,7 @@ impl PaxosBehaviour {
         connection: ConnectionId,
         from: Option<&Multiaddr>,
     ) -> Result<Handler, ConnectionDenied> {
-        let (limits, transfer) = (self.directory.limits(), self.directory.new_transfers.take(peer));
+        let (limits, transfer) = (&self.directory.limits, self.directory.new_transfers.take(peer));
         let Some(peer_limits) = self.directory.admit(peer).and_then(|admitted| admitted.for_connection(limits)) else {
             let refused = self.directory.refusals().count(RefusalReason::Stranger);
             if let Some(from) = from {

@@ -110,9 +110,9 @@ impl Peer {
 
 #[derive(Debug)]
 pub(super) struct Directory {
-    limits: NetworkLimits,
+    pub(super) limits: NetworkLimits,
     /// Whether every peer may connect whose handshake succeeds: it has the key of this private network.
-    is_private: bool,
+    pub(super) is_private: bool,
     /// Allowed peers only: a stranger leaves no entry.
     peers: RwLock<HashMap<PeerId, Peer>>,
     /// The latest list of allowed peers, for the driver.
@@ -123,7 +123,7 @@ pub(super) struct Directory {
     refusals: RefusalCounters,
     pub(super) strangers: StrangerLimits,
     pub(super) new_transfers: Arc<NewTransfers>,
-    routes: Arc<Routes>,
+    pub(super) routes: Arc<Routes>,
 }
 
 impl Directory {
@@ -151,18 +151,6 @@ impl Directory {
     /// Returns a receiver for the addresses that the program adds.
     pub(super) fn subscribe_added_addresses(&self) -> watch::Receiver<Vec<(PeerId, Multiaddr)>> {
         self.added_addresses.subscribe()
-    }
-
-    pub(super) fn limits(&self) -> &NetworkLimits {
-        &self.limits
-    }
-
-    pub(super) fn routes(&self) -> &Arc<Routes> {
-        &self.routes
-    }
-
-    pub(super) fn is_private(&self) -> bool {
-        self.is_private
     }
 
     /// Returns the limits of a peer that has connected; `None` for a stranger.

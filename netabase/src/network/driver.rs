@@ -91,7 +91,7 @@ impl Driver {
         peers: AllowedPeers,
         events: mpsc::Sender<NetworkEvent>,
     ) -> Self {
-        let limits = directory.limits();
+        let limits = &directory.limits;
         let ids = peers.iter().map(|(peer, _)| *peer).collect();
         let dialer = Dialer::new(peers.clone(), limits.redial_min, limits.redial_max, Instant::now());
         Driver {
@@ -232,7 +232,7 @@ impl Driver {
     fn update_targets(&mut self) {
         let mut targets: HashMap<PeerId, Vec<Multiaddr>> = self.known_peers.iter().cloned().collect();
         for (peer, address) in &self.added_addresses {
-            if self.directory.is_private() || targets.contains_key(peer) {
+            if self.directory.is_private || targets.contains_key(peer) {
                 targets.entry(*peer).or_default().push(address.clone());
             }
         }
@@ -295,7 +295,7 @@ impl Driver {
             SwarmEvent::OutgoingConnectionError { peer_id: Some(peer), error, .. } => {
                 tracing::debug!(%peer, %error, "a dial failed");
                 // A connected peer has the key. Hole punching can fail in the same way.
-                if self.directory.is_private() && !self.directory.is_connected(peer) && has_other_key(&error) {
+                if self.directory.is_private && !self.directory.is_connected(peer) && has_other_key(&error) {
                     if self.dialer.on_stranger(peer, Instant::now()) {
                         return;
                     }
@@ -308,7 +308,7 @@ impl Driver {
             }
             SwarmEvent::IncomingConnectionError { error, send_back_addr, .. } => {
                 tracing::debug!(%error, "an incoming connection failed");
-                if matches!(error, ListenError::Transport(_)) && self.directory.is_private() {
+                if matches!(error, ListenError::Transport(_)) && self.directory.is_private {
                     // The peer has another key.
                     self.directory.refusals().count(RefusalReason::Stranger);
                     self.directory.strangers.note(&send_back_addr, Instant::now());
@@ -345,7 +345,7 @@ impl Driver {
 
     fn on_connected(&mut self, peer: PeerId, connection: ConnectionId, dialled: bool) {
         let now = Instant::now();
-        if self.directory.is_private() && !self.peers.contains(&peer) {
+        if self.directory.is_private && !self.peers.contains(&peer) {
             self.peers.push(peer);
         }
         for silent in self.directory.take_silent_connections(peer, connection, now) {
@@ -390,7 +390,7 @@ impl Driver {
     /// Removes a peer of a private network that is gone, unless this node dials it.
     fn forget(&mut self, peer: PeerId) {
         let is_announced = self.announced.contains_key(&peer);
-        if self.directory.is_private() && !is_announced && !self.dialer.is_target(peer) {
+        if self.directory.is_private && !is_announced && !self.dialer.is_target(peer) {
             self.peers.retain(|other| *other != peer || self.directory.is_connected(peer));
             self.directory.forget(peer);
         }

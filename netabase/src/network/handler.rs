@@ -93,7 +93,7 @@ impl Handler {
         transfer: Arc<Transfer>,
         events: &mpsc::Sender<NetworkEvent>,
     ) -> Self {
-        let limits = directory.limits();
+        let limits = &directory.limits;
         let connection = u64::from_be_bytes(crate::entropy::bytes());
         let sources = Channel::ALL.map(|channel| Source {
             peer,

@@ -96,7 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
             Poll::Ready(Err(error)) => return Poll::Ready(error),
             Poll::Ready(Ok(())) => self.unread_timeout.stop(),
             Poll::Pending => {
-                let timeout = self.source.directory.limits().slow_reader_timeout;
+                let timeout = self.source.directory.limits.slow_reader_timeout;
                 if self.unread_timeout.poll_expired(self.substream.progress(), timeout, cx).is_ready() {
                     return Poll::Ready(SubstreamError::Unread);
                 }
@@ -117,7 +117,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
         if self.admitted.is_none() {
             self.admitted = Some(ready!(self.poll_admitted(cx))?);
         }
-        let events = self.source.directory.routes().queue_for(self.source.channel, &self.source.events);
+        let events = self.source.directory.routes.queue_for(self.source.channel, &self.source.events);
         let permit = ready!(self.reservation.poll_permit(events, cx))?;
         if let Some(request) = self.admitted.take() {
             permit.send(NetworkEvent::Request(request));

@@ -70,7 +70,7 @@ pub(super) fn new(me: PeerId, directory: &Arc<Directory>) -> (RelayTransport, Na
 
 fn relay_config(directory: &Arc<Directory>) -> relay::Config {
     // Each connection through the relay is a stream of two other connections, which need the rest for their own messages.
-    let circuits_max = directory.limits().streams_max as usize / 2;
+    let circuits_max = directory.limits.streams_max as usize / 2;
     // The relay of libp2p refuses a connection only after a node has one more than this.
     let circuits_per_peer_max = circuits_max / 2 - 1;
     let only_nodes = || -> Box<dyn relay::RateLimiter> {

@@ -51,7 +51,7 @@ pub(super) struct Behaviour {
 
 impl Behaviour {
     fn new(directory: Arc<Directory>, events: mpsc::Sender<NetworkEvent>) -> Self {
-        let limits = *directory.limits();
+        let limits = directory.limits;
         let connections = ConnectionLimits::default()
             .with_max_pending_incoming(Some(limits.pending_incoming_max))
             .with_max_pending_outgoing(Some(limits.pending_outgoing_max));
@@ -75,7 +75,7 @@ pub(super) fn build(
     directory: Arc<Directory>,
     events: mpsc::Sender<NetworkEvent>,
 ) -> Result<Swarm<Behaviour>, Error> {
-    let limits = *directory.limits();
+    let limits = directory.limits;
     let me = keypair.public().to_peer_id();
     let noise = noise::Config::new(keypair).map_err(|error| Error::Network {
         reason: format!("the identity key of this node does not work with noise: {error}"),

@@ -83,7 +83,7 @@ impl Tuning {
 }
 
 /// All options of `start()`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
     pub(crate) data_dir: PathBuf,
     pub(crate) listen: Vec<String>,
@@ -98,25 +98,6 @@ pub(crate) struct Options {
     pub(crate) discovery: Discovery,
     #[cfg(feature = "paxos")]
     pub(crate) cluster: ClusterOptions,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Options {
-            data_dir: PathBuf::from("netabase-data"),
-            listen: Vec::new(),
-            peers: Vec::new(),
-            private_network: None,
-            identity: None,
-            limits: Limits::default(),
-            network_limits: NetworkLimits::default(),
-            tuning: Tuning::default(),
-            #[cfg(feature = "discovery")]
-            discovery: Discovery::default(),
-            #[cfg(feature = "paxos")]
-            cluster: ClusterOptions::default(),
-        }
-    }
 }
 
 impl Options {

@@ -36,7 +36,7 @@ impl Driver {
             #[cfg(feature = "nat")]
             &self.found.relayed,
         ]);
-        self.dialer.set_found(found, self.directory.is_private(), now);
+        self.dialer.set_found(found, self.directory.is_private, now);
         for peer in self.peers.clone() {
             self.forget(peer);
         }
