@@ -110,7 +110,7 @@ impl ClientRequestHandler {
         drop(self.view_since(seen).await?);
         let state = Arc::clone(&self.parts.replica).machine().state();
         let applied = state.applied();
-        Ok(Hash { applied, hash: read_long(permit, move || state.hash()).await?.to_bytes() })
+        Ok(Hash { applied, hash: read_long(permit, move || state.hash()).await?.into() })
     }
 
     async fn long_read_permit(&self) -> Result<OwnedSemaphorePermit, ServerError> {

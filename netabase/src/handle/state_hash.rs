@@ -59,7 +59,7 @@ impl<S: Schema> Netabase<S> {
         let state = node.replica()?.machine().state();
         let round = state.applied();
         let hash = tasks::spawn_blocking(move || state.hash()).await??;
-        Ok(StateHash { round, hash: hash.to_bytes() })
+        Ok(StateHash { round, hash: hash.into() })
     }
 }
 

@@ -5,7 +5,6 @@
 //! cannot be decoded or converted, whose text depends on the program. Rows are read through a view, so it does not
 //! matter which of them are still in memory.
 
-use std::fmt;
 use std::ops::Bound;
 
 use super::sessions::{self, CapturedSession};
@@ -14,26 +13,7 @@ use crate::Error;
 use crate::storage::{Rows, View, layout};
 
 /// The blake3 hash of all replicated state.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct StateHash([u8; 32]);
-
-impl StateHash {
-    pub(crate) fn to_bytes(self) -> [u8; 32] {
-        self.0
-    }
-}
-
-impl fmt::Display for StateHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for StateHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0[..6].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
+pub(crate) type StateHash = blake3::Hash;
 
 /// The state as of one applied round. Hashing reads all rows, so do it on a separate thread.
 #[derive(Debug)]
@@ -81,7 +61,7 @@ impl HashableState {
                 update(&mut hasher, &row);
             }
         }
-        Ok(StateHash(*hasher.finalize().as_bytes()))
+        Ok(hasher.finalize())
     }
 }
 

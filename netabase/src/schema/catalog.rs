@@ -28,7 +28,6 @@ pub(crate) struct Catalog {
 struct Inner {
     records: SortedMap<RecordId, &'static RecordVtable>,
     descriptor: Descriptor,
-    fingerprint: Fingerprint,
     has_types: bool,
 }
 
@@ -73,8 +72,7 @@ impl Catalog {
             descriptors.push(descriptor);
         }
         let descriptor = Descriptor::new(descriptors);
-        let fingerprint = descriptor.fingerprint();
-        Ok(Catalog { inner: Arc::new(Inner { records, descriptor, fingerprint, has_types: true }) })
+        Ok(Catalog { inner: Arc::new(Inner { records, descriptor, has_types: true }) })
     }
 
     /// Returns the eventually consistent record types. `None` if there are none.
@@ -98,11 +96,8 @@ impl Catalog {
         let descriptors = self.descriptor().records().iter();
         let is_eventual = |name: &str| records.contains_key(&RecordId::named(name));
         let descriptor = Descriptor::new(descriptors.filter(|record| is_eventual(&record.name)).cloned().collect());
-        let fingerprint = descriptor.fingerprint();
         let is_empty = records.is_empty();
-        Ok((!is_empty).then(|| Catalog {
-            inner: Arc::new(Inner { records, descriptor, fingerprint, has_types: self.has_types() }),
-        }))
+        Ok((!is_empty).then(|| Catalog { inner: Arc::new(Inner { records, descriptor, has_types: self.has_types() }) }))
     }
 
     /// Contributions have no version, so all versions of a record type must read them alike.
@@ -112,9 +107,8 @@ impl Catalog {
         vtable.versions().skip(1).all(|known| merged(known) == merged(vtable))
     }
 
-    #[cfg(test)]
     pub(crate) fn fingerprint(&self) -> Fingerprint {
-        self.inner.fingerprint
+        self.descriptor().fingerprint()
     }
 
     /// Whether this program has the Rust types of the records. A tool has only their descriptor.
@@ -165,6 +159,6 @@ fn name_conflict(what: &str, one: &str, other: &str) -> Error {
 impl fmt::Debug for Catalog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.inner.records.values().map(|vtable| vtable.name).collect();
-        f.debug_struct("Catalog").field("records", &names).field("fingerprint", &self.inner.fingerprint).finish()
+        f.debug_struct("Catalog").field("records", &names).field("fingerprint", &self.fingerprint()).finish()
     }
 }

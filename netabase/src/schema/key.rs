@@ -233,6 +233,11 @@ fn take<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], KeyError> {
     Ok(*head)
 }
 
+/// Returns the bytes as lowercase hexadecimal digits.
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Implements `serialize_key` and `deserialize_key` for types with serde's traits.
 macro_rules! serde_key {
     () => {

@@ -13,7 +13,6 @@
 
 mod counter;
 mod joined;
-mod names;
 mod parts;
 mod separate;
 mod set;
@@ -33,7 +32,6 @@ pub use self::counter::Counter;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};
 pub(crate) use self::joined::{JoinedFields, OwnWrite};
-pub(super) use self::names::TYPE_NAMES;
 pub(crate) use self::parts::plain;
 pub(super) use self::parts::split;
 use self::parts::{decode, encode};
@@ -47,10 +45,12 @@ pub use self::value::{decode_merged, encode_merged};
 pub(crate) use self::value::{to_write, update};
 
 #[cfg(feature = "json")]
-pub(super) use self::{
-    names::{COUNTER, TEXT},
-    parts::{joined as join_fields, split_fields},
-};
+pub(super) use self::parts::{joined as join_fields, split_fields};
+
+pub(super) const COUNTER: &str = "netabase::Counter";
+pub(super) const TEXT: &str = "netabase::Text";
+/// The names of the merged types in the shape of a record. Each is the serde name of the type's stored form.
+pub(super) const TYPE_NAMES: [&str; 3] = [COUNTER, "netabase::Set", TEXT];
 
 /// The type of a field with `#[netabase(merge)]`: [`Counter`](crate::Counter), [`Set`](crate::Set) or
 /// [`Text`](crate::Text).

@@ -240,12 +240,7 @@ pub(crate) fn prefix_range(prefix: &[u8]) -> (Bound<&[u8]>, Bound<Bytes>) {
 
 /// Returns the lowest bound above everything that begins with `prefix`.
 pub(crate) fn successor(prefix: &[u8]) -> Bound<Bytes> {
-    let Some(at) = prefix.iter().rposition(|byte| *byte != u8::MAX) else {
-        return Bound::Unbounded;
-    };
-    let mut above = BytesMut::from(&prefix[..=at]);
-    above[at] += 1;
-    Bound::Excluded(above.freeze())
+    crate::schema::successor(prefix.to_vec()).map(Bytes::from)
 }
 
 fn joined(head: &[u8], tail: &[&[u8]]) -> Bytes {

@@ -17,7 +17,7 @@ pub(super) async fn status(client: &Shared) -> Result<Status> {
     let member = |(peer_id, role)| MemberStatus {
         peer_id,
         role,
-        connected: client.is_connected(peer_id),
+        connected: client.network.is_connected(peer_id),
         applied_round: None,
         protocol_level: None,
     };

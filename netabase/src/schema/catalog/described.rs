@@ -21,8 +21,8 @@ impl Catalog {
             let id = RecordId::named(&record.name);
             Some((id, vtable(record, eventual.contains(&id))?))
         });
-        let (records, fingerprint) = (records.collect(), descriptor.fingerprint());
-        Catalog { inner: Arc::new(Inner { records, descriptor, fingerprint, has_types: false }) }
+        let records = records.collect();
+        Catalog { inner: Arc::new(Inner { records, descriptor, has_types: false }) }
     }
 
     /// Combines the descriptors in the two stores of a node or of a backup.

@@ -50,52 +50,37 @@ pub(crate) fn text_prefix(form: &KeyForm, text: &str) -> Result<Vec<u8>, String>
 
 fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongValue> {
     match form {
-        KeyForm::Unsigned(1) => integer::<u8>(json).map(|key| key.encode(out)),
-        KeyForm::Unsigned(2) => integer::<u16>(json).map(|key| key.encode(out)),
-        KeyForm::Unsigned(4) => integer::<u32>(json).map(|key| key.encode(out)),
-        KeyForm::Unsigned(8) => integer::<u64>(json).map(|key| key.encode(out)),
-        KeyForm::Unsigned(16) => integer::<u128>(json).map(|key| key.encode(out)),
-        KeyForm::Signed(1) => integer::<i8>(json).map(|key| key.encode(out)),
-        KeyForm::Signed(2) => integer::<i16>(json).map(|key| key.encode(out)),
-        KeyForm::Signed(4) => integer::<i32>(json).map(|key| key.encode(out)),
-        KeyForm::Signed(8) => integer::<i64>(json).map(|key| key.encode(out)),
-        KeyForm::Signed(16) => integer::<i128>(json).map(|key| key.encode(out)),
+        KeyForm::Unsigned(1) => integer::<u8>(json)?.encode(out),
+        KeyForm::Unsigned(2) => integer::<u16>(json)?.encode(out),
+        KeyForm::Unsigned(4) => integer::<u32>(json)?.encode(out),
+        KeyForm::Unsigned(8) => integer::<u64>(json)?.encode(out),
+        KeyForm::Unsigned(16) => integer::<u128>(json)?.encode(out),
+        KeyForm::Signed(1) => integer::<i8>(json)?.encode(out),
+        KeyForm::Signed(2) => integer::<i16>(json)?.encode(out),
+        KeyForm::Signed(4) => integer::<i32>(json)?.encode(out),
+        KeyForm::Signed(8) => integer::<i64>(json)?.encode(out),
+        KeyForm::Signed(16) => integer::<i128>(json)?.encode(out),
         KeyForm::Unsigned(_) | KeyForm::Signed(_) => {
-            Err(WrongValue::new("the description of the key has an unknown integer type"))
+            return Err(WrongValue::new("the description of the key has an unknown integer type"));
         }
-        KeyForm::Bool => {
-            json.as_bool().ok_or_else(|| expected("`true` or `false`", json))?.encode(out);
-            Ok(())
-        }
+        KeyForm::Bool => json.as_bool().ok_or_else(|| expected("`true` or `false`", json))?.encode(out),
         KeyForm::Char => {
-            let mut characters = json.as_str().unwrap_or_default().chars();
-            let character = characters.next().filter(|_| characters.next().is_none());
+            let character = json.as_str().and_then(|text| text.parse::<char>().ok());
             character.ok_or_else(|| expected("a string with one character", json))?.encode(out);
-            Ok(())
         }
-        KeyForm::Text => {
-            json.as_str().ok_or_else(|| expected("a string", json))?.to_owned().encode(out);
-            Ok(())
-        }
-        KeyForm::Bytes => {
-            bytes(json)?.encode(out);
-            Ok(())
-        }
+        KeyForm::Text => json.as_str().ok_or_else(|| expected("a string", json))?.to_owned().encode(out),
+        KeyForm::Bytes => bytes(json)?.encode(out),
         KeyForm::Array(length) => {
             let bytes = bytes(json)?;
             if bytes.len() as u64 != *length {
                 return Err(expected(&format!("{length} bytes in hex"), json));
             }
             out.extend(bytes);
-            Ok(())
         }
-        KeyForm::Option(_) if json.is_null() => {
-            out.push(0);
-            Ok(())
-        }
+        KeyForm::Option(_) if json.is_null() => out.push(0),
         KeyForm::Option(inner) => {
             out.push(1);
-            encode(inner, json, out)
+            encode(inner, json, out)?;
         }
         KeyForm::Variants(names) => encode_variant(names, json, out).or_else(|error| {
             // The shape lacks serde's names of this enum, as in a record with `flatten`.
@@ -104,9 +89,9 @@ fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongVa
                 (Some(name), None) => encode_variant(names, &name.as_str().into(), out),
                 _ => Err(error),
             }
-        }),
-        KeyForm::Spelled(spelling, inner) => spelled::encode(spelling, inner, json, out),
-        KeyForm::Tuple(forms) => encode_fields(&forms.iter().collect::<Vec<_>>(), json, out),
+        })?,
+        KeyForm::Spelled(spelling, inner) => spelled::encode(spelling, inner, json, out)?,
+        KeyForm::Tuple(forms) => encode_fields(&forms.iter().collect::<Vec<_>>(), json, out)?,
         KeyForm::Fields(fields) => {
             // The value of the only field needs no array around it, even if it is an array itself.
             if let [(_, form)] = &fields[..]
@@ -115,9 +100,10 @@ fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongVa
                 out.extend(key);
                 return Ok(());
             }
-            encode_fields(&fields.iter().map(|(_, form)| form).collect::<Vec<_>>(), json, out)
+            encode_fields(&fields.iter().map(|(_, form)| form).collect::<Vec<_>>(), json, out)?;
         }
     }
+    Ok(())
 }
 
 /// Reads bytes in hex, or as an array of numbers.

@@ -272,11 +272,8 @@ impl<'w> Writer<'w> {
             }
             "f64" => self.encode(&float(json)?),
             "char" => {
-                let mut characters = json.as_str().unwrap_or_default().chars();
-                match (characters.next(), characters.next()) {
-                    (Some(character), None) => self.encode(&character),
-                    _ => Err(expected("a string with one character", json)),
-                }
+                let character = json.as_str().and_then(|text| text.parse::<char>().ok());
+                self.encode(&character.ok_or_else(|| expected("a string with one character", json))?)
             }
             "string" => self.encode(json.as_str().ok_or_else(|| expected("a string", json))?),
             "bytes" => self.encode(&from_hex(json)?),

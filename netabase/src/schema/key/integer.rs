@@ -4,30 +4,9 @@ use std::fmt::{self, Display};
 
 use super::{Key, KeyError, KeyForm, native_key, serde_key, take};
 
-macro_rules! unsigned {
-    ($($t:ty)*) => { $(
-        #[diagnostic::do_not_recommend]
-        impl Key for $t {
-            fn encode(&self, out: &mut Vec<u8>) {
-                out.extend_from_slice(&self.to_be_bytes());
-            }
-            fn decode(input: &mut &[u8]) -> Result<Self, KeyError> {
-                take(input).map(Self::from_be_bytes)
-            }
-            fn form() -> KeyForm {
-                KeyForm::Unsigned(size_of::<$t>() as u8)
-            }
-            fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                Display::fmt(self, f)
-            }
-            native_key!();
-    serde_key!();
-        }
-    )* };
-}
-
-macro_rules! signed {
-    ($($t:ty)*) => { $(
+// `^ MIN` flips the sign bit of a signed integer, and changes nothing in an unsigned one.
+macro_rules! integers {
+    ($form:ident: $($t:ty)*) => { $(
         #[diagnostic::do_not_recommend]
         impl Key for $t {
             fn encode(&self, out: &mut Vec<u8>) {
@@ -37,7 +16,7 @@ macro_rules! signed {
                 take(input).map(|bytes| Self::from_be_bytes(bytes) ^ <$t>::MIN)
             }
             fn form() -> KeyForm {
-                KeyForm::Signed(size_of::<$t>() as u8)
+                KeyForm::$form(size_of::<$t>() as u8)
             }
             fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 Display::fmt(self, f)
@@ -48,8 +27,8 @@ macro_rules! signed {
     )* };
 }
 
-unsigned! { u8 u16 u32 u64 u128 }
-signed! { i8 i16 i32 i64 i128 }
+integers! { Unsigned: u8 u16 u32 u64 u128 }
+integers! { Signed: i8 i16 i32 i64 i128 }
 
 #[diagnostic::do_not_recommend]
 impl Key for bool {

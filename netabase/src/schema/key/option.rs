@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use serde::de::Visitor;
-use serde::{Deserializer, Serializer};
+use serde::{Deserializer, Serialize, Serializer};
 
 use super::{DebugPart, Key, KeyError, KeyForm, SerializeKey, take};
 
@@ -42,10 +42,7 @@ impl<T: Key> Key for Option<T> {
     }
 
     fn serialize_key<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            None => serializer.serialize_none(),
-            Some(value) => serializer.serialize_some(&SerializeKey(value)),
-        }
+        self.as_ref().map(SerializeKey).serialize(serializer)
     }
 
     fn deserialize_key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

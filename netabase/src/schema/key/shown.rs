@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use super::{Key, KeyError, KeyForm};
+use super::{Key, KeyError, KeyForm, hex};
 
 /// Formats an encoded key. Incomplete keys end in `…`.
 pub(crate) fn shown(form: &KeyForm, mut bytes: &[u8]) -> String {
@@ -12,7 +12,7 @@ pub(crate) fn shown(form: &KeyForm, mut bytes: &[u8]) -> String {
     if show(form, &mut bytes, &mut out).is_err() {
         out.push('…');
     } else if !bytes.is_empty() {
-        hex(bytes, &mut out);
+        out.push_str(&hex(bytes));
     }
     out
 }
@@ -35,44 +35,34 @@ fn show(form: &KeyForm, input: &mut &[u8], out: &mut String) -> Result<(), KeyEr
             append(out, (number ^ sign).wrapping_shl(128 - bits).cast_signed() >> (128 - bits))
         }
         KeyForm::Bool => append(out, bool::decode(input)?),
-        KeyForm::Char => {
-            let shown = char::decode(input)?;
-            write!(out, "{shown:?}").map_err(|_| KeyError::Malformed)
-        }
+        KeyForm::Char => append(out, format_args!("{:?}", char::decode(input)?)),
         KeyForm::Text => {
             let mut rest = *input;
             let whole = String::decode(&mut rest);
             let text = whole.as_ref().map_or_else(|_| unterminated(input), Clone::clone);
             *input = rest;
-            write!(out, "{text:?}").map_err(|_| KeyError::Malformed)?;
+            append(out, format_args!("{text:?}"))?;
             whole.map(drop)
         }
         KeyForm::Bytes => {
             let mut rest = *input;
             let whole = Vec::<u8>::decode(&mut rest);
-            hex(whole.as_deref().unwrap_or(input), out);
+            out.push_str(&hex(whole.as_deref().unwrap_or(input)));
             *input = rest;
             whole.map(drop)
         }
         KeyForm::Array(length) => {
             let (head, rest) = input.split_at(usize::try_from(*length).unwrap_or(usize::MAX).min(input.len()));
             *input = rest;
-            hex(head, out);
+            out.push_str(&hex(head));
             if head.len() as u64 == *length { Ok(()) } else { Err(KeyError::Short) }
         }
-        KeyForm::Option(inner) => match input.split_first() {
-            Some((0, rest)) => {
-                *input = rest;
-                append(out, "none")
-            }
-            Some((_, rest)) => {
-                *input = rest;
-                show(inner, input, out)
-            }
-            None => Err(KeyError::Short),
+        KeyForm::Option(inner) => match u8::decode(input)? {
+            0 => append(out, "none"),
+            _ => show(inner, input, out),
         },
         KeyForm::Variants(names) => {
-            let position = u16::decode(input).inspect_err(|_| hex(input, out))?;
+            let position = u16::decode(input).inspect_err(|_| out.push_str(&hex(input)))?;
             let name = names.get(usize::from(position)).ok_or(KeyError::Malformed)?;
             append(out, name)
         }
@@ -107,7 +97,7 @@ fn append(out: &mut String, value: impl std::fmt::Display) -> Result<(), KeyErro
 /// Reads a big-endian number of this many bytes. If there are fewer bytes, appends them in hex and returns an error.
 fn number(bytes: u8, input: &mut &[u8], out: &mut String) -> Result<u128, KeyError> {
     let Some((head, rest)) = input.split_at_checked(bytes.into()) else {
-        hex(std::mem::take(input), out);
+        out.push_str(&hex(std::mem::take(input)));
         return Err(KeyError::Short);
     };
     *input = rest;
@@ -126,10 +116,6 @@ fn unterminated(bytes: &[u8]) -> String {
         after_zero = byte == 0;
     }
     String::from_utf8_lossy(&text).into_owned()
-}
-
-fn hex(bytes: &[u8], out: &mut String) {
-    out.extend(bytes.iter().map(|byte| format!("{byte:02x}")));
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value, json};
 
 use super::moment::TimeSpelling;
-use super::{Key, KeyForm};
+use super::{Key, KeyForm, hex};
 
 /// The digits after the point in the key of a decimal number: the most that a `Decimal` has.
 pub(crate) const DECIMAL_DIGITS: u32 = 28;
@@ -131,8 +131,4 @@ fn address(form: &KeyForm, is_text: bool, input: &mut &[u8]) -> Option<Value> {
         KeyForm::Unsigned(_) => octets.into(),
         _ => json!({ variant: octets }),
     })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

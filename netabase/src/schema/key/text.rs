@@ -4,13 +4,13 @@
 //! end sorts before any continuation, so "a" < "a\0" < "ab", even if other fields follow. Arrays have a fixed length
 //! and are stored unescaped.
 
-use std::fmt::{self, Display, Write};
+use std::fmt::{self, Display};
 
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::ser::SerializeTuple;
 use serde::{Deserializer, Serializer};
 
-use super::{Key, KeyError, KeyForm, native_key, serde_key, take};
+use super::{Key, KeyError, KeyForm, hex, native_key, serde_key, take};
 
 /// Appends the escaped bytes without the terminator. The result is a prefix of every encoded string that starts with
 /// `bytes`.
@@ -62,14 +62,6 @@ fn unescape(input: &mut &[u8]) -> Result<Vec<u8>, KeyError> {
     }
 }
 
-fn hex(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        write!(text, "{byte:02x}")?;
-    }
-    f.pad(&text)
-}
-
 #[diagnostic::do_not_recommend]
 impl Key for String {
     fn encode(&self, out: &mut Vec<u8>) {
@@ -102,7 +94,7 @@ impl Key for Vec<u8> {
         KeyForm::Bytes
     }
     fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex(self, f)
+        f.pad(&hex(self))
     }
     native_key!();
     serde_key!();
@@ -120,7 +112,7 @@ impl<const N: usize> Key for [u8; N] {
         KeyForm::Array(N as u64)
     }
     fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex(self, f)
+        f.pad(&hex(self))
     }
     native_key!();
 

@@ -7,24 +7,12 @@ use serde::ser::{self, Serialize, Serializer};
 use super::{Outline, Path, WrittenField, WrittenVariant, place};
 
 /// The error of a user's `Serialize`.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("serde refuses to write {} ({reason}): store another value, or change its `Serialize` or `#[serde(skip)]`", place(.path))]
 pub(super) struct Unwritable {
     path: Path,
     reason: String,
 }
-
-impl fmt::Display for Unwritable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "serde refuses to write {} ({}): store another value, or change its `Serialize` or `#[serde(skip)]`",
-            place(&self.path),
-            self.reason
-        )
-    }
-}
-
-impl std::error::Error for Unwritable {}
 
 impl ser::Error for Unwritable {
     fn custom<T: fmt::Display>(reason: T) -> Self {

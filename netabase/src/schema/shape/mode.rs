@@ -3,30 +3,24 @@
 use std::fmt;
 
 /// How a type is traced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// For bincode, as the releases up to ad177f5b do it: aliases count as members, and a field that rejects every sample
     /// hides the later ones. Their programs and directories know a version by this shape, so it must never change.
     Released,
+    #[default]
     Bincode,
     /// For serde_json. The fields of the record at these positions are merged, and stay in bincode.
     Json(&'static [usize]),
 }
 
 /// Aborts a pass. The reason is in `TypeWalk::signal`.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, thiserror::Error)]
+#[error("the pass was aborted")]
 pub(crate) struct PassAborted {
     /// The own name of a field that the visitor has got twice.
     pub(super) repeated_field: Option<&'static str>,
 }
-
-impl fmt::Display for PassAborted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the pass was aborted")
-    }
-}
-
-impl std::error::Error for PassAborted {}
 
 impl serde::de::Error for PassAborted {
     fn custom<T: fmt::Display>(_: T) -> Self {

@@ -45,9 +45,10 @@ impl ValuePath {
 pub(super) type Identity = (&'static str, &'static str, &'static [&'static str], usize, bool);
 
 /// Why the current pass is being aborted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum PassResult {
     /// The pass is not being aborted.
+    #[default]
     None,
     /// The next pass will try something else.
     Retry,
@@ -69,7 +70,7 @@ pub(super) struct TracedType {
     variant_names: Names,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct TypeWalk {
     pub(super) mode: Mode,
     pub(super) types: Vec<TracedType>,
@@ -95,23 +96,7 @@ pub(super) struct TypeWalk {
 
 impl TypeWalk {
     pub(super) fn new(mode: Mode) -> TypeWalk {
-        TypeWalk {
-            mode,
-            types: Vec::new(),
-            identities: HashMap::new(),
-            attempts: HashMap::new(),
-            dead_end: HashSet::new(),
-            signal: PassResult::None,
-            visited: HashSet::new(),
-            tracing: Vec::new(),
-            sampling: Vec::new(),
-            progress: false,
-            field_names: HashMap::new(),
-            traced_by_name: HashMap::new(),
-            offered_variant: None,
-            last_begun: None,
-            panicked: HashSet::new(),
-        }
+        TypeWalk { mode, ..TypeWalk::default() }
     }
 
     pub(super) fn begin_pass(&mut self) {
@@ -254,26 +239,13 @@ impl TypeWalk {
     }
 
     fn leads_to_unseen(&self, form: &Form, passed: &mut HashSet<usize>) -> bool {
-        match form {
-            Form::Type(id) => {
-                let known = &self.types[*id as usize];
-                passed.insert(*id as usize)
-                    && (known.seen.iter().any(|seen| !seen)
-                        || match &known.kind {
-                            Kind::Struct(fields) => {
-                                fields.iter().any(|field| self.leads_to_unseen(&field.form, passed))
-                            }
-                            Kind::Enum(variants) => variants
-                                .iter()
-                                .flat_map(|variant| &variant.fields)
-                                .any(|field| self.leads_to_unseen(&field.form, passed)),
-                        })
-            }
-            Form::Option(a) | Form::Seq(a) | Form::Array(_, a) => self.leads_to_unseen(a, passed),
-            Form::Map(a, b) => self.leads_to_unseen(a, passed) || self.leads_to_unseen(b, passed),
-            Form::Tuple(forms) | Form::OneOf(forms) => forms.iter().any(|form| self.leads_to_unseen(form, passed)),
-            Form::Leaf(_) | Form::Unseen => false,
-        }
+        let Form::Type(id) = form else {
+            return form.children().into_iter().any(|child| self.leads_to_unseen(child, passed));
+        };
+        let known = &self.types[*id as usize];
+        passed.insert(*id as usize)
+            && (known.seen.contains(&false)
+                || known.kind.forms().into_iter().any(|form| self.leads_to_unseen(form, passed)))
     }
 
     pub(super) fn mark_seen(&mut self, id: usize, variant: usize) {
