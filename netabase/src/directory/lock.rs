@@ -4,13 +4,13 @@
 //! - Two nodes never remove each other's files.
 //! - The lock is released only after every file in the directory is closed.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::storage::StoreError;
+use crate::storage::{StoreError, lock_file};
 
 /// The name of the locked file.
 pub(crate) const LOCK: &str = "lock";
@@ -20,12 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Locks the directory until the returned file is closed.
 pub(super) fn lock(directory: &Path) -> Result<File, StoreError> {
-    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(directory.join(LOCK))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(StoreError::Locked),
-        Err(TryLockError::Error(error)) => Err(error.into()),
-    }
+    lock_file(&directory.join(LOCK))
 }
 
 /// Waits until the directory is unlocked, or until a timeout.

@@ -6,7 +6,6 @@
 //! The interval tree is our own, because the crates that support unbounded ranges do not fit: `store-interval-tree` is
 //! not `Send`, and `unbounded-interval-tree` cannot store a value (here the watcher) with a range.
 
-use std::cmp::Ordering;
 use std::ops::Bound;
 
 use super::filter::{Filter, KeyRange, index_keys};
@@ -143,7 +142,7 @@ impl IntervalTree {
 
     fn find(&mut self, key: &[u8], found: &mut Vec<WatcherId>) {
         if !self.sorted {
-            self.entries.sort_unstable_by(|(a, _), (b, _)| by_lower(&a.lower, &b.lower));
+            self.entries.sort_unstable_by(|(a, _), (b, _)| lower_rank(&a.lower).cmp(&lower_rank(&b.lower)));
             self.farthest = vec![0; self.entries.len()];
             self.reach(0, self.entries.len());
             self.sorted = true;
@@ -155,8 +154,7 @@ impl IntervalTree {
     fn reach(&mut self, from: usize, to: usize) -> Option<usize> {
         let root = middle(from, to)?;
         let below = [Some(root), self.reach(from, root), self.reach(root + 1, to)];
-        let farther = |a: &usize, b: &usize| by_upper(&self.entries[*a].0.upper, &self.entries[*b].0.upper);
-        let farthest = below.into_iter().flatten().max_by(farther)?;
+        let farthest = below.into_iter().flatten().max_by_key(|entry| upper_rank(&self.entries[*entry].0.upper))?;
         self.farthest[root] = farthest;
         Some(farthest)
     }
@@ -198,25 +196,21 @@ fn reaches(upper: &Bound<Vec<u8>>, key: &[u8]) -> bool {
     }
 }
 
-fn by_lower(a: &Bound<Vec<u8>>, b: &Bound<Vec<u8>>) -> Ordering {
-    match (a, b) {
-        (Bound::Unbounded, Bound::Unbounded) => Ordering::Equal,
-        (Bound::Unbounded, _) => Ordering::Less,
-        (_, Bound::Unbounded) => Ordering::Greater,
-        (Bound::Included(a), Bound::Included(b)) | (Bound::Excluded(a), Bound::Excluded(b)) => a.cmp(b),
-        (Bound::Included(a), Bound::Excluded(b)) => a.cmp(b).then(Ordering::Less),
-        (Bound::Excluded(a), Bound::Included(b)) => a.cmp(b).then(Ordering::Greater),
+/// Orders lower bounds by where their ranges begin.
+fn lower_rank(lower: &Bound<Vec<u8>>) -> impl Ord {
+    match lower {
+        Bound::Unbounded => None,
+        Bound::Included(key) => Some((key, 0)),
+        Bound::Excluded(key) => Some((key, 1)),
     }
 }
 
-fn by_upper(a: &Bound<Vec<u8>>, b: &Bound<Vec<u8>>) -> Ordering {
-    match (a, b) {
-        (Bound::Unbounded, Bound::Unbounded) => Ordering::Equal,
-        (Bound::Unbounded, _) => Ordering::Greater,
-        (_, Bound::Unbounded) => Ordering::Less,
-        (Bound::Included(a), Bound::Included(b)) | (Bound::Excluded(a), Bound::Excluded(b)) => a.cmp(b),
-        (Bound::Included(a), Bound::Excluded(b)) => a.cmp(b).then(Ordering::Greater),
-        (Bound::Excluded(a), Bound::Included(b)) => a.cmp(b).then(Ordering::Less),
+/// Orders upper bounds by where their ranges end.
+fn upper_rank(upper: &Bound<Vec<u8>>) -> impl Ord {
+    match upper {
+        Bound::Excluded(key) => (false, Some((key, 0))),
+        Bound::Included(key) => (false, Some((key, 1))),
+        Bound::Unbounded => (true, None),
     }
 }
 

@@ -80,12 +80,10 @@ impl Requests {
         let mut by_place = BTreeMap::new();
         for row in rows.scan_prefix(&[layout::SPACE_REQUEST])? {
             let (key, value) = row?;
-            let damaged = |what: &str| StoreError::Damaged(format!("a request's row {what}"));
-            let id = layout::split_request_key(&key)
-                .ok_or_else(|| damaged("has an invalid key"))
-                .map_err(StoreError::into_error)?;
+            let damaged = |what: &str| StoreError::Damaged(format!("a request's row {what}")).into_error();
+            let id = layout::split_request_key(&key).ok_or_else(|| damaged("has an invalid key"))?;
             if by_place.insert(decode(&value)?.log_position, RequestId(id)).is_some() {
-                return Err(damaged("has the same log position as another request").into_error());
+                return Err(damaged("has the same log position as another request"));
             }
         }
         Ok(Requests { by_place, max })

@@ -271,18 +271,11 @@ impl Roster {
         log_position: LogPosition,
     ) -> Result<(), MembershipRefusal> {
         match change_membership {
-            &MembershipChange::Invite { hash, role, expires_at_ms } => {
-                self.add_invite(
-                    hash,
-                    IssuedInvite { role, expires_at_ms, usage: InviteUsage::Unused, given: log_position },
-                );
-                Ok(())
-            }
-            &MembershipChange::SharedInvite { hash, role, expires_at_ms } => {
-                self.add_invite(
-                    hash,
-                    IssuedInvite { role, expires_at_ms, usage: InviteUsage::Shared, given: log_position },
-                );
+            &MembershipChange::Invite { hash, role, expires_at_ms }
+            | &MembershipChange::SharedInvite { hash, role, expires_at_ms } => {
+                let is_shared = matches!(change_membership, MembershipChange::SharedInvite { .. });
+                let usage = if is_shared { InviteUsage::Shared } else { InviteUsage::Unused };
+                self.add_invite(hash, IssuedInvite { role, expires_at_ms, usage, given: log_position });
                 Ok(())
             }
             MembershipChange::Revoke { hash } => {

@@ -112,16 +112,13 @@ impl Sessions {
         let mut sessions = Sessions { limits, ..Sessions::default() };
         for row in rows.scan_prefix(&[layout::SPACE_SESSION])? {
             let (key, value) = row?;
-            let damaged = |what: &str| StoreError::Damaged(format!("a session's row {what}"));
-            let (round, position) = layout::split_session_key(&key)
-                .ok_or_else(|| damaged("has an invalid key"))
-                .map_err(StoreError::into_error)?;
-            let session: Session = codec::decode(&value)
-                .map_err(|error| damaged(&format!("does not decode: {error}")))
-                .map_err(StoreError::into_error)?;
+            let damaged = |what: &str| StoreError::Damaged(format!("a session's row {what}")).into_error();
+            let (round, position) = layout::split_session_key(&key).ok_or_else(|| damaged("has an invalid key"))?;
+            let session: Session =
+                codec::decode(&value).map_err(|error| damaged(&format!("does not decode: {error}")))?;
             let id = SessionId { round, position };
             if sessions.by_use.insert(session.used, id).is_some() {
-                return Err(damaged("has the same last use as another session").into_error());
+                return Err(damaged("has the same last use as another session"));
             }
             sessions.outcomes_bytes += session.outcomes.values().map(outcome_bytes).sum::<usize>();
             sessions.open.insert(id, Arc::new(session));

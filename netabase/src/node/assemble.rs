@@ -143,7 +143,7 @@ impl NodeParts {
             None if metadata.departed => Err(Error::Removed),
             None => Ok(metadata),
             Some(admission) if admission.genesis.cluster == metadata.cluster() => {
-                let metadata = metadata.readmitted(admission.peers.clone());
+                let metadata = NodeMetadata { peers: admission.peers.clone(), departed: false, ..metadata };
                 metadata.write(&*self.volume)?;
                 Ok(metadata)
             }
@@ -175,15 +175,10 @@ impl NodeParts {
         let OpenedDirectory { metadata, log, machine, installing, votes_reset, is_new, admitted } = opened;
         if let Some(Installation { round, .. }) = installing {
             // The last step of an installation that a crash interrupted (D10). The marker may be removed only after it.
-            if log.install(Epoch(machine.roster().epoch), round).await.is_err() {
-                return Err(Error::Storage {
-                    reason: "the consensus log cannot be written: check the disk, then start this node again".into(),
-                    source: None,
-                });
-            }
+            start_log_at_store(&log, &machine, round).await?;
             snapshot_files::finish(&*self.volume)?;
         } else if votes_reset {
-            start_log_at_store(&log, &machine).await?;
+            start_log_at_store(&log, &machine, machine.applied()).await?;
         }
         let kept = machine.durable_round();
         let rebuilding = metadata.quarantine.is_some() || machine.must_start_from_snapshot();
@@ -368,7 +363,7 @@ impl IdentityStore for MetadataStore {
     }
 
     fn quarantine(&self, round: Round) -> Result<()> {
-        self.change(|metadata| metadata.quarantined(round))
+        self.change(|metadata| NodeMetadata { quarantine: Some(round), ..metadata })
     }
 
     fn release(&self) -> Result<()> {
@@ -376,7 +371,7 @@ impl IdentityStore for MetadataStore {
     }
 
     fn depart(&self) -> Result<()> {
-        self.change(NodeMetadata::departed)
+        self.change(|metadata| NodeMetadata { departed: true, ..metadata })
     }
 
     fn supersede(&self, recall: &Recall) -> Result<Option<String>> {
@@ -390,7 +385,7 @@ impl IdentityStore for MetadataStore {
         {
             return Ok(None);
         }
-        self.change(|metadata| metadata.superseded(&recall.admission))?;
+        self.change(|metadata| NodeMetadata { superseded: Some(recall.admission.clone()), ..metadata })?;
         Ok(Some(self.volume.aside(&metadata.cluster().to_string())))
     }
 

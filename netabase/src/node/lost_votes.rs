@@ -58,7 +58,7 @@ impl NodeParts {
             );
         }
         let round = metadata.quarantine.map_or(round, |quarantine| quarantine.max(round));
-        let metadata = metadata.quarantined(round);
+        let metadata = NodeMetadata { quarantine: Some(round), ..metadata };
         metadata.write(&*self.volume)?;
         Ok(metadata)
     }
@@ -109,13 +109,24 @@ impl NodeParts {
     }
 }
 
-/// Starts the log of a node that has lost its vote state at the round of the store.
-pub(super) async fn start_log_at_store(log: &Log, machine: &Machine) -> Result<()> {
-    let written = log.install(Epoch(machine.roster().epoch), machine.applied()).await;
+/// Starts the log at the round of the store: after a snapshot was installed, or the vote state was lost.
+pub(super) async fn start_log_at_store(log: &Log, machine: &Machine, round: Round) -> Result<()> {
+    let written = log.install(Epoch(machine.roster().epoch), round).await;
     written.map_err(|_| Error::Storage {
         reason: "the consensus log cannot be written: check the disk, then start this node again".into(),
         source: None,
     })
+}
+
+/// Creates and closes the log of a new cluster whose store is at `round`. `failure` is the error's text if it cannot
+/// be written.
+pub(super) async fn create_log(volume: &dyn Volume, owner: LogOwner, round: Round, failure: &str) -> Result<()> {
+    let log = Log::open(volume.open_log().map_err(StoreError::into_error)?, owner)?;
+    let written = log.install(Epoch(0), round).await;
+    let closed = log.closed();
+    drop(log);
+    closed.await;
+    written.map_err(|_| Error::Storage { reason: failure.into(), source: None })
 }
 
 /// Opens the log of a directory that must have one.

@@ -197,18 +197,6 @@ impl NodeMetadata {
         self
     }
 
-    /// Records that this node left the cluster.
-    pub(crate) fn departed(mut self) -> Self {
-        self.departed = true;
-        self
-    }
-
-    /// Records that a majority of the voters held other records than this node.
-    pub(crate) fn quarantined(mut self, round: u64) -> Self {
-        self.quarantine = Some(round);
-        self
-    }
-
     /// Records that all records were fetched again.
     pub(crate) fn rebuilt(mut self) -> Self {
         self.rebuilt = self.quarantine.take().unwrap_or_default().max(self.rebuilt);
@@ -230,19 +218,6 @@ impl NodeMetadata {
 
     pub(crate) fn has_left(&self, cluster: &str) -> bool {
         self.left.iter().any(|left| left.to_string() == cluster)
-    }
-
-    /// Records that this node belongs to another cluster.
-    pub(crate) fn superseded(mut self, by: &Admission) -> Self {
-        self.superseded = Some(by.clone());
-        self
-    }
-
-    /// Records that this node was admitted again.
-    pub(crate) fn readmitted(mut self, peers: Vec<(PeerId, Vec<Multiaddr>)>) -> Self {
-        self.peers = peers;
-        self.departed = false;
-        self
     }
 }
 

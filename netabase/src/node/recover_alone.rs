@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::assemble::founding_roster;
 use super::join::voters_that_answer;
-use super::lost_votes::{UnusableLog, is_log_older, open_log};
+use super::lost_votes::{UnusableLog, create_log, is_log_older, open_log};
 use super::metadata::{NodeMetadata, Recovery};
 use super::snapshot_files;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
@@ -238,19 +238,9 @@ pub(super) async fn complete(volume: &dyn Volume, kind: StoreKind) -> Result<boo
         volume.install_new_store(kind, marker.round, ReplacedStore::Gone)?;
         volume.archive_log(metadata.recovery.as_ref().map_or("left", |recovery| &recovery.left))?;
         let owner = LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation };
-        let log = Log::open(volume.open_log().map_err(StoreError::into_error)?, owner)?;
-        let followed = log.install(Epoch(0), marker.round).await;
-        let closed = log.closed();
-        drop(log);
-        closed.await;
-        if followed.is_err() {
-            return Err(Error::Storage {
-                reason:
-                    "the consensus log of the new cluster cannot be written: check the disk, then start this node again"
-                        .into(),
-                source: None,
-            });
-        }
+        let failure =
+            "the consensus log of the new cluster cannot be written: check the disk, then start this node again";
+        create_log(volume, owner, marker.round, failure).await?;
         volume.write_metadata(&marker.metadata)?;
         log_recovery(&metadata);
     }
@@ -322,7 +312,7 @@ impl Survivor<'_> {
         machine.apply(round, &entry)?;
         flush(&mut machine)?;
         drop(machine);
-        discard_old_rows(&*engine)?;
+        discard_old_rows(&*engine).map_err(StoreError::into_error)?;
 
         let founder = Founder { peer: self.me, incarnation: Incarnation::new(&self.identity) };
         let incarnation = founder.incarnation;
@@ -415,15 +405,12 @@ fn flush(machine: &mut Machine) -> Result<()> {
 }
 
 /// Removes the rows that the new cluster does not take over.
-fn discard_old_rows(engine: &dyn Engine) -> Result<()> {
-    let snapshot = engine.snapshot().map_err(StoreError::into_error)?;
-    let (mut gone, mut sum) = (Vec::new(), Sum::stored(&*snapshot).map_err(StoreError::into_error)?);
+fn discard_old_rows(engine: &dyn Engine) -> Result<(), StoreError> {
+    let snapshot = engine.snapshot()?;
+    let (mut gone, mut sum) = (Vec::new(), Sum::stored(&*snapshot)?);
     for space in DISCARDED_SPACES {
-        for row in snapshot
-            .scan(Bound::Included(&[space]), Bound::Excluded(&[space + 1]), false)
-            .map_err(StoreError::into_error)?
-        {
-            let (key, value) = row.map_err(StoreError::into_error)?;
+        for row in snapshot.scan(Bound::Included(&[space]), Bound::Excluded(&[space + 1]), false)? {
+            let (key, value) = row?;
             if Sum::covers(&key) {
                 sum.subtract(&key, &value);
             }
@@ -431,7 +418,7 @@ fn discard_old_rows(engine: &dyn Engine) -> Result<()> {
         }
     }
     gone.push(sum.row());
-    engine.write(&mut gone.into_iter(), true).map_err(StoreError::into_error)
+    engine.write(&mut gone.into_iter(), true)
 }
 
 #[cfg(test)]

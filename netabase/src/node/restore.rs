@@ -14,10 +14,11 @@ use std::sync::Arc;
 
 use super::backup::BackupParts;
 use super::consistency;
+use super::lost_votes::create_log;
 use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
 use super::volume::{ReplacedStore, Volume};
-use crate::cluster::{Epoch, Founder, Genesis, Incarnation};
-use crate::consensus::{Log, LogOwner};
+use crate::cluster::{Founder, Genesis, Incarnation};
+use crate::consensus::LogOwner;
 use crate::directory::{Directory, LOCK};
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
@@ -81,17 +82,8 @@ async fn make(
     let Some(round) = filled.await?? else {
         return volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?);
     };
-    let log = Log::open(volume.open_log().map_err(StoreError::into_error)?, owner)?;
-    let followed = log.install(Epoch(0), round).await;
-    let closed = log.closed();
-    drop(log);
-    closed.await;
-    if followed.is_err() {
-        return Err(Error::Storage {
-            reason: "the consensus log of the new directory cannot be written: check the disk".into(),
-            source: None,
-        });
-    }
+    let failure = "the consensus log of the new directory cannot be written: check the disk";
+    create_log(&**volume, owner, round, failure).await?;
     metadata.write(&**volume)
 }
 

@@ -56,6 +56,10 @@ impl NodeSnapshotFiles {
         !self.closed.load(Ordering::Relaxed)
     }
 
+    fn open(&self, file: SnapshotFile) -> Result<RandomAccessFile> {
+        self.volume.open_snapshot_file(file).map_err(StoreError::into_error)
+    }
+
     /// Fails if the disk does not have space for this many more bytes.
     fn check_room(&self, bytes: u64) -> Result<()> {
         let needed = bytes.saturating_add(LOW_WATER_BYTES);
@@ -97,7 +101,7 @@ impl NodeSnapshotFiles {
 impl SnapshotFiles for NodeSnapshotFiles {
     fn export(&self, state: &DurableState) -> Result<ExportedSnapshot> {
         self.volume.remove_snapshot_file(SnapshotFile::Outgoing)?;
-        let file = self.volume.open_snapshot_file(SnapshotFile::Outgoing).map_err(StoreError::into_error)?;
+        let file = self.open(SnapshotFile::Outgoing)?;
         let packed = state.pack(self.cluster.0, &*file, &|| self.is_open()).map_err(|error| {
             // A partial file is useless, and may have filled the disk.
             let _ = self.volume.remove_snapshot_file(SnapshotFile::Outgoing);
@@ -111,14 +115,12 @@ impl SnapshotFiles for NodeSnapshotFiles {
     }
 
     fn receive(&self, id: SnapshotId) -> Result<Box<dyn Incoming>> {
-        let progress =
-            self.volume.open_snapshot_file(SnapshotFile::IncomingProgress).map_err(StoreError::into_error)?;
+        let progress = self.open(SnapshotFile::IncomingProgress)?;
         let received = read_progress(&progress).filter(|(of, _)| *of == id).map(|(_, received)| received);
-        let (file, progress, received) = match received
-            .filter(|_| self.volume.has_snapshot_file(SnapshotFile::Incoming))
-        {
+        let received = received.filter(|_| self.volume.has_snapshot_file(SnapshotFile::Incoming));
+        let (file, progress, received) = match received {
             Some(received) => {
-                let file = self.volume.open_snapshot_file(SnapshotFile::Incoming).map_err(StoreError::into_error)?;
+                let file = self.open(SnapshotFile::Incoming)?;
                 let here = file.len().map_err(disk_error)?.min(received);
                 let whole = if here == id.bytes { here } else { here - here % CHUNK_BYTES as u64 };
                 (file, progress, whole)
@@ -128,10 +130,9 @@ impl SnapshotFiles for NodeSnapshotFiles {
                 drop(progress);
                 // Remove the old notes first: they do not describe the data that is written next.
                 self.volume.remove_snapshot_file(SnapshotFile::IncomingProgress)?;
-                let progress =
-                    self.volume.open_snapshot_file(SnapshotFile::IncomingProgress).map_err(StoreError::into_error)?;
+                let progress = self.open(SnapshotFile::IncomingProgress)?;
                 self.volume.remove_snapshot_file(SnapshotFile::Incoming)?;
-                (self.volume.open_snapshot_file(SnapshotFile::Incoming).map_err(StoreError::into_error)?, progress, 0)
+                (self.open(SnapshotFile::Incoming)?, progress, 0)
             }
         };
         // The store that is built from the snapshot needs the same space again.
@@ -147,10 +148,7 @@ impl SnapshotFiles for NodeSnapshotFiles {
     }
 
     fn build(&self, id: SnapshotId) -> Result<(), SnapshotError> {
-        let file = self
-            .volume
-            .open_snapshot_file(SnapshotFile::Incoming)
-            .map_err(|error| SnapshotError::Disk(error.into_error()))?;
+        let file = self.open(SnapshotFile::Incoming).map_err(SnapshotError::Disk)?;
         // Check the file first: the peer may be malicious, or the disk may have returned wrong data.
         self.check(id, &file).map_err(unusable)?;
         let Some(engine) = self.volume.create_new_store(self.kind).map_err(SnapshotError::Disk)? else { return Ok(()) };

@@ -71,16 +71,12 @@ impl ChangeTable {
     pub(super) fn open(base: &dyn Snapshot, applied: u64, bytes_max: u64) -> Result<ChangeTable, Error> {
         let floor = Floor::read(base.get(&layout::change_floor_key()).map_err(StoreError::into_error)?)?;
         let (lower, upper) = layout::change_bounds();
-        let last = base
-            .scan(Bound::Included(&lower), Bound::Excluded(&upper), true)
-            .map_err(StoreError::into_error)?
-            .next()
-            .transpose()
-            .map_err(StoreError::into_error)?;
-        let (round, written) = match last {
-            Some((key, row)) => (place_of(&key)?.round, written_before(&row)?),
-            None => (0, floor.dropped),
-        };
+        let rows = base.scan(Bound::Included(&lower), Bound::Excluded(&upper), true);
+        let (round, written) =
+            match rows.and_then(|mut rows| rows.next().transpose()).map_err(StoreError::into_error)? {
+                Some((key, row)) => (place_of(&key)?.round, written_before(&row)?),
+                None => (0, floor.dropped),
+            };
         if round > applied || floor.round > applied + 1 {
             return Err(damaged("a row belongs to a round that the store has not applied"));
         }

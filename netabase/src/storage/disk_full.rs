@@ -83,16 +83,8 @@ impl DiskFullPolicy {
 
     /// Counts as an open file until the returned guard is dropped.
     pub(crate) fn hold(self: &Arc<Self>) -> OpenFileGuard {
-        self.count(true);
+        lock(&self.state).files += 1;
         OpenFileGuard(Arc::clone(self))
-    }
-
-    fn count(&self, opened: bool) {
-        let mut state = lock(&self.state);
-        state.files = if opened { state.files + 1 } else { state.files.saturating_sub(1) };
-        if state.files == 0 {
-            state.lock = None;
-        }
     }
 }
 
@@ -102,7 +94,11 @@ pub(crate) struct OpenFileGuard(Arc<DiskFullPolicy>);
 
 impl Drop for OpenFileGuard {
     fn drop(&mut self) {
-        self.0.count(false);
+        let mut state = lock(&self.0.state);
+        state.files = state.files.saturating_sub(1);
+        if state.files == 0 {
+            state.lock = None;
+        }
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) use changes::Changes;
 pub(crate) use compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
 pub(crate) use conversion_pass::{ConversionPass, ProposedPass, StuckRow};
 pub(crate) use disk_full::{DiskFullPolicy, OpenFileGuard, OverflowFile};
-pub(crate) use engine::{Engine, StoreError};
+pub(crate) use engine::{Engine, StoreError, lock_file};
 #[cfg(test)]
 pub(crate) use engine::{Rows as EngineRows, Snapshot};
 #[cfg(feature = "fjall")]

@@ -9,7 +9,7 @@
 //!
 //! The caller creates the directory and passes a path, or a backend (in tests of power cuts).
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ use redb::{
 
 use super::catch_panic::catch_panic;
 use super::disk_full::{DiskFullPolicy, OverflowFile};
-use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range, lock_file};
 use super::layout::ROWS_TABLE;
 use crate::system::sync_entry;
 
@@ -286,12 +286,7 @@ fn open_or_make(path: &Path) -> Result<FileBackend, StoreError> {
 /// locked, prevent them from replacing each other's database.
 fn create_file(path: &Path) -> Result<(), StoreError> {
     let unfinished = unfinished_path(path);
-    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&unfinished)?;
-    match file.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => return Err(StoreError::Locked),
-        Err(TryLockError::Error(error)) => return Err(error.into()),
-    }
+    let file = lock_file(&unfinished)?;
     if path.try_exists()? {
         return Ok(());
     }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::archive::DurableState;
 use super::change::Change;
 use super::changes::{CHANGE_BYTES_MAX, ChangeTable, Mark, RoundChanges};
-use super::engine::{Engine, StoreError};
+use super::engine::{Engine, Snapshot, StoreError};
 use super::flush::{Flush, FlushDone, RetiredRows};
 use super::layout::{ROUND_MAX, applied_row};
 use super::scan::Scan;
@@ -80,43 +80,8 @@ impl Store {
     /// prune the same rounds. With 0 there is no change table, and nothing can be watched.
     pub(crate) fn open_with(engine: Arc<dyn Engine>, change_bytes_max: u64) -> Result<Store, Error> {
         let engine = PatchedEngine::open_if_needed(engine).map_err(StoreError::into_error)?;
-        let mut base = engine.snapshot().map_err(StoreError::into_error)?;
-        if base
-            .scan(Bound::Unbounded, Bound::Unbounded, false)
-            .map_err(StoreError::into_error)?
-            .next()
-            .transpose()
-            .map_err(StoreError::into_error)?
-            .is_none()
-        {
-            let rows = [
-                (layout::meta_key(layout::META_FORMAT), Some(Bytes::copy_from_slice(&layout::FORMAT.to_be_bytes()))),
-                applied_row(0),
-                Sum::default().row(),
-            ];
-            engine.write(&mut rows.into_iter(), true).map_err(StoreError::into_error)?;
-            base = engine.snapshot().map_err(StoreError::into_error)?;
-        }
-        let format = base
-            .get(&layout::meta_key(layout::META_FORMAT))
-            .map_err(StoreError::into_error)?
-            .ok_or_else(|| StoreError::Foreign("another program wrote its rows".to_owned()))
-            .map_err(StoreError::into_error)?;
-        if format[..] != layout::FORMAT.to_be_bytes() {
-            let ours = layout::FORMAT;
-            return Err(
-                StoreError::Foreign(format!("its format is {format:?}, this version reads {ours}")).into_error()
-            );
-        }
-        let applied = base
-            .get(&layout::meta_key(layout::META_APPLIED))
-            .map_err(StoreError::into_error)?
-            .and_then(|row| Some(u64::from_be_bytes(row[..].try_into().ok()?)))
-            .filter(|round| *round <= ROUND_MAX)
-            .ok_or_else(|| StoreError::Damaged("the row with the applied round is missing or invalid".to_owned()))
-            .map_err(StoreError::into_error)?;
-
-        let sum = Sum::stored(&*base).map_err(StoreError::into_error)?;
+        let base = snapshot_or_create(&*engine).map_err(StoreError::into_error)?;
+        let (applied, sum) = read_applied_state(&*base).map_err(StoreError::into_error)?;
         let changes = ChangeTable::open(&*base, applied, change_bytes_max)?;
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
         let views = Views::new(View { layers, applied, sum, taken_at_ms: None });
@@ -260,6 +225,33 @@ impl fmt::Debug for Store {
             .field("overlay_bytes", &self.overlay_bytes())
             .finish_non_exhaustive()
     }
+}
+
+/// Returns a snapshot of the engine. An empty engine first gets the rows of a store at round 0.
+fn snapshot_or_create(engine: &dyn Engine) -> Result<Arc<dyn Snapshot>, StoreError> {
+    let snapshot = engine.snapshot()?;
+    if snapshot.scan(Bound::Unbounded, Bound::Unbounded, false)?.next().transpose()?.is_some() {
+        return Ok(snapshot);
+    }
+    let format = (layout::meta_key(layout::META_FORMAT), Some(Bytes::copy_from_slice(&layout::FORMAT.to_be_bytes())));
+    engine.write(&mut [format, applied_row(0), Sum::default().row()].into_iter(), true)?;
+    engine.snapshot()
+}
+
+/// Checks the format of a store, and returns its applied round and its checksum.
+fn read_applied_state(base: &dyn Snapshot) -> Result<(u64, Sum), StoreError> {
+    let Some(format) = base.get(&layout::meta_key(layout::META_FORMAT))? else {
+        return Err(StoreError::Foreign("another program wrote its rows".to_owned()));
+    };
+    if format[..] != layout::FORMAT.to_be_bytes() {
+        return Err(StoreError::Foreign(format!("its format is {format:?}, this version reads {}", layout::FORMAT)));
+    }
+    let applied = base
+        .get(&layout::meta_key(layout::META_APPLIED))?
+        .and_then(|row| Some(u64::from_be_bytes(row[..].try_into().ok()?)))
+        .filter(|round| *round <= ROUND_MAX)
+        .ok_or_else(|| StoreError::Damaged("the row with the applied round is missing or invalid".to_owned()))?;
+    Ok((applied, Sum::stored(base)?))
 }
 
 /// A round that is being applied. It reads the installed rows and its own writes. All other readers see only the

@@ -8,11 +8,11 @@
 //! Invariant: `<name>` gets its name only after it is a complete empty database and is synced. So a process that is
 //! killed while it creates the files leaves no half-written database, and a database without its table is damaged.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::engine::StoreError;
+use super::engine::{StoreError, lock_file};
 use crate::system::{sync_directory, sync_entry, sync_file};
 
 const LOCK: &str = "lock";
@@ -38,12 +38,7 @@ impl StoreDirectory {
     ) -> Result<Self, StoreError> {
         check_contents(path, engine)?;
         fs::create_dir_all(path)?;
-        let lock = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path.join(LOCK))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(StoreError::Locked),
-            Err(TryLockError::Error(error)) => return Err(error.into()),
-        }
+        let lock = lock_file(&path.join(LOCK))?;
         let files = path.join(engine);
         if !files.try_exists()? {
             let unfinished = path.join(format!("{engine}.unfinished"));

@@ -339,7 +339,7 @@ async fn entries_after_a_seal_are_not_recovered() {
 #[tokio::test]
 async fn a_removed_node_and_a_node_without_its_log_are_recovered() {
     let mut survivor = Survivors::of(3, StoreKind::Redb);
-    survivor.metadata = survivor.metadata.clone().departed();
+    survivor.metadata.departed = true;
     let disks = survivor.directory(&voted()).await;
     survivor.recover(&disks).await.expect("the disk works");
     let (metadata, records) = survivor.check_new(&disks).await;
