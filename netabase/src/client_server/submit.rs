@@ -15,8 +15,8 @@ use tokio::time::{Instant, timeout_at};
 use super::access::{Access, Client};
 use super::serve::ClientRequestHandler;
 use super::vtables::record_vtable;
+use crate::cluster::CommandKey;
 use crate::cluster::client_message::{CommandStatus, ServerError, Submitted};
-use crate::cluster::{CancelOutcome, CommandKey};
 use crate::command::{
     Action, Command, EncodedCommand, Refusal, Transaction, Write, entry_bytes_max, single_command_body_bytes,
 };
@@ -76,20 +76,17 @@ impl ClientRequestHandler {
                     continue;
                 }
             };
-            let mut fate = timeout_at(leaderless, relayed.settled()).await;
-            if fate.is_err() {
+            let mut status = timeout_at(leaderless, relayed.settled()).await;
+            if status.is_err() {
                 if relayed.is_unsent() && self.parts.local_status.borrow().leader.is_none() {
                     // A leader may have taken it in the meantime.
-                    let untaken = relayed.cancel() == CancelOutcome::NotTaken;
+                    let untaken = relayed.cancel() == CommandStatus::NotTaken;
                     settled.push(if untaken { CommandStatus::NoQuorum } else { CommandStatus::Unknown });
                     continue;
                 }
-                fate = timeout_at(deadline, relayed.settled()).await;
+                status = timeout_at(deadline, relayed.settled()).await;
             }
-            settled.push(match fate {
-                Ok(Some(fate)) => fate.into(),
-                Ok(None) | Err(_) => relayed.cancel().into(),
-            });
+            settled.push(status.ok().flatten().unwrap_or_else(|| relayed.cancel()));
         }
         let duration = now.elapsed();
         for status in &settled {

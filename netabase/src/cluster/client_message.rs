@@ -8,7 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
 use super::tool_message::ToolRequest;
-use crate::cluster::{CancelOutcome, CommandOutcome, Round};
+use crate::cluster::Round;
 use crate::collections::SortedMap;
 use crate::command::{MemberRole, Outcome, Refusal, RequestId, SessionId, Write};
 use crate::error::Error;
@@ -360,26 +360,16 @@ impl From<Error> for ServerError {
     }
 }
 
-impl From<CommandOutcome> for CommandStatus {
-    fn from(fate: CommandOutcome) -> Self {
-        match fate {
-            CommandOutcome::NoQuorum => CommandStatus::NoQuorum,
-            CommandOutcome::Applied(CommandAnswer::Opened { session, .. }) => CommandStatus::Opened(session),
-            CommandOutcome::Applied(CommandAnswer::Write { reply, .. }) => match reply {
+impl From<CommandAnswer> for CommandStatus {
+    fn from(answer: CommandAnswer) -> Self {
+        match answer {
+            CommandAnswer::Opened { session, .. } => CommandStatus::Opened(session),
+            CommandAnswer::Write { reply, .. } => match reply {
                 WriteReply::Done(outcome) => CommandStatus::Done(outcome),
                 WriteReply::SessionGone => CommandStatus::SessionGone,
                 WriteReply::Stale => CommandStatus::Stale,
                 WriteReply::TooFarAhead => CommandStatus::TooFarAhead,
             },
-        }
-    }
-}
-
-impl From<CancelOutcome> for CommandStatus {
-    fn from(outlook: CancelOutcome) -> Self {
-        match outlook {
-            CancelOutcome::NotTaken => CommandStatus::NotTaken,
-            CancelOutcome::Unknown => CommandStatus::Unknown,
         }
     }
 }

@@ -51,7 +51,7 @@ pub(crate) use self::{
     join::{RETRY_DELAY, join_request, request_admission, with_network},
     message::{HeartbeatMessage, Inquiry, InquiryAnswer, Recall},
     network_source::TemporaryNetworks,
-    relay::{CancelOutcome, CommandKey, CommandOutcome},
+    relay::CommandKey,
     submit::{ErrorFactory, OUTSTANDING_MAX, OutgoingCommand, Submitter},
 };
 #[cfg(any(all(test, feature = "client"), feature = "testing"))]

@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, oneshot};
 
+use super::client_message::CommandStatus;
 use super::submit::{CommandSource, OutgoingCommand};
 use crate::collections::HashMap;
 use crate::command::{Action, Command, EncodedCommand, SessionId};
@@ -59,14 +60,6 @@ impl CommandKey {
     }
 }
 
-/// The outcome of a command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CommandOutcome {
-    Applied(CommandAnswer),
-    /// There is no quorum, and the command was never sent.
-    NoQuorum,
-}
-
 /// Identifies one submitted copy of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RelayId(u64);
@@ -96,7 +89,7 @@ struct PendingCommand {
     queued: bool,
     /// How often the command was sent without a definite refusal.
     uncertain_sends: u32,
-    settled: oneshot::Sender<CommandOutcome>,
+    settled: oneshot::Sender<CommandStatus>,
 }
 
 /// There is no room for another command.
@@ -180,7 +173,7 @@ impl Relay {
         let unproposed =
             state.waiting.iter().filter(|(_, waiting)| waiting.uncertain_sends == 0).map(|(&ticket, _)| ticket);
         for ticket in unproposed.collect::<Vec<_>>() {
-            state.settle(ticket, CommandOutcome::NoQuorum);
+            state.settle(ticket, CommandStatus::NoQuorum);
         }
     }
 
@@ -198,7 +191,7 @@ impl Relay {
                 CommandAnswer::Write { session, number, .. } => CommandKey::Command(*session, *number),
             };
             for ticket in state.named.get(&name).cloned().unwrap_or_default() {
-                state.settle(ticket, CommandOutcome::Applied(answer.clone()));
+                state.settle(ticket, answer.clone().into());
             }
         }
     }
@@ -218,7 +211,7 @@ impl State {
         }
     }
 
-    fn settle(&mut self, ticket: RelayId, outcome: CommandOutcome) {
+    fn settle(&mut self, ticket: RelayId, outcome: CommandStatus) {
         if let Some(waiting) = self.forget(ticket) {
             let _ = waiting.settled.send(outcome);
         }
@@ -247,12 +240,12 @@ impl State {
 pub(crate) struct RelayedCommand {
     relay: Arc<Relay>,
     ticket: RelayId,
-    outcome: oneshot::Receiver<CommandOutcome>,
+    outcome: oneshot::Receiver<CommandStatus>,
 }
 
 impl RelayedCommand {
     /// Returns the outcome. `None` if this node can no longer learn it.
-    pub(crate) async fn settled(&mut self) -> Option<CommandOutcome> {
+    pub(crate) async fn settled(&mut self) -> Option<CommandStatus> {
         (&mut self.outcome).await.ok()
     }
 
@@ -261,20 +254,13 @@ impl RelayedCommand {
         lock(&self.relay.state).waiting.get(&self.ticket).is_some_and(|waiting| waiting.uncertain_sends == 0)
     }
 
-    /// Stops waiting. Returns whether the command can still be applied.
-    pub(crate) fn cancel(self) -> CancelOutcome {
+    /// Stops waiting. Returns `NotTaken`, or `Unknown` if the command can still be applied.
+    pub(crate) fn cancel(self) -> CommandStatus {
         match lock(&self.relay.state).forget(self.ticket) {
-            Some(waiting) if waiting.uncertain_sends == 0 => CancelOutcome::NotTaken,
-            _ => CancelOutcome::Unknown,
+            Some(waiting) if waiting.uncertain_sends == 0 => CommandStatus::NotTaken,
+            _ => CommandStatus::Unknown,
         }
     }
-}
-
-/// The known outcome of a command whose caller stopped waiting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CancelOutcome {
-    NotTaken,
-    Unknown,
 }
 
 impl Drop for RelayedCommand {

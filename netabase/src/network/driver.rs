@@ -8,13 +8,7 @@ mod found;
 #[cfg(feature = "nat")]
 mod nat;
 
-use std::{
-    collections::HashMap,
-    hash::{BuildHasher, Hasher, RandomState},
-    io,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use libp2p::{
@@ -47,6 +41,7 @@ use super::peer_limits::AllowedPeers;
 use super::refused::RefusalReason;
 use super::swarm::{Behaviour, BehaviourEvent};
 use crate::Error;
+use crate::entropy;
 use crate::tasks::time::{self, Instant};
 
 /// How long the system may take to list the interfaces behind 0.0.0.0.
@@ -271,7 +266,7 @@ impl Driver {
                 .build();
             if let Err(error) = self.swarm.dial(opts) {
                 tracing::debug!(%peer, %error, "a dial could not be started");
-                self.dialer.on_dial_failed(peer, now, jitter());
+                self.dialer.on_dial_failed(peer, now, entropy::fraction());
             }
         }
     }
@@ -304,7 +299,7 @@ impl Driver {
                         tracing::warn!(%peer, refused, "the peer has another key: compare the keys of both nodes");
                     }
                 }
-                self.dialer.on_dial_failed(peer, Instant::now(), jitter());
+                self.dialer.on_dial_failed(peer, Instant::now(), entropy::fraction());
             }
             SwarmEvent::IncomingConnectionError { error, send_back_addr, .. } => {
                 tracing::debug!(%error, "an incoming connection failed");
@@ -382,7 +377,7 @@ impl Driver {
 
     fn on_lost(&mut self, peer: PeerId) {
         if !self.directory.is_connected(peer) {
-            self.dialer.on_disconnected(peer, Instant::now(), jitter());
+            self.dialer.on_disconnected(peer, Instant::now(), entropy::fraction());
             self.forget(peer);
         }
     }
@@ -429,10 +424,4 @@ fn has_other_key(error: &DialError) -> bool {
     };
     let mut causes = errors.iter().flat_map(|(_, error)| listen::causes(error));
     causes.any(|cause| cause.downcast_ref().is_some_and(is_wrong_key))
-}
-
-/// Returns a random number from 0 to 1. The random seed of the standard hasher is good enough for this.
-fn jitter() -> f64 {
-    let bits = RandomState::new().build_hasher().finish();
-    (bits >> 11) as f64 / (1_u64 << 53) as f64
 }

@@ -45,7 +45,7 @@ fn all_copies_of_a_command_get_its_outcome() {
     assert!(take(&relay).is_empty(), "each command is sent once");
     relay.on_answers(&[done(3), done(1)]);
     let outcomes = copies.each_mut().map(|copy| copy.settled().now_or_never().flatten());
-    assert_eq!(outcomes, [Some(CommandOutcome::Applied(done(1))), Some(CommandOutcome::Applied(done(1))), None]);
+    assert_eq!(outcomes, [Some(done(1).into()), Some(done(1).into()), None]);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn only_unsent_commands_are_reported_as_not_taken() {
     relay.requeue(queued.ticket);
     assert_eq!(
         [handed, refused, again, queued].map(RelayedCommand::cancel),
-        [CancelOutcome::Unknown, CancelOutcome::NotTaken, CancelOutcome::Unknown, CancelOutcome::NotTaken]
+        [CommandStatus::Unknown, CommandStatus::NotTaken, CommandStatus::Unknown, CommandStatus::NotTaken]
     );
     assert!(take(&relay).is_empty(), "no one waits for them");
 }
@@ -83,7 +83,7 @@ fn unsent_commands_fail_without_a_quorum() {
     take(&relay);
     let mut queued = submit(&relay, 2);
     relay.fail_unproposed();
-    assert_eq!(queued.settled().now_or_never().flatten(), Some(CommandOutcome::NoQuorum));
+    assert_eq!(queued.settled().now_or_never().flatten(), Some(CommandStatus::NoQuorum));
     assert!(handed.settled().now_or_never().is_none());
 }
 
