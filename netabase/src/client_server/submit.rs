@@ -114,9 +114,7 @@ impl ClientRequestHandler {
             *owner != client.peer
         });
     }
-}
 
-impl ClientRequestHandler {
     /// Checks the writes of a command, and makes it depend on the records that the rules have seen.
     ///
     /// # Errors

@@ -63,9 +63,7 @@ impl Batch {
         }
         Ok(Batch { commands })
     }
-}
 
-impl Batch {
     /// Returns the body of an entry that ends an epoch.
     pub(crate) fn seal(seal: Seal) -> Bytes {
         let mut batch = BatchBuilder::new();

@@ -36,8 +36,8 @@ use super::conversion::Conversion;
 use super::membership;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, EXPIRE, INSERT, OPEN, PUT, REFORM, REMOVE, SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable,
-    put_write_tag, take, write_from_tag,
+    CLOSE, CONVERT, EXPIRE, INSERT, OPEN, PUT, REFORM, REMOVE, SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, take,
+    write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
 
@@ -102,25 +102,17 @@ impl Command {
                 out.put_slice(&membership::encode(&**seal));
             }
             Command::Execute { session, number, floor, action } => {
-                let action_bytes = match action {
-                    Action::Write(write) => 4 + write.payload_bytes(),
-                    Action::Transact(transaction) => transaction.bytes(),
-                    Action::MembershipChange(_) => 0,
-                    Action::Upgrade(_) => 4,
-                    Action::UpgradeAt { .. } => 12,
-                    Action::Convert(conversion) => conversion.bytes(),
-                    Action::Expire { .. } => 8,
+                let (tag, action_bytes) = match action {
+                    Action::Write(write) => (write_tag(write), 4 + write.payload_bytes()),
+                    Action::Transact(transaction) => (TRANSACT, transaction.bytes()),
+                    Action::MembershipChange(_) => (REFORM, 0),
+                    Action::Upgrade(_) => (UPGRADE, 4),
+                    Action::UpgradeAt { .. } => (UPGRADE_AT, 12),
+                    Action::Convert(conversion) => (CONVERT, conversion.bytes()),
+                    Action::Expire { .. } => (EXPIRE, 8),
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
-                match action {
-                    Action::Write(write) => put_write_tag(&mut out, write),
-                    Action::Transact(_) => out.put_u8(TRANSACT),
-                    Action::MembershipChange(_) => out.put_u8(REFORM),
-                    Action::Upgrade(_) => out.put_u8(UPGRADE),
-                    Action::UpgradeAt { .. } => out.put_u8(UPGRADE_AT),
-                    Action::Convert(_) => out.put_u8(CONVERT),
-                    Action::Expire { .. } => out.put_u8(EXPIRE),
-                }
+                out.put_u8(tag);
                 put_session(&mut out, *session);
                 out.put_u64(*number);
                 out.put_u64(*floor);

@@ -104,6 +104,7 @@ impl Refusal {
             },
         }
     }
+
     /// Removes the text of the reason, which may differ between programs.
     pub(crate) fn clear_reason(&mut self) {
         if let Refusal::Undecodable { reason, .. } = self {

@@ -11,7 +11,7 @@ use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::wire::{Undecodable, put_bytes, put_write_tag, take, take_bytes, write_from_tag};
+use super::wire::{Undecodable, put_bytes, take, take_bytes, write_from_tag, write_tag};
 use super::write::{RequestId, Write};
 use crate::schema::{IndexId, RecordId};
 
@@ -168,7 +168,7 @@ impl Transaction {
         }
         out.put_u32(u32::try_from(self.writes.len()).unwrap_or(u32::MAX));
         for write in &self.writes {
-            put_write_tag(out, write);
+            out.put_u8(write_tag(write));
             out.put_u32(write.record().0);
             put_bytes(out, write.payload());
         }

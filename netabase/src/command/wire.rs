@@ -23,12 +23,12 @@ pub(super) const CONVERT: u8 = 12;
 #[error("not a command: {0}")]
 pub(crate) struct Undecodable(pub(crate) &'static str);
 
-pub(super) fn put_write_tag(out: &mut BytesMut, write: &Write) {
-    out.put_u8(match write {
+pub(super) fn write_tag(write: &Write) -> u8 {
+    match write {
         Write::Put { .. } => PUT,
         Write::Insert { .. } => INSERT,
         Write::Remove { .. } => REMOVE,
-    });
+    }
 }
 
 pub(super) fn write_from_tag(tag: u8, record: RecordId, payload: Bytes) -> Option<Write> {

@@ -83,13 +83,10 @@ impl Watcher {
             return Err(Error::Compacted { oldest });
         }
         let (id, inbox) = hub.register(&filter, from)?;
+        let current = |base, last| Stage::Current(Box::new(Current::new(plan.clone(), filter.clone(), base, last)));
         let stage = match start {
-            Start::Current => {
-                Stage::Current(Box::new(Current::new(plan.clone(), filter.clone(), view.applied(), None)))
-            }
-            Start::Rest { base, last } => {
-                Stage::Current(Box::new(Current::new(plan.clone(), filter.clone(), base, last)))
-            }
+            Start::Current => current(view.applied(), None),
+            Start::Rest { base, last } => current(base, last),
             Start::Now | Start::At(_) => Stage::Reading { from, fed: None },
         };
         Ok(Watcher { hub, id, inbox, filter, stage, ready: VecDeque::new() })

@@ -78,9 +78,7 @@ impl<S: Schema> Netabase<S> {
         });
         Ok(Backup { round, bytes: written.await?? })
     }
-}
 
-impl<S: Schema> Netabase<S> {
     /// Creates a new data directory from a backup. [`Netabase::start`] then starts it as a new cluster of one.
     ///
     /// The new cluster has its own identity and id, so it can never be confused with the one in the backup. Other nodes

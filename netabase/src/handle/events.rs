@@ -67,10 +67,14 @@ impl Events {
     /// # Cancel safety
     /// This method is cancel safe: no event is lost if you drop the future.
     pub async fn next(&mut self) -> Option<Event> {
-        poll_fn(|cx| self.poll(cx)).await
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
+}
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+impl Stream for Events {
+    type Item = Event;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
         if let Some(event) = self.repetition.take() {
             return Poll::Ready(Some(event));
         }
@@ -80,14 +84,6 @@ impl Events {
         });
         self.repetition = event.as_ref().and_then(Event::under_former_name);
         Poll::Ready(event)
-    }
-}
-
-impl Stream for Events {
-    type Item = Event;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.poll(cx)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::Error;
 use crate::collections::SortedMap;
 use crate::level::Level;
 use crate::schema::{Catalog, RECORD_TYPES_MAX, RecordId};
-use crate::storage::{Draft, WriteSet};
+use crate::storage::Draft;
 
 impl MemberInfo {
     /// Returns the level that this member has announced.
@@ -45,12 +45,7 @@ pub(super) fn activate(
 ) -> Result<(), Error> {
     let Some(level) = due(roster, versions) else { return Ok(()) };
     check(program, level)?;
-    let stored = StoredVersions::new(level.number());
-    let (key, row) = stored.row(RecordId::LEVEL)?;
-    let mut rows = WriteSet::default();
-    rows.put(key, row);
-    draft.write(rows);
-    versions.set(RecordId::LEVEL, stored);
+    draft.write(versions.set(RecordId::LEVEL, StoredVersions::new(level.number()))?);
     tracing::info!(level = level.number(), "all nodes support a higher protocol level, which is now active");
     Ok(())
 }

@@ -46,10 +46,7 @@ pub(super) fn upgrade(
         }
         (None, _) => return Ok(()),
     };
-    let (key, row) = after.row(record)?;
-    versions.set(record, after);
-    let mut rows = WriteSet::default();
-    rows.put(key, row);
+    let mut rows = versions.set(record, after)?;
     if rises_to.is_some() {
         let descriptor_key = layout::meta_key(layout::META_DESCRIPTOR);
         let stored = draft.get(&descriptor_key)?;
@@ -75,11 +72,7 @@ pub(super) fn apply_conversion(
     let proposed = |old: &[u8]| conversion.result_for(old).cloned();
     let (changes, after) = convert::step(draft, write_rules, record, (before, now_ms), Some(&proposed))?;
     changes.into_iter().for_each(|change| draft.write(change));
-    let (key, row) = after.row(record)?;
-    versions.set(record, after);
-    let mut rows = WriteSet::default();
-    rows.put(key, row);
-    draft.write(rows);
+    draft.write(versions.set(record, after)?);
     Ok(())
 }
 

@@ -136,8 +136,13 @@ impl Versions {
         self.of.get(&record)
     }
 
-    pub(super) fn set(&mut self, record: RecordId, stored: StoredVersions) {
+    /// Sets the versions of a record type, and returns the row that stores them.
+    pub(super) fn set(&mut self, record: RecordId, stored: StoredVersions) -> Result<WriteSet, Error> {
+        let (key, row) = stored.row(record)?;
+        let mut rows = WriteSet::default();
+        rows.put(key, row);
         self.of.insert(record, stored);
+        Ok(rows)
     }
 
     /// Removes a record type, and returns the removal of its row.

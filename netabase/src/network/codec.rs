@@ -13,11 +13,12 @@ use super::{
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
 pub(super) enum FrameKind {
-    Request,
-    Response,
+    Request = KIND_REQUEST,
+    Response = KIND_RESPONSE,
     /// The payload is the reason, in at most `REFUSAL_BYTES_MAX` bytes.
-    Refused,
+    Refused = KIND_REFUSED,
 }
 
 impl FrameKind {
@@ -27,14 +28,6 @@ impl FrameKind {
             KIND_RESPONSE => Ok(FrameKind::Response),
             KIND_REFUSED => Ok(FrameKind::Refused),
             other => Err(FrameError::UnknownKind(other)),
-        }
-    }
-
-    fn byte(self) -> u8 {
-        match self {
-            FrameKind::Request => KIND_REQUEST,
-            FrameKind::Response => KIND_RESPONSE,
-            FrameKind::Refused => KIND_REFUSED,
         }
     }
 }
@@ -180,7 +173,7 @@ impl FrameCodec {
         let counted = (payload.len() + COUNTED_BYTES) as u32;
         self.output.extend_from_slice(&counted.to_be_bytes());
         self.output.extend_from_slice(&id.to_be_bytes());
-        self.output.push(kind.byte());
+        self.output.push(kind as u8);
         if payload.len() < WRITE_DIRECT_BYTES {
             self.output.extend_from_slice(&payload);
         } else {

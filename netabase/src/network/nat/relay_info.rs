@@ -123,7 +123,7 @@ impl RelayInfoExchange {
                 ConnectedPoint::Dialer { .. } => None,
             };
             let reachable = self.reachable.iter().filter(|other| *other != peer).copied().collect();
-            return Some((*peer, connection, Outgoing::new(&RelayInfo { observed, reachable })));
+            return Some((*peer, connection, Outgoing(RelayInfo { observed, reachable })));
         }
         None
     }

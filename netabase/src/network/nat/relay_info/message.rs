@@ -109,13 +109,7 @@ impl InboundUpgrade<Stream> for Incoming {
 
 /// Writes one message.
 #[derive(Clone, Debug)]
-pub(in crate::network) struct Outgoing(Vec<u8>);
-
-impl Outgoing {
-    pub(super) fn new(info: &RelayInfo) -> Self {
-        Outgoing(info.encode())
-    }
-}
+pub(in crate::network) struct Outgoing(pub(super) RelayInfo);
 
 impl UpgradeInfo for Outgoing {
     type Info = StreamProtocol;
@@ -133,7 +127,7 @@ impl OutboundUpgrade<Stream> for Outgoing {
 
     fn upgrade_outbound(self, mut stream: Stream, _: StreamProtocol) -> Self::Future {
         async move {
-            stream.write_all(&self.0).await?;
+            stream.write_all(&self.0.encode()).await?;
             stream.close().await
         }
         .boxed()
