@@ -147,7 +147,7 @@ pub struct LockGuard<S: Schema> {
     token: FencingToken,
     lease: Duration,
     /// If this is dropped without a message, the task that has acquired the lock releases it.
-    keep: oneshot::Sender<()>,
+    keep_lock: oneshot::Sender<()>,
 }
 
 impl<S: Schema> Netabase<S> {
@@ -168,7 +168,7 @@ impl<S: Schema> Netabase<S> {
         let acquisition = entropy::bytes();
         let lock = Lock { name: name.into(), holder: holder.into(), expires_at_ms: end_of(lease), acquisition };
         let mut token = FencingToken { name: name.into(), acquisition, number: 0 };
-        let ((answer, answered), (keep, kept)) = (oneshot::channel(), oneshot::channel());
+        let ((answer, answered), (keep_lock, keep_requested)) = (oneshot::channel(), oneshot::channel());
         let (db, abandoned) = (self.clone(), token.clone());
         // A task waits for the outcome, because the caller may be cancelled.
         drop(tasks::spawn(with_nesting(is_nested(), async move {
@@ -176,7 +176,7 @@ impl<S: Schema> Netabase<S> {
             let inserted = db.insert_record(lock).await;
             let (is_taken, is_unknown) = (inserted.is_ok(), inserted.as_ref().is_err_and(Error::may_have_happened));
             let _ = answer.send(inserted);
-            if (is_taken || is_unknown) && kept.await.is_err() {
+            if (is_taken || is_unknown) && keep_requested.await.is_err() {
                 let _ = time::timeout(RELEASE_TIMEOUT, db.release_abandoned(&abandoned, is_unknown)).await;
             }
         })));
@@ -186,7 +186,7 @@ impl<S: Schema> Netabase<S> {
         };
         // If the lock has expired in its own round, another holder may have the same number.
         token.check(self.get_record::<Lock>(name).await?)?;
-        Ok(Some(LockGuard { db: self.clone(), token, lease, keep }))
+        Ok(Some(LockGuard { db: self.clone(), token, lease, keep_lock }))
     }
 
     /// Releases a lock without a guard, and retries in an outage. `is_unknown` is set if its insert has no outcome.
@@ -284,7 +284,7 @@ where
 
     /// Gives up the guard without releasing the lock, which then stays until its lease expires.
     pub fn detach(self) {
-        let _ = self.keep.send(());
+        let _ = self.keep_lock.send(());
     }
 
     /// Starts the lease again.

@@ -31,7 +31,7 @@ pub(crate) trait Disk: Debug + Send + Sync {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>>;
     fn has_eventual_store(&self) -> bool;
     /// Sets whether a flush waits for free space when the disk is full, or fails.
-    fn wait_for_room(&self, waits: bool);
+    fn set_waits_for_space(&self, waits: bool);
     /// Returns the policy of the store's files, which also reports when they are closed.
     fn disk_full_policy(&self) -> Arc<DiskFullPolicy>;
     /// Returns how many bytes can still be written; `None` if that is unknown.
@@ -75,11 +75,11 @@ impl Directory {
         }
         let lock = lock(path).map_err(|error| in_directory(path, error.into_error()))?;
         let disk_full_policy = Arc::new(DiskFullPolicy::default());
-        disk_full_policy.keep(lock);
+        disk_full_policy.set_directory_lock(lock);
         Ok(Directory {
             path: path.to_owned(),
             cache_bytes,
-            _open: disk_full_policy.hold(),
+            _open: disk_full_policy.count_open_file(),
             disk_full_policy,
             compact_limits: CompactLimits::default(),
             store: CurrentEngine::default(),
@@ -129,8 +129,8 @@ impl Disk for Directory {
         self.file(EVENTUAL).exists()
     }
 
-    fn wait_for_room(&self, waits: bool) {
-        self.disk_full_policy.set(waits);
+    fn set_waits_for_space(&self, waits: bool) {
+        self.disk_full_policy.set_waits_for_space(waits);
     }
 
     fn disk_full_policy(&self) -> Arc<DiskFullPolicy> {

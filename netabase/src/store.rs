@@ -1,6 +1,7 @@
 //! A typed record store for one process: no network, no consensus, no async.
 //!
 //! [`Store`] keeps the records of a schema in one file. It uses the same write rules, row format and queries as a node.
+//! It is the public, typed interface; the private module `storage` below it knows only rows of bytes.
 //!
 //! ```text
 //! put, remove, transaction --write rules--> draft --install--> view --flush--> engine       reads: view

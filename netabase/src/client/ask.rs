@@ -135,7 +135,7 @@ impl Shared {
     /// Returns the error that a caller gets.
     pub(super) fn read_error(&self, failure: ReadFailure) -> Error {
         match failure {
-            ReadFailure::Ended => self.ending(),
+            ReadFailure::Ended => self.end_error(),
             ReadFailure::NoMember => self.submitter.no_quorum(),
             ReadFailure::OutdatedMembers => match self.submitter.no_quorum() {
                 Error::NoQuorum => Error::Network {

@@ -146,7 +146,7 @@ impl CommandSender {
     }
 
     fn on_settled(&self, member: CurrentMember, outgoing: &[OutgoingCommand], submitted: Submitted) {
-        self.shared.note_seen(submitted.applied);
+        self.shared.raise_seen_round(submitted.applied);
         let mut answers = Vec::new();
         for (outgoing, settled) in outgoing.iter().zip(submitted.settled) {
             let reply = match settled {
@@ -159,7 +159,7 @@ impl CommandSender {
                 }
                 CommandStatus::Done(outcome) => {
                     if let Ok(applied) = &outcome {
-                        self.shared.note_seen(applied.round);
+                        self.shared.raise_seen_round(applied.round);
                     }
                     WriteReply::Done(outcome)
                 }

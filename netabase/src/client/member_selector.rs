@@ -43,7 +43,7 @@ pub(super) struct MemberSelector {
     events: mpsc::Receiver<NetworkEvent>,
     /// In the order in which they are tried. The member that was left last is at the end.
     members: Vec<PeerId>,
-    stays: u64,
+    connection_count: u64,
     /// The members and their addresses, as last received.
     known_members: Vec<(PeerId, Vec<Multiaddr>)>,
     members_file: Option<MembersFile>,
@@ -74,7 +74,7 @@ impl MemberSelector {
             shared,
             events,
             members,
-            stays: 0,
+            connection_count: 0,
             known_members: Vec::new(),
             members_file,
             leader: None,
@@ -90,7 +90,7 @@ impl MemberSelector {
                 Some((peer, welcome)) => {
                     (pause, self.refusals) = (PAUSE_MIN, None);
                     self.shared.event_bus.publish(&Event::Connected { peer });
-                    self.stay(peer, &welcome).await;
+                    self.use_member(peer, &welcome).await;
                     self.shared.event_bus.publish(&Event::Disconnected { peer });
                     self.move_to_end(peer);
                 }
@@ -160,10 +160,10 @@ impl MemberSelector {
     }
 
     /// Uses a member for as long as it answers.
-    async fn stay(&mut self, peer: PeerId, welcome: &Welcome) {
+    async fn use_member(&mut self, peer: PeerId, welcome: &Welcome) {
         tracing::debug!(%peer, "connected");
-        self.stays += 1;
-        let member = CurrentMember { peer, stay: self.stays };
+        self.connection_count += 1;
+        let member = CurrentMember { peer, connection_number: self.connection_count };
         self.shared.on_welcome(welcome);
         self.follow(welcome);
         self.shared.change_state(&[ConnectionState::Looking, ConnectionState::Refused], ConnectionState::At(member));

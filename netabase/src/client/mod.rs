@@ -61,8 +61,8 @@ pub(crate) struct ClientTarget {
 
 impl ClientTarget {
     /// Combines the addresses that a member has told this client with those in the invite.
-    pub(crate) fn of(cluster: ClusterId, told: &[(PeerId, Vec<Multiaddr>)], invite: &Invite) -> Self {
-        ClientTarget { cluster, members: invite.members_with(told), peers: invite.peers().to_vec() }
+    pub(crate) fn of(cluster: ClusterId, known_members: &[(PeerId, Vec<Multiaddr>)], invite: &Invite) -> Self {
+        ClientTarget { cluster, members: invite.members_with(known_members), peers: invite.peers().to_vec() }
     }
 }
 

@@ -51,7 +51,7 @@ impl MemberReader {
         let get = PendingGet { record, key: key.into(), value };
         let queues = &self.shared.gets;
         let queue = if self.linearizable { &queues.linearizable } else { &queues.local };
-        queue.send(get).await.map_err(|_| self.shared.ending())?;
+        queue.send(get).await.map_err(|_| self.shared.end_error())?;
         let value = answer.await.unwrap_or(Err(ReadFailure::Ended));
         value.map_err(|failure| self.shared.read_error(failure))
     }
@@ -85,7 +85,7 @@ impl MemberReader {
             answer = read() => answer?,
             answer = read_again => answer?,
         };
-        self.shared.note_seen(applied);
+        self.shared.raise_seen_round(applied);
         Ok(values)
     }
 
@@ -103,7 +103,7 @@ impl MemberReader {
         self.shared.check_index(&plan)?;
         let request = || self.request(Read::Page { plan: plan.clone() });
         let Page { applied, values, next } = self.shared.read(request).await?;
-        self.shared.note_seen(applied);
+        self.shared.raise_seen_round(applied);
         Ok((values.into(), next))
     }
 
@@ -111,7 +111,7 @@ impl MemberReader {
         self.shared.check_index(&plan)?;
         let request = || self.request(Read::Count { plan: plan.clone() });
         let Count { applied, count } = self.shared.read_long(request).await?;
-        self.shared.note_seen(applied);
+        self.shared.raise_seen_round(applied);
         Ok(count)
     }
 
@@ -124,7 +124,7 @@ impl Shared {
     /// Makes later reads include everything that was acknowledged anywhere before the call.
     pub(crate) async fn confirm_reads(&self) -> Result<()> {
         let confirmed: Confirmed = self.read(|| Request::Confirm).await?;
-        self.note_seen(confirmed.applied);
+        self.raise_seen_round(confirmed.applied);
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl Shared {
     pub(crate) async fn recorded(&self, id: RequestId) -> Result<Option<Recorded>> {
         let ask = || Request::Read { seen: self.seen(), linearizable: false, view: None, read: Read::Recorded { id } };
         let RecordedCall { applied, recorded } = self.read(ask).await?;
-        self.note_seen(applied);
+        self.raise_seen_round(applied);
         Ok(recorded)
     }
 
@@ -145,7 +145,7 @@ impl Shared {
     pub(crate) async fn state_hash(&self) -> Result<(u64, [u8; 32])> {
         let ask = || Request::Read { seen: self.seen(), linearizable: false, view: None, read: Read::Hash };
         let Hash { applied, hash } = self.read_long(ask).await?;
-        self.note_seen(applied);
+        self.raise_seen_round(applied);
         Ok((applied, hash))
     }
 
@@ -195,7 +195,7 @@ impl ReadSnapshot {
         let mut all = Vec::with_capacity(keys.len());
         while let Some(rest) = keys.get(all.len()..).filter(|rest| !rest.is_empty()) {
             let Values { applied, values } = self.ask(Read::Get { record, keys: first_keys(rest).to_vec() }).await?;
-            self.shared.note_seen(applied);
+            self.shared.raise_seen_round(applied);
             if values.is_empty() {
                 return Err(RequestFailure::Lost);
             }
@@ -208,7 +208,7 @@ impl ReadSnapshot {
         let mut all = Vec::new();
         loop {
             let Page { applied, values, next } = self.ask(Read::Page { plan: plan.clone() }).await?;
-            self.shared.note_seen(applied);
+            self.shared.raise_seen_round(applied);
             plan = rest(plan, values.len(), &next);
             all.extend(values);
             if next.is_none() {

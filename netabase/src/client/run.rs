@@ -123,7 +123,7 @@ impl Run {
             Some(Arc::clone(&shared.runs).acquire_owned().await.map_err(|_| Error::ShutDown)?)
         };
         if shared.has_ended() {
-            return Err(shared.ending());
+            return Err(shared.end_error());
         }
         Ok(Run {
             shared,
@@ -181,13 +181,13 @@ impl Run {
     /// commit writes, to verify a predicted refusal, and always for a `named` call, which has a request id.
     pub(crate) async fn end(&self, returned_ok: bool, named: bool) -> Result<RunResult> {
         lock(&self.state).over = true;
-        let (is_told, writes) = {
+        let (has_sent_all, writes) = {
             let sent = self.sent_writes.lock().await.sent;
             let state = lock(&self.state);
             let done = state.writes.iter().filter(|(_, refusal)| refusal.is_none());
             (sent == state.writes.len(), done.map(|(write, _)| write.clone()).collect::<Vec<_>>())
         };
-        let needed = !is_told || (returned_ok && (named || !writes.is_empty()));
+        let needed = !has_sent_all || (returned_ok && (named || !writes.is_empty()));
         let mut transaction = Transaction { writes, ..Transaction::default() };
         if needed && !lock(&self.state).again {
             match self.step::<Bytes>(Step::Conclude).await {
@@ -195,7 +195,7 @@ impl Run {
                     // This step has ended the lease.
                     self.sent_writes.lock().await.member = None;
                     match Transaction::decode(notes) {
-                        Ok(noted) => transaction.reads = noted.reads,
+                        Ok(concluded) => transaction.reads = concluded.reads,
                         Err(_) => lock(&self.state).again = true,
                     }
                 }
@@ -219,13 +219,13 @@ impl Run {
         sent_writes.member = Some(member);
         let writes: Vec<(Write, Option<Refusal>)> =
             lock(&self.state).writes.get(sent_writes.sent..).unwrap_or_default().to_vec();
-        let told =
+        let unsent =
             Transaction { writes: writes.iter().map(|(write, _)| write.clone()).collect(), ..Transaction::default() };
         let request = Request::Transact {
             seen: self.shared.seen(),
             lease: LeaseRef { id: self.id, new },
             first: u32::try_from(sent_writes.sent).unwrap_or(u32::MAX),
-            writes: told.to_bytes(),
+            writes: unsent.to_bytes(),
             step,
         };
         match self.ask::<StepResult<T>>(member, &request).await {

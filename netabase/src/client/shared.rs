@@ -29,7 +29,7 @@ pub(crate) struct CurrentMember {
     pub(super) peer: PeerId,
     /// Counts the members that were used one after the other, so that late failures of an earlier connection are
     /// ignored.
-    pub(super) stay: u64,
+    pub(super) connection_number: u64,
 }
 
 /// Whether the client has a member to use.
@@ -117,7 +117,7 @@ impl Shared {
         self.seen.load(Ordering::Acquire)
     }
 
-    pub(super) fn note_seen(&self, round: Round) {
+    pub(super) fn raise_seen_round(&self, round: Round) {
         self.seen.fetch_max(round, Ordering::AcqRel);
     }
 
@@ -163,7 +163,7 @@ impl Shared {
         lock(&self.active).clone_from(&welcome.active);
         lock(&self.eventual).clone_from(&welcome.eventual);
         self.submitter.set_unavailable_error(None);
-        self.submitter.hold(None);
+        self.submitter.set_stall_error(None);
         self.submitter.refuse(match welcome.permission {
             Permission::Write | Permission::Admin => None,
             Permission::Read => Some(Arc::new(|| Error::NotAuthorized {
@@ -181,7 +181,7 @@ impl Shared {
     /// Fails all calls and watches with this error, until a member accepts this client.
     pub(super) fn refuse_calls(&self, error: ErrorFactory) {
         self.submitter.set_unavailable_error(Some(Arc::clone(&error)));
-        self.submitter.hold(Some(error));
+        self.submitter.set_stall_error(Some(error));
         self.change_state(&[ConnectionState::Looking], ConnectionState::Refused);
     }
 
@@ -193,7 +193,7 @@ impl Shared {
     pub(crate) async fn ended(&self) -> Error {
         // Cannot fail, since `self` holds the sender.
         let _ = self.connection.subscribe().wait_for(|connection| *connection == ConnectionState::Ended).await;
-        self.ending()
+        self.end_error()
     }
 
     /// Returns the member to use. Waits until there is one, unless the members refuse this client.
@@ -203,7 +203,7 @@ impl Shared {
         match found.as_deref() {
             Ok(ConnectionState::At(member)) => Ok(*member),
             Ok(ConnectionState::Refused) => Err(self.submitter.no_quorum()),
-            _ => Err(self.ending()),
+            _ => Err(self.end_error()),
         }
     }
 
@@ -239,7 +239,7 @@ impl Shared {
     }
 
     /// Returns why this client has ended.
-    pub(super) fn ending(&self) -> Error {
+    pub(super) fn end_error(&self) -> Error {
         match self.submitter.unavailable_error() {
             Some(Error::Removed) => Error::Removed,
             _ => Error::ShutDown,
@@ -250,7 +250,7 @@ impl Shared {
     pub(super) fn close(&self) {
         self.connection.send_replace(ConnectionState::Ended);
         self.event_bus.close();
-        let removed = matches!(self.ending(), Error::Removed);
+        let removed = matches!(self.end_error(), Error::Removed);
         self.submitter.close(move || if removed { Error::Removed } else { Error::ShutDown });
     }
 }

@@ -13,7 +13,7 @@ impl Shared {
     pub(crate) async fn entries(&self, plan: &Plan) -> Result<Entries> {
         let request = || Request::Tool(ToolRequest::Entries { seen: self.seen(), plan: plan.clone() });
         let entries: Entries = self.read_long(request).await?;
-        self.note_seen(entries.applied);
+        self.raise_seen_round(entries.applied);
         Ok(entries)
     }
 

@@ -127,13 +127,13 @@ impl Watch {
     fn on_answer(&mut self, answer: Result<Watched>) {
         match answer {
             Ok(Watched { applied, log, events, next, lagged }) => {
-                self.shared.note_seen(applied);
+                self.shared.raise_seen_round(applied);
                 if std::mem::replace(&mut self.log, log) != log {
                     self.ready.push_back(Err(Error::Lagged { missed: 0 }));
                 }
                 self.ready.extend(lagged.map(|missed| Err(Error::Lagged { missed })));
-                for told in events {
-                    let event = self.event(told);
+                for change in events {
+                    let event = self.event(change);
                     self.ready.push_back(Ok(event));
                 }
                 self.next = next;
@@ -154,8 +154,8 @@ impl Watch {
         }
     }
 
-    fn event(&self, told: WatchedChange) -> Event {
-        let WatchedChange { place, round, key, before, after } = told;
+    fn event(&self, change: WatchedChange) -> Event {
+        let WatchedChange { place, round, key, before, after } = change;
         Event { place, round, change: Arc::new(Change { record: self.plan.record, key, before, after }) }
     }
 }

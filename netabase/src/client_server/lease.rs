@@ -49,12 +49,12 @@ impl Leases {
         &mut self,
         now: Instant,
         client: PeerId,
-        held: LeaseRef,
+        lease_ref: LeaseRef,
         make: impl FnOnce() -> Lease,
     ) -> Result<&mut Lease, ServerError> {
         self.expire(now);
-        let known = self.clients.get(&client).is_some_and(|leases| leases.contains_key(&held.id));
-        if !known && !held.new {
+        let known = self.clients.get(&client).is_some_and(|leases| leases.contains_key(&lease_ref.id));
+        if !known && !lease_ref.new {
             return Err(ServerError::NoLease);
         }
         if !known && self.clients.get(&client).map_or(0, HashMap::len) >= LEASES_MAX {
@@ -64,13 +64,13 @@ impl Leases {
             return Err(ServerError::Overloaded { limit: ALL_MAX as u64 });
         }
         let leases = self.clients.entry(client).or_default();
-        let entry = leases.entry(held.id).or_insert_with(|| {
+        let entry = leases.entry(lease_ref.id).or_insert_with(|| {
             let lease = make();
-            let held = match lease {
+            let lifetime = match lease {
                 Lease::View(_) => SNAPSHOT_LIFETIME,
                 Lease::TransactionRun(_) => TRANSACTION_LIFETIME,
             };
-            Entry { lease, expires_at: now + SNAPSHOT_IDLE_TIMEOUT.min(held), expires_at_latest: now + held }
+            Entry { lease, expires_at: now + SNAPSHOT_IDLE_TIMEOUT.min(lifetime), expires_at_latest: now + lifetime }
         });
         entry.expires_at = (now + SNAPSHOT_IDLE_TIMEOUT).min(entry.expires_at_latest);
         Ok(&mut entry.lease)

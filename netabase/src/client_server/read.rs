@@ -25,13 +25,13 @@ impl ClientRequestHandler {
         &self,
         client: &Client,
         seen: Round,
-        held: Option<LeaseRef>,
+        lease_ref: Option<LeaseRef>,
         vtable: &RecordVtable,
     ) -> Result<View, ServerError> {
-        let Some(held) = held else { return self.view_of(vtable, seen).await };
-        let newest = if held.new { Some(self.view_of(vtable, seen).await?) } else { None };
+        let Some(lease_ref) = lease_ref else { return self.view_of(vtable, seen).await };
+        let newest = if lease_ref.new { Some(self.view_of(vtable, seen).await?) } else { None };
         let make = || Lease::View(newest.unwrap_or_else(|| self.parts.views.view()));
-        match self.leases.borrow_mut().find(Instant::now(), client.peer, held, make)? {
+        match self.leases.borrow_mut().find(Instant::now(), client.peer, lease_ref, make)? {
             Lease::View(view) => Ok(view.clone()),
             Lease::TransactionRun(_) => Err(ServerError::malformed("the lease belongs to a transaction")),
         }
@@ -41,12 +41,12 @@ impl ClientRequestHandler {
         &self,
         client: &Client,
         seen: Round,
-        held: Option<LeaseRef>,
+        lease_ref: Option<LeaseRef>,
         record: RecordId,
         keys: &[Bytes],
     ) -> Result<Values, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        let view = self.view(client, seen, held, vtable).await?;
+        let view = self.view(client, seen, lease_ref, vtable).await?;
         let (mut values, mut bytes) = (Vec::new(), 0);
         for key in keys {
             let value = view.record(record, vtable, key)?.map(|(_, value)| value);
@@ -64,11 +64,11 @@ impl ClientRequestHandler {
         &self,
         client: &Client,
         seen: Round,
-        held: Option<LeaseRef>,
+        lease_ref: Option<LeaseRef>,
         plan: Plan,
     ) -> Result<Page, ServerError> {
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
-        let view = self.view(client, seen, held, newest).await?;
+        let view = self.view(client, seen, lease_ref, newest).await?;
         let vtable = vtable(&self.parts.catalog, &view, &plan, &client.access)?;
         let applied = applied(&view, vtable);
         if client.access.is_unlimited() {

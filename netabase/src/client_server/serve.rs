@@ -202,7 +202,7 @@ impl ClientRequestHandler {
         let serve = async move {
             // Read rows only for a client that has received its earlier answers: a slow client must not make this thread
             // collect them without limit.
-            reply.room().await;
+            reply.wait_for_answer_capacity().await;
             if let Request::Hello(hello) = &request {
                 send(reply, handler.hello(peer, permission, delayed_requests, hello));
             } else {

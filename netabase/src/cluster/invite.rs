@@ -243,11 +243,11 @@ impl Invite {
         self.members_with(&[])
     }
 
-    /// Like `members`, but also with those in `told`.
-    pub(crate) fn members_with(&self, told: &[(PeerId, Vec<Multiaddr>)]) -> Vec<(PeerId, Vec<Multiaddr>)> {
+    /// Like `members`, but also with those in `known_members`.
+    pub(crate) fn members_with(&self, known_members: &[(PeerId, Vec<Multiaddr>)]) -> Vec<(PeerId, Vec<Multiaddr>)> {
         let mut members = self.body.members.clone();
         let further = self.peers.iter().chain(&self.remembered).map(|(peer, address)| (*peer, vec![address.clone()]));
-        for (peer, mut addresses) in further.chain(told.iter().cloned()) {
+        for (peer, mut addresses) in further.chain(known_members.iter().cloned()) {
             match members.iter_mut().find(|(known, _)| *known == peer) {
                 Some((_, known)) => {
                     addresses.retain(|address| !known.contains(address));

@@ -96,12 +96,12 @@ async fn ask_members(
 ) -> Result<Admission> {
     let deadline = Instant::now() + DEADLINE;
     let mut pause = interval(RETRY_DELAY);
-    let mut heard = false;
+    let mut has_answer = false;
     while Instant::now() < deadline {
         let (mut no, mut later) = (None, false);
         for (peer, _) in invite.members().iter().filter(|(peer, _)| network.is_connected(*peer)) {
             let answer = network.request(*peer, Channel::Heartbeat, payload.clone(), ANSWER_TIMEOUT).await;
-            heard |= answer.is_ok();
+            has_answer |= answer.is_ok();
             match answer.ok().and_then(|bytes| codec::decode::<HeartbeatMessage<()>>(&bytes).ok()) {
                 Some(HeartbeatMessage::JoinAnswer(answer)) => match *answer {
                     JoinAnswer::Admitted(admission) => return check_admission(admission, invite),
@@ -126,7 +126,7 @@ async fn ask_members(
             },
         }
     }
-    if heard {
+    if has_answer {
         return Err(Error::NoQuorum);
     }
     let members: Vec<String> =

@@ -61,7 +61,7 @@ struct State {
     /// The error for new commands, if they are refused at the moment.
     refusal: Option<ErrorFactory>,
     /// The error while no command can make progress at all.
-    hold: Option<ErrorFactory>,
+    stall_error: Option<ErrorFactory>,
     /// A more precise error than [`Error::NoQuorum`], if there is one.
     unavailable_error: Option<ErrorFactory>,
 }
@@ -82,7 +82,7 @@ pub(crate) enum CommandSource {
     /// The command opens the session of this node.
     Opening,
     /// The command of this node with this number in its session.
-    Own(u64),
+    ThisNode(u64),
     /// A command of a client.
     Client(RelayId),
     /// The command ends the session of a client. It is sent only once.
@@ -161,7 +161,7 @@ impl Submitter {
             if state.retired {
                 return Err(Error::ShutDown);
             }
-            if let Some(refusal) = state.hold.as_ref().or(state.refusal.as_ref()) {
+            if let Some(refusal) = state.stall_error.as_ref().or(state.refusal.as_ref()) {
                 return Err(refusal());
             }
             state.session.add(action, answer)
@@ -226,7 +226,7 @@ impl Submitter {
         for outgoing in outgoing {
             match outgoing.source {
                 CommandSource::Opening => state.session.requeue_opening(),
-                CommandSource::Own(number) => state.session.requeue(number),
+                CommandSource::ThisNode(number) => state.session.requeue(number),
                 CommandSource::Client(ticket) => self.relay.requeue(ticket),
                 CommandSource::Closing => {}
             }
@@ -301,10 +301,10 @@ impl Submitter {
 
     /// Stops all progress for this reason, until it is cleared with `None`. New commands are refused, and those that
     /// were never sent fail.
-    pub(crate) fn hold(&self, reason: Option<ErrorFactory>) {
-        let held = reason.is_some();
-        lock(&self.state).hold = reason;
-        if held {
+    pub(crate) fn set_stall_error(&self, reason: Option<ErrorFactory>) {
+        let is_stalled = reason.is_some();
+        lock(&self.state).stall_error = reason;
+        if is_stalled {
             self.fail_unproposed();
         }
     }
@@ -322,7 +322,10 @@ impl Submitter {
 
 impl State {
     fn no_quorum(&self) -> ErrorFactory {
-        self.hold.clone().or_else(|| self.unavailable_error.clone()).unwrap_or_else(|| Arc::new(|| Error::NoQuorum))
+        self.stall_error
+            .clone()
+            .or_else(|| self.unavailable_error.clone())
+            .unwrap_or_else(|| Arc::new(|| Error::NoQuorum))
     }
 }
 

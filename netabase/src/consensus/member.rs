@@ -168,7 +168,7 @@ impl ConsensusTask {
     ) -> Result<()> {
         let mut applied = self.context.replica.follow();
         retention::measure_log(self.context.log.clone());
-        self.installer.files().wait_for_room(true);
+        self.installer.files().set_waits_for_space(true);
         self.start_instance().await?;
         let mut next_housekeeping = Instant::now();
         self.paxos.on_started(next_housekeeping);
@@ -353,11 +353,11 @@ impl ConsensusTask {
             self.submitter.resend_all();
             if let Some(reason) = self.context.log.failure() {
                 tracing::error!(%reason, "the disk is full: this node is paused until there is free space");
-                self.submitter.hold(Some(Arc::new(move || copy_error(&reason))));
+                self.submitter.set_stall_error(Some(Arc::new(move || copy_error(&reason))));
             }
         }
         if self.retention.take_disk_freed(&self.context.log) {
-            self.submitter.hold(None);
+            self.submitter.set_stall_error(None);
             if !self.installer.is_replacing_state() {
                 self.start_instance().await?;
             }
@@ -450,7 +450,7 @@ impl ConsensusTask {
         self.paxos.stop_instance();
         // A running flush holds the store's file open. If the disk is full it gives up: the log still has the rows.
         self.retention.stop_waiting_for_space();
-        self.installer.files().wait_for_room(false);
+        self.installer.files().set_waits_for_space(false);
         self.end_flush().await?;
         if self.installer.end_install().await {
             return Ok(());

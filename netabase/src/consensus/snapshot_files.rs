@@ -101,7 +101,7 @@ pub(crate) trait SnapshotFiles: Debug + Send + Sync {
     fn finish(&self) -> Result<(), Error>;
 
     /// Sets whether a flush waits for space or fails when the disk is full.
-    fn wait_for_room(&self, waits: bool);
+    fn set_waits_for_space(&self, waits: bool);
 
     /// Makes long operations return early, because the node stops.
     fn close(&self);

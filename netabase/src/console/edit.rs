@@ -88,7 +88,9 @@ async fn store(site: &Site, draft: &Draft) -> Result<Value> {
     }
     let is_unchanged = hash(site.records().get_record(&draft.record_type, &key).await?.as_ref()) == draft.before;
     match draft.key(site)? {
-        Some(own) if own != key => Err(refused("The key cannot change: create a new record, and remove this one.")),
+        Some(edited_key) if edited_key != key => {
+            Err(refused("The key cannot change: create a new record, and remove this one."))
+        }
         Some(_) if !is_unchanged => {
             Err(refused("The record has changed since you opened it: cancel, and edit it again."))
         }

@@ -48,7 +48,7 @@ impl CompactionFiles for DirectoryCompactionFiles {
     }
 
     /// Also requires the free space below which the node refuses new writes: a copy must not cause that.
-    fn has_room(&self, bytes: u64) -> bool {
+    fn has_free_bytes(&self, bytes: u64) -> bool {
         free_bytes(&self.directory).is_some_and(|free| free >= bytes.saturating_add(LOW_WATER_BYTES))
     }
 

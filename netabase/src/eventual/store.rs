@@ -196,7 +196,7 @@ impl EventualStore {
         let Some(Threads { exchange, committer }) = threads.take() else { return };
         // Otherwise a write that waits for free space would delay the end.
         #[cfg(feature = "native")]
-        self.disk_full_policy.set(false);
+        self.disk_full_policy.set_waits_for_space(false);
         exchange.close().await;
         committer.close().await;
     }

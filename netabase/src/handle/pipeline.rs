@@ -58,7 +58,7 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
             }
         };
         // Commands of one session may be applied in any order, so only one write to a key may be in flight.
-        while !pipeline.has_room(bytes, bytes_max) || pipeline.keys.contains(&key) {
+        while !pipeline.can_start(bytes, bytes_max) || pipeline.keys.contains(&key) {
             pipeline.finish_one().await;
         }
         if pipeline.failed.is_some() {
@@ -105,7 +105,7 @@ impl Default for Pipeline {
 }
 
 impl Pipeline {
-    fn has_room(&self, bytes: usize, bytes_max: usize) -> bool {
+    fn can_start(&self, bytes: usize, bytes_max: usize) -> bool {
         self.running.is_empty() || (self.running.len() < IN_FLIGHT_MAX && self.running_bytes + bytes <= bytes_max)
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::origin::Origin;
 use super::renewable::RenewableReads;
-use super::tx::{self, Run, VIEW_HELD};
+use super::tx::{self, Run, VIEW_LIFETIME};
 use super::{Netabase, Receipt, Tx};
 use crate::client::nesting::{is_nested, with_nesting};
 use crate::client::{PredictedRefusals, RunResult};
@@ -143,14 +143,14 @@ where
         let run = Run::begin(origin, &predicted_refusals).await?;
         let (began, _ends) = (Instant::now(), EndOnDrop(&run));
         let result = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
-        let was_slow = began.elapsed() >= VIEW_HELD;
+        let was_slow = began.elapsed() >= VIEW_LIFETIME;
         let RunResult { mut transaction, again } = match run.end(result.is_ok(), name.is_some()).await {
             Ok(ended) => ended,
             Err(error) => return Err(result.err().unwrap_or(error)),
         };
         slow_runs = if again && was_slow { slow_runs + 1 } else { 0 };
         if slow_runs == SLOW_RUNS_MAX {
-            return Err(Error::TransactionTooSlow { limit: VIEW_HELD });
+            return Err(Error::TransactionTooSlow { limit: VIEW_LIFETIME });
         }
         if !again {
             let value = result?;
@@ -206,7 +206,7 @@ async fn run_closure<T>(run: &Run, closure: impl Future<Output = Result<T>>) -> 
     tokio::select! {
         biased;
         result = &mut closure => return result,
-        () = time::sleep(VIEW_HELD) => run.release(),
+        () = time::sleep(VIEW_LIFETIME) => run.release(),
     }
     closure.await
 }

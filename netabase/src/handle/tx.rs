@@ -7,7 +7,7 @@
 //! - Everything that the closure can learn is recorded as read, including the refusal of a write.
 //! - The closure reads one moment and its own writes.
 //! - Nothing is sent before the closure has returned.
-//! - The view is released after [`VIEW_HELD`], because the store's file keeps everything that a view shows.
+//! - The view is released after [`VIEW_LIFETIME`], because the store's file keeps everything that a view shows.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -31,7 +31,7 @@ use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, RecordVtabl
 use crate::sync::lock;
 
 /// How long the reads of one run can use the same view.
-pub(super) const VIEW_HELD: Duration = Duration::from_secs(5);
+pub(super) const VIEW_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The reads and writes of a running transaction. [`Netabase::transaction`](crate::Netabase::transaction) passes it to
 /// the closure.

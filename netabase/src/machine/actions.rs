@@ -111,7 +111,7 @@ impl MutableState<'_, '_> {
             }
         }
         if outcome.is_ok() {
-            self.draft.keep()
+            self.draft.commit()
         } else {
             self.draft.roll_back()
         }

@@ -105,7 +105,7 @@ pub(super) fn prepare(
     record_bytes_max: usize,
 ) -> Result<Conversion, Error> {
     let mut conversion = Conversion { record, version: stored.active, now_ms, values: Vec::new() };
-    let room = Action::bytes_max(record_bytes_max) - conversion.bytes();
+    let value_bytes_max = Action::bytes_max(record_bytes_max) - conversion.bytes();
     let (mut read_bytes, mut new_bytes) = (0, 0);
     for row in remaining_rows(rows, record, &current_pass(stored))?.take(STEP_ROWS) {
         if read_bytes >= STEP_BYTES || new_bytes >= STEP_BYTES {
@@ -119,13 +119,13 @@ pub(super) fn prepare(
         }
         let new = write_rules.convert(record, stored.active, &old).map_err(truncate_reason);
         let mut value = ConvertedValue::new(&old, new);
-        if value.bytes() > room {
+        if value.bytes() > value_bytes_max {
             let bytes = value.new.map_or(0, |new| new.len());
             value.new =
                 Err(format!("it would take {bytes} bytes, and `Limits::record_bytes_max` is {record_bytes_max}"));
         }
         new_bytes += value.bytes();
-        if new_bytes > room {
+        if new_bytes > value_bytes_max {
             break;
         }
         conversion.values.push(value);

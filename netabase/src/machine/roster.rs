@@ -381,9 +381,9 @@ impl Roster {
         if seal.epoch != self.epoch || log_position.position != 0 {
             return false;
         }
-        let stays = |voter: &&Voter| seal.voters.contains(&voter.id);
+        let is_next_voter = |voter: &&Voter| seal.voters.contains(&voter.id);
         let leaving: Vec<MemberId> =
-            self.voters.iter().filter(|voter| !stays(voter)).map(|voter| voter.id.clone()).collect();
+            self.voters.iter().filter(|voter| !is_next_voter(voter)).map(|voter| voter.id.clone()).collect();
         for voter in leaving {
             // A voter that is still a member was only left out of the next epoch. It follows as a learner until the
             // seal after that.

@@ -72,7 +72,7 @@ impl PaxosBehaviour {
         let Some(peer_limits) = self.directory.admit(peer).and_then(|admitted| admitted.for_connection(limits)) else {
             let refused = self.directory.refusals().count(RefusalReason::Stranger);
             if let Some(from) = from {
-                self.directory.strangers.note(from, Instant::now());
+                self.directory.strangers.count(from, Instant::now());
             }
             // Logged at each power of two only, so that strangers cannot fill the log.
             if refused.is_power_of_two() {
@@ -82,19 +82,19 @@ impl PaxosBehaviour {
         };
         let established = self.established.values().filter(|other| **other == peer).count();
         let crowded = || self.directory.count_restricted(self.established.values()) >= limits.connections_max as usize;
-        let own_max = limits.connections_per_peer_max as usize;
+        let per_peer_max = limits.connections_per_peer_max as usize;
         // The old connections of a node that was cut off may take long to close. They must not keep out its new ones.
         let is_full = match peer_limits.is_node() {
-            true => self.directory.connections_of(peer) >= own_max || established >= CLOSING_FACTOR * own_max,
+            true => self.directory.connections_of(peer) >= per_peer_max || established >= CLOSING_FACTOR * per_peer_max,
             // Leaves room for other clients, and for nodes that join.
             false if peer_limits.is_shared() => 2 * established >= limits.connections_max as usize,
-            false => established >= own_max,
+            false => established >= per_peer_max,
         };
         if is_full || !peer_limits.take_connection(Instant::now()) || !peer_limits.is_node() && crowded() {
             self.directory.refusals().count(RefusalReason::Connections);
             if let Some(from) = from.filter(|_| !peer_limits.is_node()) {
                 // This handshake has cost as much as that of a stranger.
-                self.directory.strangers.note(from, Instant::now());
+                self.directory.strangers.count(from, Instant::now());
             }
             return Err(ConnectionDenied::new(DenyReason::Connections(peer)));
         }

@@ -161,11 +161,11 @@ impl FrameCodec {
     }
 
     /// Whether another frame may be encoded before the next write.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn can_buffer_frame(&self) -> bool {
         self.direct.is_empty() && self.output.len() < WRITE_BUFFER_BYTES
     }
 
-    /// Encodes a frame for writing. The caller has checked `has_room` and the size of the payload.
+    /// Encodes a frame for writing. The caller has checked `can_buffer_frame` and the size of the payload.
     pub(super) fn encode(&mut self, frame: Frame) {
         debug_assert!(self.direct.is_empty(), "a direct payload comes last");
         let Frame { id, kind, payload } = frame;

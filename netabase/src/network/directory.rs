@@ -298,7 +298,7 @@ impl Transport for Directory {
         self.peers().get(&peer)?.moved_at()
     }
 
-    fn note_answer(&self, peer: &PeerId, answered: bool) {
+    fn record_answer(&self, peer: &PeerId, answered: bool) {
         if let Some(peer) = self.peers().get(peer) {
             let mut since = lock(&peer.silent_since);
             *since = if answered { None } else { since.or_else(|| Some(Instant::now())) };
@@ -378,7 +378,7 @@ mod tests {
         let network = Network::new(PeerId::random(), directory.clone());
         let (outbound, mut queues) = OutboundQueues::open();
         directory.add_connection(peer, ConnectionId::new_unchecked(1), outbound);
-        directory.note_answer(&peer, false);
+        directory.record_answer(&peer, false);
         for (result, is_silent) in [(Err(RequestError::ConnectionLost), true), (Ok(Bytes::new()), false)] {
             let answer = network.request(peer, Channel::Heartbeat, Bytes::new(), SILENCE_MAX);
             let request = queues[Channel::Heartbeat.index()].try_recv().expect("the request is queued");

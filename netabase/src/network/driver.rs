@@ -306,7 +306,7 @@ impl Driver {
                 if matches!(error, ListenError::Transport(_)) && self.directory.is_private {
                     // The peer has another key.
                     self.directory.refusals().count(RefusalReason::Stranger);
-                    self.directory.strangers.note(&send_back_addr, Instant::now());
+                    self.directory.strangers.count(&send_back_addr, Instant::now());
                 } else if let ListenError::Denied { cause } = error
                     && cause.downcast::<connection_limits::Exceeded>().is_ok()
                 {

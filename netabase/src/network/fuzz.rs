@@ -19,7 +19,7 @@ pub(crate) fn frames(bytes: &[u8], pieces: [u8; 4]) {
     let mut codec = FrameCodec::new(PAYLOAD_BYTES_MAX);
     let mut written = Vec::new();
     for frame in frames {
-        if !codec.has_room() {
+        if !codec.can_buffer_frame() {
             write(&mut codec, &mut written);
         }
         codec.encode(frame);

@@ -65,7 +65,7 @@ pub(crate) trait Transport: Send + Sync {
     /// Returns when a part of a message last crossed the link to this peer, in either direction (`transfer.rs`).
     fn moved_at(&self, peer: PeerId) -> Option<Instant>;
     /// Records whether the peer has answered a request in time. A connection that brings no answers is replaced.
-    fn note_answer(&self, peer: &PeerId, answered: bool);
+    fn record_answer(&self, peer: &PeerId, answered: bool);
     /// From now on, puts the requests of this channel into this queue. Before, they arrive with all other requests.
     fn route(&self, channel: Channel, queue: mpsc::Sender<NetworkEvent>);
     /// Replaces the list of peers that may connect. Those with addresses are dialled. All of them are nodes, except
@@ -150,13 +150,13 @@ impl Network {
                     // clients, their only channel. There are always some. Other errors come from this node itself, for example when a connection is dead.
                     let is_answer = matches!(result, Ok(_) | Err(RequestError::Refused(_)));
                     if is_answer && matches!(channel, Channel::Heartbeat | Channel::Records | Channel::Client) {
-                        transport.note_answer(&to, true);
+                        transport.record_answer(&to, true);
                     }
                     result
                 }
                 Ok(Err(_closed)) => Err(RequestError::ConnectionLost),
                 Err(_elapsed) => {
-                    transport.note_answer(&to, false);
+                    transport.record_answer(&to, false);
                     Err(RequestError::Timeout)
                 }
             }

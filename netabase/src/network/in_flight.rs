@@ -83,7 +83,7 @@ pub(super) struct InFlightPermit {
 impl InFlightPermit {
     /// Ready while the admitted bytes are within the limit, or if all of them belong to this item: then waiting would
     /// not help.
-    pub(super) fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
+    pub(super) fn poll_answer_capacity(&self, cx: &Context<'_>) -> Poll<()> {
         let mut usage = lock(&self.in_flight.usage);
         if usage.bytes <= self.in_flight.bytes_max || usage.bytes <= self.bytes {
             return Poll::Ready(());
@@ -135,7 +135,7 @@ mod tests {
     fn an_exactly_full_limit_has_room() {
         let in_flight = InFlightLimit::new(2, 10);
         let (one, _other) = (in_flight.try_acquire(4).unwrap(), in_flight.try_acquire(6).unwrap());
-        assert!(one.poll_room(&Context::from_waker(Waker::noop())).is_ready());
+        assert!(one.poll_answer_capacity(&Context::from_waker(Waker::noop())).is_ready());
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub(crate) trait ReplyPath: Send {
     fn level(&self) -> Level;
 
     /// Ready while the answers that the requester has not read yet are within their limit.
-    fn poll_room(&self, _cx: &Context<'_>) -> Poll<()> {
+    fn poll_answer_capacity(&self, _cx: &Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }
@@ -95,8 +95,8 @@ impl Reply {
     }
 
     /// Waits until the requester has read enough of its earlier answers.
-    pub(crate) async fn room(&self) {
-        poll_fn(|cx| self.path.as_ref().map_or(Poll::Ready(()), |path| path.poll_room(cx))).await;
+    pub(crate) async fn wait_for_answer_capacity(&self) {
+        poll_fn(|cx| self.path.as_ref().map_or(Poll::Ready(()), |path| path.poll_answer_capacity(cx))).await;
     }
 
     /// Sends the answer. It is lost without an error if the connection is gone, and replaced by a refusal if it exceeds

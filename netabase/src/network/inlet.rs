@@ -262,8 +262,8 @@ impl ReplyPath for InletReplyPath {
         self.level
     }
 
-    fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
-        self.permit.poll_room(cx)
+    fn poll_answer_capacity(&self, cx: &Context<'_>) -> Poll<()> {
+        self.permit.poll_answer_capacity(cx)
     }
 
     fn send_answer(self: Box<Self>, answer: Answer) {

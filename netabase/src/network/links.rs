@@ -71,7 +71,7 @@ struct State {
 enum LinkState {
     Open,
     /// The bytes wait.
-    Held,
+    Paused,
     /// The connection is closed.
     Closed,
 }
@@ -160,8 +160,8 @@ impl Links {
         handshake_timeout: Duration,
     ) -> Boxed<(PeerId, StreamMuxerBox)> {
         self.lock().cut_off.remove(&me);
-        let street = FaultyTransport { tcp: Tcp::default(), links: self.clone(), me };
-        let secured = street.upgrade(Version::V1Lazy).authenticate(security);
+        let transport = FaultyTransport { tcp: Tcp::default(), links: self.clone(), me };
+        let secured = transport.upgrade(Version::V1Lazy).authenticate(security);
         secured.multiplex(muxer).timeout(handshake_timeout).boxed()
     }
 
@@ -185,7 +185,7 @@ impl Links {
         } else if state.faults.passes(from, to) && number > state.stalled {
             LinkState::Open
         } else {
-            LinkState::Held
+            LinkState::Paused
         }
     }
 

@@ -16,13 +16,13 @@ const NUMBER_BITS: u32 = 48;
 /// The levels on one connection. All clones share the common level, which is the first one until a frame has arrived.
 #[derive(Clone, Debug)]
 pub(super) struct PeerLevel {
-    own: Level,
+    program_level: Level,
     common: Arc<AtomicU8>,
 }
 
 impl PeerLevel {
-    pub(super) fn new(own: Level) -> Self {
-        PeerLevel { own, common: Arc::new(AtomicU8::new(Level::FIRST.number())) }
+    pub(super) fn new(program_level: Level) -> Self {
+        PeerLevel { program_level, common: Arc::new(AtomicU8::new(Level::FIRST.number())) }
     }
 
     /// Returns the highest level that both sides are known to support.
@@ -32,7 +32,7 @@ impl PeerLevel {
 
     /// Returns the id of the request with this number.
     pub(super) fn request_id(&self, number: u64) -> u64 {
-        u64::from(self.own.number() - 1) << (NUMBER_BITS + 8) | number_of(number)
+        u64::from(self.program_level.number() - 1) << (NUMBER_BITS + 8) | number_of(number)
     }
 
     /// Records the level in the id of a received request. Returns the id of its answer.
@@ -49,7 +49,7 @@ impl PeerLevel {
     }
 
     fn record(&self, byte: u8) -> Level {
-        let common = Level::new(byte.saturating_add(1)).min(self.own);
+        let common = Level::new(byte.saturating_add(1)).min(self.program_level);
         self.common.store(common.number(), Ordering::Relaxed);
         common
     }

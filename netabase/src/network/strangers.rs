@@ -37,15 +37,15 @@ impl StrangerLimits {
     }
 
     /// Counts a stranger that came from this address.
-    pub(super) fn note(&self, from: &Multiaddr, now: Instant) {
+    pub(super) fn count(&self, from: &Multiaddr, now: Instant) {
         let Some(address_key) = ip_of(from).map(host_prefix) else { return };
         let mut buckets = lock(&self.buckets);
         if !buckets.by_address.contains_key(&address_key) && buckets.by_address.len() >= STRANGER_ADDRESSES_MAX {
             buckets.by_address.retain(|_, bucket| !bucket.is_full(now));
         }
-        let is_room =
+        let has_own_bucket =
             buckets.by_address.contains_key(&address_key) || buckets.by_address.len() < STRANGER_ADDRESSES_MAX;
-        let bucket = if is_room {
+        let bucket = if has_own_bucket {
             buckets
                 .by_address
                 .entry(address_key)
@@ -85,12 +85,12 @@ mod tests {
         let strangers = StrangerLimits::new(10, now);
         for _ in 0..20 {
             assert!(!strangers.is_blocked(&at("10.0.0.1"), now));
-            strangers.note(&at("10.0.0.1"), now);
+            strangers.count(&at("10.0.0.1"), now);
         }
         assert!(strangers.is_blocked(&at("10.0.0.1"), now) && !strangers.is_blocked(&at("10.0.0.2"), now));
         assert!(!strangers.is_blocked(&at("10.0.0.1"), now + Duration::from_millis(101)));
         // One host has more IPv6 addresses than the table could hold, so its /64 counts as one.
-        (0..20).for_each(|n| strangers.note(&at(&format!("2001:db8::{n:x}")), now));
+        (0..20).for_each(|n| strangers.count(&at(&format!("2001:db8::{n:x}")), now));
         assert!(strangers.is_blocked(&at("2001:db8::ffff"), now) && !strangers.is_blocked(&at("2001:db8:0:1::1"), now));
     }
 
@@ -99,11 +99,11 @@ mod tests {
         let now = Instant::now();
         let strangers = StrangerLimits::new(10, now);
         let all = (0..=255).flat_map(|a| (0..=255).map(move |b| at(&format!("10.1.{a}.{b}"))));
-        all.clone().for_each(|address| strangers.note(&address, now));
+        all.clone().for_each(|address| strangers.count(&address, now));
         assert_eq!(lock(&strangers.buckets).by_address.len(), STRANGER_ADDRESSES_MAX);
         assert!(strangers.is_blocked(&at("10.2.0.0"), now), "all other addresses share one bucket");
         let later = now + Duration::from_secs(60);
-        strangers.note(&at("10.2.0.0"), later);
+        strangers.count(&at("10.2.0.0"), later);
         assert_eq!(lock(&strangers.buckets).by_address.len(), 1, "addresses with a full bucket are removed");
     }
 }

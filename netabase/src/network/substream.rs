@@ -77,11 +77,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Substream<S> {
 
     /// Adds a receipt to the next write. Returns `false` if there is no room.
     pub(super) fn queue_receipt(&mut self) -> bool {
-        let has_room = self.codec.has_room();
-        if has_room {
+        let can_buffer_frame = self.codec.can_buffer_frame();
+        if can_buffer_frame {
             self.codec.encode(Frame::RECEIPT);
         }
-        has_room
+        can_buffer_frame
     }
 
     /// Writes all frames that `next` returns, then flushes once. `next` is called only while the buffer has room. It
@@ -92,7 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Substream<S> {
         mut next: impl FnMut(&mut Context<'_>) -> Poll<Option<Frame>>,
     ) -> Poll<Result<(), SubstreamError>> {
         loop {
-            while self.codec.has_room()
+            while self.codec.can_buffer_frame()
                 && let Poll::Ready(Some(frame)) = next(cx)
             {
                 self.codec.encode(frame);

@@ -191,7 +191,8 @@ pub(super) fn bind(at: SocketAddr) -> io::Result<Socket> {
 /// Whether this machine has this address.
 #[cfg(feature = "nat")]
 pub(super) fn is_own_address(ip: IpAddr) -> bool {
-    ip.is_loopback() || if_addrs::get_if_addrs().is_ok_and(|own| own.iter().any(|interface| interface.ip() == ip))
+    ip.is_loopback()
+        || if_addrs::get_if_addrs().is_ok_and(|interfaces| interfaces.iter().any(|interface| interface.ip() == ip))
 }
 
 /// Whether this is an IPv6 address that other machines cannot use without the name of an interface.

@@ -280,7 +280,7 @@ impl NodeParts {
     /// Collects the addresses of the other nodes from the options and from the node metadata file.
     fn addresses(&self, metadata: &NodeMetadata) -> Addresses {
         let mut told: BTreeMap<PeerId, Vec<Multiaddr>> = BTreeMap::new();
-        for (peer, addresses) in self.bootstrap_options.told.iter().chain(&metadata.peers) {
+        for (peer, addresses) in self.bootstrap_options.known_peers.iter().chain(&metadata.peers) {
             add_missing(told.entry(*peer).or_default(), addresses.iter().cloned());
         }
         Addresses {
@@ -386,7 +386,7 @@ impl IdentityStore for MetadataStore {
             return Ok(None);
         }
         self.change(|metadata| NodeMetadata { superseded: Some(recall.admission.clone()), ..metadata })?;
-        Ok(Some(self.volume.aside(&metadata.cluster().to_string())))
+        Ok(Some(self.volume.archive_path(&metadata.cluster().to_string())))
     }
 
     fn record_start(&self, start: u64) -> Result<()> {

@@ -72,7 +72,7 @@ impl NodeParts {
                 self.volume.write_metadata(&begun.encode()?)?;
                 tracing::warn!(
                     rejoined = %admission.genesis.cluster,
-                    aside = self.volume.aside(&cluster),
+                    aside = self.volume.archive_path(&cluster),
                     "this node rejoins its old cluster; the records of the cluster that it had founded in the \
                      meantime are kept"
                 );
@@ -93,8 +93,8 @@ impl NodeParts {
         // From here on, other nodes may learn the incarnation.
         self.volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?)?;
         let recaller = self.identity.recaller();
-        let told = self.bootstrap_options.told.clone();
-        let peers: Vec<_> = told.iter().cloned().chain([(recaller, Vec::new())]).collect();
+        let known_peers = self.bootstrap_options.known_peers.clone();
+        let peers: Vec<_> = known_peers.iter().cloned().chain([(recaller, Vec::new())]).collect();
         let (network, mut events) = self.connect(peers.clone()).await?;
         network.set_allowed_peers(peers, &RestrictedPeers::from([(recaller, Access::Only(&[Channel::Heartbeat]))]));
         let newcomer = ClusterSearch {
@@ -181,8 +181,8 @@ impl ClusterSearch<'_> {
                     if let Some(admission) = self.decide(began.elapsed())? {
                         return Ok(admission);
                     }
-                    let told = self.bootstrap_options.told.iter().map(|(peer, _)| *peer).filter(|peer| *peer != self.me);
-                    for peer in told.filter(|peer| self.network.is_connected(*peer)) {
+                    let known_peers = self.bootstrap_options.known_peers.iter().map(|(peer, _)| *peer).filter(|peer| *peer != self.me);
+                    for peer in known_peers.filter(|peer| self.network.is_connected(*peer)) {
                         if under_way.insert(peer) {
                             let answer = self.network.request(peer, Channel::Heartbeat, question.clone(), ANSWER_TIMEOUT);
                             asked.push(async move {
@@ -292,7 +292,7 @@ impl ClusterSearch<'_> {
                 let level = if founders.len() == 1 { Level::of_program() } else { Level::FIRST };
                 let genesis = Genesis::at_level(founders, self.catalog, level);
                 tracing::info!(cluster = %genesis.cluster, founders = genesis.founders.len(), "founded a cluster");
-                return Ok(Some(Admission { genesis, peers: self.bootstrap_options.told.clone(), applied: 0 }));
+                return Ok(Some(Admission { genesis, peers: self.bootstrap_options.known_peers.clone(), applied: 0 }));
             }
             // The first founder creates the genesis, and this node gets it from there.
         } else if elapsed >= REFUSAL_GRACE_PERIOD {
@@ -301,8 +301,11 @@ impl ClusterSearch<'_> {
         if elapsed < SILENCE_TIMEOUT {
             return Ok(None);
         }
-        let silent =
-            self.bootstrap_options.told.iter().filter(|(peer, _)| *peer != self.me && !self.answers.contains_key(peer));
+        let silent = self
+            .bootstrap_options
+            .known_peers
+            .iter()
+            .filter(|(peer, _)| *peer != self.me && !self.answers.contains_key(peer));
         let silent: Vec<String> = silent
             .map(|(peer, addresses)| {
                 let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();

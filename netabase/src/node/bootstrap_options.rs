@@ -13,7 +13,7 @@ pub(crate) struct BootstrapOptions {
     /// The founders of a new cluster in order, including this node. Empty if this node founds none.
     pub(crate) founders: Vec<PeerId>,
     /// The addresses of founders and other members.
-    pub(crate) told: Vec<(PeerId, Vec<Multiaddr>)>,
+    pub(crate) known_peers: Vec<(PeerId, Vec<Multiaddr>)>,
     /// The invite that a new directory presents.
     pub(crate) invite: Option<Invite>,
     /// The answer of the cluster that has admitted this node.
@@ -34,7 +34,11 @@ impl BootstrapOptions {
     /// Founds a cluster of these nodes.
     pub(crate) fn founded(founders: Vec<(PeerId, Vec<Multiaddr>)>) -> Self {
         let voters = Voters::new(founders.iter().map(|(peer, _)| *peer).collect());
-        BootstrapOptions { founders: voters.iter().copied().collect(), told: founders, ..BootstrapOptions::default() }
+        BootstrapOptions {
+            founders: voters.iter().copied().collect(),
+            known_peers: founders,
+            ..BootstrapOptions::default()
+        }
     }
 }
 

@@ -209,11 +209,11 @@ impl Options {
             })
         });
         let cluster_to_leave = cluster_to_leave.transpose()?;
-        let BootstrapOptions { founders, mut told, .. } = BootstrapOptions::founded(founders);
-        told.extend(peers);
+        let BootstrapOptions { founders, mut known_peers, .. } = BootstrapOptions::founded(founders);
+        known_peers.extend(peers);
         let waits = is_known && !self.listen.is_empty();
         let recall_wait = if waits { RECALL_WAIT } else { Duration::ZERO };
-        Ok(BootstrapOptions { founders, told, cluster_to_leave, recall_wait, ..BootstrapOptions::default() })
+        Ok(BootstrapOptions { founders, known_peers, cluster_to_leave, recall_wait, ..BootstrapOptions::default() })
     }
 
     /// Returns the addresses at which other nodes reach this one, if they differ from those it listens on.

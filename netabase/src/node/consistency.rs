@@ -40,9 +40,9 @@ pub(super) fn check(
     let eventual = disk.has_eventual_store().then(|| Store::open(disk.open_eventual_store()?)).transpose()?;
     for (record, vtable) in records {
         let has = |store: Option<&Store>| store.map_or(Ok(false), |store| has_records(&store.view(), record));
-        let (own, other) =
+        let (declared, other) =
             if vtable.eventual { (eventual.as_ref(), replicated) } else { (replicated, eventual.as_ref()) };
-        if has(other)? && !has(own)? {
+        if has(other)? && !has(declared)? {
             return Err(other_consistency(vtable));
         }
     }

@@ -32,7 +32,7 @@ pub(crate) async fn apply_invite(
     volume: &dyn Volume,
 ) -> Result<()> {
     let Some(metadata) = NodeMetadata::read(volume)?.filter(|metadata| metadata.superseded.is_none()) else {
-        bootstrap_options.told.extend(invite.members());
+        bootstrap_options.known_peers.extend(invite.members());
         bootstrap_options.invite = Some(invite.clone());
         return Ok(());
     };

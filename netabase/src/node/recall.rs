@@ -64,11 +64,11 @@ impl Recaller {
             interval.tick().await;
             let missing = Arc::clone(&this.local_status.borrow().missing);
             calls.retain(|peer, call| {
-                let stays = missing.contains(peer) && call.now_or_never().is_none();
-                if !stays {
+                let is_pending = missing.contains(peer) && call.now_or_never().is_none();
+                if !is_pending {
                     call.abort();
                 }
-                stays
+                is_pending
             });
             since.retain(|peer, _| missing.contains(peer));
             for &peer in missing.iter() {

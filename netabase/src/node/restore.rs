@@ -145,7 +145,7 @@ pub(crate) fn check_restored(directory: &Directory) -> Result<()> {
 }
 
 /// A directory that some file systems create in their root.
-const OF_THE_FILE_SYSTEM: &str = "lost+found";
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// Checks that the directory is missing or empty, or contains only the files of an interrupted restore.
 fn check_new(directory: &Path) -> Result<()> {
@@ -157,7 +157,7 @@ fn check_new(directory: &Path) -> Result<()> {
     };
     let names =
         entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<Result<Vec<_>, _>>().map_err(read)?;
-    if names.iter().all(|name| is_kept(name)) {
+    if names.iter().all(|name| is_unrelated_file(name)) {
         return Ok(());
     }
     let is_half_done = std::fs::read(directory.join("node"))
@@ -172,8 +172,8 @@ fn check_new(directory: &Path) -> Result<()> {
 }
 
 /// Whether a file is not one of the restore.
-fn is_kept(name: &OsStr) -> bool {
-    name == OF_THE_FILE_SYSTEM || name == LOCK
+fn is_unrelated_file(name: &OsStr) -> bool {
+    name == LOST_AND_FOUND || name == LOCK
 }
 
 /// Removes the files of a restore. If that fails, the next restore tries again. The directory must be locked.
@@ -181,7 +181,7 @@ fn clear(directory: &Path) {
     let Ok(entries) = std::fs::read_dir(directory) else { return };
     // Remove the node metadata file last: it identifies the others as files of a restore.
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
-    paths.retain(|path| path.file_name().is_some_and(|name| !is_kept(name)));
+    paths.retain(|path| path.file_name().is_some_and(|name| !is_unrelated_file(name)));
     paths.sort_unstable_by_key(|path| path.file_name().is_some_and(|name| name == "node"));
     for path in paths {
         let _ = if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) };

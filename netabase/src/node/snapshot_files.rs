@@ -61,7 +61,7 @@ impl NodeSnapshotFiles {
     }
 
     /// Fails if the disk does not have space for this many more bytes.
-    fn check_room(&self, bytes: u64) -> Result<()> {
+    fn check_free_space(&self, bytes: u64) -> Result<()> {
         let needed = bytes.saturating_add(LOW_WATER_BYTES);
         match self.volume.free_bytes() {
             Some(free) if free < needed => Err(Error::Storage {
@@ -136,7 +136,7 @@ impl SnapshotFiles for NodeSnapshotFiles {
             }
         };
         // The store that is built from the snapshot needs the same space again.
-        self.check_room((id.bytes - received).saturating_add(id.bytes))?;
+        self.check_free_space((id.bytes - received).saturating_add(id.bytes))?;
         file.set_len(received).map_err(disk_error)?;
         Ok(Box::new(IncomingFile { id, file, progress, received, synced: received }))
     }
@@ -189,12 +189,12 @@ impl SnapshotFiles for NodeSnapshotFiles {
         finish(&*self.volume)
     }
 
-    fn wait_for_room(&self, waits: bool) {
-        self.volume.wait_for_room(waits);
+    fn set_waits_for_space(&self, waits: bool) {
+        self.volume.set_waits_for_space(waits);
     }
 
     fn close(&self) {
-        self.volume.wait_for_room(false);
+        self.volume.set_waits_for_space(false);
         self.closed.store(true, Ordering::Relaxed);
     }
 }

@@ -96,10 +96,10 @@ impl Node {
         let reason = Arc::clone(&failure);
         let (running, ended) = watch::channel(());
         let event_bus = EventBus::new();
-        let ending = CloseEventsOnDrop(Arc::clone(&event_bus));
+        let close_on_drop = CloseEventsOnDrop(Arc::clone(&event_bus));
         let thread = tasks::spawn_thread("netabase-node", async move || {
-            run(node_parts, ready, control_requests, kill, &ending.0, &reason).await;
-            drop(ending);
+            run(node_parts, ready, control_requests, kill, &close_on_drop.0, &reason).await;
+            drop(close_on_drop);
             drop(running);
         })?;
         let (shared, hub, eventual, slot) = started.await.map_err(|_| Error::ShutDown)??;

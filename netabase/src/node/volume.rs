@@ -76,7 +76,7 @@ pub(crate) trait Volume: Disk {
     /// call completes the move.
     fn archive_cluster_files(&self, cluster: &str, metadata: &[u8]) -> Result<()>;
     /// Returns the path of that directory.
-    fn aside(&self, cluster: &str) -> String;
+    fn archive_path(&self, cluster: &str) -> String;
 }
 
 /// Whether a replaced store is kept or deleted.
@@ -111,7 +111,7 @@ impl SnapshotFile {
 
 pub(super) const METADATA_FILE: &str = "node";
 const METADATA_FILE_NEW: &str = "node.new";
-const LOG_ASIDE: &str = "log.redb.damaged";
+const LOG_DAMAGED: &str = "log.redb.damaged";
 const REDB_REPLACED: &str = "store.redb.replaced";
 const REDB_COMPACT: &str = "store.redb.compact";
 const REDB_NEW: &str = "store.redb.new";
@@ -220,18 +220,18 @@ impl Volume for Directory {
 
     fn rename_unusable_log(&self) -> Result<()> {
         if self.has_log() {
-            fs::rename(self.file(LOG), self.file(LOG_ASIDE))
+            fs::rename(self.file(LOG), self.file(LOG_DAMAGED))
                 .map_err(|error| Error::storage("the damaged consensus log cannot be renamed", error))?;
         }
         sync_directory(&self.path)
     }
 
     fn archive_log(&self, cluster: &str) -> Result<()> {
-        let aside = self.file(&format!("{LOG}.{cluster}"));
-        if aside.exists() {
+        let archive_path = self.file(&format!("{LOG}.{cluster}"));
+        if archive_path.exists() {
             self.remove(LOG)?;
         } else if self.has_log() {
-            fs::rename(self.file(LOG), aside)
+            fs::rename(self.file(LOG), archive_path)
                 .map_err(|error| Error::storage("the consensus log of the old cluster cannot be renamed", error))?;
         }
         sync_directory(&self.path)
@@ -332,31 +332,31 @@ impl Volume for Directory {
     }
 
     fn archive_cluster_files(&self, cluster: &str, metadata: &[u8]) -> Result<()> {
-        let aside = self.file(&left(cluster));
+        let archive_path = self.file(&archive_name(cluster));
         let moved = || -> std::io::Result<()> {
-            fs::create_dir_all(&aside)?;
-            let mut kept = File::create(aside.join(METADATA_FILE))?;
-            kept.write_all(metadata)?;
-            kept.sync_all()?;
+            fs::create_dir_all(&archive_path)?;
+            let mut metadata_file = File::create(archive_path.join(METADATA_FILE))?;
+            metadata_file.write_all(metadata)?;
+            metadata_file.sync_all()?;
             for entry in fs::read_dir(&self.path)? {
                 let name = entry?.file_name();
                 let belongs = name.to_str().is_some_and(|name| {
                     [LOG, "store.", EVENTUAL, "snapshot.", MARKER].iter().any(|prefix| name.starts_with(prefix))
                 });
                 if belongs {
-                    fs::rename(self.path.join(&name), aside.join(&name))?;
+                    fs::rename(self.path.join(&name), archive_path.join(&name))?;
                 }
             }
-            system::sync_directory(&aside)
+            system::sync_directory(&archive_path)
         };
         moved().map_err(|error| {
-            Error::storage(format!("the files of this cluster cannot be moved to `{}`", aside.display()), error)
+            Error::storage(format!("the files of this cluster cannot be moved to `{}`", archive_path.display()), error)
         })?;
         sync_directory(&self.path)
     }
 
-    fn aside(&self, cluster: &str) -> String {
-        self.file(&left(cluster)).display().to_string()
+    fn archive_path(&self, cluster: &str) -> String {
+        self.file(&archive_name(cluster)).display().to_string()
     }
 }
 
@@ -385,7 +385,7 @@ fn bytes_of(path: &Path) -> u64 {
     }
 }
 
-fn left(cluster: &str) -> String {
+fn archive_name(cluster: &str) -> String {
     format!("left-{cluster}")
 }
 

@@ -403,9 +403,9 @@ impl<'f> ArchiveReader<'f> {
         let Header { round, descriptor, .. } = &self.header;
         let meta = |name, value: &[u8]| (layout::meta_key(name), Some(Bytes::copy_from_slice(value)));
         batch.push(applied_row(*round));
-        let mut kept = self.sum;
-        kept.join(left.negated());
-        batch.push(kept.row());
+        let mut imported_sum = self.sum;
+        imported_sum.join(left.negated());
+        batch.push(imported_sum.row());
         batch.push(meta(layout::META_DESCRIPTOR, descriptor));
         batch.push(meta(layout::META_FORMAT, &layout::FORMAT.to_be_bytes()));
         batch.push(meta(layout::META_ROUND_SOURCE, round_source));

@@ -112,12 +112,12 @@ impl Change {
 
     /// Returns a copy with its own memory. A change that shares the memory of a row keeps the whole row in memory.
     pub(crate) fn detached(&self) -> Change {
-        let own = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+        let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
         Change {
             record: self.record,
-            key: own(&self.key),
-            before: self.before.as_ref().map(|(round, value)| (*round, own(value))),
-            after: self.after.as_ref().map(own),
+            key: copy(&self.key),
+            before: self.before.as_ref().map(|(round, value)| (*round, copy(value))),
+            after: self.after.as_ref().map(copy),
         }
     }
 }

@@ -106,8 +106,8 @@ impl ChangeTable {
         } else {
             next.write(round, &changes.list, rows);
             if next.written - next.floor.dropped > next.bytes_max {
-                let kept = next.bytes_max - next.bytes_max / PRUNE_PARTS;
-                next.prune(next.written.saturating_sub(kept), round, below, rows)?;
+                let target_bytes = next.bytes_max - next.bytes_max / PRUNE_PARTS;
+                next.prune(next.written.saturating_sub(target_bytes), round, below, rows)?;
                 rows.extend([next.floor.row()]);
             }
         }
@@ -245,8 +245,8 @@ impl View {
         }
         // The row that holds the position begins there, or earlier in the same round.
         let (round, place) = (layout::change_key(ChangePosition::start_of(from.round)), layout::change_key(from));
-        let holds = self.scan(Bound::Included(&round), Bound::Included(&place), true)?.next().transpose()?;
-        let lower = holds.map_or(place, |(key, _)| key);
+        let containing_row = self.scan(Bound::Included(&round), Bound::Included(&place), true)?.next().transpose()?;
+        let lower = containing_row.map_or(place, |(key, _)| key);
         let (_, upper) = layout::change_bounds();
         let mut next = end;
         for row in self.scan(Bound::Included(&lower), Bound::Excluded(&upper), false)? {

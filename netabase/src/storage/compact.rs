@@ -47,7 +47,7 @@ pub(crate) trait CompactionFiles: fmt::Debug + Send + Sync {
     /// Returns how much disk space the file in use takes. `None` if unknown; then the file is never compacted.
     fn file_bytes(&self) -> Option<u64>;
     /// Whether the disk has space for this many bytes and still enough for everything else.
-    fn has_room(&self, bytes: u64) -> bool;
+    fn has_free_bytes(&self, bytes: u64) -> bool;
     /// Creates an empty engine for the copy, next to the file in use. Replaces an earlier copy.
     fn create_copy(&self) -> Result<Arc<dyn Engine>, StoreError>;
     /// Durably renames the copy, which is synced, over the file in use.
@@ -120,7 +120,7 @@ struct Copy {
 }
 
 impl Copy {
-    fn holds(&self, key: &[u8]) -> bool {
+    fn has_copied(&self, key: &[u8]) -> bool {
         self.complete || self.cursor.as_ref().is_some_and(|cursor| key <= &cursor[..])
     }
 }
@@ -229,7 +229,7 @@ impl Shared {
         let (mut written, mut rows_to_copy) = (0, Vec::new());
         let mut rows = rows.inspect(|(key, value)| {
             written += value.as_ref().map_or(0, |value| row_bytes(key, value));
-            if state.copy.as_ref().is_some_and(|copy| copy.holds(key)) {
+            if state.copy.as_ref().is_some_and(|copy| copy.has_copied(key)) {
                 rows_to_copy.push((key.clone(), value.clone()));
             }
         });
@@ -314,7 +314,7 @@ impl Shared {
     /// Starts a copy if the disk has space for it.
     fn begin_if_possible(&self, state: &mut State) -> Result<bool, StoreError> {
         let live_bytes = state.engine.live_bytes().unwrap_or(u64::MAX);
-        if !self.files.has_room(self.limits.excess_factor.saturating_mul(live_bytes)) {
+        if !self.files.has_free_bytes(self.limits.excess_factor.saturating_mul(live_bytes)) {
             tracing::info!(live_bytes, "the disk has no space to compact the store's file");
             state.retry_at = Some(Instant::now() + RETRY_DELAY);
             return Ok(false);
@@ -346,7 +346,7 @@ impl Shared {
     /// Copies the next rows. Returns whether there are more.
     fn copy_chunk(&self, state: &mut State) -> Result<bool, StoreError> {
         let Some(copy) = state.copy.as_mut().filter(|copy| !copy.complete) else { return Ok(false) };
-        if !self.files.has_room(2 * self.limits.chunk_bytes) {
+        if !self.files.has_free_bytes(2 * self.limits.chunk_bytes) {
             return Err(StoreError::Failed("the disk is nearly full".to_owned()));
         }
         let after = copy.cursor.clone();

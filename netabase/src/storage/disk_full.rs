@@ -50,18 +50,18 @@ pub(crate) struct DiskFullPolicy {
 #[derive(Debug, Default)]
 struct State {
     waits: bool,
-    files: usize,
-    lock: Option<File>,
+    open_files: usize,
+    directory_lock: Option<File>,
 }
 
 impl DiskFullPolicy {
     /// Sets whether syncs wait for space. `false` also ends the syncs that are waiting.
-    pub(crate) fn set(&self, waits: bool) {
+    pub(crate) fn set_waits_for_space(&self, waits: bool) {
         lock(&self.state).waits = waits;
         self.changed.notify_all();
     }
 
-    fn is_set(&self) -> bool {
+    fn waits_for_space(&self) -> bool {
         lock(&self.state).waits
     }
 
@@ -73,17 +73,17 @@ impl DiskFullPolicy {
 
     /// Returns whether a file is open, so that they cannot be reopened yet.
     pub(crate) fn has_open_files(&self) -> bool {
-        lock(&self.state).files > 0
+        lock(&self.state).open_files > 0
     }
 
     /// Keeps this file, and the lock on it, until all counted files are closed.
-    pub(crate) fn keep(&self, file: File) {
-        lock(&self.state).lock = Some(file);
+    pub(crate) fn set_directory_lock(&self, file: File) {
+        lock(&self.state).directory_lock = Some(file);
     }
 
     /// Counts as an open file until the returned guard is dropped.
-    pub(crate) fn hold(self: &Arc<Self>) -> OpenFileGuard {
-        lock(&self.state).files += 1;
+    pub(crate) fn count_open_file(self: &Arc<Self>) -> OpenFileGuard {
+        lock(&self.state).open_files += 1;
         OpenFileGuard(Arc::clone(self))
     }
 }
@@ -95,9 +95,9 @@ pub(crate) struct OpenFileGuard(Arc<DiskFullPolicy>);
 impl Drop for OpenFileGuard {
     fn drop(&mut self) {
         let mut state = lock(&self.0.state);
-        state.files = state.files.saturating_sub(1);
-        if state.files == 0 {
-            state.lock = None;
+        state.open_files = state.open_files.saturating_sub(1);
+        if state.open_files == 0 {
+            state.directory_lock = None;
         }
     }
 }
@@ -123,7 +123,7 @@ impl<B: StorageBackend> OverflowFile<B> {
 
     /// Creates the file for a copy that may replace the file in use later.
     pub(crate) fn with_in_use_flag(file: B, disk_full_policy: Arc<DiskFullPolicy>, in_use: Arc<AtomicBool>) -> Self {
-        let open = disk_full_policy.hold();
+        let open = disk_full_policy.count_open_file();
         OverflowFile {
             file,
             _open: open,
@@ -135,7 +135,7 @@ impl<B: StorageBackend> OverflowFile<B> {
     }
 
     /// Stores the data in memory, in blocks of a fixed size, because later writes may overlap it with other lengths.
-    fn keep(&self, buffered: &mut BTreeMap<u64, Vec<u8>>, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn buffer(&self, buffered: &mut BTreeMap<u64, Vec<u8>>, offset: u64, data: &[u8]) -> io::Result<()> {
         self.has_buffered.store(true, Ordering::SeqCst);
         let mut done = 0;
         while done < data.len() {
@@ -216,14 +216,16 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
         if buffered.is_empty() {
             match self.file.write(offset, data) {
                 Err(error)
-                    if is_disk_full(&error) && self.in_use.load(Ordering::SeqCst) && self.disk_full_policy.is_set() =>
+                    if is_disk_full(&error)
+                        && self.in_use.load(Ordering::SeqCst)
+                        && self.disk_full_policy.waits_for_space() =>
                 {
                     tracing::error!(%error, "the disk is full: the store waits for free space");
                 }
                 written => return written,
             }
         }
-        self.keep(&mut buffered, offset, data)
+        self.buffer(&mut buffered, offset, data)
     }
 
     fn sync_data(&self) -> io::Result<()> {

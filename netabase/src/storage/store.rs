@@ -305,7 +305,7 @@ impl Draft<'_> {
     }
 
     /// Ends the transaction and keeps its writes.
-    pub(crate) fn keep(&mut self) {
+    pub(crate) fn commit(&mut self) {
         self.undo = None;
     }
 

@@ -425,7 +425,7 @@ impl Transport for FabricLink {
     }
 
     /// Does nothing: a connection of the fabric never hangs, so no answer has to prove that it works.
-    fn note_answer(&self, _peer: &PeerId, _answered: bool) {}
+    fn record_answer(&self, _peer: &PeerId, _answered: bool) {}
 
     fn report_bad_message(&self, _peer: &PeerId, reason: RefusalReason) {
         self.refusals.count(reason);

@@ -432,7 +432,7 @@ impl Volume for MountedDisks {
         files.sync().map_err(StoreError::into_error)
     }
 
-    fn aside(&self, cluster: &str) -> String {
+    fn archive_path(&self, cluster: &str) -> String {
         format!("left-{cluster}")
     }
 
@@ -450,8 +450,8 @@ impl Disk for MountedDisks {
         self.powered().is_ok_and(|files| files.folder.names.contains_key(EVENTUAL))
     }
 
-    fn wait_for_room(&self, waits: bool) {
-        self.disk_full_policy.set(waits);
+    fn set_waits_for_space(&self, waits: bool) {
+        self.disk_full_policy.set_waits_for_space(waits);
     }
 
     fn disk_full_policy(&self) -> Arc<DiskFullPolicy> {

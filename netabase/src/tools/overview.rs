@@ -110,7 +110,7 @@ fn of_stopped(node: &StoppedNode) -> Result<Overview> {
         peer_id,
         role: role(roster.is_voter(&member_id(&peer_id))),
         addresses,
-        state: metadata.is_some_and(|own| own.peer == peer_id).then(|| state.clone()),
+        state: metadata.is_some_and(|metadata| metadata.peer == peer_id).then(|| state.clone()),
     });
     let cluster = metadata.map(|metadata| metadata.cluster().to_string());
     Ok(Overview { cluster, leader: None, round, members: members.collect(), findings: doctor::of_stopped(node) })

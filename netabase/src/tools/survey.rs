@@ -44,8 +44,8 @@ impl Survey {
         node.failure().map_or(Ok(()), Err)?;
         let voters: Vec<PeerId> = node.local_status().voters.iter().copied().collect();
         let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, Instant::now()).await?;
-        if let Some(own) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
-            own.health = Some(node.health()?);
+        if let Some(this_node) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
+            this_node.health = Some(node.health()?);
         }
         Ok(Survey { cluster: node.cluster, nodes })
     }

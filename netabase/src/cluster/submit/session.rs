@@ -95,7 +95,7 @@ impl Session {
             bytes += command.as_bytes().len();
             pending.sent = Some(now);
             pending.uncertain_sends += 1;
-            outgoing.push(OutgoingCommand { source: CommandSource::Own(number), command });
+            outgoing.push(OutgoingCommand { source: CommandSource::ThisNode(number), command });
         }
         outgoing
     }

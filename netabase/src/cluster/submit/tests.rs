@@ -83,7 +83,7 @@ fn write() -> Write {
 fn number_and_floor(outgoing: &OutgoingCommand) -> (u64, u64) {
     match Command::decode(outgoing.command.as_bytes().clone()) {
         Ok(Command::Execute { number, floor, .. }) => {
-            assert_eq!(outgoing.source, CommandSource::Own(number));
+            assert_eq!(outgoing.source, CommandSource::ThisNode(number));
             (number, floor)
         }
         other => panic!("not a write: {other:?}"),

@@ -247,8 +247,8 @@ impl Publishing {
         let period = clock::now_ms() / WALK_INTERVAL.as_millis() as u64;
         let rank =
             |peer: &PeerId| *blake3::hash(&[&peer.to_bytes()[..], name, &period.to_be_bytes()].concat()).as_bytes();
-        let own = rank(&node.network().peer_id());
-        others.map(rank).all(|rank| rank < own)
+        let my_rank = rank(&node.network().peer_id());
+        others.map(rank).all(|rank| rank < my_rank)
     }
 }
 

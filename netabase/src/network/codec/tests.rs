@@ -61,7 +61,7 @@ fn frames_survive_any_split() {
             };
             let kind = if random.below(2) == 0 { FrameKind::Request } else { FrameKind::Response };
             let frame = Frame { id, kind, payload: vec![id as u8; size].into() };
-            if !codec.has_room() {
+            if !codec.can_buffer_frame() {
                 bytes.extend(write_all(&mut codec, || 1 + random.below(9000)));
             }
             codec.encode(frame.clone());

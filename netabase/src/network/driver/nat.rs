@@ -44,16 +44,16 @@ impl Driver {
 
     fn on_relay_info(&mut self, info: ReceivedInfo) {
         let ip = info.observed.as_ref().and_then(ip_of);
-        let is_own = ip.is_none_or(is_own_address);
+        let is_local_ip = ip.is_none_or(is_own_address);
         let own_addresses = match &info.observed {
-            Some(mapped) if !is_own && info.uses_listening_port => vec![mapped.clone()],
-            Some(_) if is_own => self.directory.listen_addresses(),
+            Some(mapped) if !is_local_ip && info.uses_listening_port => vec![mapped.clone()],
+            Some(_) if is_local_ip => self.directory.listen_addresses(),
             _ => Vec::new(),
         };
         for address in own_addresses.into_iter().filter(|address| ip_of(address) == ip) {
             self.with_nat(|nat| nat.info.add_own_address(address));
         }
-        self.relays.on_info(info, is_own, Instant::now());
+        self.relays.on_info(info, is_local_ip, Instant::now());
     }
 
     /// Reserves places at relays if this node is behind a NAT, and tells others which nodes it can relay to.

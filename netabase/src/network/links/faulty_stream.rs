@@ -145,7 +145,7 @@ impl FaultyStream {
 fn poll_link(link_state: LinkState) -> Poll<io::Result<()>> {
     match link_state {
         LinkState::Open => Poll::Ready(Ok(())),
-        LinkState::Held => Poll::Pending,
+        LinkState::Paused => Poll::Pending,
         LinkState::Closed => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
     }
 }

@@ -70,8 +70,8 @@ impl Relays {
         Relays { me, relays: HashMap::new(), has_changed: false }
     }
 
-    /// Stores what a relay has told. `is_own` says whether the observed address belongs to this machine.
-    pub(in crate::network) fn on_info(&mut self, info: ReceivedInfo, is_own: bool, now: Instant) {
+    /// Stores what a relay has told. `is_local_ip` says whether the observed address belongs to this machine.
+    pub(in crate::network) fn on_info(&mut self, info: ReceivedInfo, is_local_ip: bool, now: Instant) {
         let relay = self.relays.entry(info.relay).or_insert_with(|| Relay {
             address: info.address.clone(),
             connections: HashMap::new(),
@@ -82,7 +82,7 @@ impl Relays {
         relay.connections.insert(info.connection, info.uses_listening_port);
         relay.reachable = info.reachable;
         if info.observed.is_some() {
-            (relay.address, relay.is_behind_nat) = (info.address, !is_own);
+            (relay.address, relay.is_behind_nat) = (info.address, !is_local_ip);
         }
         if let Some(reservation) = &mut relay.reservation
             && info.uses_listening_port

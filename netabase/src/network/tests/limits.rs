@@ -167,7 +167,10 @@ async fn answers_wait_for_room() {
     for request in requests {
         // No event shows that there will be no room. If this wait is too short, the test passes wrongly, but never
         // fails wrongly.
-        let Ok(()) = tokio::time::timeout(Duration::from_millis(100), request.reply.room()).await else { break };
+        let Ok(()) = tokio::time::timeout(Duration::from_millis(100), request.reply.wait_for_answer_capacity()).await
+        else {
+            break;
+        };
         request.reply.send(vec![0; 1 << 20].into());
         answered += 1;
     }

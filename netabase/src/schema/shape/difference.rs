@@ -9,12 +9,12 @@ impl Shape {
     /// Describes this shape at the first place where the other one differs, such as "with `age: u8` in `Account`".
     pub(crate) fn difference(&self, other: &Shape) -> Option<String> {
         let (id, ours, theirs) = self.first_other_type(other)?;
-        let (own, others) = (members(&ours.kind), members(&theirs.kind));
-        let at = first_other(&own, &others)?;
-        let is_only_ours = own.get(at).is_some_and(|(name, _)| !has(&others, name));
-        let member = match others.get(at) {
-            Some((name, _)) if !is_only_ours && !has(&own, name) => format!("without `{name}`"),
-            _ => format!("with `{}{}`", own.get(at)?.0, own.get(at)?.1),
+        let (our_members, their_members) = (members(&ours.kind), members(&theirs.kind));
+        let at = first_other(&our_members, &their_members)?;
+        let is_only_ours = our_members.get(at).is_some_and(|(name, _)| !has(&their_members, name));
+        let member = match their_members.get(at) {
+            Some((name, _)) if !is_only_ours && !has(&our_members, name) => format!("without `{name}`"),
+            _ => format!("with `{}{}`", our_members.get(at)?.0, our_members.get(at)?.1),
         };
         let path = self.path_to(&|form| *form == Form::Type(id)).filter(|path| !path.is_empty());
         let path = path.map(|path| format!(" at `{}`", path.join("."))).unwrap_or_default();
@@ -25,18 +25,19 @@ impl Shape {
     /// can.
     pub(crate) fn remedy(&self, stored: &Shape, next: u8) -> Option<String> {
         let (id, ours, theirs) = self.first_other_type(stored)?;
-        let (mut own, mut others, mut owner) = (members(&ours.kind), members(&theirs.kind), ours.name.clone());
-        let mut at = first_other(&own, &others)?;
+        let (mut our_members, mut their_members, mut owner) =
+            (members(&ours.kind), members(&theirs.kind), ours.name.clone());
+        let mut at = first_other(&our_members, &their_members)?;
         if let (Kind::Enum(variants), Kind::Enum(before)) = (&ours.kind, &theirs.kind)
             && let Some((variant, before)) = variants.get(at).zip(before.get(at)).filter(|(a, b)| a.name == b.name)
         {
-            (own, others, owner) =
+            (our_members, their_members, owner) =
                 (fields(&variant.fields), fields(&before.fields), format!("{owner}::{}", variant.name));
-            at = first_other(&own, &others)?;
+            at = first_other(&our_members, &their_members)?;
         }
         let is_named = |(name, _): &&Member<'_>| name.parse::<u32>().is_err();
-        let new = own.get(at).filter(is_named).filter(|(name, _)| !has(&others, name));
-        let old = others.get(at).filter(is_named).filter(|(name, _)| !has(&own, name));
+        let new = our_members.get(at).filter(is_named).filter(|(name, _)| !has(&their_members, name));
+        let old = their_members.get(at).filter(is_named).filter(|(name, _)| !has(&our_members, name));
         Some(match (new, old, self.root == Form::Type(id)) {
             (Some((new, form)), Some((old, before)), true) if form == before => {
                 format!("if `{old}` was renamed, add `#[netabase(renamed({next}, from = \"{old}\"))]` to `{new}`")
@@ -60,8 +61,8 @@ impl Shape {
     }
 }
 
-fn first_other(own: &[Member<'_>], others: &[Member<'_>]) -> Option<usize> {
-    (0..own.len().max(others.len())).find(|at| own.get(*at) != others.get(*at))
+fn first_other(our_members: &[Member<'_>], their_members: &[Member<'_>]) -> Option<usize> {
+    (0..our_members.len().max(their_members.len())).find(|at| our_members.get(*at) != their_members.get(*at))
 }
 
 fn has(members: &[Member<'_>], name: &str) -> bool {

@@ -43,7 +43,7 @@ struct Walk<'w> {
 }
 
 impl<'w> Walk<'w> {
-    fn note(&mut self, deviation: Deviation, name: Option<&'w str>) {
+    fn report(&mut self, deviation: Deviation, name: Option<&'w str>) {
         if self.found.as_ref().is_none_or(|(found, _)| deviation < *found) {
             self.found = Some((deviation, self.path.iter().copied().chain(name).collect()));
         }
@@ -52,7 +52,7 @@ impl<'w> Walk<'w> {
     fn value(&mut self, outline: &mut Outline, form: &'w Form) {
         let known = if let Form::Type(id) = form { self.format.shape.types.get(*id as usize) } else { None };
         match (outline, form, known) {
-            (_, form, _) if form.is_self_describing() => self.note(Deviation::NeedsTypes, None),
+            (_, form, _) if form.is_self_describing() => self.report(Deviation::NeedsTypes, None),
             (outline, Form::Leaf(name), _) if leaf_name(outline) == Some(name.as_str()) => {}
             (Outline::Option(inner), Form::Option(form), _) => {
                 inner.iter_mut().for_each(|inner| self.value(inner, form))
@@ -74,18 +74,18 @@ impl<'w> Walk<'w> {
                 self.fields(outline, fields, (name, None));
             }
             (Outline::Newtype(inner), form, _) => self.value(inner, form),
-            _ => self.note(Deviation::OtherType, None),
+            _ => self.report(Deviation::OtherType, None),
         }
     }
 
     fn variant(&mut self, written: &mut WrittenVariant, known: &'w TypeShape) {
-        let Kind::Enum(variants) = &known.kind else { return self.note(Deviation::OtherType, None) };
+        let Kind::Enum(variants) = &known.kind else { return self.report(Deviation::OtherType, None) };
         match (0..).zip(variants).find(|(_, variant)| variant.name == written.name) {
             Some((index, _)) => written.index = index,
             None if self.is_added((&known.name, None), written.name) => {
-                return self.note(Deviation::AddedLater, Some(written.name));
+                return self.report(Deviation::AddedLater, Some(written.name));
             }
-            None => self.note(Deviation::NotRead, Some(written.name)),
+            None => self.report(Deviation::NotRead, Some(written.name)),
         }
         if let Some((fields, variant)) = written.fields.as_mut().zip(variants.get(written.index as usize)) {
             self.path.push(written.name);
@@ -97,19 +97,19 @@ impl<'w> Walk<'w> {
     /// `owner` has the name of the type, and that of the variant.
     fn fields(&mut self, outline: &mut Outline, fields: &'w [Field], owner: (&str, Option<&str>)) {
         match (outline, fields) {
-            (_, [first, ..]) if first.form == Form::Unseen => self.note(Deviation::OtherType, None),
+            (_, [first, ..]) if first.form == Form::Unseen => self.report(Deviation::OtherType, None),
             (Outline::Struct(_, written), _) => {
                 written.retain(|(name, _)| !self.is_added(owner, name));
                 self.named_fields(written, fields);
             }
             (Outline::Tuple(elements), _) => {
                 if elements.len() != fields.len() {
-                    self.note(Deviation::OtherType, None);
+                    self.report(Deviation::OtherType, None);
                 }
                 elements.iter_mut().zip(fields).for_each(|(element, field)| self.value(element, &field.form));
             }
             (Outline::Newtype(inner), [field]) => self.value(inner, &field.form),
-            _ => self.note(Deviation::OtherType, None),
+            _ => self.report(Deviation::OtherType, None),
         }
     }
 
@@ -122,16 +122,16 @@ impl<'w> Walk<'w> {
         if (written.len() < fields.len() || self.format.encoding == Encoding::Json)
             && let Some(missing) = fields.iter().find(|field| !is_written(field) && field.form != Form::Unseen)
         {
-            self.note(Deviation::NotWritten, Some(&missing.name));
+            self.report(Deviation::NotWritten, Some(&missing.name));
         }
         let is_in_order = written.len() == fields.len();
         for (position, (name, value)) in written.iter_mut().enumerate() {
             let named = fields.iter().find(|field| field.name == *name);
             if named.is_none() {
-                self.note(Deviation::NotRead, Some(name));
+                self.report(Deviation::NotRead, Some(name));
             }
             match (value, named.or(fields.get(position).filter(|_| is_in_order))) {
-                (None, _) => self.note(Deviation::Skipped, Some(name)),
+                (None, _) => self.report(Deviation::Skipped, Some(name)),
                 (Some(value), Some(field)) => {
                     self.path.push(name);
                     self.value(value, &field.form);

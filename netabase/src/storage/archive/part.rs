@@ -20,8 +20,8 @@ impl FilePart {
 
     /// Returns the offset in the file, if the part has room for so many bytes there.
     fn offset(&self, at: u64, bytes: u64) -> io::Result<u64> {
-        let room = self.range.end - self.range.start;
-        let fits = at.checked_add(bytes).is_some_and(|end| end <= room);
+        let part_bytes = self.range.end - self.range.start;
+        let fits = at.checked_add(bytes).is_some_and(|end| end <= part_bytes);
         if fits { Ok(self.range.start + at) } else { Err(ErrorKind::UnexpectedEof.into()) }
     }
 }

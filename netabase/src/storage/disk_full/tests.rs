@@ -17,7 +17,7 @@ fn disk_full(waits: bool) -> (ForgetfulDisk, Arc<DiskFullPolicy>, Arc<RedbEngine
     let engine =
         RedbEngine::open_backend(OverflowFile::new(disk.clone(), Arc::clone(&disk_full_policy))).expect("a database");
     engine.write(&mut rows(1), true).expect("there is room");
-    disk_full_policy.set(waits);
+    disk_full_policy.set_waits_for_space(waits);
     (disk, disk_full_policy, Arc::new(engine))
 }
 
@@ -63,7 +63,7 @@ fn a_sync_that_must_not_wait_reports_a_full_disk() {
         move || engine.write(&mut rows(2), true)
     });
     check(&*engine, 1);
-    disk_full_policy.set(false);
+    disk_full_policy.set_waits_for_space(false);
     let error = writer.join().expect("no panic").expect_err("there is no room");
     assert!(error.to_string().contains("full"), "{error}");
     drop(engine);
@@ -90,7 +90,7 @@ fn a_sync_that_must_not_wait_tries_once_more() {
         check(&*engine, 1);
     }
     disk.limit_bytes(None);
-    disk_full_policy.set(false);
+    disk_full_policy.set_waits_for_space(false);
     writer.join().expect("no panic").expect("there is room again");
     check(&*engine, 2);
 }
@@ -101,7 +101,7 @@ fn reads_prefer_buffered_blocks_to_the_file() {
     let mut random = crate::testing::Random::new(4);
     let (disk, disk_full_policy) = (ForgetfulDisk::new(), Arc::new(DiskFullPolicy::default()));
     let (file, oracle) = (OverflowFile::new(disk.clone(), Arc::clone(&disk_full_policy)), ForgetfulDisk::new());
-    disk_full_policy.set(true);
+    disk_full_policy.set_waits_for_space(true);
     for file in [&file as &dyn StorageBackend, &oracle] {
         file.set_len(50_000).expect("there is room");
     }

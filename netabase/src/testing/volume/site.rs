@@ -30,7 +30,7 @@ impl CompactionFiles for DiskSite {
         self.mounted().powered().ok().map(|files| files.folder.names[self.file].bytes_used())
     }
 
-    fn has_room(&self, _bytes: u64) -> bool {
+    fn has_free_bytes(&self, _bytes: u64) -> bool {
         true
     }
 

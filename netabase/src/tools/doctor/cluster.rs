@@ -129,8 +129,8 @@ fn schemas(survey: &Survey) -> Vec<Finding> {
     let schemas = || survey.answers().map(|(_, health)| &health.schema);
     let usual = schemas().max_by_key(|schema| schemas().filter(|other| other == schema).count());
     let other = survey.answers().filter_map(|(node, health)| {
-        let (own, usual) = health.schema.first_difference(usual?)?;
-        let problem = format!("The program of node {} has {own}, but other nodes have {usual}.", short_id(node.peer));
+        let (ours, usual) = health.schema.first_difference(usual?)?;
+        let problem = format!("The program of node {} has {ours}, but other nodes have {usual}.", short_id(node.peer));
         let advice =
             "Run the same program on all nodes. During an upgrade, new record types and versions wait until then.";
         Some(Finding::new(Fault::OtherSchema, Some(node.peer), problem, advice))

@@ -109,10 +109,10 @@ pub(super) fn in_cluster(node: &StoppedNode, survey: &Survey) -> Vec<Finding> {
     let (member, schema) = (node.metadata.as_ref().map(|metadata| metadata.peer), node.catalog.summary());
     let mut findings = Vec::new();
     let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));
-    if let Some((own, theirs)) = survey.answers().find_map(|(_, health)| schema.difference(&health.schema)) {
+    if let Some((ours, theirs)) = survey.answers().find_map(|(_, health)| schema.difference(&health.schema)) {
         report(
             Fault::OtherSchema,
-            &format!("The directory has {own}, but the cluster has {theirs}."),
+            &format!("The directory has {ours}, but the cluster has {theirs}."),
             "Open the directory only with the program that wrote it.",
         );
     }

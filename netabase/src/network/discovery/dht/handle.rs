@@ -109,7 +109,7 @@ impl DhtHandle {
         if !self.is_connected() {
             // The other nodes may be gone for good.
             let (done, stored) = oneshot::channel();
-            self.request(Request::OwnCopy { key, done }).await?;
+            self.request(Request::StoredValue { key, done }).await?;
             if let Some(value) = stored.await.map_err(|_| Error::ShutDown)? {
                 return Ok(Some(value));
             }
@@ -128,9 +128,9 @@ impl DhtHandle {
 
     /// Announces this node as a provider of a record. Returns `false` if it provides too many records.
     pub(crate) async fn start_providing(&self, name: [u8; 32]) -> Result<bool> {
-        let (done, has_room) = oneshot::channel();
+        let (done, is_accepted) = oneshot::channel();
         self.request(Request::StartProviding { name, done }).await?;
-        has_room.await.map_err(|_| Error::ShutDown)
+        is_accepted.await.map_err(|_| Error::ShutDown)
     }
 
     pub(crate) async fn stop_providing(&self, name: [u8; 32]) -> Result<()> {
@@ -191,7 +191,7 @@ pub(super) enum Request {
         found: watch::Sender<Found>,
     },
     /// `done` gets the value that this node itself stores for others.
-    OwnCopy {
+    StoredValue {
         key: ValueKey,
         done: oneshot::Sender<Option<SignedValue>>,
     },

@@ -76,7 +76,7 @@ impl NetworkBehaviour for Origins {
         if self.handshakes.is_blocked(remote, now) || self.is_full(ip) {
             return Err(ConnectionDenied::new(TooMany));
         }
-        self.handshakes.note(remote, now);
+        self.handshakes.count(remote, now);
         self.connections.insert(connection, Origin { ip, is_incoming: true, peer: None });
         Ok(())
     }

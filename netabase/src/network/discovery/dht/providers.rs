@@ -21,7 +21,7 @@ use crate::network::address::host_prefix;
 #[derive(Default)]
 pub(super) struct ProviderStore {
     /// The records of this node itself. Strangers cannot crowd them out.
-    own: Vec<ProviderRecord>,
+    local_records: Vec<ProviderRecord>,
     /// The ports of this node. libp2p would add all its addresses to the record, also those of local networks.
     ports: Vec<Multiaddr>,
     others: Vec<(ProviderRecord, IpAddr)>,
@@ -50,9 +50,9 @@ impl ProviderStore {
     }
 
     /// Stores a record of this node.
-    pub(super) fn insert_own(&mut self, record: ProviderRecord) {
-        self.own.retain(|other| *other != record);
-        self.own.push(ProviderRecord { addresses: self.ports.clone(), ..record });
+    pub(super) fn insert_local(&mut self, record: ProviderRecord) {
+        self.local_records.retain(|other| *other != record);
+        self.local_records.push(ProviderRecord { addresses: self.ports.clone(), ..record });
     }
 
     /// Returns the addresses of a DHT node that has sent a record.
@@ -63,7 +63,7 @@ impl ProviderStore {
 
     /// Returns the records in a random order. An answer contains only some of them, and no node may be hidden forever.
     pub(super) fn of_key(&self, key: &RecordKey) -> Vec<ProviderRecord> {
-        let all = self.own.iter().chain(self.others.iter().map(|(record, _)| record));
+        let all = self.local_records.iter().chain(self.others.iter().map(|(record, _)| record));
         let mut of_key: Vec<ProviderRecord> = all.filter(|record| record.key == *key).cloned().collect();
         let random = RandomState::new();
         of_key.sort_by_cached_key(|record| random.hash_one(record.provider));
@@ -72,7 +72,7 @@ impl ProviderStore {
 
     pub(super) fn remove(&mut self, key: &RecordKey, provider: &PeerId) {
         let is_removed = |record: &ProviderRecord| record.key == *key && record.provider == *provider;
-        self.own.retain(|record| !is_removed(record));
+        self.local_records.retain(|record| !is_removed(record));
         self.others.retain(|(record, _)| !is_removed(record));
     }
 
@@ -111,9 +111,12 @@ mod tests {
         (1..10_000).for_each(|number| store.insert(record(number, later), host(number), now));
         assert_eq!(store.len(), PROVIDERS_MAX);
 
-        let own = record(0, later);
-        store.insert_own(own.clone());
-        assert!(store.of_key(&own.key).contains(&own), "a full store still has the record of its own node");
+        let local_records = record(0, later);
+        store.insert_local(local_records.clone());
+        assert!(
+            store.of_key(&local_records.key).contains(&local_records),
+            "a full store still has the record of its own node"
+        );
         store.insert(record(0, later), host(1), later);
         assert_eq!(store.len(), 1, "expired records make room");
     }

@@ -43,11 +43,11 @@ impl DhtNode {
     /// Announces this node as a provider of the record from now on. Returns `false` if it provides too many records.
     pub(super) fn start_providing(&mut self, name: [u8; 32]) -> bool {
         let provided = &mut self.record_providers.provided;
-        let has_room = provided.len() < PROVIDED_MAX || provided.contains_key(&name);
-        if has_room {
+        let is_accepted = provided.len() < PROVIDED_MAX || provided.contains_key(&name);
+        if is_accepted {
             provided.insert(name, Instant::now());
         }
-        has_room
+        is_accepted
     }
 
     pub(super) fn stop_providing(&mut self, name: [u8; 32]) {
@@ -87,9 +87,9 @@ impl DhtNode {
             providers.into_iter().for_each(|provider| self.ask_for_contact(provider));
             return;
         };
-        let room = CONTACT_REQUESTS_MAX.saturating_sub(search.unknown.len());
+        let free_slots = CONTACT_REQUESTS_MAX.saturating_sub(search.unknown.len());
         let others = providers.into_iter().filter(|peer| *peer != me && !search.unknown.contains(peer));
-        let new: Vec<PeerId> = others.take(room).collect();
+        let new: Vec<PeerId> = others.take(free_slots).collect();
         search.unknown.extend(&new);
         if is_last {
             search.ends_at = Some(Instant::now() + HANDSHAKE_TIMEOUT);

@@ -75,7 +75,7 @@ impl DhtNode {
                 self.requests_in_progress.fetching.insert(query, found);
             }
             // The answers below fail if the caller no longer waits.
-            Request::OwnCopy { key, done } => {
+            Request::StoredValue { key, done } => {
                 let value = self.kad().store_mut().values.get(key).cloned();
                 drop(done.send(value.filter(|value| value.is_current(clock::now_ms()))));
             }

@@ -49,7 +49,7 @@ impl RecordStore for DhtStore {
 
     /// Stores a provider record of this node.
     fn add_provider(&mut self, record: ProviderRecord) -> Result<()> {
-        self.providers.insert_own(record);
+        self.providers.insert_local(record);
         Ok(())
     }
 

@@ -138,21 +138,21 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<
     }
 
     fn contribute(&mut self, written: &Set<T>, OwnWrite { writer, sequence, .. }: OwnWrite) -> SetContribution<T> {
-        let mut own = self.contributions.get(&writer).cloned().unwrap_or_default();
-        own.tidy(writer, &self.contributions);
+        let mut writer_contribution = self.contributions.get(&writer).cloned().unwrap_or_default();
+        writer_contribution.tidy(writer, &self.contributions);
         for (element, is_inserted) in &written.changes {
             if *is_inserted {
-                own.inserted.insert(element.clone(), sequence);
+                writer_contribution.inserted.insert(element.clone(), sequence);
                 continue;
             }
-            own.inserted.remove(element);
+            writer_contribution.inserted.remove(element);
             for (other, contribution) in self.contributions.iter().filter(|(other, _)| **other != writer) {
                 if let Some(sequence) = contribution.inserted.get(element) {
-                    own.removed.entry(*other).or_default().insert(element.clone(), *sequence);
+                    writer_contribution.removed.entry(*other).or_default().insert(element.clone(), *sequence);
                 }
             }
         }
-        own
+        writer_contribution
     }
 
     fn value(&mut self) -> Set<T> {

@@ -221,15 +221,15 @@ impl TextContribution {
 
     /// Returns `text` without these characters, none of which may be in `removed`.
     pub(super) fn text_without(&self, numbers: &Ranges) -> Cow<'_, str> {
-        let (mut kept, mut rest, mut next) = (String::new(), &*self.text, 0);
+        let (mut remaining, mut rest, mut next) = (String::new(), &*self.text, 0);
         let mut removed = self.removed.iter().peekable();
         for numbers in numbers.iter() {
             let earlier = std::iter::from_fn(|| removed.next_if(|earlier| earlier.start < numbers.start));
             let skipped: u64 = earlier.map(|earlier| earlier.end - earlier.start).sum();
-            kept.push_str(take(&mut rest, numbers.start - next - skipped));
+            remaining.push_str(take(&mut rest, numbers.start - next - skipped));
             take(&mut rest, numbers.end - numbers.start);
             next = numbers.end;
         }
-        if kept.is_empty() { rest.into() } else { (kept + rest).into() }
+        if remaining.is_empty() { rest.into() } else { (remaining + rest).into() }
     }
 }

@@ -56,7 +56,7 @@ impl History {
     }
 
     /// Records a put with edits of this text. Returns whether there was an earlier one.
-    pub(super) fn note_put(&mut self, text: &str) -> bool {
+    pub(super) fn record_put(&mut self, text: &str) -> bool {
         let hash = hash(text);
         let equal = self.versions.iter_mut().filter(|version| version.hash == hash);
         equal.fold(false, |was_put, version| was_put | std::mem::replace(&mut version.was_put, true))

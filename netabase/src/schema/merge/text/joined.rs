@@ -65,7 +65,7 @@ impl JoinedText {
     /// Turns the edits of a text that was read earlier into edits of the current one.
     fn current_edits(&mut self, written: &Text, is_update: bool) -> Vec<Edit> {
         let Some(before) = written.before.as_ref().filter(|_| !written.edits.is_empty()) else { return Vec::new() };
-        let was_put = !is_update && self.history.note_put(before);
+        let was_put = !is_update && self.history.record_put(before);
         if before == self.order.text() {
             return written.edits.clone();
         }
@@ -106,10 +106,10 @@ impl Joined<Text> for JoinedText {
     fn contribute(&mut self, written: &Text, write: OwnWrite) -> TextContribution {
         self.update();
         let edits = self.current_edits(written, write.is_update);
-        let mut own = self.contributions.get(&write.writer).cloned().unwrap_or_default();
-        own.edit(write, &edits, &self.order.positions());
-        own.drop_removed(write.writer, self.contributions.values());
-        own
+        let mut writer_contribution = self.contributions.get(&write.writer).cloned().unwrap_or_default();
+        writer_contribution.edit(write, &edits, &self.order.positions());
+        writer_contribution.drop_removed(write.writer, self.contributions.values());
+        writer_contribution
     }
 
     fn value(&mut self) -> Text {

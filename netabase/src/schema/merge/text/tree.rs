@@ -98,9 +98,9 @@ fn add_contribution<'c>(
     for (other, removed) in &contribution.others {
         authors.entry(*other).or_default().removed.extend(removed.iter().cloned());
     }
-    let own = authors.entry(author).or_default();
-    own.removed.extend(contribution.removed.iter().cloned());
-    own.contribution = Some(contribution);
+    let by_author = authors.entry(author).or_default();
+    by_author.removed.extend(contribution.removed.iter().cloned());
+    by_author.contribution = Some(contribution);
 }
 
 impl<'c> Characters<'c> {
