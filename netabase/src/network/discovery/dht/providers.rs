@@ -111,12 +111,9 @@ mod tests {
         (1..10_000).for_each(|number| store.insert(record(number, later), host(number), now));
         assert_eq!(store.len(), PROVIDERS_MAX);
 
-        let local_records = record(0, later);
-        store.insert_local(local_records.clone());
-        assert!(
-            store.of_key(&local_records.key).contains(&local_records),
-            "a full store still has the record of its own node"
-        );
+        let local = record(0, later);
+        store.insert_local(local.clone());
+        assert!(store.of_key(&local.key).contains(&local), "a full store still has the record of its own node");
         store.insert(record(0, later), host(1), later);
         assert_eq!(store.len(), 1, "expired records make room");
     }
