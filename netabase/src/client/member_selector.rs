@@ -98,10 +98,11 @@ impl MemberSelector {
                 None => {
                     self.refuse_calls_if_refused();
                     let jitter = 0.5 + entropy::fraction();
+                    let is_connection = |event: &NetworkEvent| matches!(event, NetworkEvent::Connected(_));
                     tokio::select! {
                         biased;
                         () = time::sleep(pause.mul_f64(jitter)) => {}
-                        open = connected(&mut self.events) => if !open { return },
+                        open = wait_for_event(&mut self.events, is_connection) => if !open { return },
                     }
                     pause = (2 * pause).min(PAUSE_MAX);
                 }
@@ -169,14 +170,14 @@ impl MemberSelector {
         self.shared.change_state(&[ConnectionState::Looking, ConnectionState::Refused], ConnectionState::At(member));
         let shared = Arc::clone(&self.shared);
         let (mut leaderless, mut delayed) = (0, welcome.delayed_requests);
+        let is_disconnection =
+            |event: &NetworkEvent| matches!(event, NetworkEvent::Disconnected(other) if *other == peer);
         loop {
             let has_refused_commands = tokio::select! {
                 biased;
                 () = shared.left(member) => return,
-                open = events(&mut self.events, peer) => {
-                    if !open {
-                        shared.leave(member);
-                    }
+                _ = wait_for_event(&mut self.events, is_disconnection) => {
+                    shared.leave(member);
                     continue;
                 }
                 () = shared.leader_missing.notified() => true,
@@ -272,27 +273,15 @@ impl MemberSelector {
     }
 }
 
-/// Resolves when a peer has connected, or with `false` when the network has ended.
-async fn connected(events: &mut mpsc::Receiver<NetworkEvent>) -> bool {
-    loop {
-        match events.recv().await {
-            Some(NetworkEvent::Connected(_)) => return true,
-            Some(NetworkEvent::Disconnected(_)) => {}
+/// Waits for an event that `is_awaited`, and refuses requests meanwhile. Returns `false` if the network has ended.
+async fn wait_for_event(events: &mut mpsc::Receiver<NetworkEvent>, is_awaited: impl Fn(&NetworkEvent) -> bool) -> bool {
+    while let Some(event) = events.recv().await {
+        match event {
             // Members greet every peer that connects, but a client is not a member.
-            Some(NetworkEvent::Request(inbound)) => inbound.reply.refuse("a client"),
-            None => return false,
+            NetworkEvent::Request(inbound) => inbound.reply.refuse("a client"),
+            event if is_awaited(&event) => return true,
+            _ => {}
         }
     }
-}
-
-/// Resolves with `false` when this peer has disconnected or the network has ended.
-async fn events(events: &mut mpsc::Receiver<NetworkEvent>, peer: PeerId) -> bool {
-    loop {
-        match events.recv().await {
-            Some(NetworkEvent::Disconnected(other)) if other == peer => return false,
-            Some(NetworkEvent::Connected(_) | NetworkEvent::Disconnected(_)) => {}
-            Some(NetworkEvent::Request(inbound)) => inbound.reply.refuse("a client"),
-            None => return false,
-        }
-    }
+    false
 }

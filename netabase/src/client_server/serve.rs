@@ -297,13 +297,8 @@ impl ClientRequestHandler {
         if let Some((member, client)) = ours.difference(&hello.schema) {
             return Err(ServerError::SchemaMismatch { member, client });
         }
-        let eventual: SortedMap<_, _> = self
-            .parts
-            .catalog
-            .records()
-            .filter(|(_, known)| known.eventual)
-            .map(|(id, known)| (id, known.version))
-            .collect();
+        let eventual = self.parts.catalog.records().filter(|(_, known)| known.eventual);
+        let eventual: SortedMap<_, _> = eventual.map(|(id, known)| (id, known.version)).collect();
         let returned = eventual.iter().map(|(record, version)| (*record, (*version, *version)));
         let stored = versions.stored().into_iter().chain(returned).collect();
         // A client may have fewer record types, but it must support every stored version of those that it has.

@@ -13,7 +13,7 @@ use libp2p::PeerId;
 use super::access::Client;
 use super::managed_node::ManagedNode;
 use super::read::{applied, readable_rows};
-use super::serve::{ClientRequestHandler, send, stopping_error};
+use super::serve::{ClientRequestHandler, ClientServerParts, send, stopping_error};
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
@@ -79,17 +79,12 @@ impl ClientRequestHandler {
 
     fn describe(&self) -> Description {
         // A retired type keeps its records until all members have retired it.
-        let is_in_use = |id| {
-            self.parts.replica.versions().active(id).is_some()
-                || self.parts.catalog.record(id).is_some_and(|known| !known.retired)
-        };
+        let ClientServerParts { catalog, replica, .. } = &self.parts;
+        let is_in_use =
+            |id| replica.versions().active(id).is_some() || catalog.record(id).is_some_and(|known| !known.retired);
         Description {
-            descriptor: self
-                .parts
-                .catalog
-                .descriptor()
-                .only_active(|name| is_in_use(RecordId::named(name)).then_some(u8::MAX)),
-            eventual: self.parts.catalog.records().filter(|(_, known)| known.eventual).map(|(id, _)| id).collect(),
+            descriptor: catalog.descriptor().only_active(|name| is_in_use(RecordId::named(name)).then_some(u8::MAX)),
+            eventual: catalog.records().filter(|(_, known)| known.eventual).map(|(id, _)| id).collect(),
         }
     }
 
@@ -148,11 +143,8 @@ impl ClientRequestHandler {
         let mut stores = vec![(self.parts.views.view(), self.parts.catalog.clone())];
         stores.extend(self.parts.eventual.as_ref().map(|records| (records.view(), records.catalog().clone())));
         // A shutdown drops this task, and then waits for the stores.
-        let task = Arc::new(());
-        let waiting = Arc::downgrade(&task);
-        let damage = move || {
-            stores.iter().find_map(|(view, catalog)| verify_while(view, catalog, &|| waiting.strong_count() > 0).err())
-        };
+        let (_caller, is_awaited) = tasks::caller();
+        let damage = move || stores.iter().find_map(|(view, catalog)| verify_while(view, catalog, &is_awaited).err());
         Ok(tasks::spawn_blocking(damage).await?.map(|damage| damage.to_string()))
     }
 }

@@ -31,9 +31,8 @@ impl ClientRequestHandler {
         let newest = if lease.new { Some(self.view_since(seen).await?) } else { None };
         let mut leases = self.leases.borrow_mut();
         let make = || {
-            Lease::TransactionRun(Box::new(TransactionRun::new(OpenTransaction::new(
-                newest.unwrap_or_else(|| self.parts.views.view()),
-            ))))
+            let view = newest.unwrap_or_else(|| self.parts.views.view());
+            Lease::TransactionRun(Box::new(TransactionRun::new(OpenTransaction::new(view))))
         };
         let Lease::TransactionRun(run) = leases.find(Instant::now(), client.peer, lease, make)? else {
             return Err(ServerError::malformed("the lease belongs to a read snapshot"));

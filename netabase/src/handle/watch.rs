@@ -226,7 +226,7 @@ impl<R: Record> Changes<R> {
     /// - [`Error::NotAuthorized`] if the shared invite of the client has expired or was revoked.
     /// - [`Error::SchemaMismatch`] if the cluster writes records that this program cannot read.
     pub async fn next(&mut self) -> Option<Result<Change<R>>> {
-        poll_fn(|cx| self.poll(cx)).await
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
     /// Returns the next of the records with which the watch starts under [`with_current`](Watch::with_current), or `None` once
@@ -273,19 +273,15 @@ impl<R: Record> Changes<R> {
     pub fn cursor(&self) -> Option<Cursor> {
         self.source.cursor()
     }
-
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Change<R>>>> {
-        let next = self.source.poll_next(cx);
-        let log = self.source.log();
-        next.map(|item| item.map(|event| event.and_then(|event| Change::of(&event, log))))
-    }
 }
 
 impl<R: Record> Stream for Changes<R> {
     type Item = Result<Change<R>>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll(cx)
+        let next = self.source.poll_next(cx);
+        let log = self.source.log();
+        next.map(|item| item.map(|event| event.and_then(|event| Change::of(&event, log))))
     }
 }
 

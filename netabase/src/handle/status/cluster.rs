@@ -22,17 +22,13 @@ pub(super) fn status(node: &Node) -> Result<Status> {
     let applied_round = local_status.applied.max(replica.applied());
     let roster = replica.roster();
     let member = |(peer_id, role)| {
-        let reported_round = local_status.peers.get(&peer_id).copied();
+        let report = local_status.peers.get(&peer_id).copied();
         let is_me = peer_id == node.peer_id;
         MemberStatus {
             peer_id,
             role,
-            connected: is_me || reported_round.is_some(),
-            applied_round: if is_me {
-                Some(applied_round)
-            } else {
-                reported_round.flatten().filter(|_| local_status.leads)
-            },
+            connected: is_me || report.is_some(),
+            applied_round: if is_me { Some(applied_round) } else { report.flatten().filter(|_| local_status.leads) },
             protocol_level: roster.member(&member_id(&peer_id)).map(|member| member.level().number()),
         }
     };
