@@ -181,8 +181,8 @@ impl ClusterSearch<'_> {
                     if let Some(admission) = self.decide(began.elapsed())? {
                         return Ok(admission);
                     }
-                    let known_peers = self.bootstrap_options.known_peers.iter().map(|(peer, _)| *peer).filter(|peer| *peer != self.me);
-                    for peer in known_peers.filter(|peer| self.network.is_connected(*peer)) {
+                    let peers = self.bootstrap_options.known_peers.iter().map(|(peer, _)| *peer);
+                    for peer in peers.filter(|peer| *peer != self.me && self.network.is_connected(*peer)) {
                         if under_way.insert(peer) {
                             let answer = self.network.request(peer, Channel::Heartbeat, question.clone(), ANSWER_TIMEOUT);
                             asked.push(async move {

@@ -1,6 +1,6 @@
 //! The store: ordered rows in an engine, with the applied rounds that are not flushed yet in overlays on top.
 //!
-//! It works on rows of bytes, for nodes and for the module `store`, which is the public, typed interface for one process.
+//! It works on rows of bytes, below the nodes and the module `store`, the public, typed interface for one process.
 //!
 //! ```text
 //! machine --draft, install--> [ active overlay ] --begin_flush--> [ flushing overlay ] --Flush::run--> engine

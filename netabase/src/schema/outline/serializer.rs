@@ -8,7 +8,10 @@ use super::{Outline, Path, WrittenField, WrittenVariant, place};
 
 /// The error of a user's `Serialize`.
 #[derive(Debug, thiserror::Error)]
-#[error("serde refuses to write {} ({reason}): store another value, or change its `Serialize` or `#[serde(skip)]`", place(.path))]
+#[error(
+    "serde refuses to write {} ({reason}): store another value, or change its `Serialize` or `#[serde(skip)]`",
+    place(.path)
+)]
 pub(super) struct Unwritable {
     path: Path,
     reason: String,
