@@ -72,6 +72,8 @@ pub struct Cluster<S: Schema> {
     genesis: Genesis,
     /// Whether a random fault was caused since the last repair.
     has_faults: bool,
+    /// Whether the network has a partition or a cut.
+    is_partitioned: bool,
     schema: std::marker::PhantomData<fn() -> S>,
 }
 

@@ -1,11 +1,14 @@
 //! The methods of `Cluster` that end faults, and wait until the nodes have recovered.
 
+use std::time::Duration;
+
 use netabase::Result;
 use netabase::testing::{Cluster, Unsynced};
 use netabase_tests::{Note, test_in_simulation};
 
 test_in_simulation!(
     converged_nodes_hold_the_last_write_before_a_power_cut,
+    converged_waits_for_no_leader_in_a_partition,
     a_repair_reboots_a_node_whose_start_failed_to_sync
 );
 
@@ -18,6 +21,15 @@ async fn converged_nodes_hold_the_last_write_before_a_power_cut() -> Result<()> 
     cluster.converged().await?;
     assert_eq!(cluster.node(1).get_record::<Note>(1).await?, Some(Note::of(1)));
     cluster.shutdown().await
+}
+
+async fn converged_waits_for_no_leader_in_a_partition() -> Result<()> {
+    let mut cluster = Cluster::<Note>::start(3).await?;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.partition([]);
+    let converged = tokio::time::timeout(Duration::from_millis(100), cluster.converged()).await;
+    assert!(matches!(converged, Ok(Ok(_))), "{converged:?}");
+    Ok(())
 }
 
 /// Regression test: the failed sync still counted after the restart, so the next repair waited for the node to stop.

@@ -6,7 +6,7 @@ use crate::storage::open_database;
 use crate::testing::{ForgetfulDisk, Unsynced};
 
 impl Log {
-    /// Checks that all which this log calls durable would survive a power cut now (D4). Returns the chosen rows, which have no gap.
+    /// Checks that everything in the mirror would survive a power cut now (D4). Returns the chosen rows, which have no gap.
     pub(crate) fn check_against(&self, disk: &ForgetfulDisk) -> Vec<Accepted> {
         let database = open_database(disk.copy().power_cut(Unsynced::Lost)).expect("the log opens after a power cut");
         let mirror = self.durable(Mirror::clone);

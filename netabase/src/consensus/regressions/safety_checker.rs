@@ -1,9 +1,9 @@
 //! Random simulations in which an [`Observer`] checks the rules of consensus at every message, and against the disks.
 //!
-//! A broken rule loses a write only after further faults at the right moments, but it shows in the messages at once. Losses 1 and
-//! 5 showed as two entries in one round under one ballot. All losses showed as two entries chosen for one round.
+//! A broken rule loses a write only after further faults at the right moments, but it shows in the messages at once. The
+//! [losses](super) 1 and 5 showed as two entries in one round under one ballot. All losses showed as two entries chosen for one round.
 //!
-//! In `cluster`, all voters are real. There, one node's check often hides that another one lacks its own. So `follower` and `leader`
+//! In `cluster`, all voters are real. There, a check on one node often hides a missing check on another. So `follower` and `leader`
 //! each run one real node among scripted voters, which do whatever Paxos allows.
 
 mod cluster;
@@ -13,11 +13,13 @@ mod messages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use libp2p::PeerId;
+use tokio::time::{Instant, sleep};
 
 use self::messages::{EpochChecker, SendersLog};
-use super::harness::{Harness, OTHER};
+use super::harness::{DEADLINE, Harness, OTHER, item};
 use super::scripted_peer::ScriptedPeer;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
@@ -80,11 +82,15 @@ impl Observer {
         drop(spawn(async move { db.put_record(item.clone()).await.map(|_| observer.lock().acknowledged.push(item)) }));
     }
 
-    /// Checks that a node which has caught up holds all acknowledged writes.
+    /// Checks that a node accepts a last write, and then holds all acknowledged ones.
     async fn check_writes(&self, db: &Netabase<Item>) -> Result<()> {
-        let acknowledged = self.lock().acknowledged.clone();
-        db.caught_up().await?;
-        for item in acknowledged {
+        let (acknowledged, last, deadline) =
+            (self.lock().acknowledged.clone(), item(u64::MAX), Instant::now() + DEADLINE);
+        while let Err(error) = db.put_record(last.clone()).await {
+            assert!(Instant::now() < deadline, "no write succeeded in time: {error}");
+            sleep(Duration::from_millis(10)).await;
+        }
+        for item in acknowledged.into_iter().chain([last]) {
             assert!(db.get_record::<Item>(item.id).await?.as_ref() == Some(&item), "write {} is lost", item.id);
         }
         Ok(())

@@ -24,6 +24,7 @@ impl<S: Schema> Cluster<S> {
         let groups: Vec<Vec<PeerId>> = groups.into_iter().chain(alone.map(|peer| vec![peer])).collect();
         let groups: Vec<&[PeerId]> = groups.iter().map(Vec::as_slice).collect();
         self.network.partition(&groups);
+        self.is_partitioned = true;
     }
 
     /// Stops everything that the node `from` sends to the node `to`, but not the other direction. Over sockets, the
@@ -31,6 +32,7 @@ impl<S: Schema> Cluster<S> {
     /// [`heal`](Cluster::heal).
     pub fn cut(&mut self, from: usize, to: usize) {
         self.network.block(self.peer_id(from), self.peer_id(to));
+        self.is_partitioned = true;
     }
 
     /// Chooses what later partitions do. With `true` they close connections, like a firewall that rejects packets. With
@@ -42,6 +44,7 @@ impl<S: Schema> Cluster<S> {
     /// Ends all partitions and cuts.
     pub fn heal(&mut self) {
         self.network.heal();
+        self.is_partitioned = false;
     }
 
     /// Ends all faults of the network: partitions, cuts, limits, and lost, delayed, duplicated and reordered messages.

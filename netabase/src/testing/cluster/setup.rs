@@ -111,8 +111,18 @@ impl<S: Schema> Setup<S> {
         let catalog = Catalog::of::<S>()?;
         let founder = |host: &NodeHost| StoredMetadata::founder(&host.disks.mount(), &host.identity);
         let genesis = Genesis::new(hosts.iter().map(founder).collect::<Result<_>>()?, &catalog);
-        let mut cluster =
-            Cluster { catalog, network, tuning, store, client_rules, hosts, genesis, has_faults: false, schema };
+        let mut cluster = Cluster {
+            catalog,
+            network,
+            tuning,
+            store,
+            client_rules,
+            hosts,
+            genesis,
+            has_faults: false,
+            is_partitioned: false,
+            schema,
+        };
         for host in 0..voters {
             cluster.restart(host).await?;
         }

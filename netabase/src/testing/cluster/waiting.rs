@@ -34,8 +34,8 @@ impl<S: Schema> Cluster<S> {
         (0..self.len()).find(leads)
     }
 
-    /// Waits until all running nodes have applied the same rounds, and checks that they hold the same state. If they can form a
-    /// majority, those rounds include every acknowledged write.
+    /// Waits until all running nodes have applied the same rounds, and checks that they hold the same state. If a majority can
+    /// confirm a read, and there is no partition or cut, those rounds include every acknowledged write.
     ///
     /// # Errors
     /// [`Error::Timeout`] if the nodes do not reach the same round in time.
@@ -64,16 +64,15 @@ impl<S: Schema> Cluster<S> {
         .await
     }
 
-    /// After a power cut of all nodes, they have applied the same rounds, but not yet the last ones: the next leader chooses
-    /// those again.
+    /// After a power cut of all nodes, each can lack the last acknowledged rounds until the next leader chooses them again.
     async fn wait_for_acknowledged_writes(&self) {
         let running: Vec<_> = self.hosts.iter().flat_map(|host| &host.node).collect();
         let Some(node) = running.first() else { return };
         let voting = running.iter().filter(|node| node.local_status().votes).count();
-        if voting > node.local_status().voters.len() / 2 {
+        if !self.is_partitioned && voting > node.local_status().voters.len() / 2 {
             let confirm = |host: usize| self.node(host).caught_up().into_future();
             let confirms = (0..self.len()).filter(|host| self.is_running(*host)).map(confirm);
-            // In a partition without a majority, the nodes are compared as they are.
+            // If other faults prevent an election, the nodes are compared as they are.
             let _ = tokio::time::timeout(DEADLINE, futures::future::select_ok(confirms)).await;
         }
     }

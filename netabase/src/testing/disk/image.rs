@@ -1,8 +1,8 @@
 //! The content of a [`ForgetfulDisk`](super::ForgetfulDisk): the synced bytes, the bytes that a reader sees, and the
 //! writes in between.
 //!
-//! It is sparse: a page that was never written takes no memory and reads as zeros. A power cut tears writes by sectors, but they
-//! are stored by pages, as redb writes them.
+//! It is sparse: a page that was never written takes no memory and reads as zeros. redb writes whole pages, but a
+//! power cut tears each sector on its own.
 
 use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
 
@@ -132,9 +132,9 @@ impl Image {
             Unsynced::Torn { seed } => {
                 let mut random = Random::new(seed);
                 // A commit of which only one sector is missing is the hardest to detect.
-                let survival = [500, 900, 990][random.index(3)];
+                let survivors_per_thousand = [500, 900, 990][random.index(3)];
                 for write in writes {
-                    let surviving = (0..SectorSet::BITS).filter(|_| random.happens(survival));
+                    let surviving = (0..SectorSet::BITS).filter(|_| random.happens(survivors_per_thousand));
                     let sectors = write.sectors & surviving.map(|sector| 1 << sector).sum::<SectorSet>();
                     PageWrite { sectors, ..write }.apply_to(&mut self.platter);
                 }

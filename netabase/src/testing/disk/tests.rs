@@ -64,6 +64,7 @@ fn a_killed_process_loses_nothing_that_was_written() {
 #[test]
 fn torn_writes_leave_a_sound_database() {
     for seed in 0..200 {
+        let value_of = |key: u64| key.to_be_bytes().repeat(1 + Random::new(seed ^ key << 32).index(400));
         let mut random = Random::new(seed);
         let mut disk = ForgetfulDisk::new();
         let (mut synced, mut started) = (0, 0);
@@ -72,24 +73,21 @@ fn torn_writes_leave_a_sound_database() {
             for _ in 0..1 + random.index(6) {
                 let durability = if random.index(2) == 0 { Durability::Immediate } else { Durability::None };
                 started += 1;
-                put(&database, started, &started.to_be_bytes().repeat(1 + random.index(400)), durability).unwrap();
+                put(&database, started, &value_of(started), durability).unwrap();
                 if matches!(durability, Durability::Immediate) {
                     synced = started;
                 }
             }
             disk.fail_syncs(true);
-            let _unsynced_on_purpose = put(&database, started + 1, &(started + 1).to_be_bytes(), Durability::Immediate);
+            let _unsynced_on_purpose = put(&database, started + 1, &value_of(started + 1), Durability::Immediate);
             disk.fail_syncs(false);
             disk = disk.power_cut(Unsynced::Torn { seed: random.next_number() });
             drop(database);
 
             let database = open(&disk);
-            for key in 1..=synced {
-                let value = get(&database, key);
-                assert!(
-                    value.is_some_and(|value| value.starts_with(&key.to_be_bytes())),
-                    "seed {seed}, cut {cut}: row {key} of {synced} synced rows is lost"
-                );
+            for key in 1..=started + 1 {
+                let is_whole = get(&database, key).map_or(key > synced, |value| value == value_of(key));
+                assert!(is_whole, "seed {seed}, cut {cut}: row {key} is damaged, and {synced} rows were synced");
             }
             started = (synced..=started + 1).rev().find(|key| get(&database, *key).is_some()).unwrap_or(synced);
             synced = started;
@@ -105,13 +103,12 @@ fn the_seed_determines_which_writes_survive() {
             disk.write(u64::from(sector) * 512, &[sector + 1; 512]).unwrap();
         }
         disk.sync_data().unwrap();
-        for sector in 0..64_u8 {
-            disk.write(u64::from(sector) * 512, &[255; 512]).unwrap();
-        }
+        disk.write(0, &[255; 64 * 512]).unwrap();
         read_all(&disk.power_cut(Unsynced::Torn { seed }))
     };
     assert_eq!(survivors(1), survivors(1));
-    assert_ne!(survivors(1), survivors(2));
+    let is_torn = |page: &[u8]| page.contains(&255) && page.iter().any(|byte| *byte != 255);
+    assert!((1..10).any(|seed| survivors(seed).chunks(4_096).any(is_torn)), "no page was torn");
     for (sector, bytes) in survivors(3).chunks(512).enumerate() {
         assert!(bytes.iter().all(|byte| *byte == bytes[0]), "a sector is written as a whole");
         assert!(bytes[0] == 255 || usize::from(bytes[0]) == sector + 1);

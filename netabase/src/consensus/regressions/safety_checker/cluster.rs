@@ -5,11 +5,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::Observer;
-use crate::consensus::regressions::harness::{put_until_acknowledged, until};
+use super::messages::EpochChecker;
+use crate::consensus::regressions::harness::until;
 use crate::error::Result;
 use crate::node::Tuning;
+use crate::tasks;
 use crate::testing::fixture::Item;
-use crate::testing::{Cluster, Random, Simulation, spawn};
+use crate::testing::{Cluster, Random, Simulation};
 
 #[test]
 fn a_cluster_follows_the_rules_under_random_faults() {
@@ -27,9 +29,9 @@ async fn simulate(mut random: Random) -> Result<()> {
         observer.follow((0..voters).filter(|node| cluster.is_running(*node)).map(|node| cluster.running(node)));
     };
     follow(&cluster);
-    drop(spawn(write(observer.clone(), Random::new(random.next_number()))));
+    let writer = tasks::spawn(write(observer.clone(), Random::new(random.next_number())));
     for _ in 0..3 {
-        // Votes are in progress for longer, so that faults meet them.
+        // Delays keep votes in flight for longer, so more faults occur during a vote.
         let longest = |random: &mut Random| Duration::from_millis([2, 20, 80][random.index(3)]);
         cluster.delay_messages(Duration::ZERO..longest(&mut random));
         (0..voters).for_each(|node| cluster.delay_disk(node, Some(Duration::ZERO..longest(&mut random))));
@@ -45,13 +47,14 @@ async fn simulate(mut random: Random) -> Result<()> {
         cluster.repair().await?;
         follow(&cluster);
     }
-    observer.follow([]);
-    put_until_acknowledged(&cluster, 0, u64::MAX).await;
+    writer.abort();
+    observer.check_writes(&cluster.node(0)).await?;
     until(|| (0..voters).all(|node| cluster.local_status(node).votes)).await;
     cluster.converged().await?;
     cluster.agreed()?;
-    observer.check_writes(&cluster.node(0)).await?;
-    assert!(voters == 1 || !observer.lock().epochs.is_empty(), "the observer has seen no message");
+    (0..voters).for_each(|node| observer.check_node(cluster.running(node), &cluster.log_disk(node)));
+    let has_seen_a_commit = observer.lock().epochs.values().any(EpochChecker::has_seen_a_commit);
+    assert!(voters == 1 || has_seen_a_commit, "the observer has seen no commit");
     cluster.shutdown().await
 }
 

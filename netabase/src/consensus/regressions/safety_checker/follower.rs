@@ -19,7 +19,7 @@ use crate::consensus::regressions::scripted_peer::{PendingAnswer, ScriptedPeer};
 use crate::error::Result;
 use crate::testing::{Random, Simulation, Unsynced, fault, note, spawn};
 
-/// The body of each entry repeats this. It is no batch, so it has no effect.
+/// The body of each entry repeats this. It is no batch, so the node has no effect.
 const BODY: &[u8] = b"the body of an entry ";
 
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,7 @@ enum Step {
 
 /// After each of these, the node may have forgotten a vote.
 #[derive(Clone, Copy, Debug)]
-enum Loss {
+enum VoteLoss {
     PeerHasCountedALaterVote,
     PeerKnowsAnotherDirectory,
     PeerKnowsALaterStart,
@@ -61,14 +61,14 @@ enum Loss {
     ChangedBytes,
 }
 
-const LOSSES: [Loss; 7] = [
-    Loss::PeerHasCountedALaterVote,
-    Loss::PeerKnowsAnotherDirectory,
-    Loss::PeerKnowsALaterStart,
-    Loss::PeerKnowsALaterRound,
-    Loss::FailedSync(ErrorKind::Other),
-    Loss::FailedSync(ErrorKind::StorageFull),
-    Loss::ChangedBytes,
+const VOTE_LOSSES: [VoteLoss; 7] = [
+    VoteLoss::PeerHasCountedALaterVote,
+    VoteLoss::PeerKnowsAnotherDirectory,
+    VoteLoss::PeerKnowsALaterStart,
+    VoteLoss::PeerKnowsALaterRound,
+    VoteLoss::FailedSync(ErrorKind::Other),
+    VoteLoss::FailedSync(ErrorKind::StorageFull),
+    VoteLoss::ChangedBytes,
 ];
 
 struct FollowerRun {
@@ -77,7 +77,7 @@ struct FollowerRun {
     observer: Observer,
     /// The greatest ballot that a peer has used.
     ballot: Ballot,
-    /// From round 1 on.
+    /// The chosen rows, from round 1 on.
     chosen: Vec<AcceptedRow>,
 }
 
@@ -104,7 +104,7 @@ async fn simulate(mut random: Random) -> Result<()> {
     run.repair();
     run.check_catch_up().await;
     run.check_group_commit().await;
-    let loss = LOSSES[random.index(LOSSES.len())];
+    let loss = VOTE_LOSSES[random.index(VOTE_LOSSES.len())];
     note(format_args!("{loss:?}"));
     run.check_loss(loss).await;
     Ok(())
@@ -220,7 +220,7 @@ impl FollowerRun {
         }
         let pending = self.propose(self.next_round(), self.ballot);
         owner.script().greeting = greeting;
-        drop(spawn(async { assert!(pending.answer().await.is_err(), "D9, D14: it answers another process") }));
+        drop(spawn(async { assert!(pending.answer().await.is_err(), "D9, D14: the node answers another process") }));
     }
 
     fn repair(&self) {
@@ -236,7 +236,11 @@ impl FollowerRun {
 
     async fn check(&self, reads_disk: bool) {
         let node = self.harness.node();
-        assert!(node.failure().is_none() && node.local_status().votes, "it has lost its vote: {:?}", node.failure());
+        assert!(
+            node.failure().is_none() && node.local_status().votes,
+            "the node has lost its vote: {:?}",
+            node.failure()
+        );
         if reads_disk {
             self.observer.check_node(node, &self.harness.log_disk());
         }
@@ -253,7 +257,7 @@ impl FollowerRun {
         while is_busy() {
             assert!(
                 Instant::now() < deadline,
-                "it has not reached round {last}: {:?}",
+                "the node has not reached round {last}: {:?}",
                 self.harness.node().local_status()
             );
             self.send_heartbeat();
@@ -276,30 +280,30 @@ impl FollowerRun {
     }
 
     /// The node gives up its vote, also for later starts (D9, D13, D14).
-    async fn check_loss(&mut self, loss: Loss) {
+    async fn check_loss(&mut self, loss: VoteLoss) {
         let node = self.peers[0].greet().await;
         let (greeting, ballot) = (self.peers[0].script().greeting.clone(), self.ballot_from(self.ballot + 1));
         let seen = LastSeen { incarnation: node.incarnation, start: node.start, durable: 0 };
         match loss {
-            Loss::PeerHasCountedALaterVote => self.peers[0].script().greeting.counted = ballot,
-            Loss::PeerKnowsAnotherDirectory => self.peers[0].script().greeting.remembered = Some(OTHER),
-            Loss::PeerKnowsALaterStart => {
+            VoteLoss::PeerHasCountedALaterVote => self.peers[0].script().greeting.counted = ballot,
+            VoteLoss::PeerKnowsAnotherDirectory => self.peers[0].script().greeting.remembered = Some(OTHER),
+            VoteLoss::PeerKnowsALaterStart => {
                 self.peers[0].script().greeting.seen = Some(LastSeen { start: !seen.start, ..seen })
             }
-            Loss::PeerKnowsALaterRound => {
+            VoteLoss::PeerKnowsALaterRound => {
                 let durable = self.harness.durable(Mirror::end) + 1;
                 self.peers[0].script().greeting.seen = Some(LastSeen { durable, ..seen });
             }
-            Loss::FailedSync(error) => {
+            VoteLoss::FailedSync(error) => {
                 self.harness.log_disk().fail_syncs_with(Some(error));
                 let answer = self.propose(self.next_round(), ballot).answer().await;
-                assert!(answer.is_err(), "D13: it votes although its sync has failed");
+                assert!(answer.is_err(), "D13: the node votes although its sync has failed");
                 self.harness.log_disk().fail_syncs(false);
                 until(|| self.harness.node().failure().is_some()).await;
             }
-            Loss::ChangedBytes => {}
+            VoteLoss::ChangedBytes => {}
         }
-        if let Loss::ChangedBytes = loss {
+        if let VoteLoss::ChangedBytes = loss {
             self.harness.stop().await;
             self.change_entries_on_disk();
         } else {
@@ -310,7 +314,7 @@ impl FollowerRun {
         self.peers[0].script().greeting = greeting;
         self.harness.crash(Unsynced::Lost).await;
         self.restart().await;
-        assert!(self.propose(self.next_round(), ballot).answer().await.is_err(), "it votes again");
+        assert!(self.propose(self.next_round(), ballot).answer().await.is_err(), "the node votes again");
     }
 
     fn change_entries_on_disk(&self) {

@@ -71,7 +71,9 @@ async fn simulate(mut random: Random) -> Result<()> {
     for id in 0..400 {
         run.exchange(&mut random, true).await;
         match random.index(200) {
-            0..=29 => run.observer.start_write(item(id), &mut random),
+            0..=26 => run.observer.start_write(item(id), &mut random),
+            // So many writes get a round of their own while another one is open.
+            27..=29 => (1..=70).for_each(|n| run.observer.start_write(item(1_000 * n + id), &mut random)),
             30..=32 if fault("a rival is elected") => run.elect_rival(&mut random),
             33 if fault("reboot") => run.reboot(&mut random).await,
             34 | 35 => {
@@ -82,10 +84,7 @@ async fn simulate(mut random: Random) -> Result<()> {
         }
     }
     let (db, observer) = (run.harness.handle(), run.observer.clone());
-    let mut checked = pin!(async {
-        while db.put_record(item(u64::MAX)).await.is_err() {}
-        observer.check_writes(&db).await
-    });
+    let mut checked = pin!(observer.check_writes(&db));
     loop {
         run.exchange(&mut random, false).await;
         if let Some(result) = checked.as_mut().now_or_never() {

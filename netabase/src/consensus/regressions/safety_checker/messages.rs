@@ -29,11 +29,12 @@ pub(super) struct EpochChecker {
     proposed: BTreeMap<(Round, Ballot), (EntryId, BTreeSet<PeerId>)>,
     chosen: BTreeMap<Round, EntryId>,
     votes: BTreeMap<PeerId, Votes>,
-    /// The round and the ballot of each open request, and what its receiver had answered before it was sent.
+    /// The round and the ballot of each request, and what its receiver had answered before it was sent. A duplicated request gets
+    /// two answers.
     requests: BTreeMap<u64, (Round, Ballot, Votes)>,
 }
 
-/// The durable log of the node that sends a message. `None` if it has left the epoch of the message.
+/// The durable log of the node that sends a message. `None` if it is scripted, has stopped, or has left the epoch of the message.
 pub(super) type SendersLog<'l> = Option<&'l Mirror>;
 
 impl EpochChecker {
@@ -83,7 +84,7 @@ impl EpochChecker {
     }
 
     pub(super) fn check_answer(&mut self, message: &PassingMessage<'_>, answer: PaxosAnswer, log: SendersLog<'_>) {
-        let Some((round, ballot, before)) = self.requests.remove(&message.request) else { return };
+        let Some((round, ballot, before)) = self.requests.get(&message.request).cloned() else { return };
         let keeps_promises = before.promises.range((ballot + 1, 0)..).all(|(_, from)| round < *from);
         match answer {
             PaxosAnswer::Promise(rows) => {
@@ -108,6 +109,10 @@ impl EpochChecker {
             PaxosAnswer::Converged { entry: Some(entry), .. } => self.choose(round, entry.id),
             _ => {}
         }
+    }
+
+    pub(super) fn has_seen_a_commit(&self) -> bool {
+        !self.chosen.is_empty()
     }
 
     pub(super) fn chosen(&self, round: Round) -> Option<EntryId> {
