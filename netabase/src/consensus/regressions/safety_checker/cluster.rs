@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::abortable;
 use tokio::time::sleep;
 
 use super::Observer;
@@ -9,9 +10,8 @@ use super::messages::EpochChecker;
 use crate::consensus::regressions::harness::until;
 use crate::error::Result;
 use crate::node::Tuning;
-use crate::tasks;
 use crate::testing::fixture::Item;
-use crate::testing::{Cluster, Random, Simulation};
+use crate::testing::{Cluster, Random, Simulation, spawn};
 
 #[test]
 fn a_cluster_follows_the_rules_under_random_faults() {
@@ -29,7 +29,8 @@ async fn simulate(mut random: Random) -> Result<()> {
         observer.follow((0..voters).filter(|node| cluster.is_running(*node)).map(|node| cluster.running(node)));
     };
     follow(&cluster);
-    let writer = tasks::spawn(write(observer.clone(), Random::new(random.next_number())));
+    let (writes, writer) = abortable(write(observer.clone(), Random::new(random.next_number())));
+    drop(spawn(writes));
     for _ in 0..3 {
         // Delays keep votes in flight for longer, so more faults occur during a vote.
         let longest = |random: &mut Random| Duration::from_millis([2, 20, 80][random.index(3)]);
