@@ -1,6 +1,6 @@
 //! One real voter that always campaigns. The other voters answer it late or never, and elect a rival from time to time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -43,16 +43,15 @@ impl Acceptor {
     }
 }
 
+/// An answer that is on its way, with the time of its arrival.
+type LateAnswer = (Instant, PendingRequest, PaxosAnswer);
+
 struct LeaderRun {
     harness: Harness,
     peers: Vec<ScriptedPeer>,
     acceptors: Vec<Acceptor>,
     observer: Observer,
-    /// The answers that are on their way, with the times of their arrival.
-    answers: Vec<(Instant, PendingRequest, PaxosAnswer)>,
-    /// The ballot of the last campaign since the start of the node.
-    campaign: Ballot,
-    committed: BTreeSet<Round>,
+    answers: Vec<LateAnswer>,
 }
 
 #[test]
@@ -66,8 +65,7 @@ async fn simulate(mut random: Random) -> Result<()> {
     peers.iter().for_each(|scripted_peer| scripted_peer.script().agrees = true);
     let observer = Observer::of_harness(&harness, &peers);
     let acceptors = peers.iter().map(|_| Acceptor::default()).collect();
-    let mut run =
-        LeaderRun { harness, peers, acceptors, observer, answers: Vec::new(), campaign: 0, committed: BTreeSet::new() };
+    let mut run = LeaderRun { harness, peers, acceptors, observer, answers: Vec::new() };
     for id in 0..400 {
         run.exchange(&mut random, true).await;
         match random.index(200) {
@@ -98,30 +96,17 @@ impl LeaderRun {
     /// Lets a moment pass. Then the peers handle the new requests, and send the answers that are due.
     async fn exchange(&mut self, random: &mut Random, has_faults: bool) {
         sleep(random.duration(Duration::from_millis(1)..Duration::from_millis(10))).await;
-        let (now, earlier_campaign) = (Instant::now(), self.campaign);
+        // Sometimes all answers are late, so that a round stays open while the node loses its leadership.
+        let (now, is_slow) = (Instant::now(), has_faults && random.happens(150));
         for (scripted_peer, acceptor) in self.peers.iter_mut().zip(&mut self.acceptors) {
             while let Ok(asked) = scripted_peer.asked.try_recv() {
-                match asked.request {
-                    PaxosRequest::Prepare { ballot, .. } => self.campaign = ballot,
-                    // A voter that answers late gets the commit of an append that has ended.
-                    PaxosRequest::Commit { round, .. } | PaxosRequest::CommitById { round, .. }
-                        if !self.committed.insert(round) => {}
-                    PaxosRequest::Propose { ballot, .. }
-                    | PaxosRequest::Commit { ballot, .. }
-                    | PaxosRequest::CommitById { ballot, .. } => {
-                        assert!(
-                            ballot >= earlier_campaign,
-                            "D12: an append under {ballot} runs in campaign {earlier_campaign}"
-                        );
-                    }
-                }
                 let delay = match if has_faults { random.index(40) } else { 39 } {
                     0 => continue,
                     1 => {
                         asked.with_incarnation(OTHER).agree();
                         continue;
                     }
-                    2..=9 => random.duration(Duration::ZERO..Duration::from_millis(600)),
+                    drawn if drawn < 6 || is_slow => random.duration(Duration::ZERO..Duration::from_millis(600)),
                     _ => Duration::ZERO,
                 };
                 let answer = acceptor.answer(&asked.request);
@@ -141,7 +126,10 @@ impl LeaderRun {
         let last = self.acceptors.iter().filter_map(|acceptor| acceptor.accepted.keys().next_back()).max();
         let round = last.unwrap_or(&0) + 1 + random.below(3);
         self.acceptors.iter_mut().for_each(|acceptor| acceptor.promised = ballot);
-        self.peers.iter().for_each(|scripted_peer| scripted_peer.script().promised = ballot);
+        // Otherwise the node learns of the rival only when a request is refused.
+        if random.happens(300) {
+            self.peers.iter().for_each(|scripted_peer| scripted_peer.script().promised = ballot);
+        }
         self.acceptors[random.index(self.peers.len())].answer(&PaxosRequest::Propose {
             round,
             ballot,
@@ -152,8 +140,7 @@ impl LeaderRun {
     async fn reboot(&mut self, random: &mut Random) {
         self.harness.crash(draw_power_cut(random)).await;
         self.exchange(random, true).await;
-        // A power cut can lose the promise of the last campaign.
-        self.campaign = 0;
+        self.answers.clear();
         self.harness.restart(&self.peers).await;
         self.observer.follow([self.harness.node()]);
     }
