@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - A campaign counts exactly n/2 promises of other voters: the same ones that paxakos counts.
-//! - In each round, the entry with the greatest ballot wins.
+//! - In each round, the entry with the greatest ballot wins, or one that this node adopted under an even greater ballot.
 //! - A proposal is only sent under the ballot of the latest campaign.
 
 use super::id::{Ballot, Round};
@@ -39,6 +39,9 @@ pub(crate) struct Phase1Constraints {
     /// Rounds up to this one are applied. Their constraints are dropped, and proposals for them are refused.
     applied: Round,
     required: HashMap<Round, (Ballot, EntryId)>,
+    /// The entries that earlier campaigns had to propose after they won, each with the ballot of that campaign. paxakos counts
+    /// them as acceptances of this node, even if they were never proposed and so are not in the log.
+    adopted: HashMap<Round, (Ballot, EntryId)>,
 }
 
 impl Phase1Constraints {
@@ -49,7 +52,12 @@ impl Phase1Constraints {
         needed: usize,
         accepted_here: impl Iterator<Item = Accepted>,
     ) {
+        let mut adopted = std::mem::take(&mut self.adopted);
+        if self.counted >= self.needed {
+            adopted.extend(self.required.iter().map(|(round, (_, id))| (*round, (self.ballot, *id))));
+        }
         *self = Phase1Constraints {
+            adopted,
             ballot,
             needed,
             counted: 0,
@@ -93,12 +101,21 @@ impl Phase1Constraints {
         match self.required.get(&round) {
             // The constraints of applied rounds are dropped, so no proposal for them can be checked.
             _ if round <= self.applied => Err(Phase1Violation::Entry { round }),
-            Some(&(_, required_id)) if required_id != id => Err(Phase1Violation::Entry { round }),
+            Some(&(_, required_id)) if required_id != id && !self.is_adopted_later(round, id) => {
+                Err(Phase1Violation::Entry { round })
+            }
             _ => {
                 self.required.insert(round, (ballot, id));
                 Ok(())
             }
         }
+    }
+
+    /// Returns whether this node adopted the entry under a greater ballot than any promise names for its round. Paxos allows to
+    /// propose it again: no other entry was chosen up to that ballot, and a quorum has accepted nothing since.
+    fn is_adopted_later(&self, round: Round, id: EntryId) -> bool {
+        let named = self.required.get(&round).map_or(0, |(ballot, _)| *ballot);
+        self.adopted.get(&round).is_some_and(|&(ballot, adopted)| ballot > named && adopted == id)
     }
 
     /// Drops the constraints of applied rounds. Otherwise a leader would keep every round that it ever proposed.
@@ -108,6 +125,7 @@ impl Phase1Constraints {
         }
         self.applied = applied;
         self.required.retain(|round, _| *round > applied);
+        self.adopted.retain(|round, _| *round > applied);
     }
 
     /// Returns the ballot of the latest campaign.

@@ -138,3 +138,23 @@ fn applied_rounds_are_dropped_and_refused() {
     constraints.begin_campaign(6, 1, std::iter::empty());
     assert_eq!(constraints.constrained_rounds(), 0);
 }
+
+/// Regression test: a node won an election and lost its leadership before it had proposed all reported entries. After its next
+/// election, paxakos proposed one of them, which neither the log nor the new quorum named, and the Paxos instance was restarted.
+#[test]
+fn an_entry_of_an_earlier_won_election_may_be_proposed() {
+    let (x, y) = (entry(1), entry(2));
+    let may_propose_y = |needed: usize, ballot_of_x: Ballot| {
+        let mut constraints = Phase1Constraints::default();
+        constraints.begin_campaign(10, needed, std::iter::empty());
+        constraints.add_promise(10, &[accepted(2, 8, &y)]).unwrap();
+        constraints.begin_campaign(16, 1, std::iter::empty());
+        constraints.add_promise(16, &[accepted(2, ballot_of_x, &x)]).unwrap();
+        let is_allowed = constraints.check_proposal(2, 16, y.id).is_ok();
+        assert_eq!(constraints.check_proposal(2, 16, x.id).is_ok(), !is_allowed, "one entry per ballot");
+        is_allowed
+    };
+    assert!(may_propose_y(1, 7));
+    assert!(!may_propose_y(1, 11), "the other entry was accepted later, and may be chosen");
+    assert!(!may_propose_y(2, 7), "the first election was not won");
+}
