@@ -9,13 +9,16 @@
 //! - A campaign counts exactly n/2 promises of other voters: the same ones that paxakos counts.
 //! - In each round, the entry with the greatest ballot wins, or one that this node adopted under an even greater ballot.
 //! - A proposal is only sent under the ballot of the latest campaign.
+//!
+//! This relies on each campaign beginning after the last applied round (`election`). If a campaign has a quorum here but is lost
+//! in paxakos, the two can adopt different entries. A later proposal may then be refused needlessly, which costs one election.
 
 use super::id::{Ballot, Round};
 use super::log::Accepted;
 use crate::collections::HashMap;
 use crate::command::EntryId;
 
-/// A proposal that violates the phase-1 constraints. This is a bug or corrupt data, and stops the Paxos instance.
+/// A proposal that violates the phase-1 constraints. It stops the Paxos instance.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Phase1Violation {
     /// The proposal has a ballot with which this node did not campaign, or has not won yet.
@@ -52,18 +55,27 @@ impl Phase1Constraints {
         needed: usize,
         accepted_here: impl Iterator<Item = Accepted>,
     ) {
-        let mut adopted = std::mem::take(&mut self.adopted);
         if self.counted >= self.needed {
-            adopted.extend(self.required.iter().map(|(round, (_, id))| (*round, (self.ballot, *id))));
+            self.adopt();
         }
         *self = Phase1Constraints {
-            adopted,
+            adopted: std::mem::take(&mut self.adopted),
             ballot,
             needed,
             counted: 0,
             applied: 0,
             required: accepted_here.map(|row| (row.round, (row.ballot, row.entry.id))).collect(),
         };
+    }
+
+    /// Keeps the entries that the won campaign could propose. They now count as accepted under its ballot.
+    fn adopt(&mut self) {
+        for (round, named) in self.required.drain() {
+            if self.adopted.get(&round).is_none_or(|(ballot, _)| *ballot <= named.0) {
+                self.adopted.insert(round, named);
+            }
+        }
+        self.adopted.values_mut().for_each(|(ballot, _)| *ballot = self.ballot);
     }
 
     /// Adds the constraints of a promise. Returns `Ok(false)` if the quorum was already complete: paxakos must then not
@@ -112,7 +124,8 @@ impl Phase1Constraints {
     }
 
     /// Returns whether this node adopted the entry under a greater ballot than any promise names for its round. Paxos allows to
-    /// propose it again: no other entry was chosen up to that ballot, and a quorum has accepted nothing since.
+    /// propose it again: no other entry can be chosen under a lower ballot, and this quorum has accepted nothing under
+    /// that ballot or a greater one.
     fn is_adopted_later(&self, round: Round, id: EntryId) -> bool {
         let named = self.required.get(&round).map_or(0, |(ballot, _)| *ballot);
         self.adopted.get(&round).is_some_and(|&(ballot, adopted)| ballot > named && adopted == id)

@@ -158,3 +158,14 @@ fn an_entry_of_an_earlier_won_election_may_be_proposed() {
     assert!(!may_propose_y(1, 11), "the other entry was accepted later, and may be chosen");
     assert!(!may_propose_y(2, 7), "the first election was not won");
 }
+
+#[test]
+fn an_adopted_entry_is_adopted_again_by_each_won_election() {
+    let (x, y) = (entry(1), entry(2));
+    let mut constraints = Phase1Constraints::default();
+    for (ballot, named) in [(10, accepted(2, 8, &y)), (16, accepted(2, 6, &x)), (22, accepted(2, 13, &x))] {
+        constraints.begin_campaign(ballot, 1, std::iter::empty());
+        constraints.add_promise(ballot, &[named]).unwrap();
+    }
+    assert_eq!(constraints.check_proposal(2, 22, y.id), Ok(()));
+}
