@@ -100,7 +100,8 @@ impl TimeSpelling {
 
     /// Whether the type has these nanoseconds in this second.
     pub(crate) fn has(self, moment: Moment) -> bool {
-        let may_leap = self.library == Library::Chrono && moment.seconds.rem_euclid(60) == 59;
+        let has_leap_seconds = self.library == Library::Chrono && self.kind != TimeKind::Duration;
+        let may_leap = has_leap_seconds && moment.seconds.rem_euclid(60) == 59;
         moment.nanos < NANOS_PER_SECOND * if may_leap { 2 } else { 1 }
     }
 

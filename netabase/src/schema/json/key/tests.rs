@@ -244,6 +244,16 @@ fn decimals_keep_all_digits() {
     assert_refused::<Decimal>(json!(["", "1.2.3", "1.-2", 1e-29, 1e300]), "28 digits");
 }
 
+/// Regression test: a descriptor that named a duration of chrono caused a panic for these nanoseconds.
+#[test]
+fn a_duration_has_no_leap_second() {
+    let spelling = TimeSpelling { library: Library::Chrono, kind: TimeKind::Duration, style: TimeStyle::Iso };
+    let form = KeyForm::Spelled(Spelling::Time(spelling), Box::new(<(u64, u32)>::form()));
+    let key = |nanos: u32| [&59_u64.to_be_bytes()[..], &nanos.to_be_bytes()].concat();
+    assert_eq!(key_to_json(&form, &key(500_000_000)).ok(), Some(json!("PT59.500S")));
+    assert_eq!(key_to_json(&form, &key(1_409_253_631)).ok(), Some(json!([59, 1_409_253_631])));
+}
+
 fn spelling() -> impl Strategy<Value = Spelling> {
     use prop::sample::select;
     let libraries = vec![Library::Std, Library::Chrono, Library::Jiff, Library::Time];
