@@ -4,13 +4,12 @@
 //! - Two nodes never remove each other's files.
 //! - The lock is released only after every file in the directory is closed.
 
-use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::storage::{StoreError, lock_file};
+use crate::storage::{FileLock, StoreError, lock_file};
 
 /// The name of the locked file.
 pub(crate) const LOCK: &str = "lock";
@@ -18,8 +17,8 @@ pub(crate) const LOCK: &str = "lock";
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Locks the directory until the returned file is closed.
-pub(super) fn lock(directory: &Path) -> Result<File, StoreError> {
+/// Locks the directory until the result is dropped.
+pub(super) fn lock(directory: &Path) -> Result<FileLock, StoreError> {
     lock_file(&directory.join(LOCK))
 }
 

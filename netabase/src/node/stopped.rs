@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::machine::{Roster, Versions};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
-use crate::storage::{Engine, ReadOnlyFile, RedbEngine, Store, StoreError, Sum, View, layout, open_database};
+use crate::storage::{Engine, FileLock, ReadOnlyFile, RedbEngine, Store, StoreError, Sum, View, layout, open_database};
 use crate::system::access::create_private_directory;
 use crate::system::space::free_bytes;
 
@@ -32,7 +32,7 @@ use crate::system::space::free_bytes;
 pub(crate) struct LockedDirectory {
     path: PathBuf,
     /// A copy of a directory may lack this file.
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl LockedDirectory {
@@ -50,7 +50,7 @@ impl LockedDirectory {
             Ok(()) if path.join(MARKER).exists() => {
                 Err(refused("its node stopped while it replaced its store: start it once, and it finishes that"))
             }
-            Ok(()) => Ok(LockedDirectory { path: path.to_owned(), _lock: lock }),
+            Ok(()) => Ok(LockedDirectory { path: path.to_owned(), _lock: lock.map(FileLock) }),
             Err(TryLockError::WouldBlock) => Err(refused("its node is running: stop it, or connect with an invite")),
             Err(TryLockError::Error(error)) => Err(refused(&error.to_string())),
         }

@@ -10,7 +10,6 @@
 //! - The blocks in memory are at most the pages that one flush changes.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +18,7 @@ use std::time::Duration;
 
 use redb::{BackendError, StorageBackend};
 
+use super::file_lock::FileLock;
 use crate::error::is_disk_full;
 use crate::sync::lock;
 
@@ -51,7 +51,7 @@ pub(crate) struct DiskFullPolicy {
 struct State {
     waits: bool,
     open_files: usize,
-    directory_lock: Option<File>,
+    directory_lock: Option<FileLock>,
 }
 
 impl DiskFullPolicy {
@@ -77,7 +77,7 @@ impl DiskFullPolicy {
     }
 
     /// Keeps this file, and the lock on it, until all counted files are closed.
-    pub(crate) fn set_directory_lock(&self, file: File) {
+    pub(crate) fn set_directory_lock(&self, file: FileLock) {
         lock(&self.state).directory_lock = Some(file);
     }
 

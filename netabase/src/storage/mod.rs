@@ -19,6 +19,7 @@ mod compact;
 mod conversion_pass;
 mod disk_full;
 mod engine;
+mod file_lock;
 #[cfg(feature = "fjall")]
 mod fjall;
 mod flush;
@@ -55,9 +56,10 @@ pub(crate) use changes::Changes;
 pub(crate) use compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
 pub(crate) use conversion_pass::{ConversionPass, ProposedPass, StuckRow};
 pub(crate) use disk_full::{DiskFullPolicy, OpenFileGuard, OverflowFile};
-pub(crate) use engine::{Engine, StoreError, lock_file};
+pub(crate) use engine::{Engine, StoreError};
 #[cfg(test)]
 pub(crate) use engine::{Rows as EngineRows, Snapshot};
+pub(crate) use file_lock::{FileLock, lock_file};
 #[cfg(feature = "fjall")]
 pub(crate) use fjall::FjallEngine;
 pub(crate) use flush::{Flush, FlushDone, RetiredRows};

@@ -25,7 +25,8 @@ use redb::{
 
 use super::catch_panic::catch_panic;
 use super::disk_full::{DiskFullPolicy, OverflowFile};
-use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range, lock_file};
+use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::file_lock::lock_file;
 use super::layout::ROWS_TABLE;
 use crate::system::sync_entry;
 

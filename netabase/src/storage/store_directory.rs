@@ -8,11 +8,12 @@
 //! Invariant: `<name>` gets its name only after it is a complete empty database and is synced. So a process that is
 //! killed while it creates the files leaves no half-written database, and a database without its table is damaged.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::engine::{StoreError, lock_file};
+use super::engine::StoreError;
+use super::file_lock::{FileLock, lock_file};
 use crate::system::{sync_directory, sync_entry, sync_file};
 
 const LOCK: &str = "lock";
@@ -25,7 +26,7 @@ pub(super) const FJALL: &str = "fjall";
 /// A directory that only this engine has open. Dropping it releases the lock.
 pub(super) struct StoreDirectory {
     files: PathBuf,
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl StoreDirectory {

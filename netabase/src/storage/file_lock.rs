@@ -1,0 +1,55 @@
+//! Locks on files, which keep two processes out of one directory.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::ops::Deref;
+use std::path::Path;
+
+use super::engine::StoreError;
+
+/// A file that is unlocked when it is dropped.
+///
+/// Closing it is not enough: while another thread starts a child process, that process shares all open files, with their locks.
+#[derive(Debug)]
+pub(crate) struct FileLock(pub(crate) File);
+
+/// Opens or creates a file, and locks it.
+pub(crate) fn lock_file(path: &Path) -> Result<FileLock, StoreError> {
+    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+    match file.try_lock() {
+        Ok(()) => Ok(FileLock(file)),
+        Err(TryLockError::WouldBlock) => Err(StoreError::Locked),
+        Err(TryLockError::Error(error)) => Err(error.into()),
+    }
+}
+
+impl Deref for FileLock {
+    type Target = File;
+
+    fn deref(&self) -> &File {
+        &self.0
+    }
+}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // After an error, the lock ends when the file is closed.
+        let _ = self.0.unlock();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: a node found its new directory locked while another thread was starting a process.
+    #[test]
+    fn a_copy_of_the_open_file_does_not_keep_a_dropped_lock() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("lock");
+        let lock = lock_file(&path).unwrap();
+        let _inherited = lock.try_clone().unwrap();
+        assert!(matches!(lock_file(&path), Err(StoreError::Locked)));
+        drop(lock);
+        lock_file(&path).unwrap();
+    }
+}
