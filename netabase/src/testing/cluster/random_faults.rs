@@ -96,6 +96,10 @@ impl<S: Schema> Cluster<S> {
             }
             Fault::Reboot(node, unsynced) => {
                 self.crash_leaving(node, unsynced).await;
+                // A start would wait for these faults until the repair.
+                self.log_disk(node).hold_syncs(false);
+                self.store_disk(node).hold_syncs(false);
+                self.store_disk(node).limit_bytes(None);
                 // Another fault can prevent the start. Then `repair` tries again.
                 let _ = self.restart(node).await;
             }
@@ -185,5 +189,22 @@ impl<S: Schema> Cluster<S> {
         }
         self.has_faults = false;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fixture::Item;
+
+    /// Regression test: on threads, the start waited for a held sync, and so the test never reached its repair.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_reboot_ends_although_the_disks_are_slow() {
+        let mut cluster = Cluster::<Item>::start(3).await.unwrap();
+        for of_log in [true, false] {
+            cluster.cause(Fault::SlowDisk { node: 0, of_log, delay: Duration::ZERO }).await;
+        }
+        timeout(DEADLINE, cluster.cause(Fault::Reboot(0, Unsynced::Lost))).await.unwrap();
+        assert!(cluster.is_running(0));
     }
 }
