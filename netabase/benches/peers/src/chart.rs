@@ -7,7 +7,9 @@ use crate::load::{Operation, VALUE_BYTES, callers_text};
 use crate::report::Report;
 use crate::systems::{NODES, System};
 
-const BARS: [(System, &str, &str); 3] = [
+const BARS: &[(System, &str, &str)] = &[
+    #[cfg(feature = "hiqlite")]
+    (System::Hiqlite, "hiqlite", "hiqlite"),
     (System::Etcd, "etcd", "etcd"),
     (System::Client, "client", "Netabase, used through a client"),
     (System::Embedded, "embedded", "Netabase in your program"),
@@ -15,8 +17,8 @@ const BARS: [(System, &str, &str); 3] = [
 
 const WIDTH: f64 = 860.0;
 const MARGIN: f64 = 10.0;
-const BAR_WIDTH: f64 = 54.0;
-const BAR_GAP: f64 = 6.0;
+const BAR_WIDTH: f64 = 42.0;
+const BAR_GAP: f64 = 5.0;
 /// The bars stand on this line, and the longest has this length.
 const GROUND: f64 = 300.0;
 const BAR_LENGTH_MAX: f64 = 200.0;
@@ -24,10 +26,10 @@ const BAR_LENGTH_MAX: f64 = 200.0;
 const HEAD: &str = r##"<style>
 text { font: 15px system-ui, -apple-system, "Segoe UI", "DejaVu Sans", sans-serif; fill: #1f2328 }
 .small { font-size: 13px; fill: #59636e }
-.ground { stroke: #d1d9e0 }
+.ground { stroke: #d1d9e0 } .hiqlite { fill: #d1d9e0; stroke: #59636e }
 .etcd { fill: #f6f8fa; stroke: #59636e } .client { fill: #b6e3ff; stroke: #0969da } .embedded { fill: #0969da; stroke: #0969da }
 @media (prefers-color-scheme: dark) {
-text { fill: #e6edf3 } .small { fill: #9198a1 } .ground { stroke: #3d444d }
+text { fill: #e6edf3 } .small { fill: #9198a1 } .ground { stroke: #3d444d } .hiqlite { fill: #3d444d; stroke: #9198a1 }
 .etcd { fill: #151b23; stroke: #9198a1 } .client { fill: #163a66; stroke: #58a6ff } .embedded { fill: #58a6ff; stroke: #58a6ff }
 }
 </style>
@@ -47,7 +49,7 @@ pub(crate) fn draw(report: &Report) -> Result<String> {
     );
     writeln!(svg, r#"<text x="{MARGIN}" y="28" font-weight="600">Puts per second</text>"#)?;
     let mut x = MARGIN;
-    for (_, class, name) in BARS {
+    for &(_, class, name) in BARS {
         writeln!(
             svg,
             r#"<rect class="{class}" x="{x}" y="44" width="14" height="14" rx="3"/><text x="{}" y="56">{name}</text>"#,
@@ -59,7 +61,7 @@ pub(crate) fn draw(report: &Report) -> Result<String> {
     for (group, callers) in callers.iter().enumerate() {
         let middle = MARGIN + (group as f64 + 0.5) * group_width;
         let mut x = middle - (BARS.len() as f64 * (BAR_WIDTH + BAR_GAP) - BAR_GAP) / 2.0;
-        for (system, class, _) in BARS {
+        for &(system, class, _) in BARS {
             if let Some(rate) = rate(system, *callers) {
                 let length = (rate / rate_max * BAR_LENGTH_MAX).max(1.0);
                 let top = GROUND - length;
@@ -87,7 +89,7 @@ pub(crate) fn draw(report: &Report) -> Result<String> {
 
 /// Describes the measurement.
 fn description(report: &Report) -> String {
-    let versions: Vec<String> = ["etcd", "netabase"]
+    let versions: Vec<String> = ["etcd", "hiqlite", "netabase"]
         .iter()
         .filter_map(|software| Some(format!("{software} {}", report.versions.get(software)?)))
         .collect();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
+use crate::order::Order;
 
 pub(crate) const KEYS: u64 = 100_000;
 pub(crate) const VALUE_BYTES: usize = 256;
@@ -14,6 +15,8 @@ pub(crate) const VALUE_BYTES: usize = 256;
 const RECORDS_PER_WRITE: u64 = 100;
 /// How many of these writes run in parallel.
 const WRITERS: u64 = 8;
+/// How many records one call of a load stores.
+const RECORDS_PER_LOAD: u64 = 1_000;
 /// Calls do not count during this time. It uses up what a limit of requests per second saves while there are none.
 const WARM_UP: Duration = Duration::from_secs(1);
 /// A local read never waits, so without a yield the other callers would not run.
@@ -26,6 +29,11 @@ pub(crate) trait Store: Clone + Send + Sync + 'static {
 
     /// Stores many records in one transaction or batch.
     fn put_all(&self, records: Vec<(u64, Vec<u8>)>) -> impl Future<Output = Result<()>> + Send;
+
+    /// The same with records that have indexes.
+    fn put_orders(&self, _orders: Vec<Order>) -> impl Future<Output = Result<()>> + Send {
+        async { Err("this system has no indexes".into()) }
+    }
 
     /// Returns the value of a record. A linearizable read returns the latest acknowledged write. A local read returns what the
     /// node has that the callers use. With only one node, there is no difference.
@@ -43,16 +51,32 @@ pub(crate) enum Operation {
     Put,
     LinearizableGet,
     LocalGet,
+    /// Replaces many records with one call.
+    Load,
+    /// Adds many orders with one call.
+    IndexedLoad,
 }
 
 impl Operation {
-    pub(crate) const ALL: [Operation; 3] = [Operation::Put, Operation::LinearizableGet, Operation::LocalGet];
+    pub(crate) const PUTS: [Operation; 1] = [Operation::Put];
+    pub(crate) const GETS: [Operation; 2] = [Operation::LinearizableGet, Operation::LocalGet];
+    pub(crate) const LOADS: [Operation; 2] = [Operation::Load, Operation::IndexedLoad];
+
+    pub(crate) fn all() -> Vec<Operation> {
+        [&Self::PUTS[..], &Self::GETS, &Self::LOADS].concat()
+    }
+
+    fn records_per_call(self) -> u64 {
+        if Self::LOADS.contains(&self) { RECORDS_PER_LOAD } else { 1 }
+    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Operation::Put => "put",
             Operation::LinearizableGet => "linearizable get",
             Operation::LocalGet => "local get",
+            Operation::Load => "load",
+            Operation::IndexedLoad => "indexed load",
         }
     }
 }
@@ -62,7 +86,7 @@ pub(crate) fn callers_text(callers: usize) -> String {
     format!("{callers} {}", if callers == 1 { "caller" } else { "callers" })
 }
 
-/// The result of a load.
+/// The result of a measurement. A call that stores many records counts once for each, except in the latencies.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Calls {
     /// All calls, also those of the warm-up. The other values are without them.
@@ -105,8 +129,8 @@ pub(crate) async fn run(store: &impl Store, operation: Operation, callers: u64, 
         latencies.add(&counted);
     }
     Ok(Calls {
-        all,
-        per_second: latencies.count() as f64 / time.as_secs_f64(),
+        all: all * operation.records_per_call(),
+        per_second: (latencies.count() * operation.records_per_call()) as f64 / time.as_secs_f64(),
         p50_us: latencies.percentile_us(0.5),
         p99_us: latencies.percentile_us(0.99),
     })
@@ -124,15 +148,7 @@ async fn call(
     let mut started = Instant::now();
     let mut call = 0;
     loop {
-        let id = random_id(caller, call);
-        if operation == Operation::Put {
-            store.put(id, vec![call as u8; VALUE_BYTES]).await?;
-        } else {
-            let value = store.get(id, operation == Operation::LinearizableGet).await?;
-            if value.is_none_or(|value| value.len() != VALUE_BYTES) {
-                return Err(format!("the record {id} is missing or has a wrong length").into());
-            }
-        }
+        call_once(&store, operation, caller, call).await?;
         let ended = Instant::now();
         call += 1;
         if ended >= end {
@@ -146,6 +162,23 @@ async fn call(
             started = Instant::now();
         } else {
             started = ended;
+        }
+    }
+}
+
+async fn call_once(store: &impl Store, operation: Operation, caller: u64, call: u64) -> Result<()> {
+    let (id, value) = (random_id(caller, call), || vec![call as u8; VALUE_BYTES]);
+    let numbers = call * RECORDS_PER_LOAD..(call + 1) * RECORDS_PER_LOAD;
+    match operation {
+        Operation::Put => store.put(id, value()).await,
+        // The factor is prime to the number of keys, so the keys of one call are scattered and differ.
+        Operation::Load => store.put_all(numbers.map(|number| (number * 7_919 % KEYS, value())).collect()).await,
+        Operation::IndexedLoad => store.put_orders(numbers.map(Order::numbered).collect()).await,
+        Operation::LinearizableGet | Operation::LocalGet => {
+            match store.get(id, operation == Operation::LinearizableGet).await? {
+                Some(value) if value.len() == VALUE_BYTES => Ok(()),
+                _ => Err(format!("the record {id} is missing or has a wrong length").into()),
+            }
         }
     }
 }

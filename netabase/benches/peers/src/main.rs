@@ -10,6 +10,7 @@
 mod chart;
 mod growth;
 mod load;
+mod order;
 mod plan;
 mod process;
 mod report;
@@ -106,8 +107,14 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
 async fn measure(system: System, directory: &Path, plan: &Plan, report: &mut Report) -> Result<()> {
     let mut running = system.start(directory).await?;
     running.fill().await?;
+    if plan.idle
+        && let Some(cores) = running.measure_idle().await
+    {
+        println!("  {:<28} {cores:>9.3} cores", "idle");
+        report.add_idle(system, cores);
+    }
     for &operation in plan.operations.iter().filter(|operation| system.has(**operation)) {
-        for &callers in &plan.callers {
+        for &callers in plan.callers(operation) {
             running.settle().await;
             let measurement = running.measure(operation, callers, plan.time(operation)).await?;
             println!("  {:<16} {:>11} {measurement}", operation.name(), load::callers_text(callers));

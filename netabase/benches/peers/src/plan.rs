@@ -10,15 +10,15 @@ use crate::systems::System;
 
 /// Explains all arguments.
 pub(crate) const HELP: &str = "\
-Compares Netabase with other databases. Without arguments, it takes about an hour.
+Compares Netabase with other databases. Without arguments, it takes about two hours.
 
-  --short          one turn with 3 seconds per measurement: about 5 minutes
-  --only NAME,…    these systems: etcd, client, client_follower, embedded, redb, native_db,
-                   and hiqlite with the cargo feature of that name
-  --puts           only puts
-  --gets           only gets
+  --short          one turn with 3 seconds per measurement: about 10 minutes
+  --only NAME,…    these systems: etcd, client, client_follower, embedded, alone, redb, native_db,
+                   sqlite, and hiqlite with the cargo feature of that name
+  --puts, --gets, --loads, --idle
+                   only these measurements
   --callers N,…    these numbers of callers (1,16,64,256)
-  --seconds N      the time of each measurement (20 for puts, 2 for gets)
+  --seconds N      the time of each measurement (2 for gets, 20 for the others)
   --turns N        how often to measure each system (5)
   --dir DIR        where to store the databases (./target); must be on a disk, not in memory
   --json FILE      write all results to a file
@@ -32,7 +32,8 @@ Compares Netabase with other databases. Without arguments, it takes about an hou
 pub(crate) struct Plan {
     pub(crate) systems: Vec<System>,
     pub(crate) operations: Vec<Operation>,
-    pub(crate) callers: Vec<usize>,
+    pub(crate) idle: bool,
+    callers: Vec<usize>,
     seconds: Option<usize>,
     pub(crate) turns: usize,
     pub(crate) dir: PathBuf,
@@ -44,11 +45,12 @@ pub(crate) struct Plan {
 impl Plan {
     /// Returns `None` if the user asks for help.
     pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Plan>> {
-        let (mut short, mut puts, mut gets) = (false, false, false);
+        let mut short = false;
         let (mut seconds, mut turns) = (None, None);
         let mut plan = Plan {
             systems: System::ALL.to_vec(),
-            operations: Operation::ALL.to_vec(),
+            operations: Vec::new(),
+            idle: false,
             callers: vec![1, 16, 64, 256],
             seconds: None,
             turns: 0,
@@ -62,8 +64,10 @@ impl Plan {
             match argument.as_str() {
                 "--help" | "-h" => return Ok(None),
                 "--short" => short = true,
-                "--puts" => puts = true,
-                "--gets" => gets = true,
+                "--puts" => plan.operations.extend(Operation::PUTS),
+                "--gets" => plan.operations.extend(Operation::GETS),
+                "--loads" => plan.operations.extend(Operation::LOADS),
+                "--idle" => plan.idle = true,
                 "--only" => plan.systems = value()?.split(',').map(System::parse).collect::<Result<_>>()?,
                 "--callers" => plan.callers = value()?.split(',').map(positive).collect::<Result<_>>()?,
                 "--seconds" => seconds = Some(positive(&value()?)?),
@@ -77,17 +81,22 @@ impl Plan {
                 other => return Err(format!("unknown argument `{other}`: see --help").into()),
             }
         }
-        if puts != gets {
-            plan.operations.retain(|operation| (*operation == Operation::Put) == puts);
+        if plan.operations.is_empty() && !plan.idle {
+            (plan.operations, plan.idle) = (Operation::all(), true);
         }
         plan.seconds = seconds.or(short.then_some(3));
         plan.turns = turns.unwrap_or(if short { 1 } else { 5 });
         Ok(Some(plan))
     }
 
-    /// Returns the time of one measurement. Puts need longer, so that they include the flushes of the store.
+    /// Returns the numbers of callers for an operation. A load has one.
+    pub(crate) fn callers(&self, operation: Operation) -> &[usize] {
+        if Operation::LOADS.contains(&operation) { &[1] } else { &self.callers }
+    }
+
+    /// Returns the time of one measurement. Writes need longer, so that they include the flushes of the store.
     pub(crate) fn time(&self, operation: Operation) -> Duration {
-        let default = if operation == Operation::Put { 20 } else { 2 };
+        let default = if Operation::GETS.contains(&operation) { 2 } else { 20 };
         Duration::from_secs(self.seconds.unwrap_or(default) as u64)
     }
 

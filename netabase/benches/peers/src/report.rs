@@ -22,6 +22,8 @@ pub(crate) struct Report {
     put_seconds: u64,
     get_seconds: u64,
     results: Vec<Measured>,
+    /// The cores that each system has used without calls, in each turn.
+    idle_cores: BTreeMap<&'static str, Vec<f64>>,
 }
 
 /// All measurements of one operation of a system.
@@ -45,6 +47,7 @@ impl Report {
             put_seconds: plan.time(Operation::Put).as_secs(),
             get_seconds: plan.time(Operation::LinearizableGet).as_secs(),
             results: Vec::new(),
+            idle_cores: BTreeMap::new(),
         }
     }
 
@@ -66,6 +69,10 @@ impl Report {
                 });
             }
         }
+    }
+
+    pub(crate) fn add_idle(&mut self, system: System, cores: f64) {
+        self.idle_cores.entry(system.name()).or_default().push(cores);
     }
 
     /// Returns the median over all turns.
@@ -94,7 +101,13 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "medians over all turns")?;
-        for operation in Operation::ALL {
+        if !self.idle_cores.is_empty() {
+            writeln!(f, "\nidle")?;
+        }
+        for (system, turns) in &self.idle_cores {
+            writeln!(f, "  {system:<16}{:>9.3} cores", median_of(turns.clone()).unwrap_or_default())?;
+        }
+        for operation in Operation::all() {
             for callers in self.callers(operation) {
                 writeln!(f, "\n{}, {}", operation.name(), callers_text(callers))?;
                 let etcd = self.median(System::Etcd, operation, callers);

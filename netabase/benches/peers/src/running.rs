@@ -15,6 +15,7 @@ use crate::worker::{Reply, Request};
 const SETTLED_FOR: Duration = Duration::from_millis(500);
 /// A system that never settles is measured after this time.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIME: Duration = Duration::from_secs(5);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Running {
@@ -75,6 +76,16 @@ impl Running {
                 _ => return,
             }
         }
+    }
+
+    /// Returns how many cores all processes use while there are no calls.
+    pub(crate) async fn measure_idle(&self) -> Option<f64> {
+        // A system writes its last records to its files some time after the last call.
+        tokio::time::sleep(IDLE_TIME / 2).await;
+        self.settle().await;
+        let before = self.cpu_time()?;
+        tokio::time::sleep(IDLE_TIME).await;
+        Some((self.cpu_time()? - before).div_duration_f64(IDLE_TIME))
     }
 
     pub(crate) async fn measure(

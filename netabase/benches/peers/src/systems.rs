@@ -7,6 +7,7 @@ pub(crate) mod hiqlite;
 pub(crate) mod native_db;
 pub(crate) mod netabase;
 pub(crate) mod redb;
+pub(crate) mod sqlite;
 
 use std::path::Path;
 
@@ -28,8 +29,10 @@ pub(crate) enum System {
     Embedded,
     #[cfg(feature = "hiqlite")]
     Hiqlite,
+    Alone,
     Redb,
     NativeDb,
+    Sqlite,
 }
 
 impl System {
@@ -40,8 +43,10 @@ impl System {
         System::Embedded,
         #[cfg(feature = "hiqlite")]
         System::Hiqlite,
+        System::Alone,
         System::Redb,
         System::NativeDb,
+        System::Sqlite,
     ];
 
     pub(crate) fn parse(name: &str) -> Result<Self> {
@@ -57,21 +62,32 @@ impl System {
             System::Embedded => "embedded",
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => "hiqlite",
+            System::Alone => "alone",
             System::Redb => "redb",
             System::NativeDb => "native_db",
+            System::Sqlite => "sqlite",
         }
     }
 
-    /// A single node has no linearizable reads that differ from local ones.
     pub(crate) fn has(self, operation: Operation) -> bool {
-        !matches!(self, System::Redb | System::NativeDb) || operation != Operation::LinearizableGet
+        match operation {
+            Operation::Put | Operation::LocalGet => true,
+            // On a single node, they do not differ from local ones.
+            Operation::LinearizableGet => {
+                !matches!(self, System::Alone | System::Redb | System::NativeDb | System::Sqlite)
+            }
+            // A transaction of etcd has too few records.
+            Operation::Load => self != System::Etcd,
+            Operation::IndexedLoad => !matches!(self, System::Etcd | System::Redb),
+        }
     }
 
     /// Returns the name and the version of the software. Fails if it is not installed.
     pub(crate) fn version(self) -> Result<(&'static str, String)> {
         let package = match self {
             System::Etcd => return Ok(("etcd", etcd::version()?)),
-            System::Client | System::ClientFollower | System::Embedded => "netabase",
+            System::Sqlite => return Ok(("SQLite", rusqlite::version().to_owned())),
+            System::Client | System::ClientFollower | System::Embedded | System::Alone => "netabase",
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => "hiqlite",
             System::Redb => "redb",
@@ -89,6 +105,8 @@ impl System {
             System::Embedded => netabase::start(directory).await,
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => hiqlite::start(directory).await,
+            System::Alone => netabase::start_alone(directory).await,
+            System::Sqlite => sqlite::start(directory).await,
             System::Redb => redb::start(directory).await,
             System::NativeDb => native_db::start(directory).await,
         }

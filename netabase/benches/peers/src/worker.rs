@@ -12,7 +12,7 @@ use crate::growth;
 use crate::load::{self, Calls, Operation, Store};
 #[cfg(feature = "hiqlite")]
 use crate::systems::hiqlite;
-use crate::systems::{etcd, native_db, netabase, redb};
+use crate::systems::{etcd, native_db, netabase, redb, sqlite};
 
 /// The hidden argument in front of the role.
 pub(crate) const ARGUMENT: &str = "worker";
@@ -27,6 +27,7 @@ pub(crate) enum Role {
     NetabaseClient(netabase::Client),
     NativeDb(native_db::File),
     Redb(redb::File),
+    Sqlite(sqlite::File),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,6 +58,7 @@ pub(crate) async fn run(role: String) -> Result<()> {
         Role::NetabaseClient(role) => serve(role.connect().await).await,
         Role::NativeDb(role) => serve(role.open()).await,
         Role::Redb(role) => serve(role.open()).await,
+        Role::Sqlite(role) => serve(role.open()).await,
     };
     // The benchmark prints the error.
     outcome.or_else(|error| send(&Reply::Failed(error.to_string())))

@@ -7,15 +7,15 @@ use hiqlite::{LogSync, NodeConfig, Param, Row};
 use serde::{Deserialize, Serialize};
 
 use super::NODES;
+use super::sqlite::{GET, INSERT_ORDER, PUT, TABLES};
 use crate::Result;
 use crate::load::Store;
+use crate::order::Order;
 use crate::process::{Worker, free_ports};
 use crate::running::Running;
 use crate::worker::Role;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-const PUT: &str = "INSERT OR REPLACE INTO blobs (id, value) VALUES ($1, $2)";
-const GET: &str = "SELECT value FROM blobs WHERE id = $1";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Node {
@@ -69,10 +69,20 @@ impl Node {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         client.wait_until_healthy_db_timeout(START_TIMEOUT).await?;
-        client
-            .execute("CREATE TABLE IF NOT EXISTS blobs (id INTEGER PRIMARY KEY, value BLOB NOT NULL)", vec![])
-            .await?;
+        for table in TABLES {
+            client.execute(table, vec![]).await?;
+        }
         Ok(Handle(client))
+    }
+}
+
+impl Handle {
+    /// Runs the statements in one transaction.
+    async fn write(&self, statements: Vec<(&'static str, Vec<Param>)>) -> Result<()> {
+        for changed in self.0.txn(statements).await? {
+            changed?;
+        }
+        Ok(())
     }
 }
 
@@ -83,10 +93,15 @@ impl Store for Handle {
     }
 
     async fn put_all(&self, records: Vec<(u64, Vec<u8>)>) -> Result<()> {
-        for changed in self.0.txn(records.into_iter().map(|(id, value)| (PUT, row(id, value)))).await? {
-            changed?;
-        }
-        Ok(())
+        self.write(records.into_iter().map(|(id, value)| (PUT, row(id, value))).collect()).await
+    }
+
+    async fn put_orders(&self, orders: Vec<Order>) -> Result<()> {
+        let row = |Order { id, number, customer, city, note }| {
+            let (id, customer) = (Param::Blob(id.into_bytes().into()), Param::Integer(customer.into()));
+            (INSERT_ORDER, vec![id, Param::Text(number), customer, Param::Text(city), Param::Text(note)])
+        };
+        self.write(orders.into_iter().map(row).collect()).await
     }
 
     async fn get(&self, id: u64, linearizable: bool) -> Result<Option<Vec<u8>>> {

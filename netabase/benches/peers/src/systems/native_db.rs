@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Result;
 use crate::load::Store;
+use crate::order::Order;
 use crate::process::Worker;
 use crate::running::Running;
 use crate::worker::Role;
@@ -22,9 +23,25 @@ struct Blob {
     value: Vec<u8>,
 }
 
+#[derive(Clone, Serialize, Deserialize)]
+#[native_model(id = 2, version = 1)]
+#[native_db]
+struct StoredOrder {
+    #[primary_key]
+    id: u128,
+    #[secondary_key(unique)]
+    number: String,
+    #[secondary_key]
+    customer: u32,
+    #[secondary_key]
+    city: String,
+    note: String,
+}
+
 static MODELS: LazyLock<Models> = LazyLock::new(|| {
     let mut models = Models::new();
     models.define::<Blob>().expect("the model is defined once");
+    models.define::<StoredOrder>().expect("the model is defined once");
     models
 });
 
@@ -57,6 +74,16 @@ impl Store for Handle {
                 transaction.upsert(Blob { id, value })?;
             }
             // Syncs the file.
+            Ok(transaction.commit()?)
+        })
+    }
+
+    async fn put_orders(&self, orders: Vec<Order>) -> Result<()> {
+        tokio::task::block_in_place(|| {
+            let transaction = self.0.rw_transaction()?;
+            for Order { id, number, customer, city, note } in orders {
+                transaction.insert(StoredOrder { id: id.as_u128(), number, customer, city, note })?;
+            }
             Ok(transaction.commit()?)
         })
     }

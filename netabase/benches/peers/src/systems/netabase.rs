@@ -1,4 +1,4 @@
-//! Netabase: three node processes. The callers run in the process of the leader, or in a client.
+//! Netabase: three node processes, or one. The callers run in the process of the leader, or in a client.
 
 use std::path::{Path, PathBuf};
 
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::NODES;
 use crate::Result;
 use crate::load::Store;
+use crate::order::Order;
 use crate::process::{Worker, free_ports};
 use crate::running::Running;
 use crate::usage;
@@ -24,6 +25,12 @@ struct Blob {
     #[netabase(key)]
     id: u64,
     value: Vec<u8>,
+}
+
+#[derive(NetabaseSchema)]
+enum Records {
+    Blob(Blob),
+    Order(Order),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -53,7 +60,7 @@ pub(crate) struct SingleNode {
 
 #[derive(Clone)]
 pub(crate) struct Handle {
-    db: Netabase<Blob>,
+    db: Netabase<Records>,
     leader: PeerId,
 }
 
@@ -62,6 +69,12 @@ pub(crate) async fn start(directory: &Path) -> Result<Running> {
     let (mut running, _) = start_nodes(directory).await?;
     running.call_at_leader().await?;
     Ok(running)
+}
+
+/// Starts a cluster of one. The callers run in its process.
+pub(crate) async fn start_alone(directory: &Path) -> Result<Running> {
+    let role = WorkerRole::NetabaseSingleNode(SingleNode { data_dir: directory.to_owned(), fjall: false });
+    Running::new(Vec::new(), vec![Worker::start(&role)?]).await
 }
 
 /// Starts three nodes, and a client for the callers.
@@ -96,7 +109,8 @@ fn invite_file(directory: &Path, node: usize) -> PathBuf {
 
 impl Node {
     pub(crate) async fn start(self) -> Result<Handle> {
-        let db = Netabase::<Blob>::start().data_dir(self.data_dir).listen(self.listen).founders(self.founders).await?;
+        let db =
+            Netabase::<Records>::start().data_dir(self.data_dir).listen(self.listen).founders(self.founders).await?;
         std::fs::write(self.invite, db.invite(Role::Client).await?.to_string())?;
         Ok(Handle { leader: db.peer_id(), db })
     }
@@ -105,7 +119,7 @@ impl Node {
 impl SingleNode {
     pub(crate) async fn start(self) -> Result<Handle> {
         let engine = if self.fjall { StoreKind::Fjall } else { StoreKind::Redb };
-        let db = Netabase::<Blob>::start().data_dir(self.data_dir).store(engine).await?;
+        let db = Netabase::<Records>::start().data_dir(self.data_dir).store(engine).await?;
         Ok(Handle { leader: db.peer_id(), db })
     }
 }
@@ -116,7 +130,7 @@ impl Client {
         // An invite is for one identity, which can use it again.
         let identity = Identity::generate();
         for _ in 0..CONNECTS_MAX {
-            let db = Netabase::<Blob>::connect(invite.clone()).identity(identity.clone()).await?;
+            let db = Netabase::<Records>::connect(invite.clone()).identity(identity.clone()).await?;
             let member = self.member_of(&db).await?;
             if let Some(leader) = db.status().await?.leader
                 && (leader == member) == self.to_leader
@@ -130,7 +144,7 @@ impl Client {
 
     /// Returns the member that the client uses. A client does not report it, but it serves all local reads, which takes CPU
     /// time.
-    async fn member_of(&self, db: &Netabase<Blob>) -> Result<PeerId> {
+    async fn member_of(&self, db: &Netabase<Records>) -> Result<PeerId> {
         let cpu_times = || self.nodes.iter().map(|(process, _)| usage::cpu_time(*process)).collect::<Option<Vec<_>>>();
         let before = cpu_times();
         for id in 0..PROBES {
@@ -153,6 +167,11 @@ impl Store for Handle {
 
     async fn put_all(&self, records: Vec<(u64, Vec<u8>)>) -> Result<()> {
         self.db.put_records(records.into_iter().map(|(id, value)| Blob { id, value })).await?;
+        Ok(())
+    }
+
+    async fn put_orders(&self, orders: Vec<Order>) -> Result<()> {
+        self.db.put_records(orders).await?;
         Ok(())
     }
 
