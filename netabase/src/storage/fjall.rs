@@ -1,8 +1,8 @@
 //! The engine on fjall: an LSM tree in one directory, one keyspace with bytes as keys and values.
 //!
 //! ```text
-//! write ──> journal (synced) ──> memtable ──when full──> table ──merged──> larger tables
-//!                                └───────── fjall's own threads ─────────┘
+//! small write ──> journal (synced) ──> memtable ──when full──┬─> table ──merged──> larger tables
+//! large write ───────────────────────────────────────────────┘
 //! ```
 //! fjall has atomic batches and snapshots. This module adds what it lacks:
 //! - fjall panics on some damaged files, so every call into it goes through `catch_panic`. After a panic during a write,
@@ -43,6 +43,11 @@ const TABLE_BYTES: u64 = 16 << 20;
 /// fill, they remain below the number at which fjall waits itself.
 const FULL_MEMTABLES_MAX: usize = 1;
 const WAIT_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A write of this size skips the journal and the memtable.
+const INGESTED_BYTES_MIN: usize = 4 << 20;
+/// With this many tables that wait to be merged, all writes go through the journal: only there does fjall slow a writer down.
+const UNMERGED_TABLES_MAX: usize = 16;
 
 /// The size at which fjall flushes memtables early to remove old journals: the smallest value that it accepts.
 const JOURNAL_BYTES: u64 = 64 << 20;
@@ -149,33 +154,55 @@ impl Engine for FjallEngine {
         // Protects the long rows, which are read, changed and written. fjall itself refuses writes after a panic.
         let _writer = lock(&self.writer);
         let (keyspace, database) = self.database.fjall();
-        let mode = if sync { PersistMode::SyncAll } else { PersistMode::Buffer };
         catch_panic("writing to the database", || {
             self.wait_for_memtables()?;
-            let mut batch = database.batch().durability(Some(mode));
-            let mut long_rows = LongRows::default();
+            let (mut stored, mut long_rows) = (Vec::with_capacity(rows.size_hint().0), LongRows::default());
             for (key, value) in rows {
+                if long_keys::is_long(&key) {
+                    long_rows.replace(&key, value, |head| keyspace.get(head).map_err(from_fjall))?;
+                } else {
+                    stored.push((key, value));
+                }
+            }
+            stored.extend(long_rows.into_values().map(|(head, value)| (head, value.map(Bytes::from))));
+            let bytes: usize = stored.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
+            if bytes >= INGESTED_BYTES_MIN && keyspace.l0_table_count() < UNMERGED_TABLES_MAX {
+                return ingest(keyspace, stored).map_err(from_fjall);
+            }
+            let mode = if sync { PersistMode::SyncAll } else { PersistMode::Buffer };
+            if stored.is_empty() {
+                // `commit` would not sync the earlier writes.
+                return database.persist(mode).map_err(from_fjall);
+            }
+            let mut batch = database.batch().durability(Some(mode));
+            for (key, value) in stored {
                 match value {
-                    _ if long_keys::is_long(&key) => {
-                        long_rows.replace(&key, value, |head| keyspace.get(head).map_err(from_fjall))?;
-                    }
                     Some(value) => batch.insert(keyspace, &key[..], &value[..]),
                     None => batch.remove(keyspace, &key[..]),
                 }
             }
-            for (head, value) in long_rows.into_values() {
-                match value {
-                    Some(value) => batch.insert(keyspace, &head[..], value),
-                    None => batch.remove(keyspace, &head[..]),
-                }
-            }
-            if batch.is_empty() {
-                // `commit` would not sync the earlier writes.
-                return database.persist(mode).map_err(from_fjall);
-            }
             batch.commit().map_err(from_fjall)
         })
     }
+}
+
+/// Writes the rows as new tables. fjall first writes its memtables, too, and then replaces its list of tables. So this is atomic,
+/// and makes all earlier writes durable.
+fn ingest(keyspace: &Keyspace, mut rows: Vec<(Bytes, Option<Bytes>)>) -> ::fjall::Result<()> {
+    // Of several rows with one key, the last one counts.
+    rows.sort_by(|(ours, _), (theirs, _)| ours.cmp(theirs));
+    let mut rows = rows.into_iter().peekable();
+    // fjall removes old journals only after a rotation that it was asked for.
+    keyspace.rotate_memtable()?;
+    let mut ingestion = keyspace.start_ingestion()?;
+    while let Some((key, value)) = rows.next() {
+        match value {
+            _ if rows.peek().is_some_and(|(next, _)| *next == key) => {}
+            Some(value) => ingestion.write(&key[..], &value[..])?,
+            None => ingestion.write_tombstone(&key[..])?,
+        }
+    }
+    ingestion.finish()
 }
 
 struct FjallSnapshot {

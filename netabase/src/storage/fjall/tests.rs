@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::storage::CACHE_BYTES;
-use crate::storage::conformance::fixture::{Row, Scratch, files, mixed, write};
+use crate::storage::conformance::fixture::{Row, Scratch, files, key, mixed, write};
 
 pub(in crate::storage) fn scratch() -> Scratch<FjallEngine> {
     Scratch::new(|path| FjallEngine::open_directory(path, CACHE_BYTES))
@@ -68,6 +68,30 @@ fn a_killed_process_loses_no_write() {
         let expected = read_all(&engine).expect("rows");
         assert_eq!(read_all(&open(&killed).expect("it opens")).expect("rows"), expected);
     }
+}
+
+/// The journal still has the first write, which must not hide the later one.
+#[test]
+fn a_large_write_is_atomic_and_replaces_the_rows_in_the_journal() {
+    let directory = TempDir::new().expect("a temporary directory");
+    let path = directory.path().join("first");
+    let engine = open(&path).expect("a new store");
+    let after_kill = |name: &str, files: &BTreeMap<PathBuf, Vec<u8>>| {
+        copy(files, &path, &directory.path().join(name));
+        let snapshot = open(&directory.path().join(name)).and_then(|engine| engine.snapshot()).expect("it opens");
+        [1, 2, 3].map(|number| snapshot.get(&key(number)).expect("a row").map(|value| value[0]))
+    };
+    write(&engine, [(1, Some(1)), (2, Some(1))], false);
+    engine.database.rows().rotate_memtable_and_wait().expect("the disk works");
+    let before = files(&path);
+    let large = |byte| Some(Bytes::from(vec![byte; INGESTED_BYTES_MIN / 2]));
+    engine.write(&mut [(key(1), large(7)), (key(2), None), (key(1), large(2))].into_iter(), false).expect("a write");
+    assert_eq!(engine.database.rows().table_count(), 2);
+    let mut interrupted = files(&path);
+    interrupted.extend(before);
+    assert_eq!(after_kill("before the list of tables", &interrupted), [Some(1), Some(1), None]);
+    write(&engine, [(3, Some(3))], true);
+    assert_eq!(after_kill("afterwards", &files(&path)), [Some(2), None, Some(3)]);
 }
 
 /// As on a full disk: one of fjall's threads cannot write a table, and stops.
