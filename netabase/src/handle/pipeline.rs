@@ -2,7 +2,11 @@
 
 use std::collections::VecDeque;
 
-use tokio::sync::oneshot;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesOrdered;
+use tokio::sync::mpsc;
+use tokio::task::coop;
 
 use super::Receipt;
 use super::encode::encode;
@@ -48,7 +52,7 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
     put: impl Fn(V) -> F,
 ) -> Result<Receipt> {
     let bytes_max = if origin.is_client() { CLIENT_IN_FLIGHT_BYTES_MAX } else { IN_FLIGHT_BYTES_MAX };
-    let mut pipeline = Pipeline::default();
+    let mut pipeline = Pipeline::start();
     for (index, next) in (0..).zip(keys_and_values) {
         let (key, bytes, value) = match next {
             Ok(next) => next,
@@ -69,16 +73,19 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
     pipeline.finish().await
 }
 
-/// A write in flight. Dropping it ends its task.
+type PendingWrite = BoxFuture<'static, Result<Receipt>>;
+
 struct RunningWrite {
     index: u64,
     key: Vec<u8>,
     bytes: usize,
-    outcome: oneshot::Receiver<Result<Receipt>>,
 }
 
 /// The writes of one `put_records` call that are in flight, in the order of their records.
 struct Pipeline {
+    /// Dropping this ends the writes.
+    writes: mpsc::Sender<PendingWrite>,
+    outcomes: mpsc::Receiver<Result<Receipt>>,
     running: VecDeque<RunningWrite>,
     running_bytes: usize,
     keys: HashSet<Vec<u8>>,
@@ -90,9 +97,30 @@ struct Pipeline {
     unknown: u64,
 }
 
-impl Default for Pipeline {
-    fn default() -> Self {
+/// Runs the writes of one call. They hold permits that other calls need, so they must continue while the caller is not polled.
+async fn run_writes(mut writes: mpsc::Receiver<PendingWrite>, outcomes: mpsc::Sender<Result<Receipt>>) {
+    let mut running = FuturesOrdered::new();
+    loop {
+        tokio::select! {
+            biased;
+            write = writes.recv() => match write {
+                // `recv` yields to other tasks for the writes. With a budget, hundreds of them would be polled in vain.
+                Some(write) => running.push_back(coop::unconstrained(write)),
+                None => return,
+            },
+            // There is room for the outcomes of all writes in flight.
+            Some(outcome) = running.next() => drop(outcomes.try_send(outcome)),
+        }
+    }
+}
+
+impl Pipeline {
+    fn start() -> Self {
+        let ((writes, queued), (finished, outcomes)) = (mpsc::channel(IN_FLIGHT_MAX), mpsc::channel(IN_FLIGHT_MAX));
+        drop(tasks::spawn(run_writes(queued, finished)));
         Pipeline {
+            writes,
+            outcomes,
             running: VecDeque::new(),
             running_bytes: 0,
             keys: HashSet::default(),
@@ -102,9 +130,7 @@ impl Default for Pipeline {
             unknown: 0,
         }
     }
-}
 
-impl Pipeline {
     fn can_start(&self, bytes: usize, bytes_max: usize) -> bool {
         self.running.is_empty() || (self.running.len() < IN_FLIGHT_MAX && self.running_bytes + bytes <= bytes_max)
     }
@@ -116,17 +142,11 @@ impl Pipeline {
         bytes: usize,
         write: impl Future<Output = Result<Receipt>> + Send + 'static,
     ) {
-        let (mut done, outcome) = oneshot::channel();
-        drop(tasks::spawn(async move {
-            tokio::select! {
-                biased;
-                () = done.closed() => {}
-                outcome = write => drop(done.send(outcome)),
-            }
-        }));
+        // This fails only if the task has ended, which `finish_one` reports.
+        let _ = self.writes.try_send(Box::pin(write));
         self.keys.insert(key.clone());
         self.running_bytes += bytes;
-        self.running.push_back(RunningWrite { index, key, bytes, outcome });
+        self.running.push_back(RunningWrite { index, key, bytes });
     }
 
     fn fail(&mut self, index: u64, source: Error) {
@@ -139,9 +159,9 @@ impl Pipeline {
 
     /// Waits for the oldest write.
     async fn finish_one(&mut self) {
-        let Some(RunningWrite { index, key, bytes, outcome }) = self.running.pop_front() else { return };
+        let Some(RunningWrite { index, key, bytes }) = self.running.pop_front() else { return };
         // A task that panicked or was cancelled may have sent its write.
-        let result = outcome.await.unwrap_or(Err(Error::ConnectionLost));
+        let result = self.outcomes.recv().await.unwrap_or(Err(Error::ConnectionLost));
         self.running_bytes -= bytes;
         self.keys.remove(&key);
         match result {
@@ -176,7 +196,7 @@ mod tests {
     #[tokio::test]
     async fn the_receipt_covers_writes_that_were_applied_out_of_order() {
         let receipt = |round, existed| Receipt::of(crate::command::Applied { round, existed });
-        let mut pipeline = Pipeline::default();
+        let mut pipeline = Pipeline::start();
         pipeline.push(0, vec![0], 1, async move { Ok(receipt(9, true)) });
         pipeline.push(1, vec![1], 1, async move { Ok(receipt(8, false)) });
         assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
@@ -184,7 +204,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_whose_task_panicked_may_have_happened() {
-        let mut pipeline = Pipeline::default();
+        let mut pipeline = Pipeline::start();
         pipeline.push(0, Vec::new(), 1, async { panic!("a bug after the write was sent") });
         let error = pipeline.finish().await.unwrap_err();
         assert!(error.may_have_happened(), "{error}");
@@ -192,7 +212,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unknown_outcome_after_the_first_failure_is_reported() {
-        let mut pipeline = Pipeline::default();
+        let mut pipeline = Pipeline::start();
         pipeline.push(0, vec![0], 1, async { Err(Error::NoQuorum) });
         pipeline.push(1, vec![1], 1, async { Err(Error::Timeout) });
         let error = pipeline.finish().await.unwrap_err();
