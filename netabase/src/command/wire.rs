@@ -1,6 +1,6 @@
 //! The tags of commands, and the steps that their encodings share. `encoded.rs` has the format.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::write::Write;
 use crate::schema::RecordId;
@@ -42,7 +42,7 @@ pub(super) fn write_from_tag(tag: u8, record: RecordId, payload: Bytes) -> Optio
 
 pub(super) fn take<const N: usize>(bytes: &mut Bytes) -> Result<[u8; N], Undecodable> {
     let head = *bytes.first_chunk::<N>().ok_or(Undecodable("unexpected end"))?;
-    let _ = bytes.split_to(N);
+    bytes.advance(N);
     Ok(head)
 }
 

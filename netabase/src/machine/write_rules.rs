@@ -408,14 +408,14 @@ impl RecordType {
         }
     }
 
-    /// Returns the keys of the record in `row`, which is stored under `key`.
+    /// Returns the index keys of the record in `row`, which is stored under `key`.
     ///
     /// Decodes nothing if no version in use has an index. Other versions are ignored, since not every program has the
     /// same ones.
     fn stored_record_keys(&self, stored: &StoredVersions, key: &[u8], row: &Bytes) -> Result<RecordKeys, String> {
         let has_no_index = |version: u8| self.version(version).is_ok_and(|version| version.indexes.is_empty());
         if (stored.floor..=stored.active).all(has_no_index) {
-            return Ok(RecordKeys { key: key.to_vec(), in_indexes: Vec::new() });
+            return Ok(RecordKeys::default());
         }
         let (_, value) = layout::split_record_value(row).ok_or("the stored record's row is too short")?;
         let stored = self.record_keys(&value).map_err(|reason| format!("the stored record: {reason}"))?;

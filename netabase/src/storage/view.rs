@@ -4,6 +4,7 @@
 //! below it. A view never changes after it was taken. It can be shared and needs no locks.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound;
@@ -23,7 +24,7 @@ pub(super) type Overlay = OrdMap<OverlayKey, Option<Bytes>>;
 
 /// The key of a row, with a copy of its first bytes. Most comparisons in a search then need only the node of the tree, instead
 /// of one cache miss for each key. The order is that of the bytes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct OverlayKey {
     /// Big-endian, filled up with zeros.
     head: u128,
@@ -36,6 +37,21 @@ impl OverlayKey {
         let length = bytes.len().min(head.len());
         head[..length].copy_from_slice(&bytes[..length]);
         OverlayKey { head: u128::from_be_bytes(head), bytes }
+    }
+}
+
+impl Ord for OverlayKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let (ours, theirs) = (&self.bytes, &other.bytes);
+        // With equal heads, a key of at most 16 bytes is a prefix of the longer key.
+        let rest = || if ours.len().min(theirs.len()) <= 16 { ours.len().cmp(&theirs.len()) } else { ours.cmp(theirs) };
+        self.head.cmp(&other.head).then_with(rest)
+    }
+}
+
+impl PartialOrd for OverlayKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

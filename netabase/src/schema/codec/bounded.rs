@@ -248,7 +248,13 @@ impl<'de> Elements<'_, 'de> {
 impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
     type Error = DecodeError;
 
+    #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
+        // serde reads a `Vec<u8>` byte by byte, which is several times faster without a call.
+        if size_of::<T::Value>() == 1 && self.owner.is_none() && self.left > 0 {
+            self.left -= 1;
+            return seed.deserialize(&mut *self.decoder).map(Some);
+        }
         self.next(seed)
     }
 
