@@ -12,6 +12,8 @@ use self::lock::lock;
 pub(crate) use self::lock::{LOCK, wait_until_unlocked};
 pub(crate) use self::reserve_file::ReserveFile;
 pub(crate) use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
+#[cfg(feature = "paxos")]
+pub(crate) use self::spill_file::CHANGES;
 use crate::error::{Error, Result};
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError,
@@ -24,6 +26,8 @@ mod compaction_files;
 mod lock;
 mod reserve_file;
 mod space;
+#[cfg(feature = "paxos")]
+mod spill_file;
 
 /// The disk operations that every node needs.
 pub(crate) trait Disk: Debug + Send + Sync {
@@ -59,6 +63,7 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const EVENTUAL: &str = "eventual.redb";
 const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
 pub(crate) const LOG: &str = "log.redb";
+pub(crate) const JOURNAL: &str = "log.journal";
 pub(crate) const REDB: &str = "store.redb";
 
 impl Directory {

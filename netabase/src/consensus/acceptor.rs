@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use libp2p::PeerId;
 use paxakos::{AcceptError, CommitError, PrepareError, RequestHandler};
 
+use super::commit_delay::AnswerDelay;
 use super::communicator::row;
 use super::context::EpochContext;
 use super::guard::GuardRefusal;
@@ -35,11 +36,12 @@ pub(crate) struct Acceptor {
     handler: RequestHandler<PaxosTypes>,
     /// Whether the instance has ended.
     retired: AtomicBool,
+    answer_delay: AnswerDelay,
 }
 
 impl Acceptor {
     pub(crate) fn new(context: Arc<EpochContext>, base: BaseRound, handler: RequestHandler<PaxosTypes>) -> Self {
-        Acceptor { context, base, handler, retired: AtomicBool::new(false) }
+        Acceptor { context, base, handler, retired: AtomicBool::new(false), answer_delay: AnswerDelay::default() }
     }
 
     /// Marks the instance as ended. Votes that are not in the log yet are then neither logged nor sent.
@@ -128,7 +130,7 @@ impl Acceptor {
         match self.handler.handle_proposal(local, ballot, Arc::new(entry.clone())).await {
             Ok(()) => {
                 self.check_active()?;
-                self.context.log.accept(round, ballot, entry).await.ok()?;
+                self.answer_delay.during(self.context.log.accept(round, ballot, entry)).await.ok()?;
                 self.context.trace("accepted", Some(from), round, ballot);
                 Some(PaxosAnswer::Accepted)
             }
@@ -162,6 +164,7 @@ impl Acceptor {
             Ok(entry) => self.handler.handle_commit(local, ballot, Arc::new(entry)).await,
             Err(id) => self.handler.handle_commit_by_id(local, ballot, id).await,
         };
+        self.answer_delay.wait().await;
         match committed {
             Ok(()) => Some(PaxosAnswer::Committed),
             Err(CommitError::InvalidEntryId(_)) => Some(PaxosAnswer::Unknown),

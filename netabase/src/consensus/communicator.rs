@@ -98,7 +98,12 @@ impl Communicator {
     }
 
     fn payload(&self, request: PaxosRequest) -> Result<Bytes, VoteError> {
-        Ok(self.context.envelope(request).encode()?)
+        // A single voter sends nothing.
+        if self.context.config.voters.len() == 1 {
+            Ok(Bytes::new())
+        } else {
+            Ok(self.context.envelope(request).encode()?)
+        }
     }
 
     /// Returns one future per receiver, as paxakos requires.
@@ -136,7 +141,12 @@ impl Communicator {
             self.trace("commit", to, (round, ballot));
             let (context, payload) = (Arc::clone(&self.context), payload.clone());
             async move {
-                if !is_disk(&context, to) {
+                // The disk of a single voter has no position among the voters.
+                if let Some(peer) = context.config.voters.iter().nth(to.0) {
+                    // A seal ends this instance, which would drop a waiting commit.
+                    if !context.may_be_sealed() {
+                        context.commit_delay.wait(peer).await;
+                    }
                     send_request(&context, to, payload?).await?;
                 }
                 Ok(Committed)
@@ -256,6 +266,8 @@ async fn propose(
     let (answer, durable) = if is_disk(&context, to) {
         (Ok((PaxosAnswer::Accepted, context.config.incarnation)), own_vote.await)
     } else {
+        // Released commits are polled later, so they follow this proposal.
+        context.commit_delay.on_proposal_sent();
         futures::future::join(send_request(&context, to, payload?), own_vote).await
     };
     durable?;

@@ -14,6 +14,7 @@ use libp2p::PeerId;
 use tokio::sync::{Notify, OwnedRwLockWriteGuard, RwLock};
 
 use super::addresses::member_id;
+use super::commit_delay::CommitDelay;
 use super::constraints::{Phase1Constraints, Phase1Violation};
 use super::genesis::Genesis;
 use super::guard::{BALLOT_JUMP_MAX, Guard, GuardRefusal};
@@ -62,6 +63,7 @@ pub(crate) struct EpochContext {
     /// Held shared while a peer's proposal passes through paxakos and the log. Held exclusively while a campaign
     /// collects the entries that this node has accepted (D12).
     pub(crate) gate: Arc<RwLock<()>>,
+    pub(super) commit_delay: CommitDelay,
     closed: Mutex<Option<OwnedRwLockWriteGuard<()>>>,
     constraints: Mutex<Phase1Constraints>,
     /// The greatest ballot in a message that passed the guard.
@@ -90,6 +92,7 @@ impl EpochContext {
             log,
             replica,
             gate: Arc::new(RwLock::new(())),
+            commit_delay: CommitDelay::default(),
             closed: Mutex::default(),
             constraints: Mutex::default(),
             observed: AtomicU64::new(observed),

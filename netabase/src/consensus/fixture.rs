@@ -9,7 +9,6 @@ use super::log::{Accepted, Log, LogOwner};
 use super::message::AcceptedRow;
 use crate::command::{BatchBuilder, Command, Entry, EntryId};
 use crate::network::ClusterId;
-use crate::storage::open_database;
 use crate::testing::ForgetfulDisk;
 
 pub(super) const OWNER: LogOwner = LogOwner { cluster: ClusterId([1; 16]), incarnation: Incarnation([2; 16]) };
@@ -48,6 +47,5 @@ pub(super) fn voters(count: usize) -> (Voters, Vec<PeerId>) {
 }
 
 pub(super) fn open_log(disk: &ForgetfulDisk) -> Log {
-    Log::open(open_database(disk.clone()).expect("the database is valid"), OWNER)
-        .expect("the log belongs to this owner")
+    Log::open(disk.open_log().expect("the database is valid"), OWNER).expect("the log belongs to this owner")
 }

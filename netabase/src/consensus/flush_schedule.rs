@@ -5,19 +5,22 @@
 
 use std::time::Duration;
 
+use crate::storage::ActiveBytes;
 use crate::tasks::time::Instant;
 
 /// At this interval, a node flushes unless it is busy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A node is busy if it has gathered this many bytes since the last check.
 const BUSY_BYTES: usize = 1 << 20;
+/// The change rows are spilled when they take this part of the write buffer.
+const SPILL_PARTS: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct FlushSchedule {
     /// A flush begins when this many bytes wait for it.
     buffer_bytes: usize,
     next_check: Instant,
-    /// The bytes that waited after the last check.
+    /// The bytes that had been written at the last check.
     checked_bytes: usize,
     /// Returns a random number from 0 to 1, which keeps nodes that share a disk from flushing at the same time.
     jitter: fn() -> f64,
@@ -28,15 +31,20 @@ impl FlushSchedule {
         FlushSchedule { buffer_bytes, next_check: now, checked_bytes: 0, jitter }
     }
 
-    /// Returns whether to flush these bytes now. `is_needed`: the log is above its limit, or a backup waits.
-    pub(super) fn take_due(&mut self, now: Instant, bytes: usize, is_needed: bool) -> bool {
-        if bytes < self.buffer_bytes && now < self.next_check {
+    /// Returns whether to flush these rounds now. `is_needed`: the log is above its limit, or a backup waits.
+    pub(super) fn take_due(&mut self, now: Instant, active: ActiveBytes, is_needed: bool) -> bool {
+        let is_full = active.memory >= self.buffer_bytes || active.written >= 2 * self.buffer_bytes;
+        if !is_full && now < self.next_check {
             return false;
         }
-        let is_due = bytes >= self.buffer_bytes || is_needed || bytes < self.checked_bytes + BUSY_BYTES;
+        let is_due = is_full || is_needed || active.written < self.checked_bytes + BUSY_BYTES;
         self.next_check = now + CHECK_INTERVAL.mul_f64(0.8 + 0.4 * (self.jitter)());
-        self.checked_bytes = if is_due { 0 } else { bytes };
+        self.checked_bytes = if is_due { 0 } else { active.written };
         is_due
+    }
+
+    pub(super) fn is_spill_due(&self, active: ActiveBytes) -> bool {
+        active.changes >= self.buffer_bytes / SPILL_PARTS
     }
 }
 
@@ -48,12 +56,16 @@ mod tests {
     fn a_busy_node_flushes_only_at_a_bound() {
         let start = Instant::now();
         let mut schedule = FlushSchedule::new(start, 32 << 20, || 0.5);
-        let mut is_due = |ms, bytes, is_needed| schedule.take_due(start + Duration::from_millis(ms), bytes, is_needed);
+        let mut is_due = |ms, written: usize, is_needed| {
+            let active = ActiveBytes { memory: written.min(20 << 20), changes: 0, written };
+            schedule.take_due(start + Duration::from_millis(ms), active, is_needed)
+        };
         assert!(is_due(0, 100, false));
         assert!(!is_due(500, 100, false), "too early");
         assert!(!is_due(1_000, BUSY_BYTES, false) && !is_due(2_000, 2 * BUSY_BYTES, false), "busy");
         assert!(is_due(3_000, 2 * BUSY_BYTES + 100, false), "no longer busy");
-        assert!(is_due(3_001, 32 << 20, false));
+        assert!(!is_due(3_001, 63 << 20, false) && is_due(3_002, 64 << 20, false), "the same rows again and again");
         assert!(is_due(5_000, BUSY_BYTES, true));
+        assert!(schedule.take_due(start, ActiveBytes { memory: 32 << 20, changes: 0, written: 32 << 20 }, false));
     }
 }

@@ -38,6 +38,7 @@
 mod acceptor;
 mod addresses;
 mod checkpoint;
+mod commit_delay;
 mod communicator;
 mod constraints;
 mod context;
@@ -79,7 +80,7 @@ pub(crate) use self::guard::OPEN_ROUNDS_MAX;
 pub(crate) use self::handshake::limits_that_differ;
 pub(crate) use self::incarnations::{OwnIncarnations, incarnations_in};
 pub(crate) use self::leadership::Timing;
-pub(crate) use self::log::{Log, LogOwner, Reopen};
+pub(crate) use self::log::{Log, LogFiles, LogOwner, Reopen};
 pub(crate) use self::member::{ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LocalStatus, Report};
 #[cfg(feature = "testing")]
 pub(crate) use self::message::PaxosRequest;

@@ -12,7 +12,7 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{LOG, REDB};
+use super::{JOURNAL, LOG, REDB};
 use crate::error::{Error, Result};
 use crate::system::space::{allocate, allocated_bytes};
 
@@ -35,7 +35,7 @@ impl ReserveFile {
     /// Returns how large the file should be for the log and the store as they are now.
     pub(crate) fn wanted_bytes(&self) -> u64 {
         let bytes = |name| allocated_bytes(&self.directory.join(name)).unwrap_or(0);
-        wanted_bytes(bytes(LOG), bytes(REDB))
+        wanted_bytes(bytes(LOG) + bytes(JOURNAL), bytes(REDB))
     }
 
     /// Creates the file, or extends it to this size. Does nothing if the file system cannot reserve space.

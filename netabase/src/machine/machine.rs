@@ -349,6 +349,22 @@ impl Machine {
         Some(Flush { store, sessions: self.sessions.take_dirty() })
     }
 
+    #[cfg(feature = "paxos")]
+    pub(crate) fn active_bytes(&self) -> storage::ActiveBytes {
+        self.store.active_bytes()
+    }
+
+    /// See [`Store::begin_spill`].
+    #[cfg(feature = "paxos")]
+    pub(crate) fn begin_spill(&mut self) -> Option<storage::Spill> {
+        self.store.begin_spill()
+    }
+
+    #[cfg(feature = "paxos")]
+    pub(crate) fn end_spill(&mut self, done: storage::SpillDone) {
+        self.store.end_spill(done);
+    }
+
     /// Finishes a flush: readers now read the flushed rows from the engine. Drop the result on a thread that may block.
     pub(crate) fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
         self.store.end_flush(done)

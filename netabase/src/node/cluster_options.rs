@@ -80,7 +80,8 @@ impl Tuning {
     }
 
     /// Sets how many bytes of writes a busy node gathers in memory before it moves them from its log to its store: from 1 MiB to
-    /// 1 GiB. The default is that of [`cache_bytes`](Self::cache_bytes). Writes are durable before that.
+    /// 1 GiB. The default is that of [`cache_bytes`](Self::cache_bytes). Writes are durable before that. A node that replaces the same records
+    /// again and again moves them after twice this size.
     ///
     /// A larger buffer makes writes with random keys faster, and a start after a crash slower. The node may need twice this memory,
     /// and more for writes that are already in progress. Give all nodes a similar size.

@@ -1,7 +1,7 @@
 //! Directories and clusters of metadata format 5, which the release 12c9215 wrote.
 //!
 //! ```text
-//! start ─▶ `node` is replaced in format 6 ─▶ each node announces a new incarnation ─▶ a seal names it
+//! start ─▶ `node` gets today's format ─▶ each node announces a new incarnation ─▶ a seal names it
 //! ```
 //!
 //! Format 5 has no incarnations of the founders, and a node cannot find out those of the others by itself. So on every
@@ -13,7 +13,7 @@
 //! Invariants:
 //! - Decoding depends on the bytes alone. The only write is the atomic replacement of `node` that every start makes, so a
 //!   kill leaves a valid directory in one of the two formats.
-//! - The store and the consensus log have the same formats as today, and are not converted.
+//! - The rows of the store and of the consensus log are not converted.
 
 use libp2p::PeerId;
 use serde::Deserialize;

@@ -71,7 +71,7 @@ impl NodeParts {
     fn reopen_log(&self) -> Reopen {
         let volume = Arc::clone(&self.volume);
         Box::new(move || match volume.open_log() {
-            Ok(database) => Ok(Some(database)),
+            Ok(files) => Ok(Some(files)),
             Err(error @ (StoreError::Damaged(_) | StoreError::Foreign(_))) => Err(error.into_error()),
             Err(error) if error.is_failed_sync() => Err(error.into_error()),
             Err(error) => {
@@ -134,13 +134,13 @@ pub(super) fn open_log(volume: &dyn Volume, owner: LogOwner) -> Result<Log, Unus
     if !volume.has_log() {
         return Err(UnusableLog::Gone("its consensus log is missing".into()));
     }
-    let database = volume.open_log().map_err(|error| match error {
+    let files = volume.open_log().map_err(|error| match error {
         StoreError::Damaged(what) | StoreError::Foreign(what) => {
             UnusableLog::Gone(format!("its consensus log is damaged ({what})"))
         }
         other => UnusableLog::Failed(other.into_error()),
     })?;
-    Log::open(database, owner).map_err(|error| match error {
+    Log::open(files, owner).map_err(|error| match error {
         Error::DataDirectory { reason } => UnusableLog::Gone(reason),
         other => UnusableLog::Failed(other),
     })

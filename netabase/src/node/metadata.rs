@@ -26,8 +26,10 @@ use crate::schema::codec;
 
 const MAGIC: &[u8; 8] = b"netabase";
 const HASH_BYTES: usize = 32;
-/// Must be raised with every change of [`StoredMetadata`].
-const FORMAT: u32 = 6;
+/// Must be raised with every change of [`StoredMetadata`], and of the log: an older program takes a newer log for a lost one.
+const FORMAT: u32 = 7;
+/// The same contents, next to a log of format 1.
+const FORMAT_WITHOUT_JOURNAL: u32 = 6;
 /// How many starts are remembered. A peer that last saw an older start takes the directory for an old copy, and the
 /// node loses its vote for one epoch.
 const STARTS_MAX: usize = 1_024;
@@ -103,8 +105,9 @@ impl StoredMetadata {
         let Some(body) = body else {
             return Err(damaged_directory("its file `node` is damaged, or was not written by Netabase"));
         };
-        let current = codec::decode::<(u32, StoredMetadata)>(body).ok().filter(|(format, _)| *format == FORMAT);
-        current
+        codec::decode::<(u32, StoredMetadata)>(body)
+            .ok()
+            .filter(|(format, _)| [FORMAT, FORMAT_WITHOUT_JOURNAL].contains(format))
             .map(|(_, stored)| stored)
             .or_else(|| format_5::decode_metadata(body).map(|metadata| StoredMetadata::Used(Box::new(metadata))))
             .ok_or_else(|| Error::DataDirectory {

@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use redb::backends::InMemoryBackend;
 use tempfile::TempDir;
 
 use super::assemble::founding_roster;
@@ -17,13 +18,17 @@ use super::backup::{BackupParts, BackupSource};
 use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
 use super::volume::{FJALL, MARKER, METADATA_FILE, SLED, file_bytes, stores_in};
 use crate::cluster::Round;
-use crate::consensus::{Log, LogOwner};
-use crate::directory::{EVENTUAL, LOCK, LOG, REDB};
+use crate::consensus::{Log, LogFiles, LogOwner};
+use crate::directory::{CHANGES, EVENTUAL, JOURNAL, LOCK, LOG, REDB};
 use crate::error::{Error, Result};
 use crate::machine::{Roster, Versions};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
-use crate::storage::{Engine, FileLock, ReadOnlyFile, RedbEngine, Store, StoreError, Sum, View, layout, open_database};
+use crate::storage::archive::RandomAccessFile;
+use crate::storage::{
+    Engine, FileLock, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine, Store, StoreError, Sum, View, layout,
+    open_database,
+};
 use crate::system::access::create_private_directory;
 use crate::system::space::free_bytes;
 
@@ -68,7 +73,7 @@ impl LockedDirectory {
     /// Returns each file that is damaged, with the reason. Reads all of them.
     pub(crate) fn damaged_files(&self) -> Result<Vec<(&'static str, String)>> {
         let mut damaged = Vec::new();
-        for name in [REDB, EVENTUAL, LOG].into_iter().filter(|name| self.path.join(name).exists()) {
+        for name in [REDB, CHANGES, EVENTUAL, LOG].into_iter().filter(|name| self.path.join(name).exists()) {
             match ReadOnlyFile::open(&self.path.join(name)).and_then(ReadOnlyFile::check_pages) {
                 Ok(()) => {}
                 Err(StoreError::Io(error)) if error.raw_os_error().is_some() => {
@@ -97,15 +102,24 @@ impl LockedDirectory {
     /// Returns the last round in the log. `None` if the log cannot be read.
     fn log_end(&self, metadata: &NodeMetadata) -> Option<Round> {
         let database = ReadOnlyFile::open(&self.path.join(LOG)).and_then(open_database).ok()?;
-        let log =
-            Log::open(database, LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation }).ok()?;
+        // A closed log needs no journal.
+        let journal: RandomAccessFile = match ReadOnlyFile::open(&self.path.join(JOURNAL)) {
+            Ok(file) => Arc::new(file),
+            Err(_) => Arc::new(InMemoryBackend::new()),
+        };
+        let owner = LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation };
+        let log = Log::open(LogFiles { database, journal }, owner).ok()?;
         Some(log.durable(|log| log.end()))
     }
 
     fn open_redb(&self, name: &str) -> Result<Option<Store>> {
         let path = self.path.join(name);
-        let open = || ReadOnlyFile::open(&path).and_then(RedbEngine::open_backend).map_err(StoreError::into_error);
-        path.exists().then(|| Store::open(Arc::new(open()?))).transpose()
+        path.exists().then(|| self.open_store(open_read_only(&path))).transpose()
+    }
+
+    fn open_store(&self, engine: Result<Arc<dyn Engine>, StoreError>) -> Result<Store> {
+        let changes = Box::new(ReadOnlyChanges(self.path.join(CHANGES)));
+        Store::open(engine.and_then(|engine| SpillingEngine::open(engine, changes)).map_err(StoreError::into_error)?)
     }
 
     /// sled and fjall change their files when they open them, so they get a copy.
@@ -130,11 +144,28 @@ impl LockedDirectory {
                 .map(|engine| Arc::new(engine) as _),
             _ => Err(StoreError::Foreign(format!("`{name}` needs the cargo feature of its engine"))),
         };
-        Ok(Some((Store::open(engine.map_err(StoreError::into_error)?)?, copy)))
+        Ok(Some((self.open_store(engine)?, copy)))
     }
 
     fn unreadable(&self, name: &str, error: io::Error) -> Error {
         Error::DataDirectory { reason: format!("`{}` cannot be read: {error}", self.path.join(name).display()) }
+    }
+}
+
+fn open_read_only(path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
+    Ok(Arc::new(RedbEngine::open_backend(ReadOnlyFile::open(path)?)?))
+}
+
+#[derive(Debug)]
+struct ReadOnlyChanges(PathBuf);
+
+impl SpillFile for ReadOnlyChanges {
+    fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
+        if self.0.exists() { open_read_only(&self.0) } else { Err(StoreError::Damaged("the file is missing".into())) }
+    }
+
+    fn remove(&self) -> Result<(), StoreError> {
+        Ok(())
     }
 }
 

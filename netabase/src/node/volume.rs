@@ -4,12 +4,14 @@
 //! identity.key          the node's key
 //! node                  the node metadata file: to which node and cluster the directory belongs
 //! log.redb              the consensus log
-//! log.redb.damaged      a log that could not be used
-//! log.redb.<cluster>    the log of a cluster that was left with `recover_alone`
+//! log.journal           its newest entries, while it is open and after a crash
+//! log.redb.damaged      a log that could not be used, with log.journal.damaged
+//! log.redb.<cluster>    the log of a cluster that was left with `recover_alone`, with log.journal.<cluster>
 //! store.redb            the records; with sled a directory store.sled, or store.sled.<round> after a snapshot; with
 //!                       fjall the same with store.fjall
 //! store.redb.replaced   the records before the last `rebuild`
 //! store.redb.compact    a shorter copy of store.redb, until it replaces that file
+//! changes.redb          changes for watches, of a node that has had many writes
 //! eventual.redb         the eventually consistent records, with eventual.redb.compact like above
 //! left-<cluster>        the files of a cluster that this node had founded before it rejoined an older one
 //! lock                  locked by the process that has the directory open
@@ -25,15 +27,17 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use redb::Database;
+use redb::backends::FileBackend;
 
 pub(super) use self::store_directories::stores_in;
-use crate::directory::{Directory, Disk, EVENTUAL, LOG, REDB, sync_directory};
+use crate::consensus::LogFiles;
+use crate::directory::{CHANGES, Directory, Disk, EVENTUAL, JOURNAL, LOG, REDB, sync_directory};
 use crate::error::{Error, Result};
 use crate::machine::RoundSource;
 use crate::storage::archive::{ArchiveError, ArchiveReader, RandomAccessFile};
 use crate::storage::{
-    CompactingEngine, Engine, MemoryEngine, RedbEngine, StoreError, StoreKind, file_backend, open_database,
+    CompactingEngine, Engine, MemoryEngine, RedbEngine, SpillingEngine, StoreError, StoreKind, file_backend,
+    open_database,
 };
 use crate::system;
 
@@ -46,7 +50,7 @@ pub(crate) trait Volume: Disk {
     fn file_bytes(&self) -> (u64, u64);
     fn has_log(&self) -> bool;
     /// Opens the log, or creates it.
-    fn open_log(&self) -> Result<Database, StoreError>;
+    fn open_log(&self) -> Result<LogFiles, StoreError>;
     /// Renames a log that cannot be used.
     fn rename_unusable_log(&self) -> Result<()>;
     /// Renames the log of this cluster, durably, and keeps it. If that was done before, the current log belongs to the
@@ -112,6 +116,7 @@ impl SnapshotFile {
 pub(super) const METADATA_FILE: &str = "node";
 const METADATA_FILE_NEW: &str = "node.new";
 const LOG_DAMAGED: &str = "log.redb.damaged";
+const JOURNAL_DAMAGED: &str = "log.journal.damaged";
 const REDB_REPLACED: &str = "store.redb.replaced";
 const REDB_COMPACT: &str = "store.redb.compact";
 const REDB_NEW: &str = "store.redb.new";
@@ -146,6 +151,18 @@ impl Directory {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Error::storage(format!("{} cannot be read", self.file(name).display()), error)),
+        }
+    }
+
+    fn open_or_create(&self, name: &str) -> Result<FileBackend, StoreError> {
+        file_backend(OpenOptions::new().read(true).write(true).create(true).truncate(false).open(self.file(name))?)
+    }
+
+    /// Does nothing if the file does not exist.
+    fn rename(&self, name: &str, renamed: &str, failure: &str) -> Result<()> {
+        match fs::rename(self.file(name), self.file(renamed)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::storage(failure, error)),
+            _ => Ok(()),
         }
     }
 
@@ -209,30 +226,29 @@ impl Volume for Directory {
         self.file(LOG).exists()
     }
 
-    fn open_log(&self) -> Result<Database, StoreError> {
-        let path = self.file(LOG);
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path)?;
-        let database = open_database(file_backend(file)?)?;
-        system::sync_file(&path)?;
+    fn open_log(&self) -> Result<LogFiles, StoreError> {
+        let database = open_database(self.open_or_create(LOG)?)?;
+        let journal = Arc::new(self.open_or_create(JOURNAL)?);
+        system::sync_file(&self.file(LOG))?;
         system::sync_directory(&self.path)?;
-        Ok(database)
+        Ok(LogFiles { database, journal })
     }
 
     fn rename_unusable_log(&self) -> Result<()> {
-        if self.has_log() {
-            fs::rename(self.file(LOG), self.file(LOG_DAMAGED))
-                .map_err(|error| Error::storage("the damaged consensus log cannot be renamed", error))?;
+        for (name, renamed) in [(LOG, LOG_DAMAGED), (JOURNAL, JOURNAL_DAMAGED)] {
+            self.rename(name, renamed, "the damaged consensus log cannot be renamed")?;
         }
         sync_directory(&self.path)
     }
 
     fn archive_log(&self, cluster: &str) -> Result<()> {
-        let archive_path = self.file(&format!("{LOG}.{cluster}"));
-        if archive_path.exists() {
+        let archived = format!("{LOG}.{cluster}");
+        if self.file(&archived).exists() {
             self.remove(LOG)?;
-        } else if self.has_log() {
-            fs::rename(self.file(LOG), archive_path)
-                .map_err(|error| Error::storage("the consensus log of the old cluster cannot be renamed", error))?;
+        } else {
+            let failure = "the consensus log of the old cluster cannot be renamed";
+            self.rename(JOURNAL, &format!("{JOURNAL}.{cluster}"), failure)?;
+            self.rename(LOG, &archived, failure)?;
         }
         sync_directory(&self.path)
     }
@@ -247,15 +263,16 @@ impl Volume for Directory {
             #[cfg(feature = "fjall")]
             StoreKind::Fjall => self.open_fjall(&self.store_in_use(FJALL)),
         };
+        let spilling = |engine| SpillingEngine::open(engine, self.spill_file());
+        let engine = if kind == StoreKind::Memory { engine } else { engine.and_then(spilling) };
         engine.map_err(|error| self.with_path(error.into_error()))
     }
 
     fn open_snapshot_file(&self, side: SnapshotFile) -> Result<RandomAccessFile, StoreError> {
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(self.file(side.name()))?;
+        let file = self.open_or_create(side.name())?;
         // Sync the name, too: a marker must not survive the file to which it refers.
         system::sync_directory(&self.path)?;
-        Ok(Arc::new(file_backend(file)?))
+        Ok(Arc::new(file))
     }
 
     fn has_snapshot_file(&self, side: SnapshotFile) -> bool {
@@ -341,7 +358,9 @@ impl Volume for Directory {
             for entry in fs::read_dir(&self.path)? {
                 let name = entry?.file_name();
                 let belongs = name.to_str().is_some_and(|name| {
-                    [LOG, "store.", EVENTUAL, "snapshot.", MARKER].iter().any(|prefix| name.starts_with(prefix))
+                    [LOG, JOURNAL, "store.", CHANGES, EVENTUAL, "snapshot.", MARKER]
+                        .iter()
+                        .any(|prefix| name.starts_with(prefix))
                 });
                 if belongs {
                     fs::rename(self.path.join(&name), archive_path.join(&name))?;
@@ -374,8 +393,8 @@ pub(crate) fn load_snapshot(engine: &MemoryEngine, file: &dyn redb::StorageBacke
 
 /// Returns the size of the files of the records in a directory, and that of the log.
 pub(super) fn file_bytes(directory: &Path) -> (u64, u64) {
-    let stores = [REDB, EVENTUAL, SLED, FJALL].into_iter().flat_map(|name| stores_in(directory, name));
-    (stores.map(|store| bytes_of(&store)).sum(), bytes_of(&directory.join(LOG)))
+    let stores = [REDB, CHANGES, EVENTUAL, SLED, FJALL].into_iter().flat_map(|name| stores_in(directory, name));
+    (stores.map(|store| bytes_of(&store)).sum(), bytes_of(&directory.join(LOG)) + bytes_of(&directory.join(JOURNAL)))
 }
 
 fn bytes_of(path: &Path) -> u64 {

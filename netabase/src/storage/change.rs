@@ -134,12 +134,12 @@ impl fmt::Debug for Change {
 }
 
 /// The length always fits, because a record is smaller than 4 GiB.
-fn put(out: &mut BytesMut, bytes: &Bytes) {
+pub(super) fn put(out: &mut BytesMut, bytes: &Bytes) {
     out.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     out.put_slice(bytes);
 }
 
-fn take(row: &mut Bytes) -> Option<Bytes> {
+pub(super) fn take(row: &mut Bytes) -> Option<Bytes> {
     let length = row.try_get_u32().ok()? as usize;
     (length <= row.len()).then(|| row.split_to(length))
 }

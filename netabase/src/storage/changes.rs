@@ -5,7 +5,7 @@
 //! Invariants:
 //! - The changes of a round are written together with its rows, in the order in which they were applied.
 //! - The log alone determines which rounds are kept. So the floor, the oldest round with all its changes, is the same
-//!   on every node.
+//!   on every node, unless one has lost its spilled rows (`spill`).
 //! - A round above the floor that has no row changed nothing.
 
 use std::ops::Bound;
@@ -45,19 +45,28 @@ pub(super) struct ChangeTable {
 
 /// The oldest round with all its changes, and how many bytes were written before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Floor {
-    round: u64,
-    dropped: u64,
+pub(super) struct Floor {
+    pub(super) round: u64,
+    pub(super) dropped: u64,
 }
 
 impl Floor {
-    fn read(row: Option<Bytes>) -> Result<Floor, Error> {
+    pub(super) fn stored(base: &dyn Snapshot) -> Result<Floor, StoreError> {
+        Floor::read(base.get(&layout::change_floor_key())?)
+    }
+
+    fn read(row: Option<Bytes>) -> Result<Floor, StoreError> {
         let Some(mut row) = row else { return Ok(Floor { round: 1, dropped: 0 }) };
         let floor = row.try_get_u64().ok().zip(row.try_get_u64().ok());
         floor.map(|(round, dropped)| Floor { round, dropped }).ok_or_else(|| damaged("the floor row is too short"))
     }
 
-    fn row(self) -> (Bytes, Option<Bytes>) {
+    /// The first key of a row that is kept.
+    pub(super) fn key(self) -> Bytes {
+        layout::change_key(ChangePosition::start_of(self.round))
+    }
+
+    pub(super) fn row(self) -> (Bytes, Option<Bytes>) {
         let mut value = BytesMut::with_capacity(16);
         value.put_u64(self.round);
         value.put_u64(self.dropped);
@@ -68,12 +77,11 @@ impl Floor {
 impl ChangeTable {
     /// Opens the table of a store at round `applied`. Reads only the floor and the last row, whatever the size of the
     /// table.
-    pub(super) fn open(base: &dyn Snapshot, applied: u64, bytes_max: u64) -> Result<ChangeTable, Error> {
-        let floor = Floor::read(base.get(&layout::change_floor_key()).map_err(StoreError::into_error)?)?;
+    pub(super) fn open(base: &dyn Snapshot, applied: u64, bytes_max: u64) -> Result<ChangeTable, StoreError> {
+        let floor = Floor::stored(base)?;
         let (lower, upper) = layout::change_bounds();
-        let rows = base.scan(Bound::Included(&lower), Bound::Excluded(&upper), true);
         let (round, written) =
-            match rows.and_then(|mut rows| rows.next().transpose()).map_err(StoreError::into_error)? {
+            match base.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)?.next().transpose()? {
                 Some((key, row)) => (place_of(&key)?.round, written_before(&row)?),
                 None => (0, floor.dropped),
             };
@@ -86,16 +94,16 @@ impl ChangeTable {
         Ok(ChangeTable { bytes_max, floor, written })
     }
 
-    /// Adds the changes of `round` to `rows`, and prunes old rounds if the table gets too large.
+    /// Adds the changes of `round` to `rows`, and prunes old rounds if the table gets too large. Returns the size of the new rows.
     pub(super) fn append(
         &mut self,
         round: u64,
         changes: &RoundChanges,
         below: &Layers,
         rows: &mut Pending,
-    ) -> Result<(), Error> {
+    ) -> Result<usize, Error> {
         if changes.bytes == 0 {
-            return Ok(());
+            return Ok(0);
         }
         let mut next = *self;
         if changes.bytes > self.bytes_max {
@@ -111,8 +119,9 @@ impl ChangeTable {
                 rows.extend([next.floor.row()]);
             }
         }
+        let added = next.written - self.written;
         *self = next;
-        Ok(())
+        Ok(added as usize)
     }
 
     /// Writes the rows of a round. Each row holds whole changes and counts the bytes written up to its end.
@@ -140,19 +149,19 @@ impl ChangeTable {
     /// Removes the oldest rounds before `round` until at least `goal` of all bytes ever written are gone. Returns how
     /// many are gone.
     fn prune(&mut self, goal: u64, round: u64, below: &Layers, rows: &mut Pending) -> Result<u64, Error> {
-        let lower = layout::change_key(ChangePosition::start_of(self.floor.round));
+        let lower = self.floor.key();
         let upper = layout::change_key(ChangePosition::start_of(round));
         let mut last = None;
         for row in Scan::over(None, below, Bound::Included(&lower), Bound::Excluded(&upper), false)? {
             let (key, value) = row?;
-            let place = place_of(&key)?;
+            let place = place_of(&key).map_err(StoreError::into_error)?;
             if self.floor.dropped >= goal && last != Some(place.round) {
                 break;
             }
             last = Some(place.round);
-            let dropped = written_before(&value)?;
+            let dropped = written_before(&value).map_err(StoreError::into_error)?;
             if dropped < self.floor.dropped || dropped > self.written {
-                return Err(damaged("the byte counters are inconsistent"));
+                return Err(damaged("the byte counters are inconsistent").into_error());
             }
             self.floor = Floor { round: place.round + 1, dropped };
             rows.insert(key, None);
@@ -161,12 +170,12 @@ impl ChangeTable {
     }
 }
 
-fn place_of(key: &[u8]) -> Result<ChangePosition, Error> {
+pub(super) fn place_of(key: &[u8]) -> Result<ChangePosition, StoreError> {
     layout::split_change_key(key).ok_or_else(|| damaged("a row has an invalid key"))
 }
 
 /// Returns how many bytes had been written up to the end of this row.
-fn written_before(row: &[u8]) -> Result<u64, Error> {
+pub(super) fn written_before(row: &[u8]) -> Result<u64, StoreError> {
     row.first_chunk().map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| damaged("a row is too short"))
 }
 
@@ -229,7 +238,7 @@ pub(crate) enum Changes {
 impl View {
     /// Returns the oldest round with all its changes.
     pub(crate) fn oldest_change(&self) -> Result<u64, Error> {
-        Ok(Floor::read(self.get(&layout::change_floor_key())?)?.round)
+        Ok(Floor::read(self.get(&layout::change_floor_key())?).map_err(StoreError::into_error)?.round)
     }
 
     /// Returns the changes from a position on: at least one row, and more rows until they have `bytes_max` bytes.
@@ -251,13 +260,15 @@ impl View {
         let mut next = end;
         for row in self.scan(Bound::Included(&lower), Bound::Excluded(&upper), false)? {
             let (key, row) = row?;
-            let first = place_of(&key)?;
+            let first = place_of(&key).map_err(StoreError::into_error)?;
             if bytes > 0 && bytes >= bytes_max {
                 next = first.max(from);
                 break;
             }
             bytes += row.len();
-            changes.extend(decode_row(first, row)?.into_iter().filter(|(place, _)| *place >= from));
+            changes.extend(
+                decode_row(&key, row).map_err(StoreError::into_error)?.into_iter().filter(|(place, _)| *place >= from),
+            );
         }
         Ok(Changes::Page { changes, next })
     }
@@ -274,7 +285,7 @@ impl View {
         let (mut found, mut bytes) = (Vec::new(), 0);
         for row in self.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)? {
             let (row_key, row) = row?;
-            for (place, change) in decode_row(place_of(&row_key)?, row)?.into_iter().rev() {
+            for (place, change) in decode_row(&row_key, row).map_err(StoreError::into_error)?.into_iter().rev() {
                 if found.len() >= limit || bytes >= super::PAGE_BYTES / 2 {
                     return Ok(found);
                 }
@@ -288,8 +299,9 @@ impl View {
     }
 }
 
-/// Returns the changes in a row, of which the first one has this position.
-fn decode_row(mut place: ChangePosition, mut row: Bytes) -> Result<Vec<(ChangePosition, Change)>, Error> {
+/// Returns the changes in a row.
+fn decode_row(key: &[u8], mut row: Bytes) -> Result<Vec<(ChangePosition, Change)>, StoreError> {
+    let mut place = place_of(key)?;
     row.try_get_u64().map_err(|_| damaged("a row is too short"))?;
     let mut changes = Vec::new();
     while !row.is_empty() {
@@ -299,8 +311,8 @@ fn decode_row(mut place: ChangePosition, mut row: Bytes) -> Result<Vec<(ChangePo
     Ok(changes)
 }
 
-fn damaged(what: &str) -> Error {
-    StoreError::Damaged(format!("change table: {what}")).into_error()
+fn damaged(what: &str) -> StoreError {
+    StoreError::Damaged(format!("change table: {what}"))
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use std::time::Duration;
 use redb::{BackendError, StorageBackend};
 
 use super::file_lock::FileLock;
+use super::pacer::SyncPacer;
 use crate::error::is_disk_full;
 use crate::sync::lock;
 
@@ -34,6 +35,10 @@ const BLOCK: u64 = BLOCK_BYTES as u64;
 pub(super) struct FailedSync(io::Error);
 
 impl FailedSync {
+    fn error(cause: io::Error) -> io::Error {
+        io::Error::other(FailedSync(cause))
+    }
+
     pub(super) fn is_cause_of(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|cause| cause.is::<FailedSync>())
     }
@@ -114,6 +119,7 @@ pub(crate) struct OverflowFile<B> {
     buffered: Mutex<BTreeMap<u64, Vec<u8>>>,
     /// Whether there are blocks in memory. Lets readers skip the lock.
     has_buffered: AtomicBool,
+    pacer: Option<SyncPacer>,
 }
 
 impl<B: StorageBackend> OverflowFile<B> {
@@ -131,7 +137,13 @@ impl<B: StorageBackend> OverflowFile<B> {
             in_use,
             buffered: Mutex::default(),
             has_buffered: AtomicBool::new(false),
+            pacer: None,
         }
+    }
+
+    /// Lets a file that is written often and in bulk be synced in small steps.
+    pub(super) fn paced(self) -> Self {
+        OverflowFile { pacer: Some(SyncPacer::default()), ..self }
     }
 
     /// Stores the data in memory, in blocks of a fixed size, because later writes may overlap it with other lengths.
@@ -212,6 +224,9 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        if let Some(pacer) = &self.pacer {
+            pacer.before_write(data.len(), || self.file.sync_data()).map_err(FailedSync::error)?;
+        }
         let mut buffered = lock(&self.buffered);
         if buffered.is_empty() {
             match self.file.write(offset, data) {
@@ -241,7 +256,8 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
         if waited {
             tracing::info!("the disk has space again: the store continues");
         }
-        self.file.sync_data().map_err(|error| io::Error::other(FailedSync(error)))
+        let paced = self.pacer.as_ref().map_or(Ok(()), SyncPacer::before_sync);
+        paced.and_then(|()| self.file.sync_data()).map_err(FailedSync::error)
     }
 
     fn close(&self) -> io::Result<()> {

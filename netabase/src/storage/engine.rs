@@ -23,6 +23,19 @@ pub(crate) trait Engine: Send + Sync + Debug {
     /// when this returns. Fastest when the rows are sorted by key. Keys have at least one byte.
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError>;
 
+    /// Whether [`spill`](Self::spill) is worth a call.
+    #[cfg(feature = "paxos")]
+    fn can_spill(&self) -> bool {
+        false
+    }
+
+    /// Stores the next change rows ahead of the other rows of their rounds. Later snapshots have them, but a restart finds them
+    /// only after the next write. Returns `false` if nothing was stored.
+    #[cfg(feature = "paxos")]
+    fn spill(&self, _rows: &[(Bytes, Bytes)]) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
     /// Returns the size of all rows, with the overhead of the engine. `None` if it does not count them.
     fn live_bytes(&self) -> Option<u64> {
         None

@@ -16,7 +16,7 @@ use super::sum::Sum;
 use super::view::{Overlay, OverlayKey};
 use crate::Error;
 
-/// Rounds to write durably. After an error the engine accepts no more writes and must be reopened.
+/// Rounds to write durably. After an error the engine must be reopened.
 pub(crate) struct Flush {
     engine: Arc<dyn Engine>,
     rows: Overlay,
@@ -58,6 +58,30 @@ pub(crate) struct FlushDone {
     pub(super) base: Arc<dyn Snapshot>,
     pub(super) round: u64,
     pub(super) sum: Sum,
+}
+
+/// Change rows to move out of memory before their rounds are flushed.
+#[cfg(feature = "paxos")]
+pub(crate) struct Spill {
+    pub(super) engine: Arc<dyn Engine>,
+    pub(super) rows: Vec<(Bytes, Bytes)>,
+}
+
+#[cfg(feature = "paxos")]
+impl Spill {
+    pub(crate) fn run(self) -> Result<SpillDone, Error> {
+        let _span = tracing::debug_span!("spill", rows = self.rows.len()).entered();
+        let is_stored = self.engine.spill(&self.rows).map_err(StoreError::into_error)?;
+        let base = self.engine.snapshot().map_err(StoreError::into_error)?;
+        Ok(SpillDone { base, rows: if is_stored { self.rows } else { Vec::new() } })
+    }
+}
+
+/// The rows that a spill has stored, for `end_spill`.
+#[cfg(feature = "paxos")]
+pub(crate) struct SpillDone {
+    pub(super) base: Arc<dyn Snapshot>,
+    pub(super) rows: Vec<(Bytes, Bytes)>,
 }
 
 /// Rows that no new view needs. Freeing them takes milliseconds, so it must not happen on the thread that applies

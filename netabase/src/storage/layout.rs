@@ -55,6 +55,9 @@ pub(crate) const META_DESCRIPTOR: &str = "descriptor";
 pub(crate) const META_CHECKED_BUILD: &str = "checked build";
 /// codec(whether each record type is eventually consistent), in the replicated store of a node, a `Store`, and the copy of a client.
 pub(crate) const META_CONSISTENCY: &str = "consistency";
+/// codec(the last change row of this store that is in `changes.redb`): see the module `spill`.
+#[cfg(feature = "paxos")]
+pub(super) const META_SPILLED: &str = "spilled";
 
 const ROUND_BYTES: usize = 8;
 const RECORD_PREFIX_BYTES: usize = 1 + 4;

@@ -28,6 +28,7 @@ pub(crate) mod layout;
 mod memory;
 #[cfg(target_family = "wasm")]
 pub(crate) mod opfs;
+mod pacer;
 mod patch;
 mod patched;
 #[cfg(feature = "tools")]
@@ -37,6 +38,8 @@ mod scan;
 mod select;
 #[cfg(feature = "sled")]
 mod sled;
+#[cfg(feature = "paxos")]
+mod spill;
 mod store;
 #[cfg(any(feature = "fjall", feature = "sled"))]
 mod store_directory;
@@ -63,6 +66,8 @@ pub(crate) use file_lock::{FileLock, lock_file};
 #[cfg(feature = "fjall")]
 pub(crate) use fjall::FjallEngine;
 pub(crate) use flush::{Flush, FlushDone, RetiredRows};
+#[cfg(feature = "paxos")]
+pub(crate) use flush::{Spill, SpillDone};
 pub use kind::StoreKind;
 pub(crate) use layout::ROUND_MAX;
 pub(crate) use memory::MemoryEngine;
@@ -77,6 +82,10 @@ pub(crate) use select::PAGE_EXPIRED_MAX;
 pub(crate) use select::{PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, as_slice};
 #[cfg(feature = "sled")]
 pub(crate) use sled::SledEngine;
+#[cfg(feature = "paxos")]
+pub(crate) use spill::{SpillFile, SpillingEngine};
+#[cfg(feature = "paxos")]
+pub(crate) use store::ActiveBytes;
 pub(crate) use store::{Draft, Store, WriteSet};
 pub(crate) use sum::Sum;
 #[cfg(feature = "client")]

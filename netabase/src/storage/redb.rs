@@ -40,7 +40,7 @@ const ROW_OVERHEAD_BYTES: usize = 8;
 /// own default is 1 GiB per database. The process may need up to twice as much, because several threads allocate and
 /// free pages.
 pub(crate) const CACHE_BYTES: usize = 64 << 20;
-const LOG_CACHE_BYTES: usize = 16 << 20;
+const LOG_CACHE_BYTES: usize = 4 << 20;
 
 /// After a smaller write, freeing the replaced pages is not worth two more syncs.
 const ROWS_UNTIL_FREED: usize = 256;
@@ -71,7 +71,7 @@ pub(crate) fn file_backend(file: File) -> Result<FileBackend, StoreError> {
 /// does that only after a crash. Panics on damaged files become errors here, too.
 pub(crate) fn open_database(backend: impl StorageBackend) -> Result<Database, StoreError> {
     // With the default policy, writes to a full disk fail. The wrapper only tells them from failed syncs.
-    let file = OverflowFile::new(backend, Arc::default());
+    let file = OverflowFile::new(backend, Arc::default()).paced();
     catch_panic("opening the database", || {
         let mut builder = Builder::new();
         builder.set_cache_size(LOG_CACHE_BYTES).set_check_integrity_on_open(true);
@@ -92,6 +92,16 @@ impl RedbEngine {
         cache_bytes: usize,
     ) -> Result<Self, StoreError> {
         Self::open_cached(OverflowFile::new(open_or_make(path)?, Arc::clone(disk_full_policy)), cache_bytes)
+    }
+
+    /// Like `open_file_with_policy`, for the chunks of the module `spill`. Those are mostly read once, when they are pruned.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn open_spill_file(path: &Path, disk_full_policy: &Arc<DiskFullPolicy>) -> Result<Self, StoreError> {
+        const SPILL_CACHE_BYTES: usize = 2 << 20;
+        Self::open_cached(
+            OverflowFile::new(open_or_make(path)?, Arc::clone(disk_full_policy)).paced(),
+            SPILL_CACHE_BYTES,
+        )
     }
 
     /// Opens the database in `backend`, or creates it if the backend is empty.

@@ -15,6 +15,8 @@ use super::change::Change;
 use super::changes::{CHANGE_BYTES_MAX, ChangeTable, Mark, RoundChanges};
 use super::engine::{Engine, Snapshot, StoreError};
 use super::flush::{Flush, FlushDone, RetiredRows};
+#[cfg(feature = "paxos")]
+use super::flush::{Spill, SpillDone};
 use super::layout::{ROUND_MAX, applied_row};
 use super::scan::Scan;
 use super::sum::Sum;
@@ -30,11 +32,24 @@ pub(crate) struct Store {
     engine: Arc<dyn Engine>,
     views: Views,
     changes: ChangeTable,
-    active_bytes: usize,
+    active: ActiveBytes,
     flushing_bytes: usize,
     durable: u64,
+    /// The rows as of the round `durable`. The base of the newest view may have later change rows.
+    durable_base: Arc<dyn Snapshot>,
     /// The checksum of the rows as of the round `durable`.
     durable_sum: Sum,
+}
+
+/// The size of the rounds that no flush has taken yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ActiveBytes {
+    /// Their approximate memory.
+    pub(crate) memory: usize,
+    /// The size of the change rows that were added since the last spill began.
+    pub(crate) changes: usize,
+    /// Also counts the rows that were replaced or spilled. A restart takes about as long as it took to write them.
+    pub(crate) written: usize,
 }
 
 /// Rows that change together; `None` removes a row.
@@ -82,10 +97,20 @@ impl Store {
         let engine = PatchedEngine::open_if_needed(engine).map_err(StoreError::into_error)?;
         let base = snapshot_or_create(&*engine).map_err(StoreError::into_error)?;
         let (applied, sum) = read_applied_state(&*base).map_err(StoreError::into_error)?;
-        let changes = ChangeTable::open(&*base, applied, change_bytes_max)?;
+        let changes = ChangeTable::open(&*base, applied, change_bytes_max).map_err(StoreError::into_error)?;
+        let (durable_base, active) = (Arc::clone(&base), ActiveBytes::default());
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
         let views = Views::new(View { layers, applied, sum, taken_at_ms: None });
-        Ok(Store { engine, views, changes, active_bytes: 0, flushing_bytes: 0, durable: applied, durable_sum: sum })
+        Ok(Store {
+            engine,
+            views,
+            changes,
+            active,
+            flushing_bytes: 0,
+            durable: applied,
+            durable_base,
+            durable_sum: sum,
+        })
     }
 
     pub(crate) fn view(&self) -> View {
@@ -94,7 +119,8 @@ impl Store {
 
     /// Returns a view without the rounds that are not durable yet.
     pub(crate) fn durable_view(&self) -> View {
-        let layers = Layers { active: Overlay::new(), flushing: None, ..self.views.read().layers.clone() };
+        let (base, keep_alive) = (Arc::clone(&self.durable_base), Arc::clone(&self.views.read().layers.keep_alive));
+        let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive };
         View { layers, applied: self.durable, sum: self.durable_sum, taken_at_ms: None }
     }
 
@@ -119,14 +145,19 @@ impl Store {
 
     /// Approximate memory of the rounds that are not durable yet. Callers use it to decide when to flush.
     pub(crate) fn overlay_bytes(&self) -> usize {
-        self.active_bytes + self.flushing_bytes
+        self.active.memory + self.flushing_bytes
+    }
+
+    #[cfg(feature = "paxos")]
+    pub(crate) fn active_bytes(&self) -> ActiveBytes {
+        self.active
     }
 
     /// Starts a new round. Readers see nothing of it before it is installed. Dropping the draft discards it.
     pub(crate) fn draft(&mut self) -> Draft<'_> {
         let below = self.views.read();
         let changes = RoundChanges::new(&self.changes);
-        let (table, active_bytes) = (&mut self.changes, &mut self.active_bytes);
+        let (table, active_bytes) = (&mut self.changes, &mut self.active);
         let sum = below.sum;
         Draft {
             views: &self.views,
@@ -151,7 +182,7 @@ impl Store {
         }
         let rows = std::mem::take(&mut newest.layers.active);
         newest.layers.flushing = Some(rows.clone());
-        self.flushing_bytes = std::mem::take(&mut self.active_bytes);
+        self.flushing_bytes = std::mem::take(&mut self.active).memory;
         Some(Flush::new(Arc::clone(&self.engine), rows, newest.applied, newest.sum))
     }
 
@@ -163,25 +194,57 @@ impl Store {
         let Some(flushed) = newest.layers.flushing.take() else {
             return Err(StoreError::Failed("`end_flush` was called without a running flush".to_owned()).into_error());
         };
-        let before = std::mem::replace(&mut newest.layers.base, base);
+        newest.layers.base = Arc::clone(&base);
+        let before = std::mem::replace(&mut self.durable_base, base);
         self.flushing_bytes = 0;
         (self.durable, self.durable_sum) = (round, sum);
         Ok(RetiredRows { _rows: flushed, _base: before })
+    }
+
+    /// Returns the change rows that are in memory, if the engine can store them ahead of their rounds. No flush may run until
+    /// `end_spill`.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn begin_spill(&mut self) -> Option<Spill> {
+        let newest = self.views.read();
+        if newest.layers.flushing.is_some() || !self.engine.can_spill() {
+            return None;
+        }
+        let (lower, upper) = layout::change_bounds();
+        let rows = newest.layers.active.range::<_, [u8]>((Bound::Included(&lower[..]), Bound::Excluded(&upper[..])));
+        let rows = rows.filter_map(|(key, row)| Some((key.bytes.clone(), row.clone()?))).collect();
+        self.active.changes = 0;
+        Some(Spill { engine: Arc::clone(&self.engine), rows })
+    }
+
+    /// Lets readers find the spilled rows in the engine.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn end_spill(&mut self, SpillDone { base, rows }: SpillDone) {
+        let mut newest = self.views.write();
+        newest.layers.base = base;
+        for (key, row) in rows {
+            let (bytes, key) = (key.len() + row.len() + ROW_OVERHEAD_BYTES, OverlayKey::new(key));
+            // If the row was pruned meanwhile, its removal must stay.
+            if newest.layers.active.get(&key).is_some_and(Option::is_some) {
+                newest.layers.active.remove(&key);
+                self.active.memory -= bytes;
+            }
+        }
     }
 
     /// Call this after a failed flush: readers return to the last durable round.
     pub(crate) fn discard_flush(&mut self) {
         let mut newest = self.views.write();
         (newest.layers.active, newest.layers.flushing) = (Overlay::new(), None);
+        newest.layers.base = Arc::clone(&self.durable_base);
         (newest.applied, newest.sum) = (self.durable, self.durable_sum);
-        (self.active_bytes, self.flushing_bytes) = (0, 0);
+        (self.active, self.flushing_bytes) = (ActiveBytes::default(), 0);
     }
 
     /// Returns the rows as a restart would find them.
     #[cfg(feature = "client")]
     pub(crate) fn durable_state(&self) -> DurableState {
         let newest = self.views.read();
-        DurableState::new(Arc::clone(&newest.layers.base), self.durable, Arc::clone(&newest.layers.keep_alive))
+        DurableState::new(Arc::clone(&self.durable_base), self.durable, Arc::clone(&newest.layers.keep_alive))
     }
 
     /// Replaces this store by another one of a later round. Existing `Views` then return views of the new store. Must
@@ -211,7 +274,8 @@ impl Store {
     /// be called during a flush.
     pub(crate) fn write_rows_at_open(&mut self, rows: Vec<(Bytes, Option<Bytes>)>) -> Result<(), Error> {
         self.engine.write(&mut rows.into_iter(), true).map_err(StoreError::into_error)?;
-        self.views.write().layers.base = self.engine.snapshot().map_err(StoreError::into_error)?;
+        self.durable_base = self.engine.snapshot().map_err(StoreError::into_error)?;
+        self.views.write().layers.base = Arc::clone(&self.durable_base);
         Ok(())
     }
 }
@@ -264,7 +328,7 @@ pub(crate) struct Draft<'s> {
     changes: RoundChanges,
     sum: Sum,
     table: &'s mut ChangeTable,
-    active_bytes: &'s mut usize,
+    active_bytes: &'s mut ActiveBytes,
     undo: Option<Undo>,
     read_at_ms: Option<u64>,
 }
@@ -326,17 +390,18 @@ impl Draft<'_> {
     /// nothing.
     pub(crate) fn install(self, round: u64) -> Result<(), Error> {
         let Draft { views, below, mut pending, changes, sum, table, active_bytes, .. } = self;
-        table.append(round, &changes, &below.layers, &mut pending)?;
+        active_bytes.changes += table.append(round, &changes, &below.layers, &mut pending)?;
         drop(below);
         let mut newest = views.write();
         debug_assert!(round > newest.applied, "rounds are installed in order");
         (newest.applied, newest.sum) = (round, sum);
         for (key, value) in pending {
-            let key_bytes = key.len();
-            *active_bytes += value.as_ref().map_or(0, Bytes::len);
-            match newest.layers.active.insert(OverlayKey::new(key), value) {
-                Some(before) => *active_bytes -= before.map_or(0, |before| before.len()),
-                None => *active_bytes += key_bytes + ROW_OVERHEAD_BYTES,
+            let key_bytes = key.len() + ROW_OVERHEAD_BYTES;
+            let bytes = key_bytes + value.as_ref().map_or(0, Bytes::len);
+            active_bytes.memory += bytes;
+            active_bytes.written += bytes;
+            if let Some(before) = newest.layers.active.insert(OverlayKey::new(key), value) {
+                active_bytes.memory -= key_bytes + before.map_or(0, |before| before.len());
             }
         }
         Ok(())

@@ -57,6 +57,8 @@ pub struct ForgetfulDisk {
     shared: Arc<Shared>,
     /// The number of power cuts before this handle was created.
     period: u64,
+    /// The index of the file that this handle reads and writes.
+    file: usize,
 }
 
 #[derive(Debug, Default)]
@@ -68,7 +70,8 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
-    image: Image,
+    /// The database, and the journal if it is a consensus log. They share the faults and the space.
+    files: [Image; 2],
     period: u64,
     faults: Faults,
     syncs: u64,
@@ -112,6 +115,10 @@ impl Fuse {
 }
 
 impl State {
+    fn bytes_used(&self) -> u64 {
+        self.files.iter().map(Image::bytes_used).sum()
+    }
+
     fn burn(&self) -> io::Result<()> {
         self.faults.fuse.as_ref().map_or(Ok(()), Fuse::burn)
     }
@@ -131,19 +138,31 @@ impl ForgetfulDisk {
     #[must_use = "the handles from before the cut no longer work"]
     pub fn power_cut(&self, unsynced: Unsynced) -> ForgetfulDisk {
         let mut state = self.lock();
-        state.image.lose_power(unsynced);
+        state.files.iter_mut().for_each(|file| file.lose_power(unsynced));
         state.period += 1;
         state.syncs_failed = 0;
         self.shared.released.notify_all();
-        ForgetfulDisk { shared: Arc::clone(&self.shared), period: state.period }
+        ForgetfulDisk { period: state.period, ..self.clone() }
     }
 
     /// Returns another disk with the same content, like a copy of its files.
     #[cfg(feature = "paxos")]
     pub(crate) fn copy(&self) -> ForgetfulDisk {
         let copy = ForgetfulDisk::new();
-        copy.lock().image = self.lock().image.clone();
+        copy.lock().files = self.lock().files.clone();
         copy
+    }
+
+    /// Returns the handle of the second file on this disk.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn journal(&self) -> ForgetfulDisk {
+        ForgetfulDisk { file: 1, ..self.clone() }
+    }
+
+    #[cfg(feature = "paxos")]
+    pub(crate) fn open_log(&self) -> Result<crate::consensus::LogFiles, crate::storage::StoreError> {
+        let database = crate::storage::open_database(self.clone())?;
+        Ok(crate::consensus::LogFiles { database, journal: Arc::new(self.journal()) })
     }
 
     /// Makes every write fail with an I/O error, without any effect; `false` ends this.
@@ -212,7 +231,7 @@ impl ForgetfulDisk {
     /// Returns how many bytes the written sectors take.
     #[must_use]
     pub fn bytes_used(&self) -> u64 {
-        self.lock().image.bytes_used()
+        self.lock().bytes_used()
     }
 
     /// A poisoned lock is ignored: no operation leaves the state half changed.
@@ -237,11 +256,11 @@ impl ForgetfulDisk {
 
 impl redb::StorageBackend for ForgetfulDisk {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.powered()?.image.len())
+        Ok(self.powered()?.files[self.file].len())
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.powered()?.image.read(offset, out)
+        self.powered()?.files[self.file].read(offset, out)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -250,7 +269,7 @@ impl redb::StorageBackend for ForgetfulDisk {
         if state.faults.fail_writes {
             return Err(io::Error::other("fault injection: writes to this disk fail"));
         }
-        state.image.set_len(len);
+        state.files[self.file].set_len(len);
         Ok(())
     }
 
@@ -261,11 +280,11 @@ impl redb::StorageBackend for ForgetfulDisk {
             return Err(io::Error::other("fault injection: writes to this disk fail"));
         }
         if let Some(bytes_max) = state.faults.bytes_max
-            && state.image.bytes_used_after(offset, data.len()) > bytes_max
+            && state.bytes_used() + state.files[self.file].bytes_added_by(offset, data.len()) > bytes_max
         {
             return Err(io::Error::new(io::ErrorKind::StorageFull, format!("this disk is full at {bytes_max} bytes")));
         }
-        state.image.write(offset, data);
+        state.files[self.file].write(offset, data);
         Ok(())
     }
 
@@ -285,12 +304,12 @@ impl redb::StorageBackend for ForgetfulDisk {
             self.check_power(&state)?;
         }
         if let Some(kind) = state.faults.fail_syncs {
-            state.image.abandon();
+            state.files[self.file].abandon();
             state.syncs_failed += 1;
             return Err(io::Error::new(kind, "fault injection: syncs of this disk fail"));
         }
         if !state.faults.ignore_syncs {
-            state.image.sync();
+            state.files[self.file].sync();
         }
         state.syncs += 1;
         Ok(())

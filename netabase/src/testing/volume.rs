@@ -9,12 +9,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use redb::Database;
-
-use self::site::DiskSite;
+use self::site::{DiskSite, SpillSite};
 use super::Random;
 use super::disk::Fuse;
 use super::{ForgetfulDisk, Unsynced};
+use crate::consensus::LogFiles;
 use crate::directory::{Disk, ReserveFile};
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::error::Error;
@@ -23,7 +22,7 @@ use crate::node::{ReplacedStore, SnapshotFile, Volume, load_snapshot};
 use crate::storage::archive::RandomAccessFile;
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, MemoryEngine, OverflowFile, RedbEngine,
-    StoreError, StoreKind, open_database,
+    SpillingEngine, StoreError, StoreKind,
 };
 
 /// The files of a node: the node metadata file and the marker of a snapshot installation, which are replaced
@@ -239,12 +238,12 @@ pub(crate) struct MountedDisks {
 impl Disks {
     /// Returns the disks for the next start of the node.
     pub(crate) fn mount(&self) -> MountedDisks {
-        MountedDisks {
-            disks: self.clone(),
-            cuts: self.files().cuts,
-            store: CurrentEngine::default(),
-            disk_full_policy: Arc::default(),
-        }
+        let cuts = self.files().cuts;
+        self.mount_after(cuts)
+    }
+
+    fn mount_after(&self, cuts: u64) -> MountedDisks {
+        MountedDisks { disks: self.clone(), cuts, store: CurrentEngine::default(), disk_full_policy: Arc::default() }
     }
 }
 
@@ -308,13 +307,13 @@ impl Volume for MountedDisks {
         self.powered().is_ok_and(|files| files.log.is_some())
     }
 
-    fn open_log(&self) -> Result<Database, StoreError> {
+    fn open_log(&self) -> Result<LogFiles, StoreError> {
         let log = {
             let mut files = self.powered()?;
             let log = files.log.clone().unwrap_or_else(|| files.new_disk());
             files.log.insert(log).clone()
         };
-        open_database(log)
+        log.open_log()
     }
 
     fn rename_unusable_log(&self) -> Result<()> {
@@ -334,7 +333,10 @@ impl Volume for MountedDisks {
     fn open_store(&self, kind: StoreKind) -> Result<Arc<dyn Engine>> {
         let snapshot = self.files()?.folder.names.get(MEMORY).cloned();
         match kind {
-            StoreKind::Redb => Ok(self.open_redb().map_err(StoreError::into_error)?),
+            StoreKind::Redb => {
+                let file = Box::new(SpillSite { disks: self.disks.clone(), cuts: self.cuts });
+                self.open_redb().and_then(|engine| SpillingEngine::open(engine, file)).map_err(StoreError::into_error)
+            }
             StoreKind::Memory => {
                 let engine = MemoryEngine::default();
                 if let Some(snapshot) = snapshot {

@@ -1,4 +1,4 @@
-//! The log's database, which is replaced when the file is reopened after a full disk.
+//! The log's files. They are replaced when they are reopened after a full disk.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -6,15 +6,23 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use redb::Database;
 
 use crate::error::{Error, Result};
+use crate::storage::archive::RandomAccessFile;
+
+/// The open files of a log.
+#[derive(Debug)]
+pub(crate) struct LogFiles {
+    pub(crate) database: Database,
+    pub(crate) journal: RandomAccessFile,
+}
 
 /// The log did not accept the request: it failed, is closed, or its queue is full. The vote must not be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the acceptor log did not accept the request")]
 pub(crate) struct NotLogged;
 
-/// Reopens the log's file. Returns `None` if that is not possible yet, because the disk is full or a reader still uses
+/// Reopens the log's files. Returns `None` if that is not possible yet, because the disk is full or a reader still uses
 /// the old file.
-pub(crate) type Reopen = Box<dyn Fn() -> Result<Option<Database>> + Send + Sync>;
+pub(crate) type Reopen = Box<dyn Fn() -> Result<Option<LogFiles>> + Send + Sync>;
 
 /// A shared handle of the database. Only the writer reopens it.
 #[derive(Clone)]
@@ -48,13 +56,13 @@ impl LogFile {
 
     /// Closes the file and reopens it. Returns `None` if that is not possible yet; the file then stays closed until the
     /// next call.
-    pub(super) fn reopen(&self) -> Result<Option<Arc<Database>>> {
+    pub(super) fn reopen(&self) -> Result<Option<(Arc<Database>, RandomAccessFile)>> {
         let Some(reopen) = self.0.reopen.get() else { return Ok(None) };
         let mut file = self.0.database.write().unwrap_or_else(PoisonError::into_inner);
         // If a read is in progress, the file is still locked: `reopen` fails, and the writer calls this again.
         drop(file.take());
-        *file = reopen()?.map(Arc::new);
-        Ok(file.clone())
+        let Some(LogFiles { database, journal }) = reopen()? else { return Ok(None) };
+        Ok(Some((Arc::clone(file.insert(Arc::new(database))), journal)))
     }
 }
 

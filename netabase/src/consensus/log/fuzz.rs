@@ -7,11 +7,10 @@ use super::layout::{
     BALLOTS, CHOSEN, CountedVotes, ENTRIES, META, META_CLUSTER, META_FORMAT, META_INCARNATION, PEERS, entry_row,
     read_entry_head, read_entry_row,
 };
-use super::{LogOwner, open};
+use super::{LogFiles, LogOwner, open};
 use crate::consensus::id::{Epoch, Incarnation};
 use crate::network::ClusterId;
 use crate::schema::codec;
-use crate::storage::open_database;
 use crate::testing::ForgetfulDisk;
 
 const OWNER: LogOwner = LogOwner { cluster: ClusterId([1; 16]), incarnation: Incarnation([2; 16]) };
@@ -43,14 +42,14 @@ pub(crate) fn row(bytes: &[u8]) {
 
 /// Opens a log with these rows and reads everything in it.
 pub(crate) fn file(rows: &[Row<'_>]) {
-    let database = open_database(ForgetfulDisk::new()).expect("a new database");
-    open::open_or_create(&database, OWNER).expect("a new log");
+    let LogFiles { database, journal } = ForgetfulDisk::new().open_log().expect("a new database");
+    open::open_or_create(&database, journal.clone(), OWNER).expect("a new log");
     write(&database, rows).expect("an in-memory disk has room");
-    let Ok(mirror) = open::open_or_create(&database, OWNER) else { return };
+    let Ok((mirror, _)) = open::open_or_create(&database, journal, OWNER) else { return };
     let _ = (mirror.epoch(), mirror.ballot(), mirror.chosen(), mirror.accepted_from(0).count());
     let _ = open::first_round(&database);
     for from in [0, 1, mirror.chosen()] {
-        let _ = open::read_rows(&database, mirror.chosen_from(from), 1_000);
+        let _ = open::read_rows(&database, mirror.chosen_from(from, 1_000), 1_000);
     }
 }
 

@@ -1,8 +1,8 @@
-//! The tables, keys and values of the acceptor log (`log.redb`), and its format version.
+//! The tables, keys and values of the acceptor log (`log.redb`), the records of its journal, and its format version.
 //!
 //! | table | key | value |
 //! | --- | --- | --- |
-//! | `meta` | name | codec bytes: `format`, `cluster`, `incarnation` |
+//! | `meta` | name | codec bytes: `format`, `cluster`, `incarnation`, and [`JournalMark`] in `journal` |
 //! | `ballots` | epoch | the greatest ballot that this node promised or accepted (D5, D6); never pruned |
 //! | `entries` | (epoch, round) | ballot BE 8, entry id 24, entry body: the acceptance with the greatest ballot |
 //! | `chosen` | epoch | the last chosen round, without a gap; begins with the round of the previous seal |
@@ -18,7 +18,9 @@ use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
 pub(crate) use crate::consensus::message::LastSeen;
 
 /// Increased with every change of a table, key or value in this file.
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 2;
+/// The same tables without a journal.
+pub(super) const FORMAT_WITHOUT_JOURNAL: u32 = 1;
 
 pub(super) const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 pub(super) const BALLOTS: TableDefinition<'static, u64, u64> = TableDefinition::new("ballots");
@@ -31,6 +33,45 @@ pub(super) const SEEN: TableDefinition<'static, &[u8], &[u8]> = TableDefinition:
 pub(super) const META_FORMAT: &str = "format";
 pub(super) const META_CLUSTER: &str = "cluster";
 pub(super) const META_INCARNATION: &str = "incarnation";
+/// Exists only while the log is open, and after a crash.
+pub(super) const META_JOURNAL: &str = "journal";
+
+/// Names the groups of the journal that redb has not taken over yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct JournalMark {
+    /// Random.
+    pub(super) id: [u8; 16],
+    pub(super) generation: u64,
+    /// The file has at least this length.
+    pub(super) file_bytes: usize,
+}
+
+/// A change in the epoch that the log entered last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum JournalRecord {
+    Accepted {
+        round: Round,
+        ballot: Ballot,
+        entry: Entry,
+    },
+    Chosen {
+        round: Round,
+        entry: Entry,
+    },
+    /// The entry that this log has as accepted was chosen.
+    ChosenAsAccepted {
+        round: Round,
+    },
+}
+
+impl JournalRecord {
+    pub(super) fn body_bytes(&self) -> usize {
+        match self {
+            JournalRecord::Accepted { entry, .. } | JournalRecord::Chosen { entry, .. } => entry.body.len(),
+            JournalRecord::ChosenAsAccepted { .. } => 0,
+        }
+    }
+}
 
 /// The votes of one peer that this node has counted (D9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

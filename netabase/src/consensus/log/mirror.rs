@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use libp2p::PeerId;
 
-use super::layout::{Accepted, CountedVotes, LastSeen};
+use super::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
 use crate::collections::{HashMap, SortedMap};
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
@@ -20,12 +20,23 @@ pub(crate) struct Mirror {
     pub(super) ballot: Ballot,
     /// The last chosen round. The log has a row for every round up to it, unless that was pruned.
     pub(super) chosen: Round,
+    /// The last chosen rows, which only the journal has.
+    pub(super) journaled: Vec<Accepted>,
     /// The accepted entries after `chosen`.
     pub(super) accepted: SortedMap<Round, (Ballot, Entry)>,
     /// The peers whose votes were counted.
     pub(super) peers: HashMap<PeerId, CountedVotes>,
     /// The last known progress of each peer.
     pub(super) seen: HashMap<PeerId, LastSeen>,
+}
+
+/// Chosen rows from a round on.
+pub(super) struct ChosenRows {
+    pub(super) from: Round,
+    /// The rounds that are in redb, as one range per epoch.
+    pub(super) spans: Vec<(u64, RangeInclusive<Round>)>,
+    /// The rows after them.
+    pub(super) journaled: Vec<Accepted>,
 }
 
 impl Mirror {
@@ -44,16 +55,25 @@ impl Mirror {
         Epoch(self.epoch)
     }
 
-    /// The chosen rounds from `from` on, as one range per epoch.
-    pub(super) fn chosen_from(&self, from: Round) -> Vec<(u64, RangeInclusive<Round>)> {
+    /// Returns where the chosen rows from `from` on are. Includes journaled rows until they exceed `bytes_max`.
+    pub(super) fn chosen_from(&self, from: Round, bytes_max: usize) -> ChosenRows {
         let mut next = from;
-        let epochs = self.sealed.iter().map(|(epoch, seal)| (*epoch, *seal)).chain([(self.epoch, self.chosen)]);
+        let stored = self.journaled.first().map_or(self.chosen, |row| row.round - 1);
+        let epochs = self.sealed.iter().map(|(epoch, seal)| (*epoch, *seal)).chain([(self.epoch, stored)]);
         let span = |(epoch, through): (u64, Round)| {
             let rounds = next..=through;
             next = next.max(through.saturating_add(1));
             (!rounds.is_empty()).then_some((epoch, rounds))
         };
-        epochs.filter_map(span).collect()
+        let spans = epochs.filter_map(span).collect();
+        let mut bytes = 0;
+        let fits = |row: &&Accepted| {
+            let bytes_before = bytes;
+            bytes += row.entry.body.len();
+            bytes_before <= bytes_max
+        };
+        let journaled = &self.journaled[self.journaled.partition_point(|row| row.round < from)..];
+        ChosenRows { from, spans, journaled: journaled.iter().take_while(fits).cloned().collect() }
     }
 
     /// The entries from `round` on that this node accepted and that may not be chosen.
@@ -88,8 +108,28 @@ impl Mirror {
         self.accepted.insert(round, (ballot, entry));
     }
 
-    pub(super) fn choose(&mut self, through: Round) {
-        self.chosen = self.chosen.max(through);
-        self.accepted = self.accepted.split_off(&(self.chosen + 1));
+    /// Replaces the accepted entry of this round, and keeps its ballot.
+    pub(super) fn choose(&mut self, round: Round, entry: Entry) {
+        if round <= self.chosen {
+            return; // A chosen row never changes (D10).
+        }
+        let ballot = self.accepted.get(&round).map_or(0, |(ballot, _)| *ballot);
+        self.accepted = self.accepted.split_off(&(round + 1));
+        self.journaled.push(Accepted { round, ballot, entry });
+        self.chosen = round;
+    }
+
+    /// Returns the new row of the peer.
+    pub(super) fn count_vote(&mut self, peer: PeerId, update: CountedVotes) -> CountedVotes {
+        let row = CountedVotes::updated(self.peer(&peer), update);
+        self.peers.insert(peer, row);
+        row
+    }
+
+    /// Returns the new row of the peer. `None` if it is still unknown.
+    pub(super) fn see(&mut self, peer: PeerId, update: LastSeenUpdate) -> Option<LastSeen> {
+        let seen = LastSeen::updated(self.seen(&peer), update)?;
+        self.seen.insert(peer, seen);
+        Some(seen)
     }
 }

@@ -1,30 +1,37 @@
-//! The acceptor log: the promises, acceptances and chosen entries of this node, in a redb file of its own.
+//! The acceptor log: the promises, acceptances and chosen entries of this node, in a redb file of its own with a journal
+//! in front of it.
 //!
 //! ```text
-//! requests ─▶ bounded queue ─▶ writer thread ─▶ one synced commit per group ─▶ callers
-//!                                                                           └▶ mirror (in memory)
+//! requests ─▶ bounded queue ─▶ writer thread ─┬─ entries ──▶ journal ─┬─▶ mirror (in memory) ─▶ callers
+//!                                             │                 ▼ copy │
+//!                                             └─ all else ──▶ redb ────┘
 //! ```
 //!
 //! Invariants:
 //! - A caller receives `Ok` only after its request was synced (D1, D2).
 //! - Requests become durable in the order in which they were made.
-//! - The mirror never contains more than the file (D4).
+//! - The mirror never contains more than the files (D4).
 //! - After a failed commit, no request succeeds any more (D13).
 //! - A chosen row never changes (D10).
 //! - After a later epoch was entered, nothing of an earlier one is logged.
 
+mod copier;
 mod file;
 #[cfg(test)]
 mod fixture;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
+mod journal;
 mod layout;
 mod mirror;
 mod open;
 mod pause;
+mod queue;
+mod request;
 mod size;
 #[cfg(all(test, unix))]
 mod size_tests;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -33,16 +40,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use libp2p::PeerId;
-use redb::Database;
 use tokio::sync::oneshot;
 
 use self::file::LogFile;
-pub(crate) use self::file::{NotLogged, Reopen};
+pub(crate) use self::file::{LogFiles, NotLogged, Reopen};
 pub(crate) use self::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
 pub(crate) use self::mirror::Mirror;
 pub(crate) use self::open::LogOwner;
+use self::queue::Queue;
+use self::request::Op;
 use self::size::LogSize;
-use self::writer::{Op, Queue};
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
@@ -63,13 +70,13 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::DataDirectory`] if the log is damaged, has another format, or belongs to another cluster or directory.
-    pub(crate) fn open(database: Database, owner: LogOwner) -> Result<Self> {
-        let mirror = open::open_or_create(&database, owner)?;
+    pub(crate) fn open(LogFiles { database, journal }: LogFiles, owner: LogOwner) -> Result<Self> {
+        let (mirror, journal) = open::open_or_create(&database, journal, owner)?;
         let epoch = mirror.epoch();
         let file = LogFile::new(database);
         let mirror = Arc::new(Mutex::new(mirror));
         let size = Arc::new(Mutex::new(LogSize::default()));
-        let queue = writer::spawn(file.clone(), Arc::clone(&mirror), Arc::clone(&size))?;
+        let queue = writer::spawn(file.clone(), journal, Arc::clone(&mirror), Arc::clone(&size))?;
         Ok(Log { epoch, queue, mirror, size, file })
     }
 
@@ -86,7 +93,7 @@ impl Log {
     /// # Errors
     /// [`NotLogged`] if the log failed.
     pub(crate) async fn enter(&self, epoch: Epoch, seal: Round) -> Result<Log, NotLogged> {
-        self.submit(|done| Op::Enter { epoch, seal, done }).await?;
+        self.submit(Op::Enter { epoch, seal }).await?;
         Ok(Log { epoch, ..self.clone() })
     }
 
@@ -102,12 +109,12 @@ impl Log {
 
     /// Resolves when the promise is durable: this node then accepts no ballot below this one.
     pub(crate) fn promise(&self, ballot: Ballot) -> Durable {
-        self.submit(|done| Op::Promise { ballot, done })
+        self.submit(Op::Promise { ballot })
     }
 
     /// Resolves when the acceptance is durable. Each round keeps only the entry with the greatest ballot.
     pub(crate) fn accept(&self, round: Round, ballot: Ballot, entry: Entry) -> Durable {
-        self.submit(|done| Op::Accept { round, ballot, entry, done })
+        self.submit(Op::Accept { round, ballot, entry })
     }
 
     /// Records that `entry` was chosen in `round`, which must follow the last chosen round. It becomes durable with the
@@ -116,31 +123,31 @@ impl Log {
         self.queue.send_blocking(self.epoch, Op::Chosen { round, entry })
     }
 
-    /// Resolves when all earlier requests are durable.
+    /// Resolves when all earlier requests are durable in redb. So the store is never ahead of that file.
     pub(crate) fn barrier(&self) -> Durable {
-        self.submit(|done| Op::Barrier { done })
+        self.submit(Op::Barrier)
     }
 
     /// Resolves when it is durable that a vote of this peer was counted.
     pub(crate) fn record_counted_vote(&self, peer: PeerId, row: CountedVotes) -> Durable {
-        self.submit(|done| Op::RecordCountedVote { peer, row, done })
+        self.submit(Op::RecordCountedVote { peer, row })
     }
 
     /// Records the progress of a peer. It becomes durable before any later request of this node.
     pub(crate) fn update_last_seen(&self, peer: PeerId, sight: LastSeenUpdate) -> Result<(), NotLogged> {
-        self.queue.send(self.epoch, Op::UpdateLastSeen { peer, sight })
+        self.queue.send(self.epoch, Op::UpdateLastSeen { peer, sight }, None)
     }
 
     /// Removes the chosen rows up to and including `through`. The caller ensures that no node needs them.
     pub(crate) fn prune(&self, through: Round) -> Result<(), NotLogged> {
-        self.queue.send(self.epoch, Op::Prune { through })
+        self.queue.send(self.epoch, Op::Prune { through }, None)
     }
 
     /// Records that the store contains everything up to `round`, a round of `epoch`, and removes the rows up to there.
     /// Promises stay, and so do acceptances after `round` (D8, D10). Resolves when that is durable. If `epoch` is later
     /// than the one of this log, the caller enters it afterwards.
     pub(crate) fn install(&self, epoch: Epoch, round: Round) -> Durable {
-        self.submit(|done| Op::Install { epoch, through: round, done })
+        self.submit(Op::Install { epoch, through: round })
     }
 
     /// Returns the chosen rows of any epoch, from `from` on and without a gap: as many as fit into `bytes_max`, but at
@@ -149,8 +156,11 @@ impl Log {
     /// # Errors
     /// [`Error::Storage`] if the file cannot be read.
     pub(crate) fn read_chosen(&self, from: Round, bytes_max: usize) -> Result<Vec<Accepted>> {
-        let spans = self.durable(|log| log.chosen_from(from));
-        if spans.is_empty() { Ok(Vec::new()) } else { open::read_rows(&*self.file.database()?, spans, bytes_max) }
+        let chosen = self.durable(|log| log.chosen_from(from, bytes_max));
+        if chosen.spans.is_empty() && chosen.journaled.is_empty() {
+            return Ok(Vec::new());
+        }
+        open::read_rows(&*self.file.database()?, chosen, bytes_max)
     }
 
     /// Measures the rows that existed before the start. Reads the whole log, so it needs a thread of its own.
@@ -160,7 +170,9 @@ impl Log {
     pub(crate) fn check_health(&self) -> Result<()> {
         const PAGE_BYTES: usize = 4 << 20;
         let mut older = LogSize::default();
-        let Some(mut from) = open::first_round(&*self.file.database()?)? else { return Ok(()) };
+        let journaled = self.durable(|log| log.journaled.first().map(|row| row.round));
+        let stored = open::first_round(&*self.file.database()?)?;
+        let Some(mut from) = stored.into_iter().chain(journaled).min() else { return Ok(()) };
         loop {
             let rows = self.read_chosen(from, PAGE_BYTES)?;
             let Some(last) = rows.last() else { break };
@@ -226,9 +238,9 @@ impl Log {
         self.queue.ended()
     }
 
-    fn submit(&self, op: impl FnOnce(oneshot::Sender<()>) -> Op) -> Durable {
+    fn submit(&self, op: Op) -> Durable {
         let (done, durable) = oneshot::channel();
-        match self.queue.send(self.epoch, op(done)) {
+        match self.queue.send(self.epoch, op, Some(done)) {
             Ok(()) => Durable(Some(durable)),
             Err(NotLogged) => Durable(None),
         }

@@ -4,20 +4,21 @@
 //! - Before anything is read, the format, the cluster and the incarnation are checked.
 //! - An unreadable row is an error, and never skipped (D13).
 
-use std::ops::RangeInclusive;
-
 use redb::{Database, ReadableDatabase, ReadableTable, TableError};
 
+use super::journal::Journal;
 use super::layout::{
-    Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, META, META_CLUSTER, META_FORMAT, META_INCARNATION, PEERS, SEEN,
-    read_entry_row,
+    Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, FORMAT_WITHOUT_JOURNAL, JournalMark, JournalRecord, META, META_CLUSTER,
+    META_FORMAT, META_INCARNATION, META_JOURNAL, PEERS, SEEN, read_entry_row,
 };
-use super::mirror::Mirror;
+use super::mirror::{ChosenRows, Mirror};
+use super::tables::encode;
 use crate::consensus::id::{Incarnation, Round};
 use crate::error::{Error, Result};
 use crate::machine::ROUND_MAX;
 use crate::network::ClusterId;
 use crate::schema::codec;
+use crate::storage::archive::RandomAccessFile;
 
 /// The cluster and the directory to which a log belongs. Checked whenever the log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +28,11 @@ pub(crate) struct LogOwner {
 }
 
 /// Creates a new log, or checks the existing one, and loads the mirror.
-pub(super) fn open_or_create(database: &Database, owner: LogOwner) -> Result<Mirror> {
+pub(super) fn open_or_create(
+    database: &Database,
+    journal: RandomAccessFile,
+    owner: LogOwner,
+) -> Result<(Mirror, Journal)> {
     match stored_owner(database)? {
         None => create(database, owner).map_err(|e| Error::storage("cannot create the consensus log", e))?,
         Some(stored) if stored.cluster != owner.cluster => {
@@ -43,8 +48,36 @@ pub(super) fn open_or_create(database: &Database, owner: LogOwner) -> Result<Mir
         }
         Some(_) => {}
     }
-    let epoch = last_epoch(database)?;
-    load(database, epoch)
+    recover(database, journal, last_epoch(database)?)
+}
+
+/// Loads the mirror of this epoch from both files.
+pub(super) fn recover(database: &Database, journal: RandomAccessFile, epoch: u64) -> Result<(Mirror, Journal)> {
+    let mut mirror = load(database, epoch)?;
+    let (journal, records) = Journal::open(journal, journal_mark(database)?)?;
+    replay(&mut mirror, records)?;
+    Ok((mirror, journal))
+}
+
+fn journal_mark(database: &Database) -> Result<Option<JournalMark>> {
+    let row = read(database)?.open_table(META).map_err(damaged)?.get(META_JOURNAL).map_err(damaged)?;
+    row.map(|row| codec::decode(row.value()).map_err(damaged)).transpose()
+}
+
+/// Applies records of the journal to the mirror.
+pub(super) fn replay(mirror: &mut Mirror, records: Vec<JournalRecord>) -> Result<()> {
+    for record in records {
+        match record {
+            JournalRecord::Accepted { round, ballot, entry } => mirror.accept(round, ballot, entry),
+            JournalRecord::Chosen { round, entry } => mirror.choose(round, entry),
+            JournalRecord::ChosenAsAccepted { round } if round <= mirror.chosen => {}
+            JournalRecord::ChosenAsAccepted { round } => {
+                let (_, entry) = mirror.accepted.get(&round).ok_or_else(|| damaged("a chosen entry is missing"))?;
+                mirror.choose(round, entry.clone());
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The epoch that this node entered last.
@@ -67,7 +100,7 @@ fn stored_owner(database: &Database) -> Result<Option<LogOwner>> {
         row.map(|row| row.value().to_vec()).ok_or_else(|| damaged(format!("`{name}` is missing")))
     };
     let format: u32 = codec::decode(&get(META_FORMAT)?).map_err(damaged)?;
-    if format != FORMAT {
+    if format != FORMAT && format != FORMAT_WITHOUT_JOURNAL {
         return Err(foreign(format!(
             "its consensus log has format {format}, but this program reads format {FORMAT}: open it with the version of Netabase that wrote it"
         )));
@@ -78,13 +111,12 @@ fn stored_owner(database: &Database) -> Result<Option<LogOwner>> {
 }
 
 fn create(database: &Database, owner: LogOwner) -> Result<(), redb::Error> {
-    let encode = |value: Result<Vec<u8>, codec::CodecError>| value.map_err(|e| redb::Error::Corrupted(e.to_string()));
     let transaction = database.begin_write()?;
     {
         let mut meta = transaction.open_table(META)?;
-        meta.insert(META_FORMAT, encode(codec::encode(&FORMAT))?.as_slice())?;
-        meta.insert(META_CLUSTER, encode(codec::encode(&owner.cluster))?.as_slice())?;
-        meta.insert(META_INCARNATION, encode(codec::encode(&owner.incarnation))?.as_slice())?;
+        meta.insert(META_FORMAT, encode(&FORMAT)?.as_slice())?;
+        meta.insert(META_CLUSTER, encode(&owner.cluster)?.as_slice())?;
+        meta.insert(META_INCARNATION, encode(&owner.incarnation)?.as_slice())?;
         transaction.open_table(BALLOTS)?;
         transaction.open_table(ENTRIES)?;
         transaction.open_table(CHOSEN)?;
@@ -94,7 +126,7 @@ fn create(database: &Database, owner: LogOwner) -> Result<(), redb::Error> {
     Ok(())
 }
 
-/// Loads the mirror of this epoch.
+/// Loads the mirror of this epoch, without the journal.
 pub(super) fn load(database: &Database, epoch: u64) -> Result<Mirror> {
     let transaction = read(database)?;
     let ballots = transaction.open_table(BALLOTS).map_err(damaged)?;
@@ -138,33 +170,30 @@ pub(super) fn load(database: &Database, epoch: u64) -> Result<Mirror> {
     Ok(mirror)
 }
 
-/// Reads the rows of these rounds, up to the first gap: as many as fit into `bytes_max`, but at least one.
-pub(super) fn read_rows(
-    database: &Database,
-    spans: Vec<(u64, RangeInclusive<Round>)>,
-    bytes_max: usize,
-) -> Result<Vec<Accepted>> {
+/// Reads chosen rows, up to the first gap: as many as fit into `bytes_max`, but at least one.
+pub(super) fn read_rows(database: &Database, chosen: ChosenRows, bytes_max: usize) -> Result<Vec<Accepted>> {
     let transaction = read(database)?;
     let entries = transaction.open_table(ENTRIES).map_err(damaged)?;
-    let mut rows = Vec::new();
-    let mut bytes = 0;
-    for (epoch, rounds) in spans {
-        let (from, through) = rounds.clone().into_inner();
-        let mut stored = entries.range((epoch, from)..=(epoch, through)).map_err(damaged)?;
-        for expected in rounds {
-            let Some(row) = stored.next() else { return Ok(rows) };
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut add = |row: Accepted| {
+        bytes += row.entry.body.len();
+        // If the earlier rows were pruned, the caller needs a snapshot instead.
+        let is_added = row.round == chosen.from + rows.len() as u64 && (rows.is_empty() || bytes <= bytes_max);
+        rows.extend(is_added.then_some(row));
+        is_added
+    };
+    for (epoch, rounds) in chosen.spans {
+        for row in entries.range((epoch, *rounds.start())..=(epoch, *rounds.end())).map_err(damaged)? {
             let (key, value) = row.map_err(damaged)?;
-            let round = key.value().1;
-            if round != expected {
-                // The earlier rows were pruned. The caller needs a snapshot instead.
-                return Ok(rows);
-            }
             let (ballot, entry) = read_entry_row(value.value()).ok_or_else(|| damaged("a row is truncated"))?;
-            bytes += entry.body.len();
-            if !rows.is_empty() && bytes > bytes_max {
+            if !add(Accepted { round: key.value().1, ballot, entry }) {
                 return Ok(rows);
             }
-            rows.push(Accepted { round, ballot, entry });
+        }
+    }
+    for row in chosen.journaled {
+        if !add(row) {
+            break;
         }
     }
     Ok(rows)
@@ -177,7 +206,7 @@ pub(super) fn first_round(database: &Database) -> Result<Option<Round>> {
     Ok(entries.first().map_err(damaged)?.map(|(key, _)| key.value().1))
 }
 
-fn damaged(what: impl std::fmt::Display) -> Error {
+pub(super) fn damaged(what: impl std::fmt::Display) -> Error {
     Error::DataDirectory { reason: format!("its consensus log is damaged: {what}") }
 }
 

@@ -10,8 +10,10 @@ use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 
 use super::open;
-use super::writer::{Op, Request, Writer};
+use super::request::{Op, Request};
+use super::writer::Writer;
 use crate::error::{Error, Result, is_disk_full};
+use crate::sync::lock;
 use crate::tasks::time;
 use crate::tasks::time::Instant;
 
@@ -43,10 +45,11 @@ impl Writer {
     pub(super) async fn wait_for_space(
         &mut self,
         receiver: &mut Receiver<Request>,
-        group: &mut Vec<Request>,
+        group: Vec<Request>,
     ) -> Result<bool> {
-        let mut unwritten = Vec::new();
-        unwritten.extend(group.drain(..).filter(must_keep));
+        // The barrier needs a commit of redb, which shows whether there is space.
+        let mut unwritten = vec![Request { epoch: self.epoch, op: Op::Barrier, done: None }];
+        unwritten.extend(group.into_iter().filter(must_keep));
         loop {
             let until = Instant::now() + TRY_EVERY;
             while let Ok(request) = time::timeout_at(until, receiver.recv()).await {
@@ -54,7 +57,7 @@ impl Writer {
                 // Dropping all other requests notifies their callers.
                 unwritten.extend(Some(request).filter(must_keep).filter(|request| request.epoch == self.epoch));
             }
-            match self.resume_writing(&mut unwritten) {
+            match self.resume_writing(&mut unwritten).await {
                 Ok(()) => return Ok(true),
                 Err(ReopenError::TryAgain) => {}
                 Err(ReopenError::Failed(error)) => return Err(error),
@@ -62,14 +65,15 @@ impl Writer {
         }
     }
 
-    fn resume_writing(&mut self, unwritten: &mut Vec<Request>) -> Result<(), ReopenError> {
-        let database = self.file.reopen().map_err(ReopenError::Failed)?.ok_or(ReopenError::TryAgain)?;
-        // Only the content of the file counts: the failed commit may have been written after all.
-        let mirror = open::load(&database, self.epoch).map_err(ReopenError::Failed)?;
+    async fn resume_writing(&mut self, unwritten: &mut Vec<Request>) -> Result<(), ReopenError> {
+        let (database, journal) = self.file.reopen().map_err(ReopenError::Failed)?.ok_or(ReopenError::TryAgain)?;
+        // Only the content of the files counts: the failed commit may have been written after all.
+        let (mirror, journal) = open::recover(&database, journal, self.epoch)
+            .map_err(|error| if error.is_disk_full() { ReopenError::TryAgain } else { ReopenError::Failed(error) })?;
         drop(database);
-        *self.lock_mirror() = mirror;
-        match self.commit(unwritten) {
-            Ok(()) => self.publish(unwritten).map_err(ReopenError::Failed),
+        (*lock(&self.mirror), self.journal) = (mirror, journal);
+        match self.commit(unwritten).await {
+            Ok(committed) => self.publish(committed, std::mem::take(unwritten)).map_err(ReopenError::Failed),
             Err(error) if is_full(&error) => Err(ReopenError::TryAgain),
             Err(error) => Err(ReopenError::Failed(write_error(error))),
         }

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use super::request::Op;
 use crate::consensus::id::Round;
 
 /// A segment ends at this size or number of rows.
@@ -31,6 +32,20 @@ pub(super) struct LogSize {
 }
 
 impl LogSize {
+    /// Counts the rows that a commit has added and removed. `chosen` is the last chosen round before it.
+    pub(super) fn count<'g>(&mut self, mut chosen: Round, committed: impl Iterator<Item = &'g Op>) {
+        for op in committed {
+            match op {
+                Op::Chosen { round, entry } if *round > chosen => {
+                    self.count_row(*round, entry.body.len());
+                    chosen = *round;
+                }
+                Op::Prune { through } | Op::Install { through, .. } => self.drop_through(*through),
+                _ => {}
+            }
+        }
+    }
+
     /// Counts a new row, whose round is greater than all earlier ones.
     pub(super) fn count_row(&mut self, round: Round, body_bytes: usize) {
         let bytes = body_bytes as u64 + ROW_BYTES;

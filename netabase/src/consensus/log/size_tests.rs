@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::consensus::fixture::{OWNER, entry_of};
 use crate::storage::{file_backend, open_database};
+use crate::testing::ForgetfulDisk;
 
 const BOUND: u64 = 4 << 20;
 
@@ -18,7 +19,8 @@ async fn the_file_of_a_pruned_log_stays_small() {
         let directory = TempDir::new().expect("a directory");
         let path = directory.path().join("log.redb");
         let file = std::fs::OpenOptions::new().read(true).write(true).create_new(true).open(&path).expect("a new file");
-        let log = Log::open(open_database(file_backend(file).unwrap()).unwrap(), OWNER).unwrap();
+        let database = open_database(file_backend(file).unwrap()).unwrap();
+        let log = Log::open(LogFiles { database, journal: Arc::new(ForgetfulDisk::new()) }, OWNER).unwrap();
         let rounds = 3 * BOUND / entry_bytes;
         let (mut pruned, mut most) = (0, 0);
         for round in 1..=rounds {

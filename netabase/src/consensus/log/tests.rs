@@ -15,11 +15,11 @@ use crate::testing::{ForgetfulDisk, Unsynced};
 const BYTES: usize = 1 << 20;
 
 /// Waits until the writer is blocked in a sync. Later requests then wait for the next commit.
-async fn until_held(disk: &ForgetfulDisk) {
+pub(super) async fn until_held(disk: &ForgetfulDisk) {
     until(|| disk.syncs_held() > 0).await;
 }
 
-async fn until(condition: impl Fn() -> bool) {
+pub(super) async fn until(condition: impl Fn() -> bool) {
     let waiting = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -33,7 +33,7 @@ fn accepted_rows(log: &Log) -> Vec<Accepted> {
 }
 
 fn refusal(disk: &ForgetfulDisk, owner: LogOwner) -> String {
-    match Log::open(open_database(disk.clone()).unwrap(), owner) {
+    match Log::open(disk.open_log().unwrap(), owner) {
         Err(Error::DataDirectory { reason }) => reason,
         other => panic!("not refused: {other:?}"),
     }
@@ -95,7 +95,7 @@ async fn a_progress_note_waits_for_requests_to_share_its_sync() {
     let sent = std::time::Instant::now();
     log.update_last_seen(peer, LastSeenUpdate::Start(sight)).unwrap();
     until(|| log.durable(|log| log.seen(&peer)).is_some()).await;
-    assert!(sent.elapsed() >= super::writer::LAZY_COMMIT_DELAY);
+    assert!(sent.elapsed() >= super::request::LAZY_COMMIT_DELAY);
 }
 
 #[tokio::test]

@@ -45,23 +45,26 @@ impl ConsensusTask {
             _ if !self.peers.has_greeted(&from) => reply.refuse("send a greeting first"),
             Channel::Paxos => self.on_paxos(from, &payload, reply),
             Channel::Forward if !self.takes_part_in_log(&from) => reply.refuse("only nodes may propose commands"),
-            Channel::Forward => match self.open::<ForwardRequest>(from, &payload) {
-                Some(ForwardRequest::Commands(commands)) => {
-                    let answer = self.paxos.on_forward(Instant::now(), &self.context, commands);
-                    answer_with(&self.context, reply, answer);
-                }
-                Some(ForwardRequest::Read) => self.reads.on_remote_read(&self.context, reply),
-                Some(ForwardRequest::CheckLeave { leaving }) => {
-                    answer_with(&self.context, reply, self.on_check_leave(&leaving))
-                }
-                None => {}
-            },
+            Channel::Forward => self.on_forward(from, &payload, reply),
             Channel::Sync => self.on_sync(from, &payload, reply),
             // The client server is not running yet. Requests of members never arrive on this channel.
             Channel::Client => reply.refuse("this node does not serve clients yet"),
             Channel::Records => reply.refuse("this node does not exchange eventually consistent records"),
         }
         Ok(())
+    }
+
+    fn on_forward(&mut self, from: PeerId, payload: &[u8], reply: Reply) {
+        let Some(request) = self.open::<ForwardRequest>(from, payload) else { return };
+        let now = Instant::now();
+        self.context.commit_delay.hurry(now, from);
+        match request {
+            ForwardRequest::Commands(commands) => {
+                answer_with(&self.context, reply, self.paxos.on_forward(now, &self.context, commands));
+            }
+            ForwardRequest::Read => self.reads.on_remote_read(&self.context, reply),
+            ForwardRequest::CheckLeave { leaving } => answer_with(&self.context, reply, self.on_check_leave(&leaving)),
+        }
     }
 
     /// Whether this peer may forward commands as a node does. Clients use the client server, and removed members may

@@ -20,6 +20,7 @@ use crate::consensus::id::Round;
 use crate::consensus::log::Log;
 use crate::error::Result;
 use crate::machine::FlushDone;
+use crate::storage::SpillDone;
 use crate::tasks::time::Instant;
 use crate::{entropy, tasks};
 
@@ -36,8 +37,8 @@ pub(super) struct Retention {
     /// Every member's store is synced up to this round, according to the leader.
     synced_by_all_round: Round,
     pruned_round: Round,
-    /// The flush of the store that is in progress.
-    flushing: Option<tasks::Task<Option<Result<FlushDone>>>>,
+    /// The flush or the spill of the store that is in progress.
+    flushing: Option<tasks::Task<Option<Result<Written>>>>,
     flush_schedule: FlushSchedule,
     /// The number of pauses of the log that the consensus task has handled.
     handled_pauses: u64,
@@ -45,6 +46,11 @@ pub(super) struct Retention {
     /// Set when this node stops: operations that wait for free disk space then give up.
     stopping: Arc<AtomicBool>,
     reporter: Reporter,
+}
+
+enum Written {
+    Flush(FlushDone),
+    Spill(SpillDone),
 }
 
 impl Retention {
@@ -101,14 +107,17 @@ impl Retention {
         self.flushing.is_some()
     }
 
-    /// Flushes the store in the background if that is due. The log must sync the chosen rows first (D10).
+    /// Flushes the store, or spills its changes, in the background if that is due. The log must sync the chosen rows first (D10).
     pub(super) fn flush(&mut self, now: Instant, context: &EpochContext) {
         if self.is_flushing() {
             return;
         }
-        let bytes = context.replica.machine().overlay_bytes();
+        let bytes = context.replica.machine().active_bytes();
         let is_log_full = context.log.round_to_prune(self.log_bytes_max) > self.durable_round(context);
         if !self.flush_schedule.take_due(now, bytes, is_log_full || context.replica.is_flush_awaited()) {
+            if self.flush_schedule.is_spill_due(bytes) {
+                self.spill(context);
+            }
             return;
         }
         let Some(flush) = context.replica.machine().begin_flush() else { return };
@@ -119,17 +128,33 @@ impl Retention {
             let _timer = replica.flushes.start();
             let done = if durable { tasks::spawn_blocking(move || flush.run()).await.ok() } else { None };
             reporter.send(Report::Flushed).await;
+            done.map(|done| done.map(Written::Flush))
+        }));
+    }
+
+    /// Needs no sync of the log: a restart ignores spilled rows until a flush has followed them.
+    fn spill(&mut self, context: &EpochContext) {
+        let Some(spill) = context.replica.machine().begin_spill() else { return };
+        let reporter = self.reporter.clone();
+        self.flushing = Some(tasks::spawn_local(async move {
+            let done = tasks::spawn_blocking(move || spill.run().map(Written::Spill)).await.ok();
+            reporter.send(Report::Flushed).await;
             done
         }));
     }
 
-    /// Waits for the running flush and completes it. Returns `false` if none ran, or if it gave up.
+    /// Waits for the running flush or spill, and completes it. Returns `false` if none ran, or if it gave up.
     pub(super) async fn end_flush(&mut self, context: &EpochContext) -> Result<bool> {
         let Some(flushing) = self.flushing.take() else { return Ok(false) };
         let Some(Some(done)) = flushing.await else { return Ok(false) };
-        let retired = context.replica.end_flush(done?)?;
-        // Freeing the rows takes milliseconds, which would block this task.
-        drop(tasks::spawn_blocking(move || drop(retired)));
+        match done? {
+            Written::Flush(done) => {
+                let retired = context.replica.end_flush(done)?;
+                // Freeing the rows takes milliseconds, which would block this task.
+                drop(tasks::spawn_blocking(move || drop(retired)));
+            }
+            Written::Spill(done) => context.replica.machine().end_spill(done),
+        }
         Ok(true)
     }
 

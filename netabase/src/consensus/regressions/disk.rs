@@ -43,18 +43,20 @@ async fn d13_no_vote_leaves_after_a_failed_sync() {
 /// forgotten. A sync that failed for lack of space was once taken for a full disk, and the node continued.
 #[tokio::test(flavor = "multi_thread")]
 async fn d13_a_node_does_not_vote_from_a_log_whose_sync_failed() {
-    for kind in [ErrorKind::Other, ErrorKind::StorageFull, ErrorKind::QuotaExceeded] {
+    // An acceptance under the promised ballot goes to the journal, and one under a new ballot to redb.
+    let kinds = [ErrorKind::Other, ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
+    for (kind, ballot) in kinds.into_iter().flat_map(|kind| [(kind, 4), (kind, 7)]) {
         let (mut harness, peers) = Harness::start(3, 0, passive()).await;
         peers[0].prepare(1, 4).await.unwrap();
         harness.log_disk().fail_syncs_with(Some(kind));
-        let voting = peers[0].ask(PaxosRequest::Propose { round: 1, ballot: 4, entry: entry(1) });
+        let voting = peers[0].ask(PaxosRequest::Propose { round: 1, ballot, entry: entry(1) });
         failure(&harness.handle()).await;
         assert!(voting.answer().await.is_err());
         harness.log_disk().fail_syncs(false);
         for unsynced in [Unsynced::Kept, Unsynced::Lost] {
             harness.crash(unsynced).await;
             harness.restart(&peers).await;
-            assert!(!harness.node().local_status().votes, "{kind}");
+            assert!(!harness.node().local_status().votes, "{kind}, ballot {ballot}");
             assert!(peers[0].propose(1, 4, &entry(1)).await.is_err());
         }
     }

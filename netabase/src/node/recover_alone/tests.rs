@@ -133,8 +133,7 @@ impl Survivors {
         assert_eq!(log.durable(|log| log.accepted_from(0).count()), 0);
         close(log).await;
         let left = disks.left_log(&self.metadata.cluster().to_string()).expect("the old log is kept");
-        let left = Log::open(crate::storage::open_database(left).expect("a database"), self.owner())
-            .expect("the owner of the old log");
+        let left = Log::open(left.open_log().expect("a database"), self.owner()).expect("the owner of the old log");
         assert_eq!(left.durable(|log| log.chosen()), CHOSEN);
         close(left).await;
         let view = machine.views().view();

@@ -153,13 +153,13 @@ impl Image {
         self.sectors_used * SECTOR_BYTES as u64
     }
 
-    /// Returns the same as `bytes_used` after a write of `len` bytes at `offset`.
-    pub(super) fn bytes_used_after(&self, offset: u64, len: usize) -> u64 {
+    /// Returns by how much `bytes_used` grows with a write of `len` bytes at `offset`.
+    pub(super) fn bytes_added_by(&self, offset: u64, len: usize) -> u64 {
         let new_sectors = |piece: Piece| {
             let written = self.cache.get(&piece.number).map_or(0, |page| page.written);
             u64::from((sectors_of(piece.in_page) & !written).count_ones())
         };
-        self.bytes_used() + pieces(offset, len).map(new_sectors).sum::<u64>() * SECTOR_BYTES as u64
+        pieces(offset, len).map(new_sectors).sum::<u64>() * SECTOR_BYTES as u64
     }
 
     fn put(&mut self, write: PageWrite) {

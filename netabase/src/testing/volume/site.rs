@@ -1,9 +1,9 @@
-//! The files of a compaction, on disks that can lose power.
+//! The files of a compaction and of spilled changes, on disks that can lose power.
 
 use std::sync::Arc;
 
 use super::{Disks, MountedDisks};
-use crate::storage::{CompactionFiles, CurrentEngine, Engine, RedbEngine, StoreError};
+use crate::storage::{CompactionFiles, Engine, RedbEngine, SpillFile, StoreError};
 
 /// The disk of a file and the disk of its copy.
 #[derive(Debug)]
@@ -16,12 +16,7 @@ pub(super) struct DiskSite {
 
 impl DiskSite {
     fn mounted(&self) -> MountedDisks {
-        MountedDisks {
-            disks: self.disks.clone(),
-            cuts: self.cuts,
-            store: CurrentEngine::default(),
-            disk_full_policy: Arc::default(),
-        }
+        self.disks.mount_after(self.cuts)
     }
 }
 
@@ -62,6 +57,30 @@ impl CompactionFiles for DiskSite {
         let Ok(mut files) = mounted.powered() else { return };
         if files.folder.names.contains_key(self.copy) {
             let _ = files.change(|names| drop(names.remove(self.copy)));
+        }
+    }
+}
+
+const CHANGES: &str = "changes";
+
+#[derive(Debug)]
+pub(super) struct SpillSite {
+    pub(super) disks: Disks,
+    pub(super) cuts: u64,
+}
+
+impl SpillFile for SpillSite {
+    fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
+        Ok(Arc::new(RedbEngine::open_backend(self.disks.mount_after(self.cuts).open_or_create(CHANGES)?)?))
+    }
+
+    fn remove(&self) -> Result<(), StoreError> {
+        let mounted = self.disks.mount_after(self.cuts);
+        let mut files = mounted.powered()?;
+        if files.folder.names.contains_key(CHANGES) {
+            files.change(|names| drop(names.remove(CHANGES)))
+        } else {
+            Ok(())
         }
     }
 }

@@ -7,6 +7,8 @@ use crate::node::{LockedDirectory, StoppedNode};
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::Survey;
 
+const REPAIR_CHANGES: &str =
+    "Check the disk, and delete `changes.redb`. No record is lost, but watches cannot resume from the changes in it.";
 const REPAIR_LOG: &str = "Check the disk. If a majority of the voters runs without this node, move `log.redb` away and start it: it votes again after it has caught up. Otherwise, read about `recover_alone`.";
 const REPAIR_EVENTUAL: &str = "Check the disk. Move `eventual.redb` away and start the node: it fetches these records from the other nodes. Records that only this node had are lost, unless you restore a backup.";
 const REPAIR_OLD_COPY: &str = "Use the newest directory of this node, and never run two copies. With this one, the node votes only after it has caught up with a majority.";
@@ -44,6 +46,7 @@ fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
     let findings = directory.damaged_files()?.into_iter().map(|(name, reason)| {
         let advice = match name {
             "log.redb" => REPAIR_LOG.to_owned(),
+            "changes.redb" => REPAIR_CHANGES.to_owned(),
             "eventual.redb" => REPAIR_EVENTUAL.to_owned(),
             _ => repair_store(),
         };
@@ -86,7 +89,7 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
         ),
         (_, None) => report(
             Fault::DamagedFile,
-            "The file `log.redb` is missing, damaged, or belongs to another directory.",
+            "The file `log.redb` or its `log.journal` is missing, unreadable, damaged, or belongs to another directory.",
             REPAIR_LOG,
         ),
         (_, Some(end)) if end < applied => report(

@@ -41,6 +41,7 @@ const OPENED: &[&str] = &[
     "published-value",
     "recovering.tar.gz",
     "replaced.tar.gz",
+    "spilled.tar.gz",
     "types.tar.gz",
 ];
 

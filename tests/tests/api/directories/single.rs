@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use netabase::store::Store;
-use netabase::{Netabase, Record, Result, StoreKind};
+use netabase::{Error, Netabase, Record, Result, StoreKind};
 use netabase_tests::{Note, NoteV2};
 
 use super::records::{Account, Bank, Voucher, account, accounts, vouchers};
-use super::{FIRST_RELEASE, for_each_release, names_in, read_text, unpack, use_node};
+use super::{FIRST_RELEASE, compare, for_each_release, names_in, read_text, unpack, use_node};
 
 fn use_store(path: &Path, kind: StoreKind) -> Result<()> {
     let store = Store::<Bank>::open(path, kind)?;
@@ -39,6 +39,23 @@ async fn stores_and_killed_nodes_open_with_each_engine() {
             }
         }
         Ok(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_spilled_changes_opens() {
+    for_each_release("spilled", |folder| use_node(Netabase::start().data_dir(folder))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_spilled_changes_all_records_are_there() {
+    for_each_release("spilled", |folder| async move {
+        std::fs::remove_file(folder.join("changes.redb")).expect("the fixture has the file");
+        let db = Netabase::<Bank>::start().data_dir(folder).await?;
+        compare(&db, &[]).await?;
+        assert!(matches!(db.watch(Account::all()).from_round(1).await, Err(Error::Compacted { .. })));
+        db.shutdown().await
     })
     .await;
 }

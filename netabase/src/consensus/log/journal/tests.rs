@@ -1,0 +1,215 @@
+//! Tests of a log whose newest rows are in the journal.
+
+use redb::StorageBackend;
+
+use super::{BLOCK_BYTES, RING_BYTES};
+use crate::command::Entry;
+use crate::consensus::fixture::{OWNER, accepted, entry_of, open_log};
+use crate::consensus::id::{Epoch, Round};
+use crate::consensus::log::tests::{until, until_held};
+use crate::consensus::log::{Accepted, Log, Mirror};
+use crate::error::Error;
+use crate::testing::{ForgetfulDisk, Fuse, Random, Unsynced};
+
+const BALLOT: u64 = 3;
+
+fn entry(round: Round, bytes: usize) -> Entry {
+    entry_of(round, vec![round as u8; bytes].into())
+}
+
+/// Returns a log whose journal has a group of one block for each of these rounds. The last round is not chosen.
+async fn log_with_rounds(disk: &ForgetfulDisk, rounds: Round) -> Log {
+    let log = open_log(disk);
+    log.promise(BALLOT).await.unwrap();
+    for round in 1..=rounds {
+        vote(&log, round, 100).await.unwrap();
+    }
+    log
+}
+
+async fn vote(log: &Log, round: Round, bytes: usize) -> Option<()> {
+    if round > 1 {
+        log.chosen(round - 1, entry(round - 1, bytes)).ok()?;
+    }
+    log.accept(round, BALLOT, entry(round, bytes)).await.ok()
+}
+
+/// Returns the chosen rows from this round on, and the accepted ones.
+fn rows(log: &Log, from: Round) -> Vec<Accepted> {
+    let mut rows = log.read_chosen(from, usize::MAX).unwrap();
+    rows.extend(log.durable(|log| log.accepted_from(0).collect::<Vec<_>>()));
+    rows
+}
+
+fn expected(rounds: std::ops::RangeInclusive<Round>, bytes: usize) -> Vec<Accepted> {
+    rounds.map(|round| accepted(round, BALLOT, &entry(round, bytes))).collect()
+}
+
+fn contents(file: &ForgetfulDisk) -> Vec<u8> {
+    let mut bytes = vec![0; file.len().unwrap() as usize];
+    file.read(0, &mut bytes).unwrap();
+    bytes
+}
+
+/// Opens the log after a power cut, with these contents of the journal.
+fn open_with_journal(disk: &ForgetfulDisk, journal: &[u8]) -> Result<Log, Error> {
+    let disk = disk.copy().power_cut(Unsynced::Lost);
+    disk.journal().set_len(0).unwrap();
+    disk.journal().write(0, journal).unwrap();
+    Log::open(disk.open_log().unwrap(), OWNER)
+}
+
+#[track_caller]
+fn assert_damaged(opened: Result<Log, Error>, text: &str) {
+    assert!(matches!(&opened, Err(Error::DataDirectory { reason }) if reason.contains(text)), "{opened:?}");
+}
+
+#[tokio::test]
+async fn a_vote_is_one_write_and_one_sync() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 1).await;
+    disk.set_fuse(Some(Fuse::of(2)));
+    log.accept(2, BALLOT, entry(2, 100)).await.unwrap();
+    assert_eq!(rows(&open_log(&cut(&disk, Unsynced::Lost)), 1), expected(1..=2, 100));
+}
+
+fn cut(disk: &ForgetfulDisk, unsynced: Unsynced) -> ForgetfulDisk {
+    let disk = disk.power_cut(unsynced);
+    disk.set_fuse(None);
+    disk
+}
+
+/// D1, D4, D10: the power fails at a random write or sync, also while the journal is copied, and the log continues each time.
+#[tokio::test]
+async fn answered_votes_survive_power_cuts() {
+    for seed in 0..12 {
+        let (mut random, mut disk, mut answered, mut pruned) = (Random::new(seed), ForgetfulDisk::new(), 0, 0);
+        let bytes = [100, 5_000, 200_000][seed as usize % 3];
+        for _ in 0..6 {
+            let log = open_log(&disk);
+            let rows = rows(&log, pruned + 1);
+            let end = log.durable(Mirror::end);
+            assert!(end == answered || end == answered + 1, "seed {seed}: {end} after {answered}");
+            assert!(rows == expected(pruned + 1..=end, bytes), "seed {seed}");
+            answered = end;
+            log.promise(BALLOT).await.unwrap();
+            disk.set_fuse(Some(Fuse::of(random.index(150) as u64)));
+            while vote(&log, answered + 1, bytes).await.is_some() {
+                answered += 1;
+                if random.happens(30) && log.barrier().await.is_ok() {
+                    pruned = answered - 1;
+                    let _ = log.prune(pruned);
+                }
+            }
+            disk = cut(&disk, Unsynced::Torn { seed: seed + answered });
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_ring_and_its_rows_in_memory_stay_small() {
+    let (disk, bytes) = (ForgetfulDisk::new(), RING_BYTES / 32);
+    let log = log_with_rounds(&disk, 0).await;
+    for round in 1..=100 {
+        vote(&log, round, bytes).await.unwrap();
+        assert!(log.durable(|log| log.journaled.len()) <= 32 && disk.journal().len().unwrap() <= RING_BYTES as u64);
+        assert_eq!(log.read_chosen(1.max(round - 1), 0).unwrap().len(), usize::from(round > 1));
+    }
+    assert!(rows(&log, 1) == expected(1..=100, bytes));
+    assert!(rows(&open_log(&disk.power_cut(Unsynced::Lost)), 1) == expected(1..=100, bytes));
+}
+
+/// The journal must not name the accepted entry as chosen if the same group replaces it.
+#[tokio::test]
+async fn the_chosen_entry_stays_if_its_group_has_accepted_another_one() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 1).await;
+    log.promise(BALLOT + 1).await.unwrap();
+    disk.hold_syncs(true);
+    drop(log.accept(5, BALLOT, entry(5, 100)));
+    until_held(&disk).await;
+    let replaced = log.accept(1, BALLOT + 1, entry(9, 100));
+    log.chosen(1, entry(1, 100)).unwrap();
+    disk.hold_syncs(false);
+    replaced.await.unwrap();
+    assert_eq!(rows(&open_log(&disk.power_cut(Unsynced::Lost)), 1)[0].entry, entry(1, 100));
+}
+
+/// D9: only the last group may be invalid, since a power cut can tear it.
+#[tokio::test]
+async fn a_damaged_group_before_an_intact_one_is_detected() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 0).await;
+    for round in 1..=3 {
+        log.accept(round, BALLOT, entry(round, 100)).await.unwrap();
+    }
+    for (group, at) in (0..3).flat_map(|group| [16, 24, 35, 100].map(|at| (group, at))) {
+        let mut journal = contents(&disk.journal());
+        journal[group * BLOCK_BYTES + at] ^= 1;
+        match open_with_journal(&disk, &journal) {
+            Ok(log) if group == 2 => assert_eq!(rows(&log, 1), expected(1..=2, 100)),
+            opened => assert_damaged(opened, "does not match its checksum"),
+        }
+    }
+}
+
+/// D9: the two files must be of the same time.
+#[tokio::test]
+async fn a_journal_that_is_missing_or_of_another_time_is_detected() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 1).await;
+    let earlier = disk.copy();
+    for round in 2..=3 {
+        log.barrier().await.unwrap();
+        vote(&log, round, 100).await.unwrap();
+    }
+    assert_damaged(open_with_journal(&disk, &[]), "`log.journal` is missing");
+    assert_damaged(open_with_journal(&disk, &contents(&disk.journal())[..BLOCK_BYTES]), "truncated");
+    assert_damaged(open_with_journal(&disk, &contents(&earlier.journal())), "`log.journal` is older");
+    assert_damaged(open_with_journal(&earlier, &contents(&disk.journal())), "`log.redb` is older");
+}
+
+/// A start continues in the last epoch that redb names.
+#[tokio::test]
+async fn an_acceptance_after_a_snapshot_of_a_later_epoch_does_not_count_there() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 0).await;
+    log.install(Epoch(1), 5).await.unwrap();
+    log.accept(7, BALLOT, entry(7, 100)).await.unwrap();
+    let log = open_log(&disk.power_cut(Unsynced::Lost));
+    assert_eq!(log.durable(|log| (log.epoch(), log.ballot(), log.end())), (Epoch(1), 0, 5));
+}
+
+/// D13: no further request is needed for that.
+#[tokio::test]
+async fn a_failed_copy_ends_the_log() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 3).await;
+    disk.fail_syncs(true);
+    log.prune(1).unwrap();
+    until(|| log.failure().is_some()).await;
+}
+
+#[tokio::test]
+async fn a_closed_log_needs_no_journal() {
+    let disk = ForgetfulDisk::new();
+    let closed = log_with_rounds(&disk, 3).await.closed();
+    closed.await;
+    assert_eq!(rows(&open_with_journal(&disk, &[]).unwrap(), 1), expected(1..=3, 100));
+}
+
+/// D4: after a failed sync, the operating system returns the group from its cache, but never writes it.
+#[tokio::test]
+async fn a_group_that_was_only_cached_is_durable_after_a_start() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 1).await;
+    disk.fail_syncs(true);
+    assert!(log.accept(2, BALLOT, entry(2, 100)).await.is_err());
+    disk.fail_syncs(false);
+    let closed = log.closed();
+    drop(log);
+    closed.await;
+    let log = open_log(&disk);
+    assert_eq!(rows(&log, 1), expected(1..=2, 100));
+    log.check_against(&disk);
+}

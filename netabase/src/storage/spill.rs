@@ -1,0 +1,215 @@
+//! Moves the change rows of a busy node to a file of their own, ahead of the flush of their rounds.
+//!
+//! ```text
+//! Store ─┬─ flush: records, and the change rows that are still in memory ─▶ engine       ─┬─▶ one merged snapshot
+//!        └─ spill: change rows, packed into chunks ─────────────────────────▶ changes.redb ─┘
+//! ```
+//! Changes take more bytes than their records, and are rarely read. Next to the records, they would fill the write buffer and the
+//! cache. A node with few writes never creates the file.
+//!
+//! Invariants:
+//! - Readers get the rows as if all of them were in the engine.
+//! - A flush names the last chunk that belongs to it, which was synced before. A start ignores later chunks.
+//! - A chunk is removed only after a flush has stored a floor above it.
+//! - Without the file, a store loses only its oldest changes: its floor rises, and then differs from that of other nodes.
+
+mod chunk;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Debug;
+use std::ops::Bound;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::change::ChangePosition;
+use super::changes::{self, Floor};
+use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::layout;
+use crate::schema::codec;
+use crate::sync::lock;
+
+type NewRow = (Bytes, Option<Bytes>);
+
+/// The file of the chunks.
+pub(crate) trait SpillFile: Send + Sync + Debug {
+    /// Opens the file, or creates it with a durable name.
+    fn open(&self) -> Result<Arc<dyn Engine>, StoreError>;
+    fn remove(&self) -> Result<(), StoreError>;
+}
+
+/// The last row that was spilled. The meta row [`layout::META_SPILLED`] has that of the last flush.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct LastRow {
+    position: ChangePosition,
+    /// The bytes that the change table had ever held, with this row.
+    written: u64,
+}
+
+/// An engine, and the chunks that belong to it.
+#[derive(Debug)]
+pub(crate) struct SpillingEngine {
+    engine: Arc<dyn Engine>,
+    file: Box<dyn SpillFile>,
+    state: Mutex<Option<Spilled>>,
+}
+
+#[derive(Clone, Debug)]
+struct Spilled {
+    chunks: Arc<dyn Engine>,
+    last: LastRow,
+}
+
+impl SpillingEngine {
+    pub(crate) fn open(engine: Arc<dyn Engine>, file: Box<dyn SpillFile>) -> Result<Arc<dyn Engine>, StoreError> {
+        let snapshot = engine.snapshot()?;
+        let last = snapshot.get(&layout::meta_key(layout::META_SPILLED))?;
+        let last = last.map(|row| codec::decode(&row)).transpose();
+        let last = last.map_err(|error| StoreError::Damaged(format!("the position of the last spill: {error}")))?;
+        let mut spilled = None;
+        if let Some(last) = last {
+            spilled = open_chunks(&*file, last, Floor::stored(&*snapshot)?)?;
+            if spilled.is_none() {
+                forget_through(&*engine, last)?;
+            }
+        }
+        if spilled.is_none() {
+            // No stored row refers to the file. It may belong to a store that a snapshot has replaced.
+            file.remove()?;
+        }
+        Ok(Arc::new(SpillingEngine { engine, file, state: Mutex::new(spilled) }))
+    }
+
+    fn spilled(&self) -> Option<Spilled> {
+        lock(&self.state).clone()
+    }
+}
+
+/// Returns `None` if no chunk is needed, or if the file lacks the last one.
+fn open_chunks(file: &dyn SpillFile, last: LastRow, floor: Floor) -> Result<Option<Spilled>, StoreError> {
+    if last.position.round < floor.round {
+        return Ok(None);
+    }
+    let opened = file.open().and_then(|chunks| {
+        let is_complete = chunks.snapshot()?.get(&layout::change_key(last.position))?.is_some();
+        Ok(is_complete.then_some(Spilled { chunks, last }))
+    });
+    match opened {
+        Ok(None) | Err(StoreError::Damaged(_) | StoreError::Foreign(_)) => {
+            let round = last.position.round;
+            tracing::warn!(round, "`changes.redb` is missing or damaged: watches cannot resume from before this round");
+            Ok(None)
+        }
+        opened => opened,
+    }
+}
+
+/// Prunes the change table up to the last spilled row, so that the engine needs no chunks.
+fn forget_through(engine: &dyn Engine, last: LastRow) -> Result<(), StoreError> {
+    let (snapshot, floor) = (engine.snapshot()?, Floor { round: last.position.round + 1, dropped: last.written });
+    let mut rows = Vec::new();
+    if Floor::stored(&*snapshot)?.round < floor.round {
+        rows.push(floor.row());
+        rows.extend(removals(&*snapshot, Bound::Included(&layout::change_bounds().0), Bound::Excluded(&floor.key()))?);
+    }
+    rows.push((layout::meta_key(layout::META_SPILLED), None));
+    engine.write(&mut rows.into_iter(), true)
+}
+
+fn removals(snapshot: &dyn Snapshot, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Vec<NewRow>, StoreError> {
+    snapshot.scan(lower, upper, false)?.map(|row| Ok((row?.0, None))).collect()
+}
+
+impl Engine for SpillingEngine {
+    fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        let rows = self.engine.snapshot()?;
+        let Some(Spilled { chunks, last }) = self.spilled() else { return Ok(rows) };
+        let (first, last) = (Floor::stored(&*rows)?.key(), layout::change_key(last.position));
+        Ok(Arc::new(MergedSnapshot { rows, chunks: chunks.snapshot()?, first, last }))
+    }
+
+    /// After a spill, a write must contain the rest of every spilled round, and is always synced.
+    fn write(&self, rows: &mut dyn Iterator<Item = NewRow>, sync: bool) -> Result<(), StoreError> {
+        let Some(Spilled { chunks, last }) = self.spilled() else { return self.engine.write(rows, sync) };
+        let last = codec::encode(&last).map_err(|error| StoreError::Failed(error.to_string()))?;
+        self.engine.write(&mut rows.chain([(layout::meta_key(layout::META_SPILLED), Some(last.into()))]), true)?;
+        let floor = Floor::stored(&*self.engine.snapshot()?)?;
+        let pruned = removals(&*chunks.snapshot()?, Bound::Unbounded, Bound::Excluded(&floor.key()))?;
+        if pruned.is_empty() { Ok(()) } else { chunks.write(&mut pruned.into_iter(), true) }
+    }
+
+    fn can_spill(&self) -> bool {
+        true
+    }
+
+    fn spill(&self, rows: &[(Bytes, Bytes)]) -> Result<bool, StoreError> {
+        let Some((key, row)) = rows.last() else { return Ok(false) };
+        let last = LastRow { position: changes::place_of(key)?, written: changes::written_before(row)? };
+        let (chunks, after) = match self.spilled() {
+            Some(Spilled { chunks, last }) => (chunks, layout::change_key(last.position)),
+            None => match self.file.open() {
+                Ok(chunks) => (chunks, Bytes::new()),
+                Err(error) => {
+                    tracing::debug!(%error, "`changes.redb` cannot be created");
+                    return Ok(false);
+                }
+            },
+        };
+        // Removes the chunks that no flush had named before a crash.
+        let stale = removals(&*chunks.snapshot()?, Bound::Excluded(&after), Bound::Unbounded)?;
+        chunks.write(&mut stale.into_iter().chain(chunk::pack(rows)), true)?;
+        *lock(&self.state) = Some(Spilled { chunks, last });
+        Ok(true)
+    }
+
+    fn live_bytes(&self) -> Option<u64> {
+        self.engine.live_bytes()
+    }
+
+    fn awaits_write(&self) -> bool {
+        self.engine.awaits_write()
+    }
+}
+
+struct MergedSnapshot {
+    rows: Arc<dyn Snapshot>,
+    chunks: Arc<dyn Snapshot>,
+    /// Only the rows from `first` through `last` of the chunks count.
+    first: Bytes,
+    last: Bytes,
+}
+
+impl Snapshot for MergedSnapshot {
+    /// Does not find spilled rows: the change table is only scanned.
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.rows.get(key)
+    }
+
+    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+        let rows = self.rows.scan(lower, upper, reverse)?;
+        let (first, last) = (Bound::Included(&self.first[..]), Bound::Included(&self.last[..]));
+        if is_empty_range(first, upper) || is_empty_range(lower, last) || is_empty_range(first, last) {
+            return Ok(rows);
+        }
+        let lower = if is_empty_range(lower, first) { lower } else { first };
+        let upper = if is_empty_range(last, upper) { upper } else { last };
+        // A copy of all rows has the spilled ones, so it must not also refer to the file.
+        let named = layout::meta_key(layout::META_SPILLED);
+        let mut rows = rows.filter(move |row| !matches!(row, Ok((key, _)) if *key == named)).peekable();
+        let mut spilled = chunk::scan(&*self.chunks, lower, upper, reverse)?.peekable();
+        let mut has_failed = false;
+        Ok(Box::new(std::iter::from_fn(move || {
+            let is_spilled = match (rows.peek(), spilled.peek()) {
+                _ if has_failed => return None,
+                (Some(Ok((stored, _))), Some(Ok((spilled, _)))) => (spilled < stored) != reverse,
+                (None | Some(Ok(_)), Some(_)) => true,
+                (Some(Err(_)), _) | (_, None) => false,
+            };
+            let row = if is_spilled { spilled.next() } else { rows.next() };
+            has_failed = matches!(row, Some(Err(_)));
+            row
+        })))
+    }
+}
