@@ -48,6 +48,7 @@ pages! {
     format: "format.md",
     format_values: "format-values.md",
     format_rows: "format-rows.md",
+    format_log: "format-log.md",
     format_messages: "format-messages.md",
     glossary: "glossary.md",
     architecture: "architecture.md",

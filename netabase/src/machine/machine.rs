@@ -350,8 +350,8 @@ impl Machine {
     }
 
     #[cfg(feature = "paxos")]
-    pub(crate) fn active_bytes(&self) -> storage::ActiveBytes {
-        self.store.active_bytes()
+    pub(crate) fn unflushed(&self) -> storage::Unflushed {
+        self.store.unflushed()
     }
 
     /// See [`Store::begin_spill`].

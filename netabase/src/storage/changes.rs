@@ -211,6 +211,10 @@ impl RoundChanges {
         }
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.list.len()
+    }
+
     pub(super) fn mark(&self) -> Mark {
         Mark { changes: self.list.len(), bytes: self.bytes }
     }

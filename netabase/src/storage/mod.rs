@@ -85,7 +85,7 @@ pub(crate) use sled::SledEngine;
 #[cfg(feature = "paxos")]
 pub(crate) use spill::{SpillFile, SpillingEngine};
 #[cfg(feature = "paxos")]
-pub(crate) use store::ActiveBytes;
+pub(crate) use store::Unflushed;
 pub(crate) use store::{Draft, Store, WriteSet};
 pub(crate) use sum::Sum;
 #[cfg(feature = "client")]

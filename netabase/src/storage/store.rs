@@ -32,7 +32,7 @@ pub(crate) struct Store {
     engine: Arc<dyn Engine>,
     views: Views,
     changes: ChangeTable,
-    active: ActiveBytes,
+    unflushed: Unflushed,
     flushing_bytes: usize,
     durable: u64,
     /// The rows as of the round `durable`. The base of the newest view may have later change rows.
@@ -43,13 +43,15 @@ pub(crate) struct Store {
 
 /// The size of the rounds that no flush has taken yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ActiveBytes {
-    /// Their approximate memory.
+pub(crate) struct Unflushed {
+    /// Their approximate memory, in bytes.
     pub(crate) memory: usize,
     /// The size of the change rows that were added since the last spill began.
     pub(crate) changes: usize,
-    /// Also counts the rows that were replaced or spilled. A restart takes about as long as it took to write them.
+    /// Like `memory`, but also counts the rows that were replaced or spilled.
     pub(crate) written: usize,
+    /// The number of changes of records.
+    pub(crate) writes: usize,
 }
 
 /// Rows that change together; `None` removes a row.
@@ -98,14 +100,14 @@ impl Store {
         let base = snapshot_or_create(&*engine).map_err(StoreError::into_error)?;
         let (applied, sum) = read_applied_state(&*base).map_err(StoreError::into_error)?;
         let changes = ChangeTable::open(&*base, applied, change_bytes_max).map_err(StoreError::into_error)?;
-        let (durable_base, active) = (Arc::clone(&base), ActiveBytes::default());
+        let (durable_base, unflushed) = (Arc::clone(&base), Unflushed::default());
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
         let views = Views::new(View { layers, applied, sum, taken_at_ms: None });
         Ok(Store {
             engine,
             views,
             changes,
-            active,
+            unflushed,
             flushing_bytes: 0,
             durable: applied,
             durable_base,
@@ -145,19 +147,19 @@ impl Store {
 
     /// Approximate memory of the rounds that are not durable yet. Callers use it to decide when to flush.
     pub(crate) fn overlay_bytes(&self) -> usize {
-        self.active.memory + self.flushing_bytes
+        self.unflushed.memory + self.flushing_bytes
     }
 
     #[cfg(feature = "paxos")]
-    pub(crate) fn active_bytes(&self) -> ActiveBytes {
-        self.active
+    pub(crate) fn unflushed(&self) -> Unflushed {
+        self.unflushed
     }
 
     /// Starts a new round. Readers see nothing of it before it is installed. Dropping the draft discards it.
     pub(crate) fn draft(&mut self) -> Draft<'_> {
         let below = self.views.read();
         let changes = RoundChanges::new(&self.changes);
-        let (table, active_bytes) = (&mut self.changes, &mut self.active);
+        let (table, unflushed) = (&mut self.changes, &mut self.unflushed);
         let sum = below.sum;
         Draft {
             views: &self.views,
@@ -167,7 +169,7 @@ impl Store {
             sum,
             undo: None,
             table,
-            active_bytes,
+            unflushed,
             read_at_ms: None,
         }
     }
@@ -182,7 +184,7 @@ impl Store {
         }
         let rows = std::mem::take(&mut newest.layers.active);
         newest.layers.flushing = Some(rows.clone());
-        self.flushing_bytes = std::mem::take(&mut self.active).memory;
+        self.flushing_bytes = std::mem::take(&mut self.unflushed).memory;
         Some(Flush::new(Arc::clone(&self.engine), rows, newest.applied, newest.sum))
     }
 
@@ -212,7 +214,7 @@ impl Store {
         let (lower, upper) = layout::change_bounds();
         let rows = newest.layers.active.range::<_, [u8]>((Bound::Included(&lower[..]), Bound::Excluded(&upper[..])));
         let rows = rows.filter_map(|(key, row)| Some((key.bytes.clone(), row.clone()?))).collect();
-        self.active.changes = 0;
+        self.unflushed.changes = 0;
         Some(Spill { engine: Arc::clone(&self.engine), rows })
     }
 
@@ -226,7 +228,7 @@ impl Store {
             // If the row was pruned meanwhile, its removal must stay.
             if newest.layers.active.get(&key).is_some_and(Option::is_some) {
                 newest.layers.active.remove(&key);
-                self.active.memory -= bytes;
+                self.unflushed.memory -= bytes;
             }
         }
     }
@@ -237,7 +239,7 @@ impl Store {
         (newest.layers.active, newest.layers.flushing) = (Overlay::new(), None);
         newest.layers.base = Arc::clone(&self.durable_base);
         (newest.applied, newest.sum) = (self.durable, self.durable_sum);
-        (self.active, self.flushing_bytes) = (ActiveBytes::default(), 0);
+        (self.unflushed, self.flushing_bytes) = (Unflushed::default(), 0);
     }
 
     /// Returns the rows as a restart would find them.
@@ -328,7 +330,7 @@ pub(crate) struct Draft<'s> {
     changes: RoundChanges,
     sum: Sum,
     table: &'s mut ChangeTable,
-    active_bytes: &'s mut ActiveBytes,
+    unflushed: &'s mut Unflushed,
     undo: Option<Undo>,
     read_at_ms: Option<u64>,
 }
@@ -389,8 +391,9 @@ impl Draft<'_> {
     /// Publishes the round to readers, atomically. If the engine cannot be read, returns an error and publishes
     /// nothing.
     pub(crate) fn install(self, round: u64) -> Result<(), Error> {
-        let Draft { views, below, mut pending, changes, sum, table, active_bytes, .. } = self;
-        active_bytes.changes += table.append(round, &changes, &below.layers, &mut pending)?;
+        let Draft { views, below, mut pending, changes, sum, table, unflushed, .. } = self;
+        unflushed.changes += table.append(round, &changes, &below.layers, &mut pending)?;
+        unflushed.writes += changes.count();
         drop(below);
         let mut newest = views.write();
         debug_assert!(round > newest.applied, "rounds are installed in order");
@@ -398,10 +401,10 @@ impl Draft<'_> {
         for (key, value) in pending {
             let key_bytes = key.len() + ROW_OVERHEAD_BYTES;
             let bytes = key_bytes + value.as_ref().map_or(0, Bytes::len);
-            active_bytes.memory += bytes;
-            active_bytes.written += bytes;
+            unflushed.memory += bytes;
+            unflushed.written += bytes;
             if let Some(before) = newest.layers.active.insert(OverlayKey::new(key), value) {
-                active_bytes.memory -= key_bytes + before.map_or(0, |before| before.len());
+                unflushed.memory -= key_bytes + before.map_or(0, |before| before.len());
             }
         }
         Ok(())

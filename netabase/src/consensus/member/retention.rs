@@ -112,10 +112,10 @@ impl Retention {
         if self.is_flushing() {
             return;
         }
-        let bytes = context.replica.machine().active_bytes();
+        let unflushed = context.replica.machine().unflushed();
         let is_log_full = context.log.round_to_prune(self.log_bytes_max) > self.durable_round(context);
-        if !self.flush_schedule.take_due(now, bytes, is_log_full || context.replica.is_flush_awaited()) {
-            if self.flush_schedule.is_spill_due(bytes) {
+        if !self.flush_schedule.take_due(now, unflushed, is_log_full || context.replica.is_flush_awaited()) {
+            if self.flush_schedule.is_spill_due(unflushed) {
                 self.spill(context);
             }
             return;

@@ -17,7 +17,7 @@ use crate::machine::{CHUNK_BYTES, Machine, Roster, SnapshotId};
 use crate::network::ClusterId;
 use crate::node::Tuning;
 use crate::schema::{Catalog, Record};
-use crate::storage::{MemoryEngine, Store, StoreKind};
+use crate::storage::{ChangePosition, Changes, MemoryEngine, Store, StoreKind, Unflushed};
 use crate::testing::fixture::Item;
 use crate::testing::{Cluster, ForgetfulDisk, Fuse, Unsynced};
 
@@ -200,6 +200,48 @@ async fn a_follower_with_a_slow_store_falls_behind_instead_of_filling_its_memory
     // The majority now needs the slow node.
     put_until_acknowledged(&cluster, leader, 200).await;
     cluster.converged().await.unwrap();
+}
+
+/// The snapshot has the spilled changes of its sender, and replaces those of its receiver.
+#[tokio::test(flavor = "multi_thread")]
+async fn spilled_changes_are_equal_on_all_nodes_after_a_snapshot_and_a_power_cut() {
+    let mut cluster = Cluster::<Item>::start(3).tuning(short_logs().write_buffer_bytes(1 << 20)).await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let (away, other, mut ids) = ((leader + 1) % 3, (leader + 2) % 3, 0..);
+    let mut write_until_spilled = async |cluster: &Cluster<Item>, node| {
+        // The keys differ, so only a spill frees this much.
+        let has_spilled = |unflushed: Unflushed| unflushed.written - unflushed.memory > 60_000;
+        while !has_spilled(cluster.replica(node).machine().unflushed()) {
+            let id = ids.next().filter(|id| *id < 2_000).expect("the node spills");
+            let _ = cluster.node(other).put_record(Item { id, name: "n".repeat(10_000) }).await;
+            // Otherwise the write buffer may be full before the node checks whether to spill.
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    write_until_spilled(&cluster, away).await;
+    until(|| cluster.replica(away).machine().unflushed().written == 0).await;
+    cluster.crash(away).await;
+    let needed = cluster.replica(other).applied() + 1;
+    until(|| cluster.replica(other).machine().unflushed().written == 0).await;
+    write_until_spilled(&cluster, other).await;
+    wait_until_pruned(&cluster, needed, [leader, other]).await;
+    cluster.restart(away).await.unwrap();
+    cluster.converged().await.unwrap();
+    write_until_spilled(&cluster, away).await;
+    cluster.crash_all(Unsynced::Torn { seed: 1 }).await;
+    cluster.restart_together(&[0, 1, 2]).await.unwrap();
+    cluster.converged().await.unwrap();
+
+    let changes = [0, 1, 2].map(|node| {
+        let view = cluster.replica(node).machine().views().view();
+        match view.changes(ChangePosition::start_of(1), usize::MAX).unwrap() {
+            Changes::Page { changes, .. } => changes,
+            pruned => panic!("{pruned:?}"),
+        }
+    });
+    assert_eq!(changes[0].len() as u64, cluster.node(0).count(Item::all()).await.unwrap());
+    assert!(changes[0] == changes[1] && changes[1] == changes[2]);
+    cluster.shutdown().await.unwrap();
 }
 
 async fn catches_up_by_snapshot(store: StoreKind) {

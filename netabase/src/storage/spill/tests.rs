@@ -149,7 +149,7 @@ fn spilled_rows_leave_the_memory_and_pruned_chunks_the_file() {
     let mut store = disks.open();
     (0..10).for_each(|_| apply(&mut store));
     spill(&mut store, 0).unwrap();
-    assert_eq!(store.active_bytes().changes, 0);
+    assert_eq!(store.unflushed().changes, 0);
     assert!(store.overlay_bytes() < 1_000, "{}", store.overlay_bytes());
     (0..30).for_each(|_| apply(&mut store));
     flush(&mut store).unwrap();

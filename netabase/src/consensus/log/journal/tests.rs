@@ -203,8 +203,10 @@ async fn a_closed_log_needs_no_journal() {
 async fn a_group_that_was_only_cached_is_durable_after_a_start() {
     let disk = ForgetfulDisk::new();
     let log = log_with_rounds(&disk, 1).await;
-    disk.fail_syncs(true);
+    disk.fail_syncs_with(Some(std::io::ErrorKind::StorageFull));
     assert!(log.accept(2, BALLOT, entry(2, 100)).await.is_err());
+    until(|| log.failure().is_some()).await;
+    assert!(!log.is_full(), "a failed sync is not a full disk");
     disk.fail_syncs(false);
     let closed = log.closed();
     drop(log);
