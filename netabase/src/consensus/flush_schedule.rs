@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::storage::Unflushed;
+use crate::machine::Unflushed;
 use crate::tasks::time::Instant;
 
 /// At this interval, a node flushes unless it is busy.

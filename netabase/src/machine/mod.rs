@@ -74,3 +74,5 @@ pub(crate) use crate::storage::{
     FlushDone, ROUND_MAX, RetiredRows, Sum,
     archive::{ArchiveId as SnapshotId, CHUNK_BYTES, DurableState},
 };
+#[cfg(feature = "paxos")]
+pub(crate) use crate::storage::{SpillDone, Unflushed, archive::RandomAccessFile};

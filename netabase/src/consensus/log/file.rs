@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use redb::Database;
 
 use crate::error::{Error, Result};
-use crate::storage::archive::RandomAccessFile;
+use crate::machine::RandomAccessFile;
 
 /// The open files of a log.
 #[derive(Debug)]

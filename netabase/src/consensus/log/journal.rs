@@ -21,8 +21,8 @@ use super::layout::{JournalMark, JournalRecord};
 use super::open::damaged;
 use crate::entropy;
 use crate::error::{Error, Result, is_disk_full};
+use crate::machine::RandomAccessFile;
 use crate::schema::codec;
-use crate::storage::archive::RandomAccessFile;
 
 const BLOCK_BYTES: usize = 4 << 10;
 /// Votes fill the second half while the first one is copied to redb.

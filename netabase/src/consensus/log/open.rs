@@ -15,10 +15,9 @@ use super::mirror::{ChosenRows, Mirror};
 use super::tables::encode;
 use crate::consensus::id::{Incarnation, Round};
 use crate::error::{Error, Result};
-use crate::machine::ROUND_MAX;
+use crate::machine::{ROUND_MAX, RandomAccessFile};
 use crate::network::ClusterId;
 use crate::schema::codec;
-use crate::storage::archive::RandomAccessFile;
 
 /// The cluster and the directory to which a log belongs. Checked whenever the log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,8 +19,7 @@ use crate::consensus::flush_schedule::FlushSchedule;
 use crate::consensus::id::Round;
 use crate::consensus::log::Log;
 use crate::error::Result;
-use crate::machine::FlushDone;
-use crate::storage::SpillDone;
+use crate::machine::{FlushDone, SpillDone};
 use crate::tasks::time::Instant;
 use crate::{entropy, tasks};
 
