@@ -55,6 +55,9 @@ pub(crate) trait Snapshot: Send + Sync {
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError>;
 }
 
+/// A row to write. `None` removes it.
+pub(crate) type NewRow = (Bytes, Option<Bytes>);
+
 /// The rows of a scan. Ends after the first error.
 pub(crate) type Rows<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), StoreError>> + 'a>;
 

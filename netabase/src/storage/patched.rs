@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use super::engine::{Engine, Rows, Snapshot, StoreError};
+use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
 use super::layout;
 use super::patch::{Base, Patch};
 use crate::schema::codec;
@@ -42,8 +42,6 @@ const PATCH_SHARE: usize = 128;
 /// The number and the size of the bases in memory. The last one may exceed it.
 const CACHED_MAX: usize = 16;
 const CACHED_BYTES_MAX: usize = 8 << 20;
-
-type NewRow = (Bytes, Option<Bytes>);
 
 pub(crate) struct PatchedEngine {
     engine: Arc<dyn Engine>,

@@ -25,7 +25,7 @@ use redb::{
 
 use super::catch_panic::catch_panic;
 use super::disk_full::{DiskFullPolicy, OverflowFile};
-use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, is_empty_range};
 use super::file_lock::lock_file;
 use super::layout::ROWS_TABLE;
 use crate::system::sync_entry;
@@ -48,9 +48,6 @@ const ROWS_UNTIL_FREED: usize = 256;
 /// After this many single rows, a write tries again whether the next ones form a run. Looking for one takes as long as
 /// inserting a row.
 const ROWS_UNTIL_RUN: usize = 16;
-
-/// A row to write. `None` removes it.
-type NewRow = (Bytes, Option<Bytes>);
 
 /// Rows in a redb database.
 #[derive(Debug)]

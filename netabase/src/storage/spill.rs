@@ -26,12 +26,10 @@ use serde::{Deserialize, Serialize};
 
 use super::change::ChangePosition;
 use super::changes::{self, Floor};
-use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, is_empty_range};
 use super::layout;
 use crate::schema::codec;
 use crate::sync::lock;
-
-type NewRow = (Bytes, Option<Bytes>);
 
 /// The file of the chunks.
 pub(crate) trait SpillFile: Send + Sync + Debug {

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
 use redb::Database;
+use tracing::Instrument as _;
 
 use super::copier::Copier;
 use super::file::LogFile;
@@ -132,10 +133,13 @@ impl Writer {
     /// Makes the group durable.
     pub(super) async fn commit(&mut self, group: &[Request]) -> Result<Committed, redb::Error> {
         let rounds = || group.iter().filter_map(|request| request.op.accepted_round());
-        let _span =
-            tracing::debug_span!("sync_log", first_round = rounds().min(), last_round = rounds().max()).entered();
+        let span = tracing::debug_span!("sync_log", first_round = rounds().min(), last_round = rounds().max());
         let status = Arc::clone(&self.status);
         let _timer = status.commits.start();
+        self.write(group).instrument(span).await
+    }
+
+    async fn write(&mut self, group: &[Request]) -> Result<Committed, redb::Error> {
         let has_copied = self.finish_copy().now_or_never().transpose()? == Some(true);
         // After a copy, few rows remain, so restart the ring now.
         if !(has_copied && self.journal.is_half_full())
