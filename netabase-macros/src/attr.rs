@@ -6,6 +6,7 @@ mod change;
 mod consistency;
 mod filter;
 mod index;
+mod reference;
 mod version;
 
 use proc_macro2::{Ident, TokenStream};
@@ -13,11 +14,12 @@ use quote::ToTokens;
 use syn::ext::IdentExt;
 use syn::parse::discouraged::Speculative;
 use syn::parse::{ParseStream, Parser};
-use syn::{Attribute, Expr, ExprLit, Lit, LitStr, Path, Token};
+use syn::{Attribute, Expr, ExprLit, Lit, LitStr, Path, Token, Type};
 
 pub(crate) use self::change::{Added, Json, Renamed};
 pub(crate) use self::filter::filtered;
 pub(crate) use self::index::{CompoundIndex, FieldIndex, FieldList};
+pub(crate) use self::reference::Reference;
 pub(crate) use self::version::{PreviousStruct, VersionNumber};
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
 use crate::keyword::{self, Position};
@@ -34,8 +36,10 @@ pub(crate) struct Item {
 enum Value {
     None,
     Assigned(Expr),
-    /// The value of `from` or `into`, which is a type.
+    /// The value of `from`, `into` or `with`.
     Path(Path),
+    /// The value of `key_type`.
+    Type(Box<Type>),
     List(TokenStream),
 }
 
@@ -46,6 +50,7 @@ impl ToTokens for Item {
             Value::None => {}
             Value::Assigned(value) => value.to_tokens(tokens),
             Value::Path(path) => path.to_tokens(tokens),
+            Value::Type(ty) => ty.to_tokens(tokens),
             Value::List(list) => list.to_tokens(tokens),
         }
     }
@@ -75,6 +80,9 @@ pub(crate) struct Field {
     pub(crate) key: Option<Ident>,
     pub(crate) index: Option<FieldIndex>,
     pub(crate) unique: Option<FieldIndex>,
+    pub(crate) filter: Option<FieldIndex>,
+    pub(crate) reference: Option<Reference>,
+    pub(crate) generated: Option<Ident>,
     pub(crate) merge: Option<Ident>,
     pub(crate) since: Option<VersionNumber>,
     pub(crate) retired: Option<VersionNumber>,
@@ -84,7 +92,7 @@ pub(crate) struct Field {
 
 impl Field {
     pub(crate) fn is_indexed(&self) -> bool {
-        self.index.is_some() || self.unique.is_some()
+        self.index.is_some() || self.unique.is_some() || self.filter.is_some() || self.reference.is_some()
     }
 }
 
@@ -101,7 +109,9 @@ pub(crate) fn container(attributes: &[Attribute], position: Position, mistakes: 
         match item.word.to_string().as_str() {
             keyword::NAME => once(&mut container.name, name(&item, mistakes), &item, mistakes),
             keyword::CRATE => once(&mut container.runtime, path(&item, mistakes), &item, mistakes),
-            keyword::INDEX => container.indexes.push(index::of_container(&item, mistakes)),
+            keyword::INDEX | keyword::UNIQUE | keyword::FILTER => {
+                container.indexes.push(index::of_container(&item, mistakes))
+            }
             keyword::VERSION => once(&mut container.version, version::number(&item, mistakes), &item, mistakes),
             keyword::FROM => once(&mut container.from, version::other(&item, mistakes), &item, mistakes),
             keyword::INTO => once(&mut container.into, version::other(&item, mistakes), &item, mistakes),
@@ -137,6 +147,12 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             }
             keyword::INDEX => once(&mut field.index, Some(index::of_field(&item, mistakes)), &item, mistakes),
             keyword::UNIQUE => once(&mut field.unique, Some(index::of_field(&item, mistakes)), &item, mistakes),
+            keyword::FILTER => once(&mut field.filter, Some(index::of_field(&item, mistakes)), &item, mistakes),
+            keyword::REFERENCES => once(&mut field.reference, Some(reference::of(&item, mistakes)), &item, mistakes),
+            keyword::GENERATED => {
+                bare(&item, mistakes);
+                once(&mut field.generated, Some(item.word.clone()), &item, mistakes);
+            }
             keyword::SINCE => once(&mut field.since, version::number(&item, mistakes), &item, mistakes),
             keyword::RETIRED => once(&mut field.retired, version::number(&item, mistakes), &item, mistakes),
             keyword::RENAMED => field.renamed.extend(change::renamed(&item, mistakes)),
@@ -267,7 +283,10 @@ fn item(input: ParseStream<'_>, examples: &str) -> syn::Result<Item> {
 
 /// Parses the value that is assigned to `word`.
 fn value(word: &Ident, input: ParseStream<'_>) -> syn::Result<Value> {
-    if word == keyword::FROM || word == keyword::INTO {
+    if word == keyword::KEY_TYPE && !input.peek(LitStr) {
+        return Ok(Value::Type(input.parse()?));
+    }
+    if word == keyword::FROM || word == keyword::INTO || word == keyword::WITH {
         // Parse a type: as an expression, `Tagged<u64>` would be a comparison.
         let ahead = input.fork();
         if let Ok(path) = ahead.parse::<Path>()
@@ -340,8 +359,8 @@ fn once<T>(slot: &mut Option<T>, value: Option<T>, item: &Item, mistakes: &mut M
 fn bare(item: &Item, mistakes: &mut Mistakes) {
     let word = &item.word;
     match &item.value {
-        // Only `from` and `into` have a `Value::Path`.
-        Value::None | Value::Path(_) => {}
+        // Only other words have a path or a type.
+        Value::None | Value::Path(_) | Value::Type(_) => {}
         Value::Assigned(value) => {
             mistakes.at(value, format!("`{word}` takes no value: write `#[netabase({word})]`"));
         }
@@ -354,6 +373,19 @@ fn bare(item: &Item, mistakes: &mut Mistakes) {
     }
 }
 
+/// Takes an argument without a value, which excludes the others of its slot.
+fn bare_argument(slot: &mut Option<Ident>, item: &Item, mistakes: &mut Mistakes) {
+    let word = &item.word;
+    match slot {
+        _ if !matches!(item.value, Value::None) => {
+            mistakes.at(item, format!("`{word}` takes no value: write `{word}`"))
+        }
+        Some(other) => mistakes.at(word, format!("`{word}` does not go with `{other}`: remove one")),
+        None => {}
+    }
+    slot.get_or_insert_with(|| word.clone());
+}
+
 fn text(item: &Item, example: &str, mistakes: &mut Mistakes) -> Option<LitStr> {
     let word = &item.word;
     match &item.value {
@@ -361,7 +393,7 @@ fn text(item: &Item, example: &str, mistakes: &mut Mistakes) -> Option<LitStr> {
         Value::Assigned(other) => {
             mistakes.at(other, format!("the value of `{word}` must be a string: write `{word} = \"{example}\"`"));
         }
-        Value::None | Value::Path(_) | Value::List(_) => {
+        Value::None | Value::Path(_) | Value::Type(_) | Value::List(_) => {
             mistakes.at(item, format!("`{word}` needs a value: write `{word} = \"{example}\"`"));
         }
     }

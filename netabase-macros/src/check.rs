@@ -6,6 +6,7 @@ mod index;
 mod merge;
 mod names;
 mod own_key;
+mod part;
 mod serde;
 mod ttl;
 mod types;
@@ -25,8 +26,8 @@ use self::types::reference;
 pub(crate) use self::types::{is_common, is_projection, mentions};
 use crate::attr;
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
-use crate::keyword::Position;
-use crate::model::{Consistency, Encoding, Field, Index, Indexed, Key, Model, Record, Schema, Variant, Version};
+use crate::keyword::{self, Position};
+use crate::model::{Consistency, Encoding, Field, Index, Indexed, Key, Kind, Model, Record, Schema, Variant, Version};
 use crate::runtime_path::Runtime;
 
 /// The maximum number of key fields: the runtime implements its traits for tuples of up to this size.
@@ -85,7 +86,9 @@ pub(crate) fn record(
         }
     }
 
-    let mut key = Vec::new();
+    let parameters = parameters(&input.generics);
+    let context = part::Context { runtime: &runtime, record: &input.ident, parameters: &parameters };
+    let (mut key, mut generated) = (Vec::new(), Vec::new());
     let mut indexes = Vec::new();
     let merges_fields = merge::merges_fields(&attributes, mistakes);
     let (mut merged, mut maybe_merged, mut separate) = (Vec::new(), Vec::new(), Vec::new());
@@ -103,11 +106,8 @@ pub(crate) fn record(
             ttl::is_named(&attributes, &field).then_some("the `ttl`")
         };
         let is_stored = serde::is_stored(declared, &written, purpose, mistakes);
-        if let (Some(unique), Consistency::Eventual) = (&written.unique, consistency) {
-            let message = "`unique` does not work with `consistency = \"eventual\"`: write `index` instead, or remove \
-                           `consistency`";
-            mistakes.at(&unique.word, message);
-        }
+        let agreed = written.unique.iter().map(|it| &it.word).chain(written.reference.iter().map(|it| &it.word));
+        agreed.for_each(|word| needs_agreement(word, consistency, mistakes));
         if merge::is_merged(&written, &attributes, mistakes) && is_stored {
             merged.push(field.clone());
         } else if written.merge.is_none() && purpose.is_none() && merge::has_name_of_merged(&field.ty) {
@@ -117,14 +117,15 @@ pub(crate) fn record(
             separate.push((field.member.clone(), merge::first_name(&field, &written)));
         }
         if written.is_indexed() && is_stored {
-            let mut index = index::of_field(&field, &input.ident, &written, mistakes);
-            if let (Some(_), Some(index)) = (&written.merge, &mut index) {
+            let mut index = index::of_field(&field, &context, &written, mistakes);
+            for index in index.iter_mut().filter(|_| written.merge.is_some()) {
                 // A merged type cannot be indexed. That was reported, and would be again for the type.
                 index.indexed = Indexed::Unknown;
             }
             indexes.extend(index);
         }
         index_words.push((field.member.clone(), written.index, written.unique));
+        generated.extend(written.generated.map(|word| (word, field.clone())));
         if let Some(word) = written.key {
             key_words.push(word);
             key.push(field.clone());
@@ -147,18 +148,22 @@ pub(crate) fn record(
         let words: Vec<_> = [&index, &unique].into_iter().flatten().map(|index| &index.word).collect();
         if let [field] = key.as_slice()
             && field.member == member
+            && indexes.iter().any(|index| index.kind != Kind::Filter && index::repeats(index, field))
         {
             let shown: Vec<_> = words.iter().map(|word| format!("`{word}`")).collect();
             let message = format!("the key is already unique and searchable: remove {}", shown.join(" and "));
             if let Some(word) = words.first() {
                 mistakes.at(word, message);
             }
-            indexes.retain(|index| !index::is_over(index, field));
+            indexes.retain(|index| !index::repeats(index, field));
         } else if let [index, _] = words.as_slice() {
             mistakes.at(index, "`unique` already creates an index: remove `index`");
         }
     }
-    indexes.extend(index::compound(std::mem::take(&mut attributes.indexes), &input.ident, &all, mistakes));
+    let unique = attributes.indexes.iter().filter(|index| index.word == keyword::UNIQUE);
+    unique.for_each(|index| needs_agreement(&index.word, consistency, mistakes));
+    indexes.extend(index::compound(std::mem::take(&mut attributes.indexes), &context, &all, mistakes));
+    let has_generated_key = has_generated_key(&generated, &key, &parameters, mistakes);
     let ttl = attributes.ttl.as_ref().and_then(|name| ttl::field(name, &input.ident, &all, mistakes));
     index::remove_duplicates(&mut indexes, mistakes);
     index::check_type_names(&mut indexes, &input.ident, mistakes);
@@ -189,7 +194,9 @@ pub(crate) fn record(
         version,
         key,
         key_type,
+        has_generated_key,
         indexes,
+        later_versions: vec![],
         stored,
         mirror: serde::mirror(input, mistakes),
         encoding: (attributes.json.is_some() || serde::find(input, &NEED_JSON).is_some()).then_some(Encoding::Json),
@@ -202,6 +209,39 @@ pub(crate) fn record(
         maybe_merged,
         is_usable: true,
     }
+}
+
+fn needs_agreement(word: &Ident, consistency: Consistency, mistakes: &mut Mistakes) {
+    if consistency == Consistency::Eventual {
+        let message = format!(
+            "`{word}` does not work with `consistency = \"eventual\"`: write `index` instead, or remove `consistency`"
+        );
+        mistakes.at(word, message);
+    }
+}
+
+/// Reports `generated` on any field but the only one of the key.
+fn has_generated_key(
+    generated: &[(Ident, Field)],
+    key: &[Field],
+    parameters: &[Ident],
+    mistakes: &mut Mistakes,
+) -> bool {
+    for (word, field) in generated {
+        match key {
+            // That was reported.
+            [] => {}
+            [only] if only.member == field.member && mentions(&field.ty, parameters) => {
+                mistakes.at(word, "a generated key cannot be generic: give it the type `u64` or `Uuid`");
+            }
+            [only] if only.member == field.member => {}
+            _ => {
+                mistakes.at(word, "only a key with one field can be generated: make this field the only one with `key`")
+            }
+        }
+    }
+    // After a mistake, calls of `create_record` must still compile.
+    !generated.is_empty()
 }
 
 fn stored_name(input: &DeriveInput, attributes: &attr::Container) -> String {
@@ -229,7 +269,9 @@ fn unusable(input: &DeriveInput, attributes: attr::Container, mut indexes: Vec<I
         version: Version { number: 1, previous: None },
         key: Key::Missing,
         key_type: key_type(&input.ident),
+        has_generated_key: false,
         indexes,
+        later_versions: vec![],
         stored: vec![],
         mirror: None,
         encoding: None,

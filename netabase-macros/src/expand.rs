@@ -4,8 +4,10 @@
 //! trait and with the user's own tokens, so that the compiler reports an unsuitable type once, at the place where the
 //! user wrote it.
 
+mod generated;
 mod generics;
 mod index;
+mod index_keys;
 mod key;
 mod lints;
 mod merge;
@@ -51,6 +53,7 @@ fn expand_record(record: &Record) -> TokenStream {
         index::checks(record),
         merge::checks(record),
         record::record(record),
+        generated::generated(record).unwrap_or_default(),
         value::mirror(record).unwrap_or_default(),
         schema::of_record(record),
         version::checks(record).unwrap_or_default(),

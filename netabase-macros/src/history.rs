@@ -104,6 +104,7 @@ impl<'a> History<'a> {
             let mut record = Box::new(check::record(&input, data, version > self.first, mistakes));
             let added = self.container.added.iter().filter(|added| added.version.value > version);
             record.added_later = added.flat_map(|added| added.members.clone()).collect();
+            record.later_versions = (version..=self.last).skip(1).map(|later| self.name_of(later)).collect();
             if self.is_before_json(version) {
                 record.encoding = Some(Encoding::Bincode);
             }
@@ -149,6 +150,7 @@ impl<'a> History<'a> {
                 _ if !is_stored => false,
                 keyword::INDEX => has(&versioned.attributes.index),
                 keyword::UNIQUE => has(&versioned.attributes.unique),
+                keyword::REFERENCES => versioned.attributes.reference.iter().any(|it| it.versions.contain(version)),
                 _ => true,
             });
             let is_retired_later = is_stored && versioned.attributes.retired.is_some();
@@ -170,7 +172,7 @@ impl<'a> History<'a> {
         let mut attributes = filtered(&self.input.attrs, NETABASE, |word, value| match word {
             keyword::VERSION | keyword::FROM | keyword::INTO | keyword::OLDEST => version == self.first,
             keyword::TTL => has_fields(value),
-            keyword::INDEX => {
+            keyword::INDEX | keyword::UNIQUE | keyword::FILTER => {
                 let index = self.container.indexes.get(indexes_seen.replace(indexes_seen.get() + 1));
                 index.is_some_and(|index| index.versions.contain(version)) && has_fields(value)
             }
@@ -196,7 +198,7 @@ impl<'a> History<'a> {
             match &tokens[at] {
                 TokenTree::Group(list) => {
                     let inner = if word == keyword::FIELDS {
-                        list.stream().into_iter().map(|name| renamed(&name).map_or(name, TokenTree::Ident)).collect()
+                        map_listed(list.stream(), &mut |name| renamed(&name).map_or(name, TokenTree::Ident))
                     } else {
                         self.with_names_of(version, list.stream())
                     };
@@ -295,12 +297,39 @@ impl<'a> History<'a> {
 
 /// Returns the fields in the value of `ttl = "…"` or of `index(…, fields(…))`.
 fn named_fields(value: &[TokenTree]) -> Vec<String> {
-    let inside =
-        |token: TokenTree| if let TokenTree::Group(group) = token { group.stream() } else { TokenStream::new() };
+    let mut names = Vec::new();
     match value {
-        [_, field] => vec![bare_name(field)],
-        list => list.iter().cloned().flat_map(inside).flat_map(inside).map(|name| bare_name(&name)).collect(),
+        [_, field] => names.push(bare_name(field)),
+        [TokenTree::Group(arguments)] => {
+            for pair in Vec::from_iter(arguments.stream()).windows(2) {
+                if let ([_, TokenTree::Group(list)], true) = (pair, pair[0].to_string() == keyword::FIELDS) {
+                    map_listed(list.stream(), &mut |name| {
+                        names.push(bare_name(&name));
+                        name
+                    });
+                }
+            }
+        }
+        _ => {}
     }
+    names
+}
+
+/// Replaces each name in the list of `fields(…)`, also inside `lowercase(…)` and its kin.
+fn map_listed(list: TokenStream, replace: &mut dyn FnMut(TokenTree) -> TokenTree) -> TokenStream {
+    let (mut tokens, mut replaced) = (list.into_iter().peekable(), TokenStream::new());
+    while let Some(token) = tokens.next() {
+        replaced.extend([match token {
+            TokenTree::Group(inner) => {
+                let mut group = Group::new(inner.delimiter(), map_listed(inner.stream(), replace));
+                group.set_span(inner.span());
+                group.into()
+            }
+            word if matches!(tokens.peek(), Some(TokenTree::Group(_))) && matches!(word, TokenTree::Ident(_)) => word,
+            name => replace(name),
+        }]);
+    }
+    replaced
 }
 
 /// Returns the name of a field without quotes and `r#`.

@@ -3,26 +3,39 @@
 pub(crate) const NETABASE: &str = "netabase";
 pub(crate) const SERDE: &str = "serde";
 
+pub(crate) const CASCADE: &str = "cascade";
 pub(crate) const CONSISTENCY: &str = "consistency";
 pub(crate) const CRATE: &str = "crate";
+pub(crate) const EACH: &str = "each";
 pub(crate) const FIELDS: &str = "fields";
+pub(crate) const FILTER: &str = "filter";
 pub(crate) const FROM: &str = "from";
+pub(crate) const GENERATED: &str = "generated";
 pub(crate) const INDEX: &str = "index";
 pub(crate) const INTO: &str = "into";
 pub(crate) const JSON: &str = "json";
 pub(crate) const KEY: &str = "key";
+pub(crate) const KEY_TYPE: &str = "key_type";
+pub(crate) const LOWERCASE: &str = "lowercase";
 pub(crate) const MERGE: &str = "merge";
 pub(crate) const MERGE_FIELDS: &str = "merge_fields";
 pub(crate) const NAME: &str = "name";
 pub(crate) const OLDEST: &str = "oldest";
 pub(crate) const PUBLISH: &str = "publish";
+pub(crate) const REFERENCES: &str = "references";
 pub(crate) const RENAMED: &str = "renamed";
+pub(crate) const RESTRICT: &str = "restrict";
 pub(crate) const RETIRED: &str = "retired";
 pub(crate) const SINCE: &str = "since";
 pub(crate) const STORE: &str = "store";
 pub(crate) const TTL: &str = "ttl";
 pub(crate) const UNIQUE: &str = "unique";
 pub(crate) const VERSION: &str = "version";
+pub(crate) const WITH: &str = "with";
+pub(crate) const WORDS: &str = "words";
+
+/// The words that say which keys a field gives an index.
+pub(crate) const SOURCES: [&str; 3] = [EACH, LOWERCASE, WORDS];
 
 /// The kind of item that has the attribute.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,10 +65,26 @@ impl Position {
     /// Returns the words that are allowed here.
     pub(crate) fn words(self) -> &'static [&'static str] {
         match self {
-            Position::Record => {
-                &[NAME, CRATE, INDEX, VERSION, FROM, INTO, OLDEST, TTL, CONSISTENCY, MERGE_FIELDS, PUBLISH, JSON, SINCE]
+            Position::Record => &[
+                NAME,
+                CRATE,
+                INDEX,
+                UNIQUE,
+                FILTER,
+                VERSION,
+                FROM,
+                INTO,
+                OLDEST,
+                TTL,
+                CONSISTENCY,
+                MERGE_FIELDS,
+                PUBLISH,
+                JSON,
+                SINCE,
+            ],
+            Position::Field => {
+                &[KEY, GENERATED, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, RENAMED, STORE]
             }
-            Position::Field => &[KEY, INDEX, UNIQUE, MERGE, SINCE, RETIRED, RENAMED, STORE],
             Position::Schema | Position::OwnKey => &[CRATE],
             Position::Variant => &[NAME, RETIRED],
         }
@@ -84,9 +113,10 @@ impl Position {
             "skip" | "ignore" | "transient" => "use `#[serde(skip)]` to leave out a field",
             "default" => "use `#[serde(default)]`",
             "nullable" | "optional" | "null" => "use the field type `Option<…>`",
-            "auto_increment" | "autoincrement" | "auto" => {
-                "netabase does not generate keys: choose a key yourself, for example a `Uuid` (feature `uuid`)"
-            }
+            "auto_increment" | "autoincrement" | "auto" | "serial" => "use `#[netabase(key, generated)]` on the field",
+            "foreign_key" | "belongs_to" | "cascade" => "use `#[netabase(references(Project, cascade))]` on the field",
+            "words" | "search" | "fulltext" | "full_text" => "use `#[netabase(index(words))]` on the field",
+            "lowercase" | "case_insensitive" | "nocase" => "use `index(lowercase)` or `unique(lowercase)` on the field",
             "compound" | "composite" => {
                 "for a composite key, use `#[netabase(key)]` on each field; for an index over several fields, use \
                  `#[netabase(index(name = \"by_…\", fields(…, …)))]` on the struct"

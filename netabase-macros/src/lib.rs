@@ -33,6 +33,13 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `key` | one or more fields | the primary key, `AccountKey`; several fields form a composite key |
 /// | `index` | a field | an index, searched with `Account::by_city(…)`; its key type is `AccountByCityKey` |
 /// | `unique` | a field | an index in which no two records have the same value |
+/// | `index(lowercase)`, `unique(lowercase)` | a text field | an index that ignores the case |
+/// | `index(words)` | a text field | a search for its words; needs netabase's feature `search` |
+/// | `index(each)` | a collection | an index on its elements; a `Vec`, `VecDeque` or set needs no `each` |
+/// | `filter` | a field, the struct | like `index`, but without rows: a condition for `query.and(…)` |
+/// | `generated` | the key field | `create_record` assigns the key: a `u64` or a `Uuid` |
+/// | `references(Project)` | a field | it holds keys of existing records, which cannot be removed meanwhile |
+/// | `references(Project, cascade)` | a field | the same, but removing that record also removes this one |
 /// | `merge` | a `Counter`, `Set` or `Text` field | the changes of all nodes count; only with `consistency = "eventual"` |
 /// | `since = 2` | a field | version 2 of the record has added this field, see below |
 /// | `retired = 3` | a field | version 3 no longer stores this field, see below |
@@ -42,7 +49,9 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `since(2, "State::Refunded")` | the struct | version 2 has added this variant, or this field of a nested struct |
 /// | `json`, `json(since = 2)` | the struct | stores the record as JSON, see `netabase::docs::types` |
 /// | `index(name = "by_town")`, `unique(name = "by_town")` | a field | the same with another name |
-/// | `index(name = "by_city_balance", fields(city, balance))` | the struct | an index over several fields |
+/// | `index(name = "by_city_balance", fields(city, balance))` | the struct | an index over several fields; also `unique` |
+/// | `index(name = "by_title", fields(project, words(title)))` | the struct | the same with `words`, `lowercase` or `each` |
+/// | `index(name = "by_due", with = due, key_type = u64)` | the struct | a function of the record returns any number of keys |
 /// | `name = "accounts"` | the struct | the stored name; by default the name of the struct in snake case |
 /// | `version = 2` | the struct | the version of the record, 1 to 255; by default 1 |
 /// | `from = AccountV1` | the struct | the struct of the previous version, see below |
@@ -59,6 +68,8 @@ use syn::{DeriveInput, parse_macro_input};
 /// types in one place.
 ///
 /// # Keys and indexes
+///
+/// The guide `netabase::docs::modelling` shows the kinds of indexes, generated keys and references at work.
 ///
 /// Keys and indexes can contain the types below, tuples and `Option`s of them, types with `#[derive(NetabaseKey)]`, and
 /// the keys of other records (`AccountKey`). In a tuple struct, refer to fields by position, `fields(1, 0)`, and give
@@ -89,7 +100,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// most six) is searched with a tuple, `by_city_balance(("Paris", 10))`, a range of tuples, `("Paris", 10)..("Paris",
 /// 20)`, or its first fields, `leading("Paris")`. Its rows are sorted like the tuples.
 ///
-/// With `index` or `unique` on an `Option`, the index holds only the records with a value. An index over several fields
+/// With `index` or `unique` on an `Option`, the index holds only the records with a value: `by_nick(None)` scans. An index over several fields
 /// holds all records: `None` is a value there, and sorts first. If its type cannot be inferred, write it out:
 /// `by_nick_city((None::<String>, "Paris"))`.
 ///

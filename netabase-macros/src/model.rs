@@ -25,7 +25,11 @@ pub(crate) struct Record {
     pub(crate) key: Key,
     /// The name of the generated key type.
     pub(crate) key_type: Ident,
+    pub(crate) has_generated_key: bool,
+    /// The indexes and the filters.
     pub(crate) indexes: Vec<Index>,
+    /// The structs of the later versions, if the derive has generated this one.
+    pub(crate) later_versions: Vec<Ident>,
     /// The fields that are part of the stored value.
     pub(crate) stored: Vec<Field>,
     /// The struct that serde sees instead, if a field has `store`.
@@ -47,6 +51,25 @@ pub(crate) struct Record {
     /// Whether the record can be encoded and decoded. If not, which was reported, placeholders are generated so that
     /// other code compiles.
     pub(crate) is_usable: bool,
+}
+
+impl Record {
+    /// Returns the valid indexes, or the valid filters.
+    pub(crate) fn known(&self, filters: bool) -> impl Iterator<Item = &Index> {
+        let is_wanted = move |index: &&Index| (index.kind == Kind::Filter) == filters;
+        self.indexes.iter().filter(is_wanted).filter(|index| !matches!(index.indexed, Indexed::Unknown))
+    }
+
+    /// In a path that the user wrote, `Self` is the newest struct.
+    pub(crate) fn without_self(&self, path: &Path) -> Path {
+        let mut path = path.clone();
+        if let Some((first, newest)) =
+            path.segments.first_mut().filter(|it| it.ident == "Self").zip(self.later_versions.last())
+        {
+            first.ident = newest.clone();
+        }
+        path
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -125,19 +148,72 @@ pub(crate) struct Index {
     /// The name of the key type.
     pub(crate) key_type: Ident,
     pub(crate) indexed: Indexed,
-    pub(crate) unique: bool,
+    pub(crate) kind: Kind,
+    pub(crate) reference: Option<Reference>,
 }
 
-/// The fields that an index contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Index,
+    Unique,
+    /// It has no rows, and serves only as a condition.
+    Filter,
+}
+
+pub(crate) struct Reference {
+    pub(crate) target: Path,
+    pub(crate) cascades: bool,
+}
+
+/// Where the keys of an index come from.
 pub(crate) enum Indexed {
-    /// One field, in every record.
-    Always(Field),
-    /// One `Option` field with its inner type. Records with `None` are not in the index.
-    IfSome(Field, Box<Type>),
-    /// Several fields, in this order.
-    Several(Vec<Field>),
+    /// One or more fields, in this order.
+    Parts(Vec<Part>),
+    /// A function of the record that returns keys of this type.
+    Function { path: Path, key: Box<Type> },
     /// The fields are unknown, which was reported. A placeholder is generated so that other code compiles.
     Unknown,
+}
+
+/// A field in an index.
+pub(crate) struct Part {
+    pub(crate) field: Field,
+    pub(crate) source: Source,
+    /// The type of its keys.
+    pub(crate) ty: Type,
+}
+
+/// Which keys a field gives.
+pub(crate) enum Source {
+    Whole,
+    /// The value of an `Option`. Records with `None` are not in the index.
+    IfSome,
+    /// Each element of a collection, which may be in an `Option`.
+    Elements {
+        is_optional: bool,
+    },
+    /// The same for a `Vec`, unless the type of the elements turns out to be `u8`.
+    InVec {
+        element: Box<Type>,
+        is_optional: bool,
+    },
+    Lowercase,
+    Words,
+}
+
+impl Part {
+    /// Returns the name in the layout of the index. The shape of the field shows the other sources.
+    pub(crate) fn label(&self) -> String {
+        match self.source {
+            Source::Lowercase => format!("lowercase({})", self.field.name()),
+            Source::Words => format!("words({})", self.field.name()),
+            _ => self.field.name(),
+        }
+    }
+
+    pub(crate) fn is_computed(&self) -> bool {
+        matches!(self.source, Source::Lowercase | Source::Words)
+    }
 }
 
 /// Returns the stored name of an index: `email` for `by_email`.
@@ -155,11 +231,21 @@ impl Index {
     /// Returns the types that the index key consists of.
     pub(crate) fn types(&self) -> Vec<&Type> {
         match &self.indexed {
-            Indexed::Always(field) => vec![&field.ty],
-            Indexed::IfSome(_, ty) => vec![ty],
-            Indexed::Several(fields) => fields.iter().map(|field| &field.ty).collect(),
-            Indexed::Unknown => vec![],
+            Indexed::Function { key, .. } => vec![key],
+            _ => self.parts().iter().map(|part| &part.ty).collect(),
         }
+    }
+
+    pub(crate) fn parts(&self) -> &[Part] {
+        match &self.indexed {
+            Indexed::Parts(parts) => parts,
+            Indexed::Function { .. } | Indexed::Unknown => &[],
+        }
+    }
+
+    /// Whether builds may differ in its keys, so that they must travel with each write.
+    pub(crate) fn is_computed(&self) -> bool {
+        matches!(self.indexed, Indexed::Function { .. }) || self.parts().iter().any(Part::is_computed)
     }
 }
 

@@ -22,6 +22,7 @@ for (const link of document.querySelectorAll('.docblock a[href]')) {
 pages! {
     tutorial: "tutorial.md",
     everyday: "everyday.md",
+    modelling: "modelling.md" needs "search",
     schema_changes: "schema-changes.md",
     types: "types.md",
     consistency: "consistency.md",

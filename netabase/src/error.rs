@@ -87,6 +87,39 @@ pub enum Error {
         record: String,
     },
 
+    /// A field with `references` names a record that does not exist. Nothing was written.
+    #[error("the `{index}` of this `{record}` refers to a record that does not exist: store that record first")]
+    MissingReference {
+        /// The stored name of the record type that was written.
+        record: String,
+        /// The name of the index on that field.
+        index: String,
+    },
+
+    /// Another record refers to the one that was to be removed, without `cascade`. The record remains.
+    #[error(
+        "the `{index}` of a `{record}` still refers to a record that would be removed: change or remove that `{record}` first"
+    )]
+    StillReferenced {
+        /// The stored name of the type of the other record.
+        record: String,
+        /// The name of the index on its field.
+        index: String,
+    },
+
+    /// The cascades of a transaction exceed 256 records or 4 MiB, so nothing was written. Outside of transactions, a cascade can
+    /// have any size, unless it is a cycle or has records that the client may not read.
+    #[error(
+        "the removal would take more than 256 records or 4 MiB with it in one step: first remove each `{record}` whose \
+         `{index}` refers to the record, with `remove_records`"
+    )]
+    CascadeTooLarge {
+        /// The stored name of a record type that refers to the removed record.
+        record: String,
+        /// The name of the index on its field.
+        index: String,
+    },
+
     /// Each time the transaction ran, other writes changed what it had read. Nothing was written.
     #[error(
         "other writes changed what the transaction read each time it ran, so it did not happen: read less in it, or \
@@ -353,6 +386,15 @@ impl fmt::Debug for Error {
 }
 
 impl Error {
+    /// Returns the error of a call that has already written or removed this many records.
+    pub(crate) fn after_writes(self, records: u64) -> Error {
+        if records == 0 {
+            self
+        } else {
+            Error::Batch { applied: records, index: records, unknown: 0, source: Box::new(self) }
+        }
+    }
+
     /// Returns whether the write that returned this error may have happened.
     ///
     /// If `false`, it did not happen and never will. If `true`, its outcome is unknown: read the record before you

@@ -9,15 +9,18 @@
 mod answer;
 mod change;
 mod content_hash;
+mod create;
 mod encode;
 mod events;
 mod explain;
 #[cfg(feature = "json")]
 mod json;
+mod live;
 mod origin;
 mod page;
 mod pipeline;
 mod read;
+mod removal;
 mod status;
 mod stream;
 mod watch;
@@ -31,6 +34,8 @@ mod connect;
 mod idempotent;
 #[cfg(feature = "client")]
 mod linearizable;
+#[cfg(feature = "client")]
+mod own_error;
 #[cfg(feature = "client")]
 mod renewable;
 #[cfg(feature = "client")]
@@ -84,8 +89,9 @@ pub use self::explain::QueryPlan;
 pub(crate) use self::json::JsonSource;
 #[cfg(feature = "json")]
 pub use self::json::{
-    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
+    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
 };
+pub use self::live::Live;
 pub(crate) use self::origin::Origin;
 pub use self::page::{Page, PageToken};
 #[cfg(feature = "dht")]

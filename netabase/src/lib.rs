@@ -147,6 +147,7 @@
 //! | `metrics` | no | `db.metrics(&mut registry)`, for prometheus-client |
 //! | `fjall` | no | `StoreKind::Fjall`: stores records with fjall instead of redb. Faster for writes with random keys |
 //! | `sled` | no | `StoreKind::Sled`: stores records with sled instead of redb |
+//! | `search` | no | `index(words)`: search for the words of a text |
 //! | `uuid`, `time`, `chrono`, `jiff`, `rust_decimal`, `url` | no | keys and indexes with the types of these crates |
 //! | `testing` | no | `netabase::testing`: a cluster in one process, with crashes and partitions on demand |
 //!
@@ -158,7 +159,7 @@
 //! The module [`docs`] has the whole manual. Most readers begin with these pages:
 //!
 //! - [Tutorial](docs::tutorial): from `cargo new` to three nodes and a killed leader.
-//! - [Everyday tasks](docs::everyday), and how to [change the schema](docs::schema_changes).
+//! - [Everyday tasks](docs::everyday), how to [model your data](docs::modelling), and how to [change the schema](docs::schema_changes).
 //! - [Which consistency?](docs::consistency): records on which the nodes agree, and records that every node writes alone.
 //! - [Run a cluster](docs::operations), and [recover](docs::recovery) it after a failure.
 //! - [Guarantees](docs::guarantees), and [what you may lose](docs::failures).
@@ -179,9 +180,11 @@ mod collections;
 mod command;
 mod deprecated;
 pub mod docs;
+mod entropy;
 mod error;
 mod level;
 mod machine;
+mod new_uuid;
 mod receipt;
 mod schema;
 mod storage;
@@ -192,8 +195,6 @@ mod system;
 // Nodes and clients both use these modules.
 #[cfg(feature = "handle")]
 mod cluster;
-#[cfg(feature = "handle")]
-mod entropy;
 #[cfg(feature = "handle")]
 mod event;
 #[cfg(feature = "handle")]
@@ -259,8 +260,8 @@ pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
 pub use schema::merge::Text;
 pub use schema::{
-    Agreed, Counter, IntoKey, IntoPrefix, IntoRange, IntoSelection, Key, KeyError, Leading, LogEntry, Query, Record,
-    RecordOf, Schema, Set, StartsWith, leading, starts_with,
+    Agreed, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoSelection, Key, KeyError, Leading, LogEntry,
+    Lowercase, Query, Record, RecordOf, Schema, Set, StartsWith, Then, Words, leading, starts_with,
 };
 
 #[cfg(feature = "handle")]
@@ -268,8 +269,8 @@ pub use crate::{
     cluster::{Event, Role},
     eventual::SyncProgress,
     handle::{
-        Answer, Change, Changes, ContentHash, Cursor, Events, MemberStatus, Netabase, Page, PageToken, PeerStatus,
-        QueryPlan, RecordStatus, Records, Status, Watch,
+        Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, Page, PageToken,
+        PeerStatus, QueryPlan, RecordStatus, Records, Status, Watch,
     },
     network::{Identity, Refused},
 };
@@ -290,7 +291,7 @@ pub use crate::{
 
 #[cfg(all(feature = "handle", feature = "json"))]
 pub use crate::handle::{
-    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
+    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
 };
 #[cfg(feature = "discovery")]
 pub use crate::network::Discovery;

@@ -11,24 +11,27 @@ pub use ::core::convert::{From, TryFrom};
 pub use ::core::default::Default;
 pub use ::core::fmt::{self, Debug, Display, Formatter};
 pub use ::core::hash::{Hash, Hasher};
+pub use ::core::iter::IntoIterator;
 pub use ::core::marker::{Send, Sync, Unpin};
 pub use ::core::mem::swap;
 pub use ::core::option::Option::{self, None, Some};
 pub use ::core::primitive::{bool, i128, str, u8, u16, u64, usize};
 pub use ::core::result::Result::{self, Err, Ok};
-pub use ::core::{assert, unreachable};
+pub use ::core::{assert, matches, unreachable};
 pub use ::serde::de::DeserializeOwned;
 pub use ::serde::{self, Deserialize, Deserializer, Serialize, Serializer};
 pub use ::std::string::String;
 pub use ::std::vec::Vec;
 
+pub use crate::__word_keys as word_keys;
 pub use crate::error::Error;
 pub use crate::schema::{
-    Agreed, AnyKey, DebugPart, Declared, DowngradeTo, EXPIRY, Encoding, Expiry, FieldForm, Formats, IndexVtable,
-    IntoField, IntoSelection, IsMerged, Joined, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue,
-    KeyVariants, LogEntry, Merge, MergedField, Mirror, NotMerged, PartReader, PartWriter, Query, Reader, Record,
-    RecordClone, RecordDeserialize, RecordFor, RecordOf, RecordSendSync, RecordSendSyncFor, RecordSerialize,
-    RecordVtable, SameKeyAs, Schema, SchemaKey, Text, TextFor, UpgradeFrom, ValueFormat, Writer, cast, decode,
-    decode_merged, describe, deserialize_variant, encode, encode_merged, encode_without_loss, eventual, expiry_form,
-    fields_form, is_unused_name, is_version, merged, named, published, retired, separate, serialize_variant, vtable,
+    Agreed, AnyKey, ComputedKeys, DebugPart, Declared, DowngradeTo, EXPIRY, Encoding, Expiry, FieldForm, Formats,
+    Generated, Generator, IndexKeys, IndexVtable, IntoField, IntoSelection, IsMerged, Joined, Key, KeyError, KeyForm,
+    KeyParts, KeySendSyncFor, KeyValue, KeyVariants, LogEntry, Lowercase, Merge, MergedField, Mirror, NotMerged,
+    PartReader, PartWriter, Query, Reader, Record, RecordClone, RecordDeserialize, RecordFor, RecordOf, RecordSendSync,
+    RecordSendSyncFor, RecordSerialize, RecordVtable, SameKeyAs, Schema, SchemaKey, Text, TextFor, Texts, UpgradeFrom,
+    ValueFormat, VecKey, Words, Writer, cast, combinations, decode, decode_merged, describe, deserialize_variant,
+    encode, encode_merged, encode_without_loss, eventual, expiry_form, fields_form, filters, generated, is_unused_name,
+    is_version, merged, named, published, retired, separate, serialize_variant, vtable,
 };

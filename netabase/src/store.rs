@@ -33,8 +33,12 @@ use crate::error::{Error, Result};
 pub use crate::machine::Verified;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, verify};
 use crate::receipt::Receipt;
-use crate::schema::{Catalog, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, assert_no_merged_fields};
-use crate::storage::{self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views};
+use crate::schema::{
+    Catalog, Generated, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, assert_no_merged_fields,
+};
+use crate::storage::{
+    self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views, groups,
+};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
@@ -182,6 +186,14 @@ impl<S: Schema> Store<S> {
         self.view().select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
     }
 
+    /// Returns the first record that a query selects, or `None` if it selects none.
+    ///
+    /// # Errors
+    /// As for [`Store::get_record`].
+    pub fn first<R: RecordOf<S>>(&self, query: Query<R>) -> Result<Option<R>> {
+        Ok(self.query(query.limit(1))?.pop())
+    }
+
     /// Returns an iterator over the records that a query selects, in the order of the query.
     ///
     /// The iterator reads pages of at most 256 records or 1 MiB, so it needs little memory for any number of records. Each
@@ -201,6 +213,17 @@ impl<S: Schema> Store<S> {
     /// [`Error::Storage`] if the disk cannot be read.
     pub fn count<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
         self.view().count(&query.plan::<S>(), &R::__VTABLE)
+    }
+
+    /// Counts the records of a query for each value of its index. `K` is the type of the index, or that of its first fields.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the index does not begin with a `K`, or if there are more than 10,000 groups.
+    pub fn count_by<K: Key, R: RecordOf<S>>(&self, query: Query<R>) -> Result<Vec<(K, u64)>> {
+        let (view, plan, vtable) = (self.view(), query.plan::<S>(), &R::__VTABLE);
+        Query::<R>::decode_groups(groups(&view, (&plan, vtable), &query.group_form::<K>()?, |it| {
+            view.count(it, vtable)
+        })?)
     }
 
     /// Stores a record and replaces the record with the same key, if there is one.
@@ -223,6 +246,14 @@ impl<S: Schema> Store<S> {
         self.write(Write::Insert { record: RecordId::of_member::<S, R>(), value })
     }
 
+    /// Stores a record under a new key, and returns it with that key. The key that you pass is ignored.
+    ///
+    /// # Errors
+    /// As for [`Store::put_record`].
+    pub fn create_record<R: RecordOf<S> + Generated>(&self, record: R) -> Result<R> {
+        self.transaction(|tx| tx.create_record(record))
+    }
+
     /// Changes the record with this key and returns the new record, or `None` if there is none.
     ///
     /// # Errors
@@ -243,8 +274,10 @@ impl<S: Schema> Store<S> {
 
     /// Removes the record with this key. [`Receipt::existed`] returns whether there was one.
     ///
+    /// Records that refer to it with `cascade` are removed in the same commit, however many they are.
+    ///
     /// # Errors
-    /// As for [`Store::put_record`].
+    /// [`Error::StillReferenced`] if a record refers to it without `cascade`; otherwise as for [`Store::put_record`].
     pub fn remove_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Result<Receipt> {
         let key = Bytes::from(key.into_key().to_bytes());
         self.write(Write::Remove { record: RecordId::of_member::<S, R>(), key })

@@ -29,6 +29,22 @@ for await (const change of db.watch("note", { equals: 7 })) {
         break;
     }
 }
+for (const id of [20, 21, 22, 23]) await db.put("note", { id, writer: id < 23 ? "page" : "other", text: "" });
+const newest = db.live("note", { from: 20, below: 30, and: [{ index: "writer", equals: "page" }], reverse: true, limit: 2 });
+const ids = async () => (await newest.next()).value.map(({ id }) => id).join();
+check((await ids()) === "22,21", "a live list has conditions and a limit");
+await db.remove("note", 22);
+check((await ids()) === "21,20", "the next record moves up");
+const groups = await db.countBy("note", { index: "writer", and: [{ from: 20, below: 30 }] });
+check(groups.join() === "other,1,page,2", "counts are grouped by an index");
+const vague = await db.removeAll("note", { index: "writer", equals: undefined }).catch((error) => error);
+check(vague.message.includes("needs a value for `equals`"), "a missing value removes nothing");
+check((await db.removeAll("note", { from: 20, below: 30 })) === 3, "a query removes records");
+check((await db.count("note", { from: 20, below: 30 })) === 0, "they are gone");
+const notGenerated = await db.create("note", { writer: "", text: "" }).catch((error) => error);
+check(notGenerated.message.includes("is not generated"), "only generated keys are created");
+await newest.return();
+
 const error = await db.put("note", { id: "x", writer: "", text: "" }).catch((error) => error);
 check(error.message.includes("`id`: expected an integer"), "an error names the wrong field");
 

@@ -63,7 +63,7 @@ pub(super) fn json(item: &Item, mistakes: &mut Mistakes) -> Option<Json> {
     let arguments = match &item.value {
         Value::None => return Some(Json { since: None }),
         Value::List(list) => list_of_items(list.clone(), "`since = 2`", mistakes),
-        Value::Assigned(_) | Value::Path(_) => Vec::new(),
+        Value::Assigned(_) | Value::Path(_) | Value::Type(_) => Vec::new(),
     };
     match arguments.as_slice() {
         [since] if since.word == keyword::SINCE => Some(Json { since: version::number(since, mistakes) }),

@@ -1,4 +1,4 @@
-//! Parses `index` and `unique` with their arguments: the name of the index and, on a struct, its fields.
+//! Parses `index`, `unique` and `filter` with their arguments: the name and, on a struct, the fields or the function.
 //!
 //! If a name is missing or invalid, the error is reported and a likely name is used, so that calls of the intended
 //! function still compile.
@@ -7,10 +7,10 @@ use proc_macro2::{Ident, TokenStream};
 use quote::format_ident;
 use syn::ext::IdentExt;
 use syn::parse::{ParseStream, Parser};
-use syn::{LitInt, LitStr, Member, Token};
+use syn::{LitInt, LitStr, Member, Path, Token, Type};
 
 use super::version::{self, VersionNumber};
-use super::{Item, NAME_BYTES_MAX, Value, list_of_items, once, skip_to_next, text};
+use super::{Item, NAME_BYTES_MAX, Value, bare_argument, list_of_items, once, skip_to_next, text};
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
 use crate::keyword;
 use crate::model::member_name;
@@ -20,6 +20,8 @@ pub(crate) struct FieldIndex {
     pub(crate) word: Ident,
     /// The name `by_town`, with the span where it is written.
     pub(crate) function: Option<Ident>,
+    /// `each`, `lowercase` or `words`.
+    pub(crate) source: Option<Ident>,
     pub(crate) versions: Versions,
     /// Whether an error in this attribute was reported.
     pub(crate) is_broken: bool,
@@ -32,6 +34,8 @@ pub(crate) struct CompoundIndex {
     /// of the fields.
     pub(crate) function: Option<Ident>,
     pub(crate) fields: Option<FieldList>,
+    /// `with = overdue, key_type = u64` instead of the fields.
+    pub(crate) computed: Option<(Path, Box<Type>)>,
     pub(crate) versions: Versions,
 }
 
@@ -53,7 +57,7 @@ impl Versions {
     }
 
     /// Returns whether the item is one of the two.
-    fn parse(&mut self, item: &Item, mistakes: &mut Mistakes) -> bool {
+    pub(super) fn parse(&mut self, item: &Item, mistakes: &mut Mistakes) -> bool {
         let slot = match item.word.to_string().as_str() {
             keyword::SINCE => &mut self.since,
             keyword::RETIRED => &mut self.retired,
@@ -67,17 +71,18 @@ impl Versions {
 /// `fields(city, balance)`
 pub(crate) struct FieldList {
     pub(crate) word: Ident,
-    pub(crate) fields: Vec<Member>,
+    /// Each with the word around it, as in `lowercase(email)`.
+    pub(crate) fields: Vec<(Member, Option<Ident>)>,
     /// Whether an error in the list was reported.
     pub(crate) is_broken: bool,
 }
 
 pub(super) fn of_field(item: &Item, mistakes: &mut Mistakes) -> FieldIndex {
     let (word, before) = (item.word.clone(), mistakes.count());
-    let (mut function, mut versions) = (None, Versions::default());
+    let (mut function, mut source, mut versions) = (None, None, Versions::default());
     match &item.value {
-        // Only `from` and `into` have a `Value::Path`.
-        Value::None | Value::Path(_) => {}
+        // Only other words have a path or a type.
+        Value::None | Value::Path(_) | Value::Type(_) => {}
         Value::Assigned(value) => {
             mistakes.at(value, format!("`{word}` takes no value: write `{word}`, or `{word}(name = \"by_…\")`"));
         }
@@ -94,13 +99,21 @@ pub(super) fn of_field(item: &Item, mistakes: &mut Mistakes) -> FieldIndex {
                          `#[netabase(index(name = \"by_…\", fields(…)))]` there, or `{word}` here"
                     );
                     mistakes.at(&inner, message);
-                } else if !versions.parse(&inner, mistakes) {
-                    unknown(&inner, &item.word, &[keyword::NAME, keyword::SINCE, keyword::RETIRED], mistakes);
+                } else if inner.word == keyword::WITH {
+                    let message = format!(
+                        "a computed index belongs on the struct: write `#[netabase({word}(name = \"by_…\", with = …, \
+                         key_type = …))]` there"
+                    );
+                    mistakes.at(&inner, message);
+                } else if keyword::SOURCES.iter().any(|source| inner.word == source) {
+                    bare_argument(&mut source, &inner, mistakes);
+                } else {
+                    other_argument(&inner, &word, &keyword::SOURCES, &mut versions, mistakes);
                 }
             }
         }
     }
-    FieldIndex { word, function, versions, is_broken: mistakes.count() > before }
+    FieldIndex { word, function, source, versions, is_broken: mistakes.count() > before }
 }
 
 pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundIndex {
@@ -108,15 +121,16 @@ pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundInde
     let word = item.word.clone();
     let list = match &item.value {
         Value::List(list) => list.clone(),
-        Value::None | Value::Assigned(_) | Value::Path(_) => TokenStream::new(),
+        Value::None | Value::Assigned(_) | Value::Path(_) | Value::Type(_) => TokenStream::new(),
     };
     if list.is_empty() {
         let message = "an index on a struct needs a name and fields: write `index(name = \"by_…\", fields(…, …))`; for \
                        an index over one field, write `index` on the field";
         mistakes.at(item, message);
-        return CompoundIndex { word, function: None, fields: None, versions };
+        return CompoundIndex { word, function: None, fields: None, computed: None, versions };
     }
     let (mut has_name, mut has_fields, before) = (false, false, mistakes.count());
+    let (mut with, mut key_type) = (None, None);
     for inner in list_of_items(list, "`name = \"by_…\"` or `fields(…, …)`", mistakes) {
         if inner.word == keyword::NAME {
             has_name = true;
@@ -124,22 +138,39 @@ pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundInde
         } else if inner.word == keyword::FIELDS {
             has_fields = true;
             once(&mut fields, field_list(&inner, mistakes), &inner, mistakes);
-        } else if !versions.parse(&inner, mistakes) {
-            unknown(&inner, &item.word, &[keyword::NAME, keyword::FIELDS, keyword::SINCE, keyword::RETIRED], mistakes);
+        } else if inner.word == keyword::WITH || inner.word == keyword::KEY_TYPE {
+            match &inner.value {
+                Value::Path(path) => once(&mut with, Some(path.clone()), &inner, mistakes),
+                Value::Type(ty) => once(&mut key_type, Some(ty.clone()), &inner, mistakes),
+                _ => {
+                    mistakes.at(&inner, "write a function and a type without quotes: `with = overdue, key_type = u64`")
+                }
+            }
+        } else {
+            let words = [keyword::FIELDS, keyword::WITH, keyword::KEY_TYPE];
+            other_argument(&inner, &word, &words, &mut versions, mistakes);
         }
     }
     // After another error, a missing argument may just be misspelled.
     let is_clean = mistakes.count() == before;
-    if is_clean && !has_fields {
-        mistakes.at(
-            item,
+    let incomplete = match (has_fields, &with, &key_type) {
+        (true, None, None) | (false, Some(_), Some(_)) => None,
+        (true, ..) => Some("an index has either `fields`, or `with` and `key_type`: remove one"),
+        (false, Some(_), None) => {
+            Some("this index needs the type of the keys that its function returns: add `key_type = …`")
+        }
+        (false, None, Some(_)) => Some("this index needs a function that returns its keys: add `with = …`"),
+        (false, None, None) => Some(
             "this index has no fields: add `fields(…, …)` with two or more fields, in the order in which to search and \
              sort",
-        );
+        ),
+    };
+    if let Some(message) = incomplete.filter(|_| is_clean) {
+        mistakes.at(item, message);
     }
     let guessed = || {
         let fields: &FieldList = fields.as_ref()?;
-        let names: Vec<_> = fields.fields.iter().map(member_name).collect();
+        let names: Vec<_> = fields.fields.iter().map(|(field, _)| member_name(field)).collect();
         (!names.is_empty()).then(|| format_ident!("by_{}", names.join("_"), span = item.word.span()))
     };
     let function = name.or_else(guessed);
@@ -149,10 +180,23 @@ pub(super) fn of_container(item: &Item, mistakes: &mut Mistakes) -> CompoundInde
             format!("this index has no name: add `name = \"{example}\"`, which is also the name of its function");
         mistakes.at(item, message);
     }
-    CompoundIndex { word, function, fields, versions }
+    CompoundIndex { word, function, fields, computed: with.zip(key_type), versions }
 }
 
-fn unknown(item: &Item, outer: &Ident, words: &[&str], mistakes: &mut Mistakes) {
+/// Takes `since` or `retired`, or reports the argument. `words` are those that only this position allows.
+fn other_argument(item: &Item, outer: &Ident, words: &[&str], versions: &mut Versions, mistakes: &mut Mistakes) {
+    if outer != keyword::FILTER {
+        if !versions.parse(item, mistakes) {
+            unknown(item, outer, &[&[keyword::NAME], words, &[keyword::SINCE, keyword::RETIRED]].concat(), mistakes);
+        }
+    } else if item.word == keyword::SINCE || item.word == keyword::RETIRED {
+        mistakes.at(item, format!("a filter stores nothing, so it needs no new version: remove `{}`", item.word));
+    } else {
+        unknown(item, outer, &[&[keyword::NAME], words].concat(), mistakes);
+    }
+}
+
+pub(super) fn unknown(item: &Item, outer: &Ident, words: &[&str], mistakes: &mut Mistakes) {
     let (word, allowed) = (item.word.unraw(), one_of(words));
     mistakes.at(
         &item.word,
@@ -217,7 +261,7 @@ fn field_list(item: &Item, mistakes: &mut Mistakes) -> Option<FieldList> {
     let parsed = Parser::parse2(
         |input: ParseStream<'_>| {
             while !input.is_empty() {
-                if let Err(error) = field_name(input).map(|field| found.fields.push(field)) {
+                if let Err(error) = listed_field(input).map(|field| found.fields.push(field)) {
                     mistakes.found(error);
                     found.is_broken = true;
                 }
@@ -232,6 +276,26 @@ fn field_list(item: &Item, mistakes: &mut Mistakes) -> Option<FieldList> {
         found.is_broken = true;
     }
     Some(found)
+}
+
+/// Parses `email` or `lowercase(email)`.
+fn listed_field(input: ParseStream<'_>) -> syn::Result<(Member, Option<Ident>)> {
+    if !input.peek2(syn::token::Paren) {
+        return Ok((field_name(input)?, None));
+    }
+    let (word, inner): (Ident, _) = (input.parse()?, input.parse::<proc_macro2::Group>()?);
+    if !keyword::SOURCES.iter().any(|source| word == source) {
+        let allowed = one_of(&keyword::SOURCES);
+        let message =
+            format!("`{word}(…)` is unknown: use {allowed}, or your own function in `with = …` instead of `fields`");
+        return Err(syn::Error::new_spanned(word, message));
+    }
+    let field = field_name.parse2(inner.stream());
+    Ok((
+        field
+            .map_err(|_| syn::Error::new_spanned(inner, format!("`{word}` takes one field: write `{word}(title)`")))?,
+        Some(word),
+    ))
 }
 
 /// Parses a field name or position up to the next comma. Accepts the keyword `type` as well as `r#type`.

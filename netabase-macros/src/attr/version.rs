@@ -33,7 +33,7 @@ pub(super) fn number(item: &Item, mistakes: &mut Mistakes) -> Option<VersionNumb
         Value::Assigned(other) => {
             mistakes.at(other, format!("the version must be a number from 1 to 255: write `{word} = 2`"))
         }
-        Value::None | Value::Path(_) | Value::List(_) => {
+        Value::None | Value::Path(_) | Value::Type(_) | Value::List(_) => {
             mistakes.at(item, format!("`{word}` needs a value: write `{word} = 2`"))
         }
     }
@@ -60,7 +60,7 @@ pub(super) fn other(item: &Item, mistakes: &mut Mistakes) -> Option<PreviousStru
             );
             mistakes.at(other, message);
         }
-        Value::None | Value::List(_) => {
+        Value::None | Value::Type(_) | Value::List(_) => {
             mistakes.at(item, format!("`{word}` needs the struct of the previous version: write `{example}`"));
         }
     }

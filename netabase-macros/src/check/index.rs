@@ -2,20 +2,55 @@
 
 use proc_macro2::Ident;
 use quote::format_ident;
+use syn::Member;
 use syn::ext::IdentExt;
-use syn::{GenericArgument, Member, PathArguments, Type};
 
-use super::{KEY_FIELDS_MAX, names, types};
-use crate::attr;
+use super::part::Context;
+use super::{KEY_FIELDS_MAX, names};
 use crate::diagnostics::Mistakes;
-use crate::model::{Field, Index, Indexed, member_name, stored_name};
+use crate::model::{Field, Index, Indexed, Kind, Part, Reference, Source, member_name, stored_name};
+use crate::{attr, keyword};
 
-/// Returns the index on a field. `None` if there is no index, or if neither the index nor the field has a name.
-pub(super) fn of_field(field: &Field, record: &Ident, written: &attr::Field, mistakes: &mut Mistakes) -> Option<Index> {
-    let index = written.unique.as_ref().or(written.index.as_ref())?;
-    let given = [&written.unique, &written.index].into_iter().flatten().find_map(|index| index.function.clone());
-    let function = match (given, &field.member) {
-        (Some(function), _) => function,
+/// Returns the index and the filter on a field. A reference needs an index, and gets one if the field has none.
+pub(super) fn of_field(
+    field: &Field,
+    context: &Context<'_>,
+    written: &attr::Field,
+    mistakes: &mut Mistakes,
+) -> Vec<Index> {
+    let implied = written.reference.as_ref().map(|reference| attr::FieldIndex {
+        word: Ident::new(keyword::INDEX, reference.word.span()),
+        function: None,
+        source: None,
+        versions: Default::default(),
+        is_broken: false,
+    });
+    let given = [&written.unique, &written.index].into_iter().flatten().find_map(|index| index.function.as_ref());
+    let index = written.unique.as_ref().or(written.index.as_ref()).or(implied.as_ref());
+    let mut index = index.and_then(|index| on_field(field, context, index, given, mistakes));
+    if let Some((index, reference)) = index.as_mut().zip(written.reference.as_ref()) {
+        if index.is_computed() {
+            let message =
+                "a reference holds keys as they are: remove `lowercase` or `words`, or move that index to the struct";
+            mistakes.at(&reference.word, message);
+        } else {
+            index.reference = reference.target.clone().map(|target| Reference { target, cascades: reference.cascades });
+        }
+    }
+    let filter = written.filter.as_ref().and_then(|it| on_field(field, context, it, it.function.as_ref(), mistakes));
+    index.into_iter().chain(filter).collect()
+}
+
+/// `None` if neither the index nor the field has a name.
+fn on_field(
+    field: &Field,
+    context: &Context<'_>,
+    index: &attr::FieldIndex,
+    name: Option<&Ident>,
+    mistakes: &mut Mistakes,
+) -> Option<Index> {
+    let function = match (name, &field.member) {
+        (Some(function), _) => function.clone(),
         (None, Member::Named(ident)) => format_ident!("by_{}", ident.unraw(), span = ident.span()),
         (None, Member::Unnamed(_)) => {
             let word = &index.word;
@@ -29,59 +64,46 @@ pub(super) fn of_field(field: &Field, record: &Ident, written: &attr::Field, mis
             return None;
         }
     };
-    let indexed = match option_of(&field.ty) {
-        Some(inner) => Indexed::IfSome(field.clone(), Box::new(inner.clone())),
-        None => Indexed::Always(field.clone()),
-    };
-    let key_type = names::index_key_type(record, &stored_name(&function));
-    Some(Index { function, key_type, indexed, unique: written.unique.is_some() })
+    Some(named(function, &index.word, context, Indexed::Parts(vec![context.part(field, index.source.as_ref(), true)])))
 }
 
-/// Returns `T` for `Option<T>`. An alias of `Option` cannot be recognized here; generated code rejects it (see
-/// `expand/index`).
-fn option_of(ty: &Type) -> Option<&Type> {
-    if let Type::Path(path) = types::unbracketed(ty)
-        && path.qself.is_none()
-        && let Some(last) = path.path.segments.last()
-        && last.ident == "Option"
-        && let PathArguments::AngleBracketed(arguments) = &last.arguments
-        && let (1, Some(GenericArgument::Type(inner))) = (arguments.args.len(), arguments.args.first())
-    {
-        return Some(inner);
-    }
-    None
+fn named(function: Ident, word: &Ident, context: &Context<'_>, indexed: Indexed) -> Index {
+    let kind = match word.to_string().as_str() {
+        keyword::UNIQUE => Kind::Unique,
+        keyword::FILTER => Kind::Filter,
+        _ => Kind::Index,
+    };
+    let key_type = names::index_key_type(context.record, &stored_name(&function));
+    Index { function, key_type, indexed, kind, reference: None }
 }
 
 /// Whether one of these indexes contains the field.
 pub(super) fn is_named(indexes: &[attr::CompoundIndex], field: &Member) -> bool {
     let lists = indexes.iter().filter_map(|index| index.fields.as_ref());
-    lists.flat_map(|list| &list.fields).any(|listed| member_name(listed) == member_name(field))
+    lists.flat_map(|list| &list.fields).any(|(listed, _)| member_name(listed) == member_name(field))
 }
 
-/// Whether this is the single-field index on the field.
-pub(super) fn is_over(index: &Index, field: &Field) -> bool {
-    match &index.indexed {
-        Indexed::Always(indexed) | Indexed::IfSome(indexed, _) => indexed.member == field.member,
-        Indexed::Several(_) | Indexed::Unknown => false,
-    }
+/// Whether this index has just the value of the field, and serves no reference.
+pub(super) fn repeats(index: &Index, field: &Field) -> bool {
+    let is_value =
+        |part: &Part| matches!(part.source, Source::Whole | Source::IfSome) && part.field.member == field.member;
+    matches!(index.parts(), [part] if is_value(part)) && index.reference.is_none()
 }
 
-/// Returns the indexes over several fields, sorted by name, since the order of the attributes must not affect stored
-/// data.
+/// Returns the indexes on the struct, sorted by name, since the order of the attributes must not affect stored data.
 pub(super) fn compound(
     written: Vec<attr::CompoundIndex>,
-    record: &Ident,
+    context: &Context<'_>,
     all: &[Field],
     mistakes: &mut Mistakes,
 ) -> Vec<Index> {
     let mut indexes: Vec<Index> = written
         .into_iter()
         .filter_map(|index| {
-            let fields = index.fields.as_ref().and_then(|list| fields(list, &index, record, all, mistakes));
-            let indexed = fields.map_or(Indexed::Unknown, Indexed::Several);
-            let function = index.function?;
-            let key_type = names::index_key_type(record, &stored_name(&function));
-            Some(Index { function, key_type, indexed, unique: false })
+            let parts = index.fields.as_ref().and_then(|list| parts(list, &index, context, all, mistakes));
+            let function = index.computed.map(|(path, key)| Indexed::Function { path, key });
+            let indexed = parts.map(Indexed::Parts).or(function).unwrap_or(Indexed::Unknown);
+            Some(named(index.function?, &index.word, context, indexed))
         })
         .collect();
     indexes.sort_by_key(Index::stored_name);
@@ -89,23 +111,28 @@ pub(super) fn compound(
 }
 
 /// Resolves the field names of an index. `None` after an error.
-fn fields(
+fn parts(
     list: &attr::FieldList,
     index: &attr::CompoundIndex,
-    record: &Ident,
+    context: &Context<'_>,
     all: &[Field],
     mistakes: &mut Mistakes,
-) -> Option<Vec<Field>> {
-    let mut found: Vec<Field> = Vec::new();
+) -> Option<Vec<Part>> {
+    let mut found: Vec<Part> = Vec::new();
     let mut is_broken = list.is_broken;
-    for name in &list.fields {
-        match super::find(&member_name(name), name, record, all, mistakes) {
-            Some(field) if found.iter().any(|other| other.member == field.member) => {
+    for (position, (name, source)) in list.fields.iter().enumerate() {
+        if let Some(word) = source.as_ref().filter(|word| *word == keyword::WORDS && position + 1 < list.fields.len()) {
+            mistakes
+                .at(word, "a search ends in the start of a word, so no field can follow: move `words(…)` to the end");
+            is_broken = true;
+        }
+        match super::find(&member_name(name), name, context.record, all, mistakes) {
+            Some(field) if found.iter().any(|other| other.field.member == field.member) => {
                 let shown = member_name(name);
                 mistakes.at(name, format!("`{shown}` appears twice in this index: remove one"));
                 is_broken = true;
             }
-            Some(field) => found.push(field.clone()),
+            Some(field) => found.push(context.part(field, source.as_ref(), list.fields.len() == 1)),
             None => is_broken = true,
         }
     }
@@ -118,15 +145,15 @@ fn fields(
                            as `fields(city, balance)`";
             mistakes.at(&list.word, message);
         }
-        [field] => {
-            let (field, name) = (field.name(), as_on_field(index));
+        [part] if list.fields[0].1.is_none() => {
+            let (field, name) = (part.field.name(), as_on_field(index));
             let message =
                 format!("an index over one field belongs on the field: write `#[netabase({name})]` on `{field}`");
-            mistakes.at(&list.fields[0], message);
+            mistakes.at(&list.fields[0].0, message);
         }
         several if several.len() > KEY_FIELDS_MAX => {
             let message = format!("an index can have at most {KEY_FIELDS_MAX} fields: remove some");
-            mistakes.at(&list.fields[KEY_FIELDS_MAX], message);
+            mistakes.at(&list.fields[KEY_FIELDS_MAX].0, message);
         }
         _ => return Some(found),
     }
@@ -178,8 +205,5 @@ pub(super) fn check_type_names(indexes: &mut [Index], record: &Ident, mistakes: 
 }
 
 fn is_named_after_its_field(index: &Index) -> bool {
-    match &index.indexed {
-        Indexed::Always(field) | Indexed::IfSome(field, _) => field.name() == index.stored_name(),
-        Indexed::Several(_) | Indexed::Unknown => false,
-    }
+    matches!(index.parts(), [part] if part.field.name() == index.stored_name())
 }

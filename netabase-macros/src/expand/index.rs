@@ -7,7 +7,7 @@ use quote::{quote, quote_spanned};
 use super::generics::used_generics;
 use super::place;
 use crate::check::{self, is_common, mentions};
-use crate::model::{Field, Index, Indexed, Record};
+use crate::model::{Field, Index, Indexed, Kind, Part, Record, Reference, Source};
 
 /// Returns the type that an index is searched for: that of its field, or the tuple of its fields.
 fn searched_type(index: &Index) -> TokenStream {
@@ -25,8 +25,12 @@ pub(super) fn key_types(record: &Record) -> TokenStream {
         let (key, ty) = (&index.key_type, searched_type(index));
         let generics = used_generics(&record.declared, &index.types(), &record.runtime);
         let (parameters, _, clause) = generics.split_for_impl();
-        let unique = if index.unique { "unique " } else { "" };
-        let doc = format!("What the {unique}index `{}` of [`{ident}`] contains.", index.stored_name());
+        let kind = match index.kind {
+            Kind::Index => "index",
+            Kind::Unique => "unique index",
+            Kind::Filter => "filter",
+        };
+        let doc = format!("What the {kind} `{}` of [`{ident}`] contains.", index.stored_name());
         quote! {
             #[doc = #doc]
             #[allow(dead_code, unreachable_pub, private_interfaces, type_alias_bounds)]
@@ -46,17 +50,16 @@ pub(super) fn queries(record: &Record) -> TokenStream {
     }
     let functions = record.indexes.iter().map(|index| {
         let (function, stored_name, ty) = (&index.function, index.stored_name(), searched_type(index));
-        let doc = match &index.indexed {
-            Indexed::Always(field) | Indexed::IfSome(field, _) => format!(
-                "Selects [`{ident}`] records by `{}`: pass a value, a range, or `starts_with(…)`.",
-                field.name()
-            ),
-            Indexed::Several(fields) => format!(
-                "Selects [`{ident}`] records by {}: pass a tuple, a range of tuples, or `leading(…)`.",
-                listed(fields)
-            ),
-            Indexed::Unknown => return placeholder(record, index),
+        let by = match (&index.indexed, index.parts()) {
+            (Indexed::Unknown, _) => return placeholder(record, index),
+            (_, []) => "the keys of its function: pass a value or a range".to_owned(),
+            (_, [part @ Part { source: Source::Words, .. }]) => {
+                format!("the words in `{}`: pass a text", part.field.name())
+            }
+            (_, [part]) => format!("`{}`: pass a value, a range, or `starts_with(…)`", part.label()),
+            (_, parts) => format!("{}: pass a tuple, a range of tuples, or `leading(…)`", listed(parts)),
         };
+        let doc = format!("Selects [`{ident}`] records by {by}.");
         quote! {
             #[doc = #doc]
             #visibility fn #function(selection: impl #private::IntoSelection<#ty>) -> #private::Query<Self> {
@@ -88,8 +91,8 @@ fn options(record: &Record, of_parameters: bool) -> impl Iterator<Item = TokenSt
     } else {
         "this type is an alias of `Option`: write `Option<…>`, so that the index holds only `Some` values"
     };
-    record.indexes.iter().filter_map(move |index| match &index.indexed {
-        Indexed::Always(Field { ty, .. }) if !is_common(ty) && mentions(ty, &names) == of_parameters => {
+    record.indexes.iter().filter_map(move |index| match index.parts() {
+        [Part { source: Source::Whole, ty, .. }] if !is_common(ty) && mentions(ty, &names) == of_parameters => {
             let private = record.runtime.private_at(place(ty));
             Some(quote_spanned! {place(ty)=>
                 #private::assert!(!<#ty as #private::Key>::OPTIONAL, #message);
@@ -113,8 +116,8 @@ pub(super) fn parameters_checked(record: &Record) -> Option<(TokenStream, TokenS
 }
 
 /// Lists field names: `` `city` and `balance` ``.
-fn listed(fields: &[Field]) -> String {
-    let names: Vec<_> = fields.iter().map(|field| format!("`{}`", field.name())).collect();
+fn listed(parts: &[Part]) -> String {
+    let names: Vec<_> = parts.iter().map(|part| format!("`{}`", part.label())).collect();
     match names.as_slice() {
         [first @ .., last] => format!("{} and {last}", first.join(", ")),
         [] => String::new(),
@@ -133,66 +136,43 @@ fn placeholder(record: &Record, index: &Index) -> TokenStream {
     }
 }
 
-/// Returns the vtables of the indexes: the name, whether the index is unique, and the layout of its keys.
-pub(super) fn vtable(record: &Record) -> TokenStream {
+/// Returns the vtables of the indexes, or those of the filters.
+pub(super) fn vtables(record: &Record, filters: bool) -> TokenStream {
     let private = record.runtime.private();
-    let vtables = record.indexes.iter().filter_map(|index| {
-        let (name, unique, types) = (index.stored_name(), index.unique, index.types());
-        let fields = match &index.indexed {
-            Indexed::Unknown => return None,
-            Indexed::Always(field) | Indexed::IfSome(field, _) => std::slice::from_ref(field),
-            Indexed::Several(fields) => fields,
-        };
-        let form = match (fields, types.as_slice()) {
-            ([field], [ty]) if field.name() == name => quote!(<#ty as #private::Key>::form),
-            // The index name does not identify the fields, so the layout includes them: peers must use the same ones.
-            _ => {
-                let names = fields.iter().map(Field::name);
-                quote!(|| #private::fields_form(&[#((#names, <#types as #private::Key>::form)),*]))
-            }
-        };
-        Some(quote!(#private::IndexVtable { name: #name, unique: #unique, form: #form }))
-    });
-    let expiry = record.ttl.as_ref().map(|field| {
+    let expiry = record.ttl.as_ref().filter(|_| !filters).map(|field| {
         let name = field.name();
-        quote!(#private::IndexVtable { name: #private::EXPIRY, unique: false, form: || #private::expiry_form(#name) })
+        quote!(#private::IndexVtable::new(#private::EXPIRY, false, || #private::expiry_form(#name)))
     });
-    let vtables = vtables.chain(expiry);
+    let vtables = record.known(filters).map(|index| vtable(record, index)).chain(expiry);
     quote!(&[#(#vtables),*])
 }
 
-/// Returns the body of `__index_keys`.
-pub(super) fn keys_of_record(record: &Record) -> TokenStream {
+fn vtable(record: &Record, index: &Index) -> TokenStream {
     let private = record.runtime.private();
-    let keys = record.indexes.iter().filter_map(|index| match &index.indexed {
-        Indexed::Always(Field { member, ty }) => Some(quote! {
-            #private::Some(<#ty as #private::Key>::to_bytes(&self.#member))
-        }),
-        Indexed::IfSome(Field { member, .. }, ty) => Some(quote! {
-            match &self.#member {
-                #private::Some(__value) => {
-                    #private::Some(<#ty as #private::Key>::to_bytes(__value))
-                }
-                #private::None => #private::None,
-            }
-        }),
-        Indexed::Several(fields) => {
-            let encoded = fields
-                .iter()
-                .map(|Field { member, ty }| quote!(<#ty as #private::Key>::encode(&self.#member, &mut __bytes);));
-            Some(quote! {{
-                let mut __bytes = #private::Vec::new();
-                #(#encoded)*
-                #private::Some(__bytes)
-            }})
-        }
-        Indexed::Unknown => None,
+    let (name, unique, types) = (index.stored_name(), index.kind == Kind::Unique, index.types());
+    let is_function = matches!(index.indexed, Indexed::Function { .. });
+    let labels =
+        if is_function { vec!["(computed)".to_owned()] } else { index.parts().iter().map(Part::label).collect() };
+    let form = match (labels.as_slice(), types.as_slice()) {
+        ([label], [ty]) if *label == name => quote!(<#ty as #private::Key>::form),
+        // The index name does not identify the fields, so the layout includes them: peers must use the same ones.
+        _ => quote!(|| #private::fields_form(&[#((#labels, <#types as #private::Key>::form)),*])),
+    };
+    let many =
+        index.parts().iter().enumerate().filter_map(|(position, Part { field: Field { ty, .. }, source, .. })| {
+            let has_many = match source {
+                Source::Whole | Source::IfSome => return None,
+                Source::Elements { .. } | Source::Words => quote!(true),
+                Source::InVec { element, .. } => quote!(!<#element as #private::Key>::IS_BYTE),
+                Source::Lowercase => quote!(<#ty as #private::Texts>::HAS_MANY),
+            };
+            Some(quote!(.with_many(#position, #has_many)))
+        });
+    let many = many.chain(is_function.then(|| quote!(.with_many(0, true))));
+    let computed = index.is_computed().then(|| quote!(.computed()));
+    let reference = index.reference.as_ref().map(|Reference { target, cascades }| {
+        let target = record.without_self(target);
+        quote!(.references::<#target, #(#types,)* _>(#cascades))
     });
-    let expiry = record.ttl.as_ref().map(|Field { member, ty }| {
-        let here = record.runtime.private_at(place(ty));
-        let key = quote_spanned!(place(ty)=> <#ty as #here::Expiry>::__expiry_key);
-        quote!(#key(&self.#member))
-    });
-    let keys = keys.chain(expiry);
-    quote!(#private::Vec::from([#(#keys),*]))
+    quote!(#private::IndexVtable::new(#name, #unique, #form) #(#many)* #computed #reference)
 }

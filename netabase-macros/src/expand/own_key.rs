@@ -114,6 +114,7 @@ fn of_newtype(key: &OwnKey, member: &Member, ty: &Type) -> TokenStream {
         #[automatically_derived]
         #[diagnostic::do_not_recommend]
         impl #private::Key for #ident #clause {
+            const GENERATOR: #private::Option<#private::Generator> = <#ty as #private::Key>::GENERATOR;
             fn encode(&self, __out: &mut #private::Vec<#private::u8>) {
                 <#ty as #private::Key>::encode(&self.#member, __out);
             }

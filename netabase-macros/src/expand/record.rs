@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 
-use super::{index, key, merge, value, version};
+use super::{index, index_keys, key, merge, value, version};
 use crate::check::send_sync_bounds;
 use crate::model::{Consistency, Field, Index, Key, Record};
 
@@ -14,8 +14,8 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let stored_name = &record.stored_name;
     let key = key::primary_type(record);
     let value = key_value(record);
-    let index_vtables = index::vtable(record);
-    let index_keys = index::keys_of_record(record);
+    let index_vtables = index::vtables(record, false);
+    let index_keys = index_keys::functions(record);
     let number = record.version.number;
     let encode_as = version::encode_as(record);
     let previous = version::previous_vtable(record);
@@ -45,6 +45,9 @@ pub(super) fn record(record: &Record) -> TokenStream {
     };
     let vtable = merge::vtable(record, vtable);
     let vtable = if record.is_published { quote!(#private::published(#vtable)) } else { vtable };
+    let vtable = if record.has_generated_key { quote!(#private::generated(#vtable)) } else { vtable };
+    let filters = record.known(true).next().map(|_| index::vtables(record, true));
+    let vtable = filters.map_or(vtable.clone(), |filters| quote!(#private::filters::<Self>(#vtable, #filters)));
     let (merged_fields, swap_field) = (merge::fields(record), merge::swap_field(record));
     let (vtable, agreed) = match record.consistency {
         Consistency::Eventual => (quote!(#private::eventual(#vtable)), None),
@@ -93,13 +96,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
                 #decode
             }
             #encode_as
-            fn __index_keys(
-                &self,
-            ) -> #private::Vec<
-                #private::Option<#private::Vec<#private::u8>>,
-            > {
-                #index_keys
-            }
+            #index_keys
             #merged_fields
             #swap_field
             #indexed

@@ -14,8 +14,10 @@ pub(super) struct VersionedField<'a> {
 
 impl VersionedField<'_> {
     pub(super) fn changes(&self) -> impl Iterator<Item = &attr::VersionNumber> {
-        let attr::Field { since, retired, renamed, index, unique, .. } = &self.attributes;
-        let indexes = index.iter().chain(unique).flat_map(|index| index.versions.changes());
+        let attr::Field { since, retired, renamed, index, unique, reference, .. } = &self.attributes;
+        let indexes =
+            index.iter().chain(unique).map(|index| &index.versions).chain(reference.iter().map(|it| &it.versions));
+        let indexes = indexes.flat_map(|versions| versions.changes());
         since.iter().chain(retired).chain(renamed.iter().map(|renamed| &renamed.version)).chain(indexes)
     }
 

@@ -105,9 +105,18 @@ pub(crate) enum Inspect {
         selection: Selection,
         #[command(flatten)]
         order: Order,
+        /// Print the result again whenever it changes
+        #[arg(long)]
+        live: bool,
     },
     /// Count records
-    Count(Selection),
+    Count {
+        #[command(flatten)]
+        selection: Selection,
+        /// Count for each value of this many first fields of the index, or of the key
+        #[arg(long, value_name = "FIELDS")]
+        by: Option<usize>,
+    },
     /// Show which rows a query reads
     Explain {
         #[command(flatten)]
@@ -142,8 +151,24 @@ pub(crate) enum Inspect {
         /// The record as JSON [default: standard input]
         record: Option<String>,
     },
+    /// Store a record under a generated key, and print it
+    Create {
+        /// The record type, as `status` prints it
+        #[arg(value_name = "TYPE")]
+        record_type: String,
+        /// The record as JSON, without its key [default: standard input]
+        record: Option<String>,
+    },
     /// Remove a record
     Rm(RecordName),
+    /// Remove the records that a query selects
+    RmAll {
+        #[command(flatten)]
+        selection: Selection,
+        /// Remove them. Without this, the command only counts them
+        #[arg(long)]
+        yes: bool,
+    },
     /// Print all records, one line of JSON each
     Export {
         /// Only these record types
@@ -215,6 +240,12 @@ pub(crate) struct Selection {
     /// Only smaller values
     #[arg(long, value_name = "VALUE")]
     pub(crate) below: Option<String>,
+    /// Only these first fields. The options above then apply to the next field
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) leading: Option<String>,
+    /// A condition on an index or a filter: NAME=VALUE, also with !=, >= and <. NAME alone needs any value, !NAME none
+    #[arg(long = "where", value_name = "CONDITION")]
+    pub(crate) conditions: Vec<String>,
 }
 
 #[derive(Args)]

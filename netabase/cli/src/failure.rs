@@ -47,6 +47,8 @@ impl Failure {
                 | Error::Codec { .. }
                 | Error::Configuration { .. }
                 | Error::UniqueViolation { .. }
+                | Error::MissingReference { .. }
+                | Error::StillReferenced { .. }
                 | Error::RecordTooLarge { .. } => 2,
                 _ => 1,
             },

@@ -5,6 +5,7 @@ mod cluster;
 mod failure;
 mod output;
 mod records;
+mod selection;
 mod transfer;
 
 use std::io::ErrorKind;
@@ -96,13 +97,16 @@ impl Session<'_> {
             Inspect::Status => self.status().await,
             Inspect::Members => self.members().await,
             Inspect::Get(name) => self.get(name).await,
-            Inspect::Query { selection, order } => self.query(&selection, &order).await,
-            Inspect::Count(selection) => self.count(&selection).await,
+            Inspect::Query { selection, order, live: false } => self.query(&selection, &order).await,
+            Inspect::Query { selection, order, live: true } => self.live(&selection, &order).await,
+            Inspect::Count { selection, by } => self.count(&selection, by).await,
             Inspect::Explain { selection, order } => self.explain(&selection, &order).await,
             Inspect::Watch { selection, current, after } => self.watch(&selection, current, after).await,
             Inspect::History { record_type, key, limit } => self.history(&record_type, key, limit).await,
             Inspect::Put { record_type, record } => self.put(&record_type, record).await,
+            Inspect::Create { record_type, record } => self.create(&record_type, record).await,
             Inspect::Rm(name) => self.remove_record(name).await,
+            Inspect::RmAll { selection, yes } => self.remove_records(&selection, yes).await,
             Inspect::Export { types } => self.export(types).await,
             Inspect::Import { file, record_type } => self.import(file, record_type).await,
             Inspect::Verify => self.verify().await,

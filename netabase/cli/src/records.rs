@@ -11,26 +11,6 @@ use crate::output::{cell, print_json, print_text, table};
 /// The default number of records in a table.
 const TABLE_RECORDS: usize = 100;
 
-impl Selection {
-    fn query(&self, records: &JsonRecords, reverse: bool) -> Result<JsonQuery> {
-        let value = |text| records.parse_key(&self.record_type, self.index.as_deref(), text);
-        let mut query = self.index.as_ref().map_or_else(JsonQuery::all, JsonQuery::index);
-        if let Some(text) = &self.equals {
-            query = query.equals(value(text)?);
-        }
-        if let Some(text) = &self.starts_with {
-            query = query.starts_with(text);
-        }
-        if let Some(text) = &self.from {
-            query = query.from(value(text)?);
-        }
-        if let Some(text) = &self.below {
-            query = query.below(value(text)?);
-        }
-        Ok(if reverse { query.reverse() } else { query })
-    }
-}
-
 impl Session<'_> {
     /// Returns the records, with the latest writes to this type if the nodes agree on them.
     pub(crate) async fn latest(&self, record_type: &str) -> Result<&JsonRecords> {
@@ -57,12 +37,8 @@ impl Session<'_> {
             return read_pages(records, name, &query, order.limit, print).await.map(drop);
         }
         let (fields, mut rows) = (records.describe(name)?.fields, Vec::new());
-        let row = |JsonEntry { record, .. }| match fields.iter().any(|field| record.get(field).is_some()) {
-            true => fields.iter().map(|field| cell(&record[field])).collect(),
-            false => vec![cell(&record)],
-        };
         let collect = |page: Vec<JsonEntry>| {
-            rows.extend(page.into_iter().map(row));
+            rows.extend(page.iter().map(|entry| row(&fields, &entry.record)));
             Ok(())
         };
         let has_more = read_pages(records, name, &query, order.limit.or(Some(TABLE_RECORDS)), collect).await?;
@@ -73,9 +49,29 @@ impl Session<'_> {
         Ok(())
     }
 
-    pub(crate) async fn count(&self, selection: &Selection) -> Result {
-        let records = self.latest(&selection.record_type).await?;
-        print_json([records.count(&selection.record_type, &selection.query(records, false)?).await?])
+    pub(crate) async fn live(&self, selection: &Selection, order: &Order) -> Result {
+        let name = &selection.record_type;
+        let records = self.latest(name).await?;
+        let limit = order.limit.or((!self.options.json).then_some(TABLE_RECORDS));
+        let query = limit.into_iter().fold(selection.query(records, order.reverse)?, JsonQuery::limit);
+        let (fields, mut live) = (records.describe(name)?.fields, records.live(name, &query).await?);
+        while let Some(found) = live.next().await.transpose()? {
+            self.options.print(&found, || table(&fields, found.iter().map(|it| row(&fields, it)).collect::<Vec<_>>()) + "\n")?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn count(&self, selection: &Selection, by: Option<usize>) -> Result {
+        let name = &selection.record_type;
+        let records = self.latest(name).await?;
+        let query = selection.query(records, false)?;
+        let Some(fields) = by else { return print_json([records.count(name, &query).await?]) };
+        let groups = records.count_by(name, &query, fields).await?;
+        if self.options.json {
+            return print_json(groups.iter().map(|(value, records)| json!({"value": value, "records": records})));
+        }
+        let rows: Vec<_> = groups.iter().map(|(value, records)| vec![cell(value), records.to_string()]).collect();
+        print_text(&table(&["value".to_owned(), "records".to_owned()], rows))
     }
 
     pub(crate) async fn explain(&self, selection: &Selection, order: &Order) -> Result {
@@ -121,12 +117,28 @@ impl Session<'_> {
     }
 
     pub(crate) async fn put(&self, record_type: &str, record: Option<String>) -> Result {
-        let record =
-            record.map_or_else(|| serde_json::from_reader(std::io::stdin().lock()), |text| serde_json::from_str(&text));
-        let record = record.map_err(|error| Failure::Usage(format!("the record is not valid JSON: {error}")))?;
-        let receipt = self.inspector.records().put_record(record_type, &record).await?;
+        let receipt = self.inspector.records().put_record(record_type, &read_record(record)?).await?;
         let text = if receipt.existed() { "Replaced." } else { "Created." };
         self.options.print(&json!({"round": receipt.round(), "existed": receipt.existed()}), || text.into())
+    }
+
+    pub(crate) async fn create(&self, record_type: &str, record: Option<String>) -> Result {
+        let records = self.inspector.records();
+        let record = records.with_new_key(record_type, read_record(record)?).await?;
+        records.insert_record(record_type, &record).await?;
+        self.options.print(&record, || format!("{record:#}"))
+    }
+
+    pub(crate) async fn remove_records(&self, selection: &Selection, is_confirmed: bool) -> Result {
+        let name = &selection.record_type;
+        let records = self.latest(name).await?;
+        let query = selection.query(records, false)?;
+        if !is_confirmed {
+            let selected = records.count(name, &query).await?;
+            return Err(Failure::Usage(format!("this selects {selected} of the records: add `--yes` to remove them")));
+        }
+        let removed = records.remove_records(name, &query).await?;
+        self.options.print(&json!({"records": removed}), || format!("Removed {removed}."))
     }
 
     pub(crate) async fn remove_record(&self, RecordName { record_type, key }: RecordName) -> Result {
@@ -137,6 +149,19 @@ impl Session<'_> {
             return Err(Failure::NotFound { record_type, key });
         }
         self.options.print(&json!({"round": receipt.round()}), || "Removed.".into())
+    }
+}
+
+fn read_record(argument: Option<String>) -> Result<Value> {
+    let record =
+        argument.map_or_else(|| serde_json::from_reader(std::io::stdin().lock()), |text| serde_json::from_str(&text));
+    record.map_err(|error| Failure::Usage(format!("the record is not valid JSON: {error}")))
+}
+
+fn row(fields: &[String], record: &Value) -> Vec<String> {
+    match fields.iter().any(|field| record.get(field).is_some()) {
+        true => fields.iter().map(|field| cell(&record[field])).collect(),
+        false => vec![cell(record)],
     }
 }
 

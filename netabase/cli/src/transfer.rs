@@ -52,7 +52,7 @@ impl Session<'_> {
     pub(crate) async fn export(&self, mut types: Vec<String>) -> Result {
         let (records, all) = (self.inspector.records(), JsonQuery::all());
         if types.is_empty() {
-            types = records.types()?.into_iter().map(|known| known.name).collect();
+            types = targets_first(records.types()?);
         }
         let progress = if io::stdout().is_terminal() {
             ProgressBar::hidden()
@@ -115,6 +115,21 @@ impl Session<'_> {
         }
         self.options.print(&json!({"records": stored}), || format!("Imported {} records.", HumanCount(stored)))
     }
+}
+
+/// Returns the names of the record types, each after those to which it refers, so that an import finds them.
+fn targets_first(mut types: Vec<JsonType>) -> Vec<String> {
+    let mut names = Vec::new();
+    while !types.is_empty() {
+        let waits = |known: &JsonType| {
+            let mut targets = known.indexes.iter().filter_map(|index| index.references.as_ref());
+            targets.any(|target| *target != known.name && types.iter().any(|other| other.name == *target))
+        };
+        // In a cycle, no order is right.
+        let next = types.iter().position(|known| !waits(known)).unwrap_or(0);
+        names.push(types.remove(next).name);
+    }
+    names
 }
 
 /// Returns `None` for the last line of an export.

@@ -5,11 +5,21 @@ export type Name = keyof Records;
 
 /** Which records to read, in which order, and how many. */
 export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = never> {
-    /** Without an index, the values below are keys. */
+    /** An index or a filter. Without one, the values below are keys. */
     index?: I;
-    equals?: Value<N, I>;
-    from?: Value<N, I>;
-    below?: Value<N, I>;
+    /** The first fields of several. The values below then belong to the next field. */
+    leading?: unknown;
+    /** In an index of words, a text to search for. */
+    equals?: Part<Value<N, I>>;
+    starts_with?: string;
+    from?: Part<Value<N, I>>;
+    below?: Part<Value<N, I>>;
+    /** Selects the records without a value in the index. */
+    missing?: boolean;
+    /** Keeps only the records that all of these select, before `limit` applies. */
+    and?: Array<Condition<N>>;
+    /** Keeps only the records that none of these selects. */
+    and_not?: Array<Condition<N>>;
     reverse?: boolean;
     limit?: number;
     /** The last record of the previous page. */
@@ -18,6 +28,11 @@ export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = n
 
 type Value<N extends Name, I extends keyof Records[N]["indexes"]> =
     [I] extends [never] ? Records[N]["key"] : Records[N]["indexes"][I];
+
+/** A value, or one of its fields. */
+type Part<V> = V | (V extends Array<infer Field> ? Field : never);
+
+type Condition<N extends Name> = Query<N> | { [I in keyof Records[N]["indexes"]]: Query<N, I> }[keyof Records[N]["indexes"]];
 
 /** A write to a record. */
 export interface Change<N extends Name> {
@@ -46,6 +61,20 @@ export interface Database {
      * concurrent changes of others remain.
      */
     put<N extends Name>(type: N, record: Records[N]["record"], before?: Records[N]["record"] | null): Promise<void>;
+    /** Stores a record under a generated key, and returns it with that key. Leave out the key field. */
+    create<N extends Name>(type: N, record: Partial<Records[N]["record"]>): Promise<Records[N]["record"]>;
+    /** Removes the records that a query selects, a few at a time. Returns their number. */
+    removeAll<N extends Name, I extends keyof Records[N]["indexes"] = never>(
+        type: N,
+        query: Omit<Query<N, I>, "limit">,
+    ): Promise<number>;
+    count<N extends Name, I extends keyof Records[N]["indexes"] = never>(type: N, query?: Query<N, I>): Promise<number>;
+    /** Counts the records for each value of the first `fields` of the index, by default of the first one. */
+    countBy<N extends Name, I extends keyof Records[N]["indexes"] = never>(
+        type: N,
+        query: Query<N, I>,
+        fields?: number,
+    ): Promise<Array<[value: unknown, records: number]>>;
     /** Returns whether the record existed. */
     remove<N extends Name>(type: N, key: Records[N]["key"]): Promise<boolean>;
     query<N extends Name, I extends keyof Records[N]["indexes"] = never>(
@@ -57,7 +86,7 @@ export interface Database {
      * `null` without `offline`, and if there was no such fetch.
      */
     syncProgress(): Promise<{ peer: string; done: number; total: number; bytes: number } | null>;
-    /** Yields the records that a query selects, and again after each change. */
+    /** Yields the records that a query selects, and again whenever they have changed. */
     live<N extends Name, I extends keyof Records[N]["indexes"] = never>(
         type: N,
         query?: Query<N, I>,

@@ -8,7 +8,7 @@
 import { Candidate } from "./candidate.js";
 import { SILENCE_MAX_S, Watchdog } from "./watchdog.js";
 
-const WRITES = ["put", "remove"];
+const WRITES = ["put", "insert", "remove", "removeAll"];
 /** The calls that wait for a change, for any time. */
 const WATCHES = ["nextChanges", "nextList", "endWatch"];
 
@@ -70,6 +70,47 @@ class Database {
 
     remove(type, key) {
         return this.#calls.make("remove", this.#newOperation(), type, key);
+    }
+
+    /**
+     * @param {string} type
+     * @param {object} record
+     */
+    async create(type, record) {
+        const created = await this.#calls.make("withNewKey", type, record);
+        await this.#calls.make("insert", this.#newOperation(), type, created);
+        return created;
+    }
+
+    /**
+     * @param {string} type
+     * @param {object} query
+     */
+    async removeAll(type, query) {
+        // A missing value would widen the selection, and another owner would apply a limit again.
+        JSON.stringify(query, (name, value) => {
+            if (value === undefined || value === null) throw new Error(`\`removeAll\` needs a value for \`${name || "query"}\``);
+            if (name === "limit") throw new Error("`removeAll` takes no `limit`: select a range instead");
+            return value;
+        });
+        return this.#calls.make("removeAll", type, query);
+    }
+
+    /**
+     * @param {string} type
+     * @param {object} query
+     */
+    count(type, query = {}) {
+        return this.#calls.make("count", type, query);
+    }
+
+    /**
+     * @param {string} type
+     * @param {object} query
+     * @param {number} fields
+     */
+    countBy(type, query, fields = 1) {
+        return this.#calls.make("countBy", type, query, fields);
     }
 
     query(type, query = {}) {

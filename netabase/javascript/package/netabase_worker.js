@@ -2,9 +2,6 @@
 
 import load, { connect } from "./netabase.js";
 
-/** How long a live list waits for further changes before it reads the records again. */
-const PAUSE_MS = 10;
-
 /** @type {Promise<object> | undefined} The connection. It remains while another tab owns the database. */
 let opened;
 /** @type {AbortController | undefined} Ends the current ownership. */
@@ -106,7 +103,7 @@ class Session {
                 return this.#nextList(...values);
             case "endWatch":
                 return this.#endWatch(...values);
-            default: // `get`, `put`, `remove`, `query` or `syncProgress`
+            default: // the other methods of `Connection`
                 return this.#connection[method](...values);
         }
     }
@@ -126,7 +123,7 @@ class Session {
     }
 
     async #nextList(id, type, query) {
-        if (!this.#watches.has(id)) this.#watches.set(id, LiveList.start(this.#connection, type, query));
+        if (!this.#watches.has(id)) this.#watches.set(id, this.#connection.live(type, query));
         return (await this.#watches.get(id)).next();
     }
 
@@ -134,39 +131,5 @@ class Session {
         // Without a start, there is nothing to end.
         this.#watches.get(id)?.then((watch) => watch.end(), () => {});
         this.#watches.delete(id);
-    }
-}
-
-/** Returns the records that a query selects, and again after each change. */
-class LiveList {
-    #changes;
-    #nextChanges = null;
-    #read;
-
-    static async start(connection, type, query) {
-        // The limits of a query do not matter for its changes: the next query applies them.
-        const { limit, after, reverse, ...selection } = query;
-        return new LiveList(await connection.watch(type, selection), () => connection.query(type, query));
-    }
-
-    constructor(changes, read) {
-        this.#changes = changes;
-        this.#read = read;
-    }
-
-    async next() {
-        // Several changes that arrive together need only one query.
-        for (let isIdle = this.#nextChanges === null; !isIdle; ) {
-            if ((await this.#nextChanges) === undefined) return undefined;
-            this.#nextChanges = this.#changes.next();
-            const pause = new Promise((end) => setTimeout(end, PAUSE_MS, true));
-            isIdle = await Promise.race([this.#nextChanges.then(() => false), pause]);
-        }
-        this.#nextChanges ??= this.#changes.next();
-        return this.#read();
-    }
-
-    end() {
-        this.#changes.end();
     }
 }

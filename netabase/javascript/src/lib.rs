@@ -11,22 +11,18 @@
 
 #![cfg(target_family = "wasm")]
 
-use std::cell::RefCell;
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::{Poll, Waker};
+mod streams;
 
-use netabase::{Cursor, Error, JsonChange, JsonChanges, JsonQuery, JsonRecords, Netabase, Schema};
+use netabase::{Cursor, JsonQuery, JsonRecords, Netabase, Schema};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use wasm_bindgen::prelude::*;
 
 #[doc(hidden)]
 pub use {wasm_bindgen, wasm_bindgen_futures};
 
-/// A watch returns changes together until they exceed this.
-const ARRIVED_BYTES: usize = 64 << 10;
+pub use crate::streams::{Changes, LiveList};
 
 /// Exports the functions that the npm package needs, for this schema.
 #[macro_export]
@@ -99,6 +95,35 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns the record with a generated key.
+    #[wasm_bindgen(js_name = withNewKey)]
+    pub async fn with_new_key(&self, record_type: String, record: JsValue) -> Result<JsValue, JsError> {
+        to_js(&self.0.with_new_key(&record_type, from_js(&record)?).await?)
+    }
+
+    /// Stores a record if there is none with its key.
+    pub async fn insert(&self, operation: JsValue, record_type: String, record: JsValue) -> Result<(), JsError> {
+        self.once(&operation)?.insert_record(&record_type, &from_js(&record)?).await?;
+        Ok(())
+    }
+
+    /// Removes the records that a query selects. Returns their number.
+    #[wasm_bindgen(js_name = removeAll)]
+    pub async fn remove_all(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
+        to_js(&self.0.remove_records(&record_type, &from_js(&query)?).await?)
+    }
+
+    /// Returns the number of records that a query selects.
+    pub async fn count(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
+        to_js(&self.0.count(&record_type, &from_js(&query)?).await?)
+    }
+
+    /// Returns the number of records for each value of the first fields of the index.
+    #[wasm_bindgen(js_name = countBy)]
+    pub async fn count_by(&self, record_type: String, query: JsValue, fields: usize) -> Result<JsValue, JsError> {
+        to_js(&self.0.count_by(&record_type, &from_js(&query)?, fields).await?)
+    }
+
     /// Removes a record. Returns whether it existed.
     pub async fn remove(&self, operation: JsValue, record_type: String, key: JsValue) -> Result<bool, JsError> {
         Ok(self.once(&operation)?.remove_record(&record_type, &from_js(&key)?).await?.existed())
@@ -119,7 +144,12 @@ impl Connection {
     pub async fn watch(&self, record_type: String, query: JsValue, after: JsValue) -> Result<Changes, JsError> {
         let after: Option<Cursor> = from_js::<Option<String>>(&after)?.map(|cursor| cursor.parse()).transpose()?;
         let changes = self.0.watch(&record_type, &from_js(&query)?, after).await?;
-        Ok(Changes { changes: RefCell::new(Some(changes)), reader: RefCell::default() })
+        Ok(Changes::new(changes))
+    }
+
+    /// Starts a live query.
+    pub async fn live(&self, record_type: String, query: JsValue) -> Result<LiveList, JsError> {
+        Ok(LiveList::new(self.0.live(&record_type, &from_js(&query)?).await?))
     }
 }
 
@@ -140,66 +170,6 @@ struct Operation {
     tab: String,
     /// Grows with each write of the tab.
     number: u64,
-}
-
-/// A running watch.
-#[wasm_bindgen]
-pub struct Changes {
-    /// `None` after the end.
-    changes: RefCell<Option<JsonChanges>>,
-    /// Wakes the call that waits for a change.
-    reader: RefCell<Option<Waker>>,
-}
-
-#[wasm_bindgen]
-impl Changes {
-    /// Waits for changes, and returns all that have arrived. `{missed: true}` stands for changes that were missed. Returns
-    /// `undefined` when the watch has ended.
-    pub async fn next(&self) -> Result<JsValue, JsError> {
-        let mut arrived = Arrived::default();
-        let is_ended = poll_fn(|cx| {
-            self.reader.replace(Some(cx.waker().clone()));
-            let mut changes = self.changes.borrow_mut();
-            let Some(changes) = &mut *changes else { return Poll::Ready(Ok(true)) };
-            while arrived.bytes < ARRIVED_BYTES {
-                match pin!(changes.next()).poll(cx) {
-                    Poll::Ready(Some(change)) => arrived.add(change)?,
-                    Poll::Ready(None) if arrived.changes.is_empty() => return Poll::Ready(Ok(true)),
-                    Poll::Pending if arrived.changes.is_empty() => return Poll::Pending,
-                    _ => break,
-                }
-            }
-            Poll::Ready(Ok::<bool, JsError>(false))
-        });
-        if is_ended.await? { Ok(JsValue::UNDEFINED) } else { parse(&format!("[{}]", arrived.changes.join(","))) }
-    }
-
-    /// Ends the watch, also while `next` waits.
-    pub fn end(&self) {
-        self.changes.take();
-        if let Some(reader) = self.reader.take() {
-            reader.wake();
-        }
-    }
-}
-
-/// Changes as JSON.
-#[derive(Default)]
-struct Arrived {
-    changes: Vec<String>,
-    bytes: usize,
-}
-
-impl Arrived {
-    fn add(&mut self, change: netabase::Result<JsonChange>) -> Result<(), JsError> {
-        let json = match change {
-            Err(Error::Lagged { .. }) => json!({ "missed": true }).to_string(),
-            change => serde_json::to_string(&change?)?,
-        };
-        self.bytes += json.len();
-        self.changes.push(json);
-        Ok(())
-    }
 }
 
 /// Missing values become `null`.

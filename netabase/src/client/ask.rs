@@ -221,6 +221,7 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
         ServerError::SchemaMismatch { member, client } => Error::SchemaMismatch { ours: client, theirs: member },
         ServerError::Codec { record, reason } => Error::Codec { record, reason },
         ServerError::Failed { reason } => Error::InvalidCall { call: "admin", reason },
+        ServerError::InvalidQuery { reason } => Error::InvalidCall { call: "query", reason },
         ServerError::After { reason } => Error::InvalidCall { call: "after", reason },
         ServerError::TransactionTooLarge { reason } => Error::TransactionTooLarge { reason },
         ServerError::IndexNotReady { record, index } => Error::IndexNotReady { record, index },

@@ -19,7 +19,8 @@ use crate::entropy;
 use crate::error::{Error, Result};
 use crate::machine::Recorded;
 use crate::network::Channel;
-use crate::schema::{After, Plan, RecordId, codec};
+use crate::schema::{After, KeyForm, Plan, RecordId, codec};
+use crate::storage::{Group, PageKeys};
 use crate::tasks::time::{self, Instant};
 
 /// How long a member may take to count or hash all rows.
@@ -113,6 +114,22 @@ impl MemberReader {
         let Count { applied, count } = self.shared.read_long(request).await?;
         self.shared.raise_seen_round(applied);
         Ok(count)
+    }
+
+    pub(crate) async fn keys(&self, plan: Plan) -> Result<PageKeys> {
+        self.read_plan(&plan, Read::Keys { plan: plan.clone() }).await
+    }
+
+    pub(crate) async fn groups(&self, plan: Plan, form: KeyForm) -> Result<Vec<Group>> {
+        self.read_plan(&plan, Read::Groups { plan: plan.clone(), form }).await
+    }
+
+    async fn read_plan<T: DeserializeOwned>(&self, plan: &Plan, read: Read) -> Result<T> {
+        self.shared.check_member_level()?;
+        self.shared.check_index(plan)?;
+        let (applied, answer) = self.shared.read_long(|| self.request(read.clone())).await?;
+        self.shared.raise_seen_round(applied);
+        Ok(answer)
     }
 
     fn request(&self, read: Read) -> Request {

@@ -18,6 +18,7 @@ use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::EventualStore;
+use crate::level::Level;
 use crate::network::Network;
 use crate::schema::{Catalog, Plan, RecordId};
 use crate::sync::lock;
@@ -131,19 +132,33 @@ impl Shared {
         lock(&self.active).get(&record).copied()
     }
 
-    /// Fails if the index of a plan has other keys in this program than it has in the store: the member would search
+    /// Fails if an index of a plan has other keys in this program than it has in the store: the member would search
     /// for keys that do not exist.
     pub(super) fn check_index(&self, plan: &Plan) -> Result<()> {
-        let (Some(index), Some(vtable)) = (plan.index, self.catalog.record(plan.record)) else { return Ok(()) };
-        let eventual = lock(&self.eventual).get(&plan.record).copied();
-        let version = eventual.or_else(|| self.active(plan.record));
-        let written = version.and_then(|version| vtable.at(version)?.index(index));
-        match (vtable.index(index), written) {
-            (Some(ours), Some(written)) if !ours.has_form_of(written) => {
-                Err(Error::IndexNotReady { record: vtable.name.to_owned(), index: ours.name.to_owned() })
-            }
-            _ => Ok(()),
+        if !plan.conditions.is_empty() {
+            self.check_member_level()?;
         }
+        let Some(vtable) = self.catalog.record(plan.record) else { return Ok(()) };
+        plan.indexes().try_for_each(|index| {
+            let eventual = lock(&self.eventual).get(&plan.record).copied();
+            let version = eventual.or_else(|| self.active(plan.record));
+            match (vtable.index(index), version.and_then(|version| vtable.at(version)?.index(index))) {
+                (Some(ours), Some(written)) if !ours.has_form_of(written) => {
+                    Err(Error::IndexNotReady { record: vtable.name.to_owned(), index: ours.name.to_owned() })
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+
+    /// Fails if the member has the first protocol level.
+    pub(super) fn check_member_level(&self) -> Result<()> {
+        let ConnectionState::At(member) = *self.connection.borrow() else { return Ok(()) };
+        if self.network.level_with(member.peer) != Some(Level::FIRST) {
+            return Ok(());
+        }
+        let reason = "the member lacks conditions, groups and removal by query: update the nodes first".to_owned();
+        Err(Error::InvalidCall { call: "query", reason })
     }
 
     pub(super) fn hello(&self) -> Request {

@@ -11,6 +11,7 @@ use crate::schema::{Plan, Question, RecordId};
 
 impl Shared {
     pub(crate) async fn entries(&self, plan: &Plan) -> Result<Entries> {
+        self.check_index(plan)?;
         let request = || Request::Tool(ToolRequest::Entries { seen: self.seen(), plan: plan.clone() });
         let entries: Entries = self.read_long(request).await?;
         self.raise_seen_round(entries.applied);

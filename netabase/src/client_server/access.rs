@@ -20,6 +20,7 @@ use libp2p::PeerId;
 
 use crate::cluster::client_message::{Permission, ServerError};
 use crate::collections::HashMap;
+use crate::level::Level;
 use crate::schema::RecordId;
 use crate::tasks::time::Instant;
 
@@ -68,6 +69,13 @@ impl Access {
         }
     }
 
+    pub(super) fn may_write_any(&self, record: RecordId) -> bool {
+        match self {
+            Access::Unlimited => true,
+            Access::User(rules, _) => rules.writes.contains_key(&record),
+        }
+    }
+
     pub(super) fn may_write(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
         match self {
             Access::Unlimited => true,
@@ -94,6 +102,7 @@ pub(super) struct Client {
     pub(super) shared: Option<PeerId>,
     pub(super) permission: Permission,
     pub(super) access: Access,
+    pub(super) level: Level,
 }
 
 /// Returns an id for one of the clients that share an identity. No peer has its key.

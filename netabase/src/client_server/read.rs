@@ -14,8 +14,8 @@ use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, Re
 use crate::command::RequestId;
 use crate::error::Error;
 use crate::machine::recorded;
-use crate::schema::{Plan, RecordId, RecordVtable};
-use crate::storage::{PAGE_ROWS, Pages, Row, RowsExt, View};
+use crate::schema::{KeyForm, Plan, RecordId, RecordVtable};
+use crate::storage::{Group, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, View, groups};
 use crate::tasks;
 use crate::tasks::time::Instant;
 
@@ -89,15 +89,50 @@ impl ClientRequestHandler {
         Ok(RecordedCall { applied: view.applied(), recorded: recorded(&view, id)? })
     }
 
-    /// Counts on another thread, and few at a time, since this reads every selected row.
     pub(super) async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {
+        let (applied, count) = self.read_plan(client, seen, plan, count).await?;
+        Ok(Count { applied, count })
+    }
+
+    pub(super) async fn keys(
+        &self,
+        client: &Client,
+        seen: Round,
+        plan: Plan,
+    ) -> Result<(Round, PageKeys), ServerError> {
+        self.read_plan(client, seen, plan, |view, plan, vtable, access| {
+            let (rows, has_more) = readable_rows(view, plan, vtable, access)?;
+            let next = rows.last().filter(|_| has_more).map(Row::place);
+            Ok((rows.iter().map(|row| (row.place(), row.round)).collect(), next))
+        })
+        .await
+    }
+
+    pub(super) async fn groups(
+        &self,
+        client: &Client,
+        seen: Round,
+        plan: Plan,
+        form: KeyForm,
+    ) -> Result<(Round, Vec<Group>), ServerError> {
+        self.read_plan(client, seen, plan, move |view, plan, vtable, access| {
+            groups(view, (plan, vtable), &form, |group| count(view, group, vtable, access))
+        })
+        .await
+    }
+
+    /// Reads on another thread, and few at a time, since this may read every selected row.
+    pub(super) async fn read_plan<T: Send + 'static>(
+        &self,
+        client: &Client,
+        seen: Round,
+        plan: Plan,
+        read: impl FnOnce(&View, &Plan, &RecordVtable, &Access) -> Result<T, Error> + Send + 'static,
+    ) -> Result<(Round, T), ServerError> {
         let permit = self.long_read_permit().await?;
-        let newest = record_vtable(&self.parts.catalog, plan.record)?;
-        let view = self.view_of(newest, seen).await?;
-        let vtable = vtable(&self.parts.catalog, &view, &plan, &client.access)?;
-        let applied = applied(&view, vtable);
-        let access = client.access.clone();
-        Ok(Count { applied, count: read_long(permit, move || count(&view, &plan, vtable, &access)).await? })
+        let view = self.view_of(record_vtable(&self.parts.catalog, plan.record)?, seen).await?;
+        let (vtable, access) = (vtable(&self.parts.catalog, &view, &plan, &client.access)?, client.access.clone());
+        Ok((applied(&view, vtable), read_long(permit, move || read(&view, &plan, vtable, &access)).await?))
     }
 
     pub(super) async fn hash(&self, client: &Client, seen: Round) -> Result<Hash, ServerError> {
@@ -173,6 +208,6 @@ fn count(view: &View, plan: &Plan, vtable: &RecordVtable, access: &Access) -> Re
 
 /// Returns the round of the view, for the client to remember. Eventually consistent records have none: each member numbers
 /// its own batches.
-pub(super) fn applied(view: &View, vtable: &RecordVtable) -> Round {
+fn applied(view: &View, vtable: &RecordVtable) -> Round {
     if vtable.eventual { 0 } else { view.applied() }
 }

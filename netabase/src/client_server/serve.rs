@@ -208,7 +208,11 @@ impl ClientRequestHandler {
             } else {
                 let access = handler.logins.borrow().access(Instant::now(), peer, permission);
                 match access {
-                    Ok(access) => handler.answer(&Client { peer, shared, permission, access }, request, reply).await,
+                    Ok(access) => {
+                        handler
+                            .answer(&Client { peer, shared, permission, access, level: reply.level() }, request, reply)
+                            .await
+                    }
                     Err(error) => send::<()>(reply, Err(error)),
                 }
             }
@@ -241,6 +245,8 @@ impl ClientRequestHandler {
                     Read::Get { record, keys } => send(reply, self.get(client, seen, view, record, &keys).await),
                     Read::Page { plan } => send(reply, self.page(client, seen, view, plan).await),
                     Read::Count { plan } => send(reply, self.count(client, seen, plan).await),
+                    Read::Keys { plan } => send(reply, self.keys(client, seen, plan).await),
+                    Read::Groups { plan, form } => send(reply, self.groups(client, seen, plan, form).await),
                     Read::Hash => send(reply, self.hash(client, seen).await),
                     Read::Recorded { id } => send(reply, self.recorded(seen, id).await),
                 }

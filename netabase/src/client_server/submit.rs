@@ -20,7 +20,9 @@ use crate::cluster::client_message::{CommandStatus, ServerError, Submitted};
 use crate::command::{
     Action, Command, EncodedCommand, Refusal, Transaction, Write, entry_bytes_max, single_command_body_bytes,
 };
+use crate::level::Level;
 use crate::machine::OpenTransaction;
+use crate::schema::RecordId;
 
 /// How long a member waits for the outcomes of commands. After the same time, the client sends them again.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,7 +46,8 @@ impl ClientRequestHandler {
                 |write: &Write| self.parts.catalog.record(write.record()).is_some_and(|known| known.eventual);
             let name = CommandKey::of(&command).filter(|_| !command.writes().iter().any(is_eventual));
             let name = name.ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
-            let authorized = match (command.writes().iter().find_map(|write| self.unread(write)), &client.access) {
+            let unread = command.writes().iter().find_map(|write| self.unread(&client.access, write));
+            let authorized = match (unread.or_else(|| self.refuse_number(&client.access, &command)), &client.access) {
                 (Some(refusal), _) => Err(refusal),
                 (None, Access::Unlimited) => Ok(encoded),
                 (None, limited) => self.authorize(limited, command)?.map(|command| command.encode()),
@@ -89,7 +92,10 @@ impl ClientRequestHandler {
             settled.push(status.ok().flatten().unwrap_or_else(|| relayed.cancel()));
         }
         let duration = now.elapsed();
-        for status in &settled {
+        for status in &mut settled {
+            if let CommandStatus::Done(Err(refusal)) = status {
+                *refusal = refusal.clone().for_level(client.level, &self.parts.catalog);
+            }
             if let CommandStatus::Opened(session) = status {
                 let mut sessions = self.sessions.borrow_mut();
                 if sessions.len() == SESSIONS_MAX {
@@ -105,6 +111,16 @@ impl ClientRequestHandler {
         Ok(Submitted { applied: self.parts.replica.applied(), settled })
     }
 
+    /// Refuses a number to a client that may write no such record, and while a node could not read the command.
+    fn refuse_number(&self, access: &Access, command: &Command) -> Option<Refusal> {
+        let Command::Execute { action: Action::TakeNumber(record), .. } = *command else { return None };
+        let is_generated = self.parts.catalog.record(record).is_some_and(|vtable| vtable.generated);
+        if !is_generated || self.parts.replica.versions().level() < Level::SECOND {
+            return Some(Refusal::UnknownRecord { record });
+        }
+        (!access.may_write_any(record)).then_some(Refusal::NotAllowed { record })
+    }
+
     /// Ends the sessions of a client. It does not name them, so it cannot end those of others.
     pub(super) fn close_sessions(&self, client: &Client) {
         self.sessions.borrow_mut().retain(|(owner, session)| {
@@ -113,6 +129,21 @@ impl ClientRequestHandler {
             }
             *owner != client.peer
         });
+    }
+
+    /// Returns the type of a record that a removal concerns, and that the client may not read or remove.
+    pub(super) fn forbidden_in_cascade(
+        &self,
+        access: &Access,
+        transaction: &mut OpenTransaction,
+        write: &Write,
+    ) -> Result<Option<RecordId>, ServerError> {
+        if access.is_unlimited() {
+            return Ok(None);
+        }
+        Ok(transaction.forbidden_in_cascade(&self.write_rules, write, |record, value, is_removed| {
+            access.may_read(record, value) && (!is_removed || access.may_write(record, Some(value), None))
+        })?)
     }
 
     /// Checks the writes of a command, and makes it depend on the records that the rules have seen.
@@ -131,7 +162,11 @@ impl ClientRequestHandler {
             let key = self.write_rules.key(write);
             let key = key.ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
             let before = seen.get(record, vtable, &key)?;
-            if !access.may_write(record, before.as_deref(), write.value()) {
+            let forbidden = match access.may_write(record, before.as_deref(), write.value()) {
+                true => self.forbidden_in_cascade(access, &mut seen, write)?,
+                false => Some(record),
+            };
+            if let Some(record) = forbidden {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
                 let is_applied = self.parts.replica.machine().has_outcome(*session, *number);
                 return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });

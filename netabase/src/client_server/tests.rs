@@ -59,15 +59,7 @@ impl Peer {
 }
 
 fn all() -> Plan {
-    Plan {
-        record: RecordId::named("item"),
-        index: None,
-        lower: Bound::Unbounded,
-        upper: Bound::Unbounded,
-        limit: None,
-        reverse: false,
-        after: None,
-    }
+    Plan::all(RecordId::named("item"))
 }
 
 fn item(id: u64) -> Item {

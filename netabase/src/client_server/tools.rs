@@ -12,9 +12,9 @@ use libp2p::PeerId;
 
 use super::access::Client;
 use super::managed_node::ManagedNode;
-use super::read::{applied, readable_rows};
+use super::read::readable_rows;
 use super::serve::{ClientRequestHandler, ClientServerParts, send, stopping_error};
-use super::vtables::{record_vtable, vtable};
+use super::vtables::record_vtable;
 use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
 use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, ToolRequest};
@@ -110,11 +110,7 @@ impl ClientRequestHandler {
     }
 
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
-        let _permit = self.long_reads.acquire().await;
-        let view = self.view_of(record_vtable(&self.parts.catalog, plan.record)?, seen).await?;
-        let vtable = vtable(&self.parts.catalog, &view, &plan, &client.access)?;
-        let (applied, access) = (applied(&view, vtable), client.access.clone());
-        let (rows, has_more) = tasks::spawn_blocking(move || readable_rows(&view, &plan, vtable, &access)).await??;
+        let (applied, (rows, has_more)) = self.read_plan(client, seen, plan, readable_rows).await?;
         Ok(Entries { applied, rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(), has_more })
     }
 

@@ -9,7 +9,7 @@ use super::serve::ClientRequestHandler;
 use super::transaction_run::{TransactionRun, Writes};
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
-use crate::command::{Transaction, entry_bytes_max};
+use crate::command::{Refusal, Transaction, entry_bytes_max};
 use crate::machine::OpenTransaction;
 use crate::schema::{Plan, RecordId};
 use crate::storage::PAGE_ROWS;
@@ -44,7 +44,11 @@ impl ClientRequestHandler {
         };
         for write in transaction.writes.iter().skip(known) {
             run.add_bytes(write.payload_bytes(), entry_bytes_max(self.parts.record_bytes_max))?;
-            if let Some(refusal) = self.unread(write) {
+            // The notes of the transaction would reveal the keys of those records.
+            let forbidden = self.forbidden_in_cascade(&client.access, &mut run.open_transaction, write)?;
+            if let Some(refusal) =
+                forbidden.map(|record| Refusal::NotAllowed { record }).or_else(|| self.unread(&client.access, write))
+            {
                 run.refusals.push(Some(refusal));
                 continue;
             }
@@ -52,7 +56,9 @@ impl ClientRequestHandler {
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));
         }
-        let refusals = run.refusals.get(first..).unwrap_or_default().to_vec();
+        let refusals = run.refusals.get(first..).unwrap_or_default().iter();
+        let refusals =
+            refusals.map(|refusal| refusal.clone().map(|it| it.for_level(client.level, &self.parts.catalog))).collect();
         let blocked_by_expired = run.blocked_by_expired;
         Ok(StepResult { refusals, blocked_by_expired, result: step(self, run)? })
     }

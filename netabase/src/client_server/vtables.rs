@@ -19,7 +19,7 @@ pub(super) fn vtable(
     access: &Access,
 ) -> Result<&'static RecordVtable, ServerError> {
     let newest = record_vtable(catalog, plan.record)?;
-    let is_inner = plan.index == Some(IndexId::expiry());
+    let is_inner = plan.indexes().any(|index| index == IndexId::expiry());
     let vtable = if is_inner { None } else { rows.vtable_for_plan(plan, newest)? };
     let vtable = vtable.ok_or_else(|| ServerError::malformed("a plan over an unknown index"))?;
     if let Some(index) = plan.index.filter(|_| !access.is_unlimited())

@@ -55,10 +55,16 @@ impl ClientRequestHandler {
         Ok(records)
     }
 
-    /// Refuses a value in JSON whose keys are forged, or of which the program of this member would lose a part.
-    pub(super) fn unread(&self, write: &Write) -> Option<Refusal> {
+    /// Refuses a value in JSON whose keys are forged, or of which the program of this member would lose a part. A client that
+    /// the rules limit is not trusted with computed keys either: it could evade a unique index.
+    pub(super) fn unread(&self, access: &Access, write: &Write) -> Option<Refusal> {
         let (Write::Put { record, value } | Write::Insert { record, value }) = write else { return None };
         let vtable = self.parts.catalog.record(*record)?;
+        if !access.is_unlimited()
+            && let Err(reason) = vtable.check_computed_keys(value)
+        {
+            return Some(Refusal::undecodable(*record, reason));
+        }
         let reason = vtable.check_foreign(vtable.plain(value)).err()?;
         Some(Refusal::undecodable(*record, format!("update the nodes first, which do not read it whole: {reason}")))
     }
@@ -70,7 +76,7 @@ impl ClientRequestHandler {
         replaces: Option<ValueHash>,
         write: Write,
     ) -> WriteResult {
-        if let Some(refusal) = self.unread(&write) {
+        if let Some(refusal) = self.unread(access, &write) {
             return Err(refusal.into_error(&self.parts.catalog).into());
         }
         if !access.is_unlimited() {

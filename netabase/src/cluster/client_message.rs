@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::event::Start;
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
-use crate::schema::{After, Plan, RecordId, Summary};
+use crate::schema::{After, KeyForm, Plan, RecordId, Summary};
 use crate::storage::ChangePosition;
 
 /// The most bytes of rows or changes in one answer. The last of them may exceed it by any size.
@@ -79,7 +79,11 @@ impl Request {
             self,
             Request::Watch { wait_ms: 1.., .. }
                 | Request::Confirm
-                | Request::Read { read: Read::Count { .. } | Read::Hash | Read::Page { .. }, view: None, .. }
+                | Request::Read {
+                    read: Read::Count { .. } | Read::Groups { .. } | Read::Hash | Read::Page { .. },
+                    view: None,
+                    ..
+                }
         )
     }
 }
@@ -129,6 +133,11 @@ pub(crate) enum Read {
     Hash,
     /// The recorded outcome of a call with a request id: [`RecordedCall`].
     Recorded { id: RequestId },
+    /// The first page of the keys that a plan selects: `(Round, PageKeys)`. From protocol level 2 on.
+    Keys { plan: Plan },
+    /// How many records a plan selects for each value of the first fields, which have this layout: `(Round, Vec<Group>)`. From
+    /// protocol level 2 on.
+    Groups { plan: Plan, form: KeyForm },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -333,6 +342,10 @@ pub(crate) enum ServerError {
         records: u64,
         reason: String,
     },
+    /// The conditions or the groups of a query cannot be used. From protocol level 2 on.
+    InvalidQuery {
+        reason: String,
+    },
 }
 
 impl ServerError {
@@ -348,6 +361,7 @@ impl From<Error> for ServerError {
             Error::Compacted { oldest } => ServerError::Compacted { oldest },
             Error::Overloaded { limit } => ServerError::Overloaded { limit: limit as u64 },
             Error::Codec { record, reason } => ServerError::Codec { record, reason },
+            Error::InvalidCall { call: "query", reason } => ServerError::InvalidQuery { reason },
             Error::InvalidCall { reason, .. } => ServerError::After { reason },
             Error::TransactionTooLarge { reason } => ServerError::TransactionTooLarge { reason },
             Error::IndexNotReady { record, index } => ServerError::IndexNotReady { record, index },

@@ -40,9 +40,12 @@ impl CommandKey {
     pub(crate) fn of(command: &Command) -> Option<CommandKey> {
         match command {
             Command::Open { nonce } => Some(CommandKey::Opening(*nonce)),
-            Command::Execute { session, number, action: Action::Write(_) | Action::Transact(_), .. } => {
-                Some(CommandKey::Command(*session, *number))
-            }
+            Command::Execute {
+                session,
+                number,
+                action: Action::Write(_) | Action::Transact(_) | Action::TakeNumber(_),
+                ..
+            } => Some(CommandKey::Command(*session, *number)),
             // Only members change the membership, and only the leader seals epochs, upgrades records and removes
             // expired ones.
             Command::Execute {

@@ -62,6 +62,8 @@ pub(crate) enum Action {
     Expire {
         now_ms: u64,
     },
+    /// Takes the next number for a generated key. From protocol level 2 on.
+    TakeNumber(RecordId),
 }
 
 impl From<Write> for Action {

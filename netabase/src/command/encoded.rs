@@ -23,6 +23,7 @@
 //! upgrade [11]     "         "         "          [RecordId BE4][milliseconds since 1970 BE8]
 //! convert [12]     "         "         "          [RecordId BE4][version][milliseconds since 1970 BE8][value ...]
 //!   value [blake3 of the old value 32][0, bytes new value | 1, bytes reason]
+//! number  [13]     "         "         "          [RecordId BE4]
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -36,8 +37,8 @@ use super::conversion::Conversion;
 use super::membership;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, EXPIRE, INSERT, OPEN, PUT, REFORM, REMOVE, SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, take,
-    write_from_tag, write_tag,
+    CLOSE, CONVERT, EXPIRE, INSERT, NUMBER, OPEN, PUT, REFORM, REMOVE, SEAL, TRANSACT, UPGRADE, UPGRADE_AT,
+    Undecodable, take, write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
 
@@ -110,6 +111,7 @@ impl Command {
                     Action::UpgradeAt { .. } => (UPGRADE_AT, 12),
                     Action::Convert(conversion) => (CONVERT, conversion.bytes()),
                     Action::Expire { .. } => (EXPIRE, 8),
+                    Action::TakeNumber(_) => (NUMBER, 4),
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
                 out.put_u8(tag);
@@ -123,7 +125,7 @@ impl Command {
                     }
                     Action::Transact(transaction) => transaction.encode_into(&mut out),
                     Action::MembershipChange(membership) => out.put_slice(&membership::encode(&**membership)),
-                    Action::Upgrade(record) => out.put_u32(record.0),
+                    Action::Upgrade(record) | Action::TakeNumber(record) => out.put_u32(record.0),
                     Action::UpgradeAt { record, now_ms } => {
                         out.put_u32(record.0);
                         out.put_u64(*now_ms);
@@ -149,7 +151,7 @@ impl Command {
                 expect_end(&bytes, command)
             }
             SEAL => Ok(Command::Seal(Arc::new(membership::decode(&bytes)?))),
-            PUT | INSERT | REMOVE | TRANSACT | REFORM | UPGRADE | EXPIRE | UPGRADE_AT | CONVERT => {
+            PUT | INSERT | REMOVE | TRANSACT | REFORM | UPGRADE | EXPIRE | UPGRADE_AT | CONVERT | NUMBER => {
                 let session = take_session(&mut bytes)?;
                 let number = u64::from_be_bytes(take(&mut bytes)?);
                 let floor = u64::from_be_bytes(take(&mut bytes)?);
@@ -157,9 +159,12 @@ impl Command {
                     TRANSACT => Action::Transact(Arc::new(Transaction::decode(bytes)?)),
                     CONVERT => Action::Convert(Arc::new(Conversion::decode(bytes)?)),
                     REFORM => Action::MembershipChange(Arc::new(membership::decode(&bytes)?)),
-                    UPGRADE => {
+                    UPGRADE | NUMBER => {
                         let record = RecordId(u32::from_be_bytes(take(&mut bytes)?));
-                        expect_end(&bytes, Action::Upgrade(record))?
+                        expect_end(
+                            &bytes,
+                            if tag == UPGRADE { Action::Upgrade(record) } else { Action::TakeNumber(record) },
+                        )?
                     }
                     UPGRADE_AT => {
                         let record = RecordId(u32::from_be_bytes(take(&mut bytes)?));

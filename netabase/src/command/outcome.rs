@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::level::Level;
 use crate::schema::{IndexId, RecordId};
 use crate::{Error, schema::Catalog};
 
@@ -10,11 +11,41 @@ pub(crate) type Outcome = Result<Applied, Refusal>;
 
 /// The write was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(u64, Found)", into = "(u64, Found)")]
 pub(crate) struct Applied {
     /// The round in which it was applied.
     pub(crate) round: u64,
     /// Whether there was a record with the same key before. For a transaction, this refers to its only write.
     pub(crate) existed: bool,
+    /// The result of [`Action::TakeNumber`](super::Action::TakeNumber).
+    pub(crate) number: Option<u64>,
+}
+
+impl Applied {
+    pub(crate) fn new(round: u64, existed: bool) -> Applied {
+        Applied { round, existed, number: None }
+    }
+}
+
+/// The rest of an [`Applied`] in rows and messages. The first two variants have the bytes of a `bool`, as at protocol level 1.
+#[derive(Serialize, Deserialize)]
+enum Found {
+    Nothing,
+    Record,
+    Number(u64),
+}
+
+impl From<Applied> for (u64, Found) {
+    fn from(Applied { round, existed, number }: Applied) -> Self {
+        (round, number.map_or(if existed { Found::Record } else { Found::Nothing }, Found::Number))
+    }
+}
+
+impl From<(u64, Found)> for Applied {
+    fn from((round, found): (u64, Found)) -> Self {
+        let number = if let Found::Number(number) = found { Some(number) } else { None };
+        Applied { round, existed: matches!(found, Found::Record), number }
+    }
 }
 
 /// The write was refused and is never applied.
@@ -38,6 +69,12 @@ pub(crate) enum Refusal {
     MembershipChange(MembershipRefusal),
     /// The rules for clients forbid the write. The member that got it decides this, not the log.
     NotAllowed { record: RecordId },
+    /// The record refers to one that does not exist.
+    MissingReference { record: RecordId, index: IndexId },
+    /// A record of this type refers to one that would be removed, and does not cascade.
+    StillReferenced { record: RecordId, index: IndexId },
+    /// The removal would take too many records with it. Those of this type should be removed first.
+    CascadeTooLarge { record: RecordId, index: IndexId },
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -78,14 +115,22 @@ impl Refusal {
     pub(crate) fn into_error(self, catalog: &Catalog) -> Error {
         let name =
             |record: RecordId| catalog.record(record).map_or_else(|| format!("{record:?}"), |r| r.name.to_owned());
+        let index_name = |record: RecordId, index: IndexId| {
+            let known = catalog.record(record).and_then(|vtable| vtable.newest_with_index(index)?.index(index));
+            known.map_or_else(|| format!("{index:?}"), |index| index.name.to_owned())
+        };
         match self {
             Refusal::UniqueViolation { record, index } => {
-                let vtable = catalog.record(record).and_then(|vtable| vtable.newest_with_index(index));
-                let index_name = vtable.and_then(|vtable| vtable.index(index));
-                Error::UniqueViolation {
-                    record: name(record),
-                    index: index_name.map_or_else(|| format!("{index:?}"), |index| index.name.to_owned()),
-                }
+                Error::UniqueViolation { record: name(record), index: index_name(record, index) }
+            }
+            Refusal::MissingReference { record, index } => {
+                Error::MissingReference { record: name(record), index: index_name(record, index) }
+            }
+            Refusal::StillReferenced { record, index } => {
+                Error::StillReferenced { record: name(record), index: index_name(record, index) }
+            }
+            Refusal::CascadeTooLarge { record, index } => {
+                Error::CascadeTooLarge { record: name(record), index: index_name(record, index) }
             }
             Refusal::Outdated { record, version, active } => Error::SchemaMismatch {
                 ours: format!("`{}` version {version}", name(record)),
@@ -102,6 +147,20 @@ impl Refusal {
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
             },
+        }
+    }
+
+    /// Returns a refusal that a client of this level can decode. The first level has none for references.
+    pub(crate) fn for_level(self, level: Level, catalog: &Catalog) -> Refusal {
+        match self {
+            Refusal::MissingReference { record, .. }
+            | Refusal::StillReferenced { record, .. }
+            | Refusal::CascadeTooLarge { record, .. }
+                if level < Level::SECOND =>
+            {
+                Refusal::undecodable(record, self.into_error(catalog).to_string())
+            }
+            _ => self,
         }
     }
 

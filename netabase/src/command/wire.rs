@@ -17,6 +17,7 @@ pub(super) const UPGRADE: u8 = 9;
 pub(super) const EXPIRE: u8 = 10;
 pub(super) const UPGRADE_AT: u8 = 11;
 pub(super) const CONVERT: u8 = 12;
+pub(super) const NUMBER: u8 = 13;
 
 /// The bytes are not a valid command or batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -78,7 +78,7 @@ impl Current {
         let plan = Plan { after, ..self.plan.clone() };
         let (mut page, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
         let mut over = true;
-        let mut rows = view.select(&plan, &self.filter.vtable)?.limited_to_page();
+        let mut rows = view.select(&plan, &self.filter.selector.vtable)?.limited_to_page();
         for row in rows.by_ref() {
             let row = row?;
             let at = (row.index_key.map_or_else(Vec::new, |key| key.to_vec()), row.key);
@@ -112,13 +112,12 @@ impl Current {
             let Changes::Page { changes, next } = view.changes(self.undone_to, PAGE_BYTES)? else { return Ok(false) };
             for (_, change) in changes.into_iter().filter(|(_, change)| change.record == self.filter.record) {
                 let Some((round, value)) = change.before.filter(|(round, _)| *round <= self.base) else { continue };
-                let Some(index_key) = self.filter.index_key(&value) else { continue };
+                let Some(index_key) = self.filter.position(&change.key, &value) else { continue };
                 let at = (index_key, Bytes::copy_from_slice(&change.key));
-                if view.read_at_ms().is_some_and(|now_ms| self.filter.vtable.has_expired(&value, now_ms)) {
+                if view.read_at_ms().is_some_and(|now_ms| self.filter.selector.vtable.has_expired(&value, now_ms)) {
                     continue;
                 }
-                let selected = self.filter.range.contains(if self.filter.index.is_some() { &at.0 } else { &at.1 });
-                if selected && self.last.as_ref().is_none_or(|last| at > *last) {
+                if self.last.as_ref().is_none_or(|last| at > *last) {
                     self.undone_bytes += at.0.len() + at.1.len() + value.len();
                     self.undone.insert(at, (round, Bytes::copy_from_slice(&value)));
                 }

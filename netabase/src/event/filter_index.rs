@@ -8,9 +8,9 @@
 
 use std::ops::Bound;
 
-use super::filter::{Filter, KeyRange, index_keys};
+use super::filter::Filter;
 use crate::collections::{HashMap, SortedMap};
-use crate::schema::{RecordId, RecordVtable};
+use crate::schema::{Bounds, RecordId, RecordVtable, lower_rank, upper_rank};
 use crate::storage::Change;
 
 /// The id of a watcher, unique in its hub.
@@ -21,6 +21,8 @@ pub(super) struct WatcherId(pub(super) u64);
 #[derive(Debug, Default)]
 pub(super) struct FilterIndex {
     records: HashMap<RecordId, RecordFilters>,
+    /// The filters that need more than a key in their range.
+    with_conditions: HashMap<WatcherId, Filter>,
 }
 
 /// The filters for one record type.
@@ -34,21 +36,28 @@ struct RecordFilters {
 
 impl FilterIndex {
     pub(super) fn add(&mut self, id: WatcherId, filter: &Filter) {
-        let new = || RecordFilters { vtable: filter.vtable, keys: KeyFilters::default(), indexes: SortedMap::new() };
+        if filter.selector.has_conditions() {
+            self.with_conditions.insert(id, filter.clone());
+        }
+        let new =
+            || RecordFilters { vtable: filter.selector.vtable, keys: KeyFilters::default(), indexes: SortedMap::new() };
         let record_filters = self.records.entry(filter.record).or_insert_with(new);
-        match filter.index {
-            None => record_filters.keys.add(id, &filter.range),
-            Some(index) => record_filters.indexes.get_or_insert_with(index, KeyFilters::default).add(id, &filter.range),
+        match filter.selector.index {
+            None => record_filters.keys.add(id, &filter.selector.bounds),
+            Some(index) => {
+                record_filters.indexes.get_or_insert_with(index, KeyFilters::default).add(id, &filter.selector.bounds)
+            }
         }
     }
 
     pub(super) fn remove(&mut self, id: WatcherId, filter: &Filter) {
+        self.with_conditions.remove(&id);
         let Some(record_filters) = self.records.get_mut(&filter.record) else { return };
-        match filter.index {
-            None => record_filters.keys.remove(id, &filter.range),
+        match filter.selector.index {
+            None => record_filters.keys.remove(id, &filter.selector.bounds),
             Some(index) => {
                 if let Some(key_filters) = record_filters.indexes.get_mut(&index) {
-                    key_filters.remove(id, &filter.range);
+                    key_filters.remove(id, &filter.selector.bounds);
                     if key_filters.is_empty() {
                         record_filters.indexes.remove(&index);
                     }
@@ -65,21 +74,17 @@ impl FilterIndex {
         found.clear();
         let Some(record_filters) = self.records.get_mut(&change.record) else { return };
         record_filters.keys.find(&change.key, found);
-        if record_filters.indexes.is_empty() {
-            return;
-        }
-        let before = change.before.as_ref().map(|(_, value)| value);
-        for value in before.into_iter().chain(&change.after) {
-            let keys = index_keys(&record_filters.vtable, value);
-            for (index, key_filters) in record_filters.indexes.iter_mut() {
-                if let Some(Some(key)) = keys.get(*index) {
-                    key_filters.find(key, found);
+        if !record_filters.indexes.is_empty() {
+            for rows in change.values().filter_map(|value| (record_filters.vtable.rows)(value).ok()) {
+                for (index, key_filters) in record_filters.indexes.iter_mut() {
+                    rows.index_keys.get(*index).into_iter().flatten().for_each(|key| key_filters.find(key, found));
                 }
             }
+            // The record may match before and after the change, and with several keys.
+            found.sort_unstable();
+            found.dedup();
         }
-        // The record may match before and after the change.
-        found.sort_unstable();
-        found.dedup();
+        found.retain(|id| self.with_conditions.get(id).is_none_or(|filter| filter.matches(change)));
     }
 }
 
@@ -95,14 +100,14 @@ impl KeyFilters {
         self.exact.is_empty() && self.ranges.entries.is_empty()
     }
 
-    fn add(&mut self, id: WatcherId, range: &KeyRange) {
+    fn add(&mut self, id: WatcherId, range: &Bounds) {
         match range.exact() {
             Some(key) => self.exact.entry(key.to_vec()).or_default().push(id),
             None => self.ranges.add(id, range.clone()),
         }
     }
 
-    fn remove(&mut self, id: WatcherId, range: &KeyRange) {
+    fn remove(&mut self, id: WatcherId, range: &Bounds) {
         let Some(key) = range.exact() else { return self.ranges.remove(id) };
         if let Some(ids) = self.exact.get_mut(key) {
             ids.retain(|other| *other != id);
@@ -123,14 +128,14 @@ impl KeyFilters {
 #[derive(Debug, Default)]
 struct IntervalTree {
     /// Sorted by lower bound before a search.
-    entries: Vec<(KeyRange, WatcherId)>,
+    entries: Vec<(Bounds, WatcherId)>,
     /// For each subtree, by its root: the entry with the greatest upper bound.
     farthest: Vec<usize>,
     sorted: bool,
 }
 
 impl IntervalTree {
-    fn add(&mut self, id: WatcherId, range: KeyRange) {
+    fn add(&mut self, id: WatcherId, range: Bounds) {
         self.entries.push((range, id));
         self.sorted = false;
     }
@@ -196,24 +201,6 @@ fn reaches(upper: &Bound<Vec<u8>>, key: &[u8]) -> bool {
     }
 }
 
-/// Orders lower bounds by where their ranges begin.
-fn lower_rank(lower: &Bound<Vec<u8>>) -> impl Ord {
-    match lower {
-        Bound::Unbounded => None,
-        Bound::Included(key) => Some((key, 0)),
-        Bound::Excluded(key) => Some((key, 1)),
-    }
-}
-
-/// Orders upper bounds by where their ranges end.
-fn upper_rank(upper: &Bound<Vec<u8>>) -> impl Ord {
-    match upper {
-        Bound::Excluded(key) => (false, Some((key, 0))),
-        Bound::Included(key) => (false, Some((key, 1))),
-        Bound::Unbounded => (true, None),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -237,7 +224,7 @@ mod tests {
             |(record, index, lower, upper, exact)| {
                 let upper = if exact { lower.clone() } else { upper };
                 let index = index.map(|index| IndexId::named(VTABLE.indexes[index].name));
-                Filter::new(&crate::schema::Plan { lower, upper, index, ..plan(RecordId(record)) }, VTABLE)
+                Filter::new(&crate::schema::Plan { lower, upper, index, ..plan(RecordId(record)) }, VTABLE).unwrap()
             },
         );
         prop::collection::vec(filter, 0..30)

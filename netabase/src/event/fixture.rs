@@ -16,11 +16,9 @@ use crate::storage::{Change, ChangePosition, Engine, MemoryEngine, Rows, Store, 
 /// A value has up to two index keys: a length, the first key, a length (or 255 for none), the second key, and a
 /// payload.
 pub(super) const VTABLE: RecordVtable = RecordVtable {
-    name: "note",
-    version: 1,
     indexes: &[
-        IndexVtable { name: "by_first", unique: false, form: || KeyForm::Bytes },
-        IndexVtable { name: "by_second", unique: false, form: || KeyForm::Bytes },
+        IndexVtable::new("by_first", false, || KeyForm::Bytes),
+        IndexVtable::new("by_second", false, || KeyForm::Bytes),
     ],
     rows: |value| {
         let take = |value: &mut &[u8]| -> Option<Option<Vec<u8>>> {
@@ -36,17 +34,9 @@ pub(super) const VTABLE: RecordVtable = RecordVtable {
         let mut rest = value;
         let index_keys = take(&mut rest).zip(take(&mut rest));
         let (first, second) = index_keys.ok_or_else(|| "too short".to_owned())?;
-        Ok(RecordRows { key: Vec::new(), index_keys: vec![first, second] })
+        Ok(RecordRows { key: Vec::new(), index_keys: vec![Vec::from_iter(first), Vec::from_iter(second)] })
     },
-    convert: |_| Err("there is one version".to_owned()),
-    format: || Err("it has no Rust type".to_owned()),
-    describe: || Err("not asked for".to_owned()),
-    before: None,
-    eventual: false,
-    published: false,
-    retired: false,
-    merged: None,
-    separate: None,
+    ..RecordVtable::untyped("note", 1)
 };
 
 /// How long to wait for an event.
@@ -71,7 +61,7 @@ pub(super) fn value(first: &[u8], second: Option<&[u8]>, payload: usize) -> Byte
 
 pub(super) fn plan(record: RecordId) -> Plan {
     let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-    Plan { record, index: None, lower, upper, limit: None, reverse: false, after: None }
+    Plan { record, index: None, lower, upper, limit: None, reverse: false, after: None, conditions: Vec::new() }
 }
 
 /// Selects the records with exactly this first index key.
@@ -113,7 +103,11 @@ impl Stage {
             let mut rows = WriteSet::default();
             let index_rows = |value: &Bytes| {
                 let keys = (VTABLE.rows)(value).expect("a valid value").index_keys;
-                let keys = VTABLE.indexes.iter().zip(keys).filter_map(|(index, index_key)| Some((index, index_key?)));
+                let keys = VTABLE
+                    .indexes
+                    .iter()
+                    .zip(keys)
+                    .filter_map(|(index, index_key)| Some((index, index_key.into_iter().next()?)));
                 let row = |(index, index_key): (&IndexVtable, Vec<u8>)| {
                     let row_key = layout::index_key(NOTE, IndexId::named(index.name), &index_key, &key);
                     (row_key, layout::index_value(&index_key))

@@ -70,7 +70,7 @@ impl Watcher {
     /// # Errors
     /// [`Error::Compacted`] if the change table no longer has the start position.
     pub(crate) fn start(hub: Arc<Hub>, plan: &Plan, vtable: RecordVtable, start: Start) -> Result<Watcher> {
-        let filter = Filter::new(plan, vtable);
+        let filter = Filter::new(plan, vtable)?;
         let view = hub.view().ok_or_else(|| hub.failure().unwrap_or(Error::ShutDown))?;
         let from = match &start {
             Start::At(place) => ChangePosition::start_of(1).max(*place),
@@ -192,7 +192,7 @@ impl Watcher {
     pub(crate) fn start_after(&self, event: &Event) -> Start {
         match &event.change.after {
             Some(value) if event.change_position().is_none() => {
-                let index_key = self.filter.index_key(value).unwrap_or_default();
+                let index_key = self.filter.position(&event.change.key, value).unwrap_or_default();
                 Start::Rest { base: event.place.round, last: Some((index_key, event.change.key.clone())) }
             }
             _ => Start::At(event.place.next()),

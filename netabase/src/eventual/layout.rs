@@ -185,7 +185,7 @@ pub(super) fn split_request_value(row: &[u8]) -> Option<(u64, Applied)> {
     let (made_ms, rest) = split_number(row)?;
     let (round, rest) = split_number(rest)?;
     let [existed] = rest else { return None };
-    Some((made_ms, Applied { round, existed: *existed != 0 }))
+    Some((made_ms, Applied::new(round, *existed != 0)))
 }
 
 pub(super) fn revived_prefix() -> [u8; 1] {

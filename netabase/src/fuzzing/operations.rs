@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::input::Input;
 use super::oracle::{Oracle, PersonQuery, SampleWrite};
 use super::sample::{Note, Person, Sample, catalog, entry, execute, flush, open, record_id};
-use crate::command::{Action, Applied, Command, Entry, Outcome, Read, Refusal, Transaction};
+use crate::command::{Action, Command, Entry, Outcome, Read, Refusal, Transaction};
 use crate::machine::{CommandAnswer, Flush, Machine, OpenTransaction, WriteReply, verify};
 use crate::schema::Record;
 use crate::storage::{Change, ChangePosition, Changes, Engine, MemoryEngine, RowsExt, View};
@@ -292,7 +292,6 @@ fn without_reason(reply: WriteReply) -> WriteReply {
         WriteReply::Done(Err(Refusal::Undecodable { record, .. })) => {
             WriteReply::Done(Err(Refusal::Undecodable { record, reason: String::new() }))
         }
-        WriteReply::Done(Ok(Applied { round, existed })) => WriteReply::Done(Ok(Applied { round, existed })),
         other => other,
     }
 }

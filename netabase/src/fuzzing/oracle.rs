@@ -99,7 +99,7 @@ impl Oracle {
     /// Does all of the writes or none.
     pub(super) fn apply_all(&mut self, wanted: &[SampleWrite], round: u64) -> (Outcome, Vec<Change>) {
         let (mut next, mut changes) = (self.clone(), Vec::new());
-        let (mut outcome, is_only_write) = (Ok(Applied { round, existed: false }), wanted.len() == 1);
+        let (mut outcome, is_only_write) = (Ok(Applied::new(round, false)), wanted.len() == 1);
         for wanted in wanted {
             let (applied, change) = next.apply(wanted, round);
             match applied {
@@ -135,7 +135,7 @@ fn done<R>(round: u64, after: Option<&R>, before: Option<(u64, R)>) -> (Outcome,
 where
     R: crate::RecordOf<super::sample::Sample>,
 {
-    let applied = Applied { round, existed: before.is_some() };
+    let applied = Applied::new(round, before.is_some());
     let Some(of) = after.or(before.as_ref().map(|(_, record)| record)) else { return (Ok(applied), None) };
     let change = Change {
         record: record_id::<R>(),

@@ -105,12 +105,16 @@ fn request(bytes: &[u8]) {
         Request::Tool(ToolRequest::History { record, key, limit, .. }) => {
             drop(view.history(record, key.as_deref(), limit as usize).expect("reads cannot fail"));
         }
-        Request::Read { read: Read::Page { plan }, .. } | Request::Tool(ToolRequest::Entries { plan, .. }) => {
-            page(&view, plan)
-        }
+        Request::Read { read: Read::Page { plan } | Read::Keys { plan }, .. }
+        | Request::Tool(ToolRequest::Entries { plan, .. }) => page(&view, plan),
         Request::Read { read: Read::Count { plan }, .. } => {
             if let Some(vtable) = vtable(&plan) {
                 let _ = view.count(&plan, vtable);
+            }
+        }
+        Request::Read { read: Read::Groups { plan, form }, .. } => {
+            if let Some(vtable) = vtable(&plan) {
+                let _ = crate::storage::groups(&view, (&plan, vtable), &form, |group| view.count(group, vtable));
             }
         }
         Request::Read { read: Read::Get { record, keys }, .. } => {

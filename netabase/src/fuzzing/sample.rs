@@ -234,7 +234,16 @@ fn read(view: &View) {
         let indexes = vtable.indexes.iter().map(|index| Some(crate::schema::IndexId::named(index.name)));
         for index in indexes.chain([None]) {
             let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-            let plan = Plan { record, index, lower, upper, limit: Some(20), reverse: false, after: None };
+            let plan = Plan {
+                record,
+                index,
+                lower,
+                upper,
+                limit: Some(20),
+                reverse: false,
+                after: None,
+                conditions: Vec::new(),
+            };
             if let Ok(rows) = view.select(&plan, vtable) {
                 rows.flatten().for_each(|row| drop((vtable.rows)(&row.value)));
             }

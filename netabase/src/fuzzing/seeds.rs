@@ -23,7 +23,7 @@ use crate::consensus::fuzz::log;
 use crate::event::Start;
 use crate::network::ClusterId;
 use crate::node::fuzz;
-use crate::schema::{After, IndexId, Plan, Record as _, RecordId, codec};
+use crate::schema::{After, Condition, IndexId, KeyForm, Plan, Record as _, RecordId, codec};
 use crate::storage::ChangePosition;
 use crate::{Counter, Set, Text, consensus, network};
 
@@ -183,6 +183,10 @@ fn all_commands() -> Vec<Command> {
     commands
 }
 
+fn has_city() -> Condition {
+    Condition::Has(Some(IndexId::named("city_age")), plan(None).bounds())
+}
+
 fn plan(index: Option<&str>) -> Plan {
     Plan {
         record: record_id::<Person>(),
@@ -192,6 +196,7 @@ fn plan(index: Option<&str>) -> Plan {
         limit: Some(5),
         reverse: index.is_none(),
         after: index.map(|_| After::Key(b"aa\0\0".to_vec())),
+        conditions: Vec::new(),
     }
 }
 
@@ -232,6 +237,11 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         read(Ask::Page { plan: plan(None) }),
         read(Ask::Page { plan: plan(Some("city")) }),
         read(Ask::Count { plan: Plan { after: None, ..plan(Some("city_age")) } }),
+        read(Ask::Keys { plan: Plan { conditions: vec![Condition::Not(vec![has_city()])], ..plan(None) } }),
+        read(Ask::Groups {
+            plan: Plan { conditions: vec![has_city()], ..plan(Some("city_age")) },
+            form: KeyForm::Text,
+        }),
         read(Ask::Hash),
         read(Ask::Recorded { id: RequestId([4; 16]) }),
         Request::Confirm,
@@ -296,7 +306,7 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
     };
     let refusal = Refusal::UniqueViolation { record: record_id::<Person>(), index: IndexId::named("email") };
     let settled = vec![
-        CommandStatus::Done(Ok(Applied { round: 3, existed: true })),
+        CommandStatus::Done(Ok(Applied::new(3, true))),
         CommandStatus::Done(Err(refusal.clone())),
         CommandStatus::Unknown,
     ];
@@ -322,6 +332,6 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
         ),
         (8, good(StepResult { refusals: vec![Some(refusal)], blocked_by_expired: true, result: Some(bytes()) })),
         (9, good(StepResult { refusals: vec![None], blocked_by_expired: false, result: page() })),
-        (10, good(Some::<Outcome>(Ok(Applied { round: 3, existed: true })))),
+        (10, good(Some::<Outcome>(Ok(Applied::new(3, true))))),
     ]
 }

@@ -64,6 +64,7 @@ use crate::schema::{RecordId, RecordOf, Schema};
 ///   client may read the record before or after it.
 /// - A write is applied only if the record is still the one that the rule has seen. For a record with
 ///   `consistency = "eventual"`, the rule sees the copy of the member.
+/// - A removal with `cascade` needs the right to read and to remove each record that goes with it.
 /// - The member calls the rules for every record that a query, a count or a watch selects, until it has found enough readable
 ///   ones. So rules should only compare values, and clients should select few records of others, for example by an index.
 pub struct ClientRules<S, U> {

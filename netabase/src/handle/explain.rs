@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Bound;
 
 use super::{Answer, Netabase};
-use crate::schema::{Key, KeyForm, Plan, Query, RecordOf, Schema, shown, successor};
+use crate::schema::{Bounds, Condition, KeyForm, Plan, Query, RecordOf, RecordVtable, Schema, shown, successor};
 
 /// Which rows a query reads. Returned by [`Netabase::explain`].
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -21,10 +21,15 @@ pub struct QueryPlan {
     /// The maximum number of returned records.
     pub limit: Option<usize>,
     /// The number of rows that are read in order: of the index, or of the records if there is none. No other row is
-    /// read in between.
+    /// read in between. With conditions, the limit may end the query earlier.
     pub rows: u64,
     /// The number of records that are then read by key, one for each row of the index.
     pub lookups: u64,
+    /// The indexes and filters against which each of these records is checked.
+    pub conditions: Vec<&'static str>,
+    /// Whether no range narrows the search, so that the conditions may be checked against every record. Begin such a query
+    /// with an index if the type has many records.
+    pub scans: bool,
 }
 
 impl fmt::Display for QueryPlan {
@@ -43,6 +48,12 @@ impl fmt::Display for QueryPlan {
         write!(f, ": {} rows", self.rows)?;
         if self.index.is_some() {
             write!(f, " of the index, and {} lookups of records", self.lookups)?;
+        }
+        if !self.conditions.is_empty() {
+            write!(f, ", each checked against `{}`", self.conditions.join("`, `"))?;
+        }
+        if self.scans {
+            f.write_str(". This is a scan: begin with an index to read fewer rows")?;
         }
         Ok(())
     }
@@ -77,27 +88,32 @@ impl<S: Schema> Netabase<S> {
     /// As for [`count`](Self::count).
     pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<QueryPlan> {
         let plan = query.plan::<S>();
-        let rows = self.origin.count(plan.clone(), &R::__VTABLE);
-        Answer::pending(async move { Ok(explain::<S, R>(&query, &plan, rows.await?)) })
+        let rows = self.origin.count(QueryPlan::rows_of(&plan), &R::__VTABLE);
+        Answer::pending(async move { Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &query.form(), &plan, rows.await?)) })
     }
 }
 
-fn explain<S: Schema, R: RecordOf<S>>(query: &Query<R>, plan: &Plan, rows: u64) -> QueryPlan {
-    let index = query.index().and_then(|name| R::__VTABLE.indexes.iter().find(|index| index.name == name));
-    let form = index.map_or_else(R::Key::form, |index| (index.form)());
-    QueryPlan::new(R::__NAME, query.index(), &form, plan, rows)
-}
-
 impl QueryPlan {
-    pub(super) fn new(record: &str, index: Option<&'static str>, form: &KeyForm, plan: &Plan, rows: u64) -> Self {
+    /// Returns a plan for the rows that this one reads. With conditions, its limit may not end it.
+    pub(super) fn rows_of(plan: &Plan) -> Plan {
+        Plan { limit: plan.limit.filter(|_| plan.conditions.is_empty()), conditions: Vec::new(), ..plan.clone() }
+    }
+
+    pub(super) fn new(record: &str, vtable: &RecordVtable, form: &KeyForm, plan: &Plan, rows: u64) -> Self {
+        let name = |id| vtable.versions().find_map(|vtable| vtable.index_or_filter(id)).map(|index| index.name);
+        let checked = Condition::leaves(&plan.conditions).into_iter();
+        let mut conditions: Vec<_> = checked.map(|index| index.and_then(name).unwrap_or("key")).collect();
+        conditions.dedup();
         QueryPlan {
             record: record.to_owned(),
-            index,
+            index: plan.index.and_then(name),
             range: range(form, plan),
             reverse: plan.reverse,
             limit: plan.limit,
             rows,
-            lookups: if index.is_some() { rows } else { 0 },
+            lookups: if plan.index.is_some() { rows } else { 0 },
+            scans: !conditions.is_empty() && plan.bounds() == Bounds::everything(),
+            conditions,
         }
     }
 }
@@ -139,7 +155,7 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     use super::*;
-    use crate::schema::{Record, leading, starts_with};
+    use crate::schema::{Key, Record, leading, starts_with};
     use crate::{IntoSelection, NetabaseSchema};
 
     #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use super::agreed_write::write_in_transaction;
 use super::encode::{check_size, encode};
 use super::origin::Origin;
+use super::own_error::OwnError;
 use super::transaction::transact;
 use super::{Answer, Netabase, Receipt, Tx};
 use crate::command::{Action, IdempotentRequest, RecordKey, RequestId, Transaction, VALUE_BYTES_MAX, Write};
@@ -161,9 +162,29 @@ impl<S: Schema> Idempotent<S> {
         transact_once(&self.origin, self.request, None, run).await
     }
 
+    /// Like [`transaction`](Self::transaction), for a closure with your own error type.
+    ///
+    /// # Cancel safety
+    /// As for [`transaction`](Self::transaction).
+    ///
+    /// # Errors
+    /// The error of the closure, or one of [`transaction`](Self::transaction), converted with `From`.
+    pub async fn try_transaction<T, E, F, Fut>(&self, run: F) -> Result<(Receipt, T), E>
+    where
+        F: Fn(Tx<S>) -> Fut + Send,
+        Fut: Future<Output = Result<T, E>> + Send,
+        T: Serialize + DeserializeOwned + Send,
+        E: From<Error> + Send,
+    {
+        let own = &OwnError::new();
+        own.restore(self.transaction(move |tx| own.keep(run(tx))).await)
+    }
+
     fn write<R: RecordOf<S>>(&self, write: Result<Write>) -> Answer<Receipt> {
         match write {
-            Ok(write) => Answer::pending(submit::<S>(self.origin.clone(), self.request, R::__VTABLE, write)),
+            Ok(write) => {
+                Answer::pending(super::write::submit::<S>(self.origin.clone(), R::__VTABLE, Some(self.request), write))
+            }
             Err(error) => Answer::ready(Err(error)),
         }
     }
@@ -180,7 +201,7 @@ pub(super) async fn submit<S: Schema>(
     if vtable.expires() {
         match write_in_transaction::<S>(&origin, Some(&|()| Ok(name.clone())), write.clone()).await {
             // The first call may have succeeded, and its record now refuses this one. The log has its outcome.
-            Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. }) => {}
+            Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. } | Error::MissingReference { .. }) => {}
             outcome => return outcome,
         }
     }

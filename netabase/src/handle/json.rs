@@ -2,6 +2,7 @@
 
 mod browse;
 mod changes;
+mod live;
 mod query;
 mod write;
 
@@ -10,14 +11,15 @@ use serde_json::Value;
 
 pub use self::browse::{JsonEntry, JsonIndex, JsonType, JsonWrite};
 pub use self::changes::{JsonChange, JsonChanges};
+pub use self::live::JsonLive;
 pub use self::query::JsonQuery;
 use super::Netabase;
 use super::origin::{Origin, RecordsOrigin};
 use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::schema::{
-    self, Catalog, EXPIRY, Encoding, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor,
-    key_from_json, key_to_json, unreadable_value,
+    self, Catalog, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor, key_from_json,
+    key_to_json, unreadable_value,
 };
 use crate::storage::{RowsExt, View};
 
@@ -311,10 +313,10 @@ impl<'s> RecordType<'s> {
         key_to_json(&self.newest()?.key, key).map_err(|error| self.codec_error(error.to_string()))
     }
 
-    /// Returns the form of an index, or that of the key.
+    /// Returns the form of an index or a filter, or that of the key.
     fn form<'v>(&self, version: &'v VersionDescriptor, index: Option<&str>) -> Result<&'v KeyForm> {
         let Some(name) = index else { return Ok(&version.key) };
-        let indexes = || version.indexes.iter().filter(|index| index.name != EXPIRY);
+        let indexes = || version.indexes.iter().chain(&version.for_tools.filters).filter(|index| index.name != EXPIRY);
         indexes().find(|index| index.name == name).map(|index| &index.form).ok_or_else(|| {
             let names: Vec<&str> = indexes().map(|index| index.name.as_str()).collect();
             let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
@@ -325,7 +327,7 @@ impl<'s> RecordType<'s> {
     fn encode(&self, version: &VersionDescriptor, record: &Value, before: Option<&Value>) -> Result<Bytes> {
         // Stored bytes do not say how the merged fields have to change.
         let unreadable = || unreadable_value(record).filter(|_| !version.has_merged_fields());
-        let value = match unreadable().filter(|_| version.encoding == Encoding::Json) {
+        let value = match unreadable().filter(|_| version.writes_drafts()) {
             Some(value) => Ok(value),
             None => version.to_value(record, before).or_else(|reason| unreadable().ok_or(reason)),
         };
@@ -335,7 +337,7 @@ impl<'s> RecordType<'s> {
     /// Whether the result of `encode` is only a draft, which the Rust type must complete.
     fn is_draft(&self, value: &[u8]) -> bool {
         let is_it = |known: &VersionDescriptor| value.first() == Some(&known.version);
-        self.descriptor.versions.iter().any(|known| is_it(known) && known.encoding == Encoding::Json)
+        self.descriptor.versions.iter().any(|known| is_it(known) && known.writes_drafts())
     }
 
     fn codec_error(&self, reason: String) -> Error {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::origin::Origin;
 use super::{Answer, Netabase, Page, PageToken, Records};
 use crate::error::Error;
-use crate::schema::{Agreed, IntoKey, Query, RecordOf, Schema};
+use crate::schema::{Agreed, IntoKey, Key, Query, RecordOf, Schema};
 use crate::tasks::time;
 
 /// The pause before a majority is asked again.
@@ -142,6 +142,14 @@ impl<S: Schema> Linearizable<S> {
     /// As for [`Linearizable::query`].
     pub fn count<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<u64> {
         self.read(move |db| db.count(query))
+    }
+
+    /// Counts the records for each value of an index, as [`Netabase::count_by`] does.
+    ///
+    /// # Errors
+    /// As for [`get_record`](Self::get_record) and [`Netabase::count_by`].
+    pub fn count_by<K: Key, R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<Vec<(K, u64)>> {
+        self.read(move |db| db.count_by(query))
     }
 
     /// Returns the records that a query selects one after the other, like [`Netabase::stream`]. Each page includes

@@ -24,8 +24,8 @@ use crate::network::{ClusterId, Network};
 use crate::node::Node;
 #[cfg(feature = "native")]
 use crate::node::PrivateNode;
-use crate::schema::{Plan, RecordId, RecordVtable};
-use crate::storage::{RowsExt, View};
+use crate::schema::{KeyForm, Plan, RecordId, RecordVtable};
+use crate::storage::{Group, RowsExt, View, groups};
 
 #[cfg(feature = "client")]
 mod cluster;
@@ -245,6 +245,28 @@ impl Origin {
             RecordsOrigin::Local(records) => Answer::ready(records.read(vtable, |view| view.count(&plan, vtable))),
             #[cfg(feature = "client")]
             RecordsOrigin::Member(client) => Answer::pending(async move { client.count(plan).await }),
+        }
+    }
+
+    /// Returns the stored values that a query selects.
+    pub(super) fn query(&self, plan: Plan, vtable: &RecordVtable) -> Answer<Vec<Bytes>> {
+        match self.of(vtable) {
+            RecordsOrigin::Local(records) => Answer::ready(
+                records.read(vtable, |view| view.select(&plan, vtable)?.map(|row| Ok(row?.value)).collect()),
+            ),
+            #[cfg(feature = "client")]
+            RecordsOrigin::Member(client) => Answer::pending(async move { client.query(plan).await }),
+        }
+    }
+
+    /// Returns the number of records for each value of the first fields, which have this layout.
+    pub(super) fn groups(&self, plan: Plan, vtable: &RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
+        match self.of(vtable) {
+            RecordsOrigin::Local(records) => Answer::ready(
+                records.read(vtable, |view| groups(view, (&plan, vtable), &form, |group| view.count(group, vtable))),
+            ),
+            #[cfg(feature = "client")]
+            RecordsOrigin::Member(client) => Answer::pending(async move { client.groups(plan, form).await }),
         }
     }
 

@@ -195,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_receipt_covers_writes_that_were_applied_out_of_order() {
-        let receipt = |round, existed| Receipt::of(crate::command::Applied { round, existed });
+        let receipt = |round, existed| Receipt::of(crate::command::Applied::new(round, existed));
         let mut pipeline = Pipeline::start();
         pipeline.push(0, vec![0], 1, async move { Ok(receipt(9, true)) });
         pipeline.push(1, vec![1], 1, async move { Ok(receipt(8, false)) });

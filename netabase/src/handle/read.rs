@@ -210,6 +210,37 @@ impl<S: Schema> Netabase<S> {
     pub fn count<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<u64> {
         self.origin.count(query.plan::<S>(), &R::__VTABLE)
     }
+
+    /// Counts the records of a query for each value of its index, in the order of the query. Values without records are left out.
+    ///
+    /// `K` is the type of the index, or that of its first fields. Without an index, the groups are those of the key. A `limit`
+    /// limits the groups. A record with several values in the index counts once for each.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64, #[netabase(index)] city: String }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+    /// for (id, city) in [(1, "Paris"), (2, "Rome"), (3, "Paris")] {
+    ///     db.put_record(Account { id, city: city.into() }).await?;
+    /// }
+    /// let cities: Vec<(String, u64)> = db.count_by(Account::by_city(..)).await?;
+    /// assert_eq!(cities, [("Paris".into(), 2), ("Rome".into(), 1)]);
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the index does not begin with a `K`, or if there are more than 10,000 groups. Otherwise as for
+    /// [`query`](Self::query).
+    pub fn count_by<K: Key, R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Vec<(K, u64)>> {
+        let groups = query.group_form::<K>().map(|form| self.origin.groups(query.plan::<S>(), &R::__VTABLE, form));
+        Answer::pending(async move { Query::<R>::decode_groups(groups?.await?) })
+    }
 }
 
 /// How often the index is checked while it is being built.

@@ -86,7 +86,7 @@ impl RenewableReads {
 
     /// Returns the new reads, or none if a record does not meet its condition.
     async fn read_again(&self, origin: &Origin) -> Result<Vec<Read>> {
-        let run = Run::begin(origin, &Arc::default()).await?;
+        let run = Run::begin(origin, &Arc::default(), Default::default()).await?;
         let mut are_met = true;
         for RenewableRead { record, vtable, key, condition } in &self.reads {
             are_met &= run.get((*record, vtable), key.clone(), Ok).await?.is_some_and(|value| condition(&value));

@@ -1,7 +1,7 @@
 //! Runs the closure of a transaction, again after each conflict, and commits what it wrote.
 //!
 //! Invariants:
-//! - Nothing is sent before the closure has returned `Ok`.
+//! - No write is sent before the closure has returned `Ok`.
 //! - A run that ended in a conflict changes nothing.
 //! - The next run reads at least the writes that caused the conflict, because this node has applied them.
 
@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::origin::Origin;
+use super::own_error::OwnError;
 use super::renewable::RenewableReads;
-use super::tx::{self, Run, VIEW_LIFETIME};
+use super::tx::{self, GeneratedKeys, Run, VIEW_LIFETIME};
 use super::{Netabase, Receipt, Tx};
 use crate::client::nesting::{is_nested, with_nesting};
 use crate::client::{PredictedRefusals, RunResult};
@@ -42,7 +43,7 @@ impl<S: Schema> Netabase<S> {
     /// effects that may not be repeated.
     ///
     /// To abort, return an error: nothing is written, and the caller gets the error. [`Error::abort`] creates one with
-    /// your own reason, and [`OrAbort`](crate::OrAbort) converts the errors of other functions.
+    /// your own reason. To return your own error type, use [`try_transaction`](Self::try_transaction).
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -106,6 +107,52 @@ impl<S: Schema> Netabase<S> {
     {
         transact(&self.origin, None, None, run).await
     }
+
+    /// Like [`transaction`](Self::transaction), for a closure with your own error type.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64, balance: i64 }
+    /// #[derive(Debug, thiserror::Error)]
+    /// enum PayError {
+    ///     #[error("no such account")]
+    ///     NoAccount,
+    ///     #[error(transparent)]
+    ///     Database(#[from] netabase::Error),
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+    /// let paid: Result<_, PayError> = db
+    ///     .try_transaction(async |tx| {
+    ///         let account = tx.get_record::<Account>(1).await?.ok_or(PayError::NoAccount)?;
+    ///         Ok(tx.put_record(Account { balance: account.balance - 5, ..account })?)
+    ///     })
+    ///     .await;
+    /// assert!(matches!(paid, Err(PayError::NoAccount)));
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// As for [`transaction`](Self::transaction).
+    ///
+    /// # Errors
+    /// The error of the closure, or one of [`transaction`](Self::transaction), converted with `From`.
+    pub async fn try_transaction<T, E, F, Fut>(&self, run: F) -> Result<(Receipt, T), E>
+    where
+        F: Fn(Tx<S>) -> Fut + Send,
+        Fut: Future<Output = Result<T, E>> + Send,
+        T: Send,
+        E: From<Error> + Send,
+    {
+        let own = &OwnError::new();
+        own.restore(self.transaction(move |tx| own.keep(run(tx))).await)
+    }
 }
 
 /// Attaches the request id to a transaction, together with the return value of its closure, which is stored with it.
@@ -129,7 +176,7 @@ where
 {
     let mut pause = PAUSE;
     let predicted_refusals: Arc<Mutex<PredictedRefusals>> = Arc::default();
-    let (mut conflicts, mut slow_runs) = (0, 0);
+    let (mut conflicts, mut slow_runs, mut generated_keys) = (0, 0, GeneratedKeys::default());
     // The only record that the closure reads, if that is known.
     let mut contended = updated.cloned();
     let _place = match updated {
@@ -140,9 +187,10 @@ where
         if let Some(key) = &contended {
             origin.submitter()?.wait_for_turn(key).await;
         }
-        let run = Run::begin(origin, &predicted_refusals).await?;
+        let run = Run::begin(origin, &predicted_refusals, generated_keys).await?;
         let (began, _ends) = (Instant::now(), EndOnDrop(&run));
         let result = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
+        generated_keys = run.take_generated_keys();
         let was_slow = began.elapsed() >= VIEW_LIFETIME;
         let RunResult { mut transaction, again } = match run.end(result.is_ok(), name.is_some()).await {
             Ok(ended) => ended,
@@ -173,7 +221,12 @@ where
                 Err(Error::Conflict) => {}
                 // The write was valid when the closure ran, so run it again: the write then returns this error there. A
                 // call with a request id has its final outcome.
-                Err(Error::UniqueViolation { .. } | Error::AlreadyExists { .. }) if name.is_none() => {}
+                Err(
+                    Error::UniqueViolation { .. }
+                    | Error::AlreadyExists { .. }
+                    | Error::MissingReference { .. }
+                    | Error::StillReferenced { .. },
+                ) if name.is_none() => {}
                 Err(error) => return Err(error),
             }
         }

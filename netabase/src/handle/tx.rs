@@ -6,9 +6,10 @@
 //! Invariants:
 //! - Everything that the closure can learn is recorded as read, including the refusal of a write.
 //! - The closure reads one moment and its own writes.
-//! - Nothing is sent before the closure has returned.
+//! - No write is sent before the closure has returned.
 //! - The view is released after [`VIEW_LIFETIME`], because the store's file keeps everything that a view shows.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Answer;
+use super::create::new_key;
 use super::encode::encode;
 use super::origin::{InCluster, Origin};
 use super::renewable::RenewableReads;
@@ -27,7 +29,9 @@ use crate::error::{Error, Result};
 use crate::machine::{OpenTransaction, RefusedWrite};
 #[cfg(feature = "paxos")]
 use crate::node::Node;
-use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, RecordVtable, Schema, apply_change};
+use crate::schema::{
+    Agreed, Generated, Generator, IntoKey, Key, Query, RecordId, RecordOf, RecordVtable, Schema, apply_change, with_key,
+};
 use crate::sync::lock;
 
 /// How long the reads of one run can use the same view.
@@ -74,6 +78,15 @@ pub(super) struct Run {
     /// The size of its writes so far.
     write_bytes: AtomicUsize,
     pub(super) renewable_reads: Mutex<RenewableReads>,
+    generated_keys: Mutex<GeneratedKeys>,
+}
+
+/// The keys that the runs of a closure have generated. A client predicts a refusal only for the same write, so each run uses them
+/// again.
+#[derive(Default)]
+pub(super) struct GeneratedKeys {
+    unused: VecDeque<(RecordId, Vec<u8>)>,
+    used: Vec<(RecordId, Vec<u8>)>,
 }
 
 /// Where the transaction reads.
@@ -98,7 +111,11 @@ struct State {
 }
 
 impl Run {
-    pub(super) async fn begin(origin: &Origin, predicted_refusals: &Arc<Mutex<PredictedRefusals>>) -> Result<Arc<Run>> {
+    pub(super) async fn begin(
+        origin: &Origin,
+        predicted_refusals: &Arc<Mutex<PredictedRefusals>>,
+        generated_keys: GeneratedKeys,
+    ) -> Result<Arc<Run>> {
         let rows = match origin.in_cluster("transaction")? {
             #[cfg(feature = "paxos")]
             InCluster::Member(node) => {
@@ -123,7 +140,28 @@ impl Run {
             rows,
             write_bytes: AtomicUsize::new(0),
             renewable_reads: Mutex::default(),
+            generated_keys: Mutex::new(generated_keys),
         }))
+    }
+
+    async fn new_key<S: Schema, R: RecordOf<S>>(&self) -> Result<Vec<u8>> {
+        let record = RecordId::of_member::<S, R>();
+        let earlier = {
+            let unused = &mut lock(&self.generated_keys).unused;
+            unused.iter().position(|(of, _)| *of == record).and_then(|position| unused.remove(position))
+        };
+        let key = match earlier {
+            Some((_, key)) => key,
+            None => new_key(&self.origin, (record, R::__NAME), Generator::of(&R::Key::form())).await?,
+        };
+        lock(&self.generated_keys).used.push((record, key.clone()));
+        Ok(key)
+    }
+
+    /// Returns the keys for the next run.
+    pub(super) fn take_generated_keys(&self) -> GeneratedKeys {
+        let GeneratedKeys { unused, used } = std::mem::take(&mut *lock(&self.generated_keys));
+        GeneratedKeys { unused: used.into_iter().chain(unused).collect(), used: Vec::new() }
     }
 
     /// Releases the view. If the closure reads or writes afterwards, it must run again.
@@ -306,6 +344,14 @@ impl<S: Schema> Tx<S> {
         }
     }
 
+    /// Returns the first record that a query selects, or `None` if it selects none.
+    ///
+    /// # Errors
+    /// As for [`Tx::query`].
+    pub fn first<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<Option<R>> {
+        self.query(query.limit(1)).map(|mut found| found.pop())
+    }
+
     /// Returns the number of records that a query selects.
     ///
     /// This reads the records, so the transaction conflicts with every change of one of them.
@@ -364,10 +410,43 @@ impl<S: Schema> Tx<S> {
         self.write(Write::Insert { record: RecordId::of_member::<S, R>(), value })
     }
 
-    /// Removes the record with this key, if there is one.
+    /// Stores a record under a new key, as [`Netabase::create_record`](crate::Netabase::create_record) does, and returns it.
+    ///
+    /// The key conflicts with no other transaction. If the closure runs again, it gets the same keys.
     ///
     /// # Errors
-    /// As for [`Tx::put_record`].
+    /// As for [`Tx::put_record`], and [`Error::NoQuorum`] if the cluster gives out no number.
+    pub fn create_record<R: RecordOf<S> + Agreed + Generated>(&self, mut record: R) -> Answer<R> {
+        let tx = self.clone();
+        Answer::pending(async move {
+            loop {
+                record = with_key(record, &tx.run.new_key::<S, R>().await?)?;
+                match tx.insert_record(record.__clone()) {
+                    // Another caller has chosen this key itself.
+                    Err(Error::AlreadyExists { .. }) => {}
+                    inserted => return inserted.map(|()| record),
+                }
+            }
+        })
+    }
+
+    /// Removes the records that a query selects, and returns their number.
+    ///
+    /// # Errors
+    /// As for [`Tx::query`] and [`Tx::remove_record`]. Return the error from the closure: some of the records may be removed.
+    pub fn remove_records<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<u64> {
+        let (tx, found) = (self.clone(), self.query(query));
+        Answer::pending(async move {
+            let records = found.await?;
+            records.iter().try_for_each(|record| tx.remove_record::<R>(record.key()))?;
+            Ok(records.len() as u64)
+        })
+    }
+
+    /// Removes the record with this key, if there is one, and the records that refer to it with `cascade`.
+    ///
+    /// # Errors
+    /// [`Error::StillReferenced`] or [`Error::CascadeTooLarge`], and otherwise as for [`Tx::put_record`].
     pub fn remove_record<R: RecordOf<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Result<()> {
         let key = Bytes::from(key.into_key().to_bytes());
         super::encode::check_size(&self.run.origin, R::NAME, key.len())?;

@@ -53,7 +53,7 @@ impl<S: Schema> Netabase<S> {
             self.origin.confirm_reads().await?;
             receipt = update_alone::<S>(&self.origin, &key, &R::__VTABLE, &update).await?;
         }
-        let receipt = Receipt::of(Applied { round: receipt.round().unwrap_or_default(), existed: true });
+        let receipt = Receipt::of(Applied::new(receipt.round().unwrap_or_default(), true));
         let record = lock(&last).take();
         Ok(record.map(|record| (receipt, record)))
     }

@@ -7,7 +7,7 @@ use super::origin::Origin;
 use super::pipeline::put_all;
 use super::{Answer, Netabase, Receipt};
 #[cfg(feature = "client")]
-use super::{agreed_write, idempotent};
+use super::{agreed_write, idempotent, removal::with_cascade};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
 use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, apply_change, merge};
@@ -39,6 +39,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Nothing was written:
     /// - [`Error::UniqueViolation`] if another record has the same value in a unique index.
+    /// - [`Error::MissingReference`] if it refers to a record that does not exist.
     /// - [`Error::RecordTooLarge`] or [`Error::Codec`] if the record cannot be stored.
     /// - [`Error::UpgradePending`] if some member of the cluster cannot read this record type or its new version yet.
     /// - [`Error::NoQuorum`] if no majority of the voters can be reached. If the reason is known, the error is
@@ -93,6 +94,9 @@ impl<S: Schema> Netabase<S> {
 
     /// Removes the record with this key. [`Receipt::existed`] tells whether there was one.
     ///
+    /// Records that refer to it with `cascade` are removed with it: up to 256 at one moment, and more of them first, in the steps
+    /// of [`remove_records`](Self::remove_records).
+    ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};
@@ -110,7 +114,8 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// As for [`put_record`](Self::put_record).
+    /// [`Error::StillReferenced`] if a record refers to it without `cascade`, and otherwise as for
+    /// [`put_record`](Self::put_record). [`Error::Batch`] has the error if a part of a large cascade was removed before it.
     pub fn remove_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Receipt> {
         let key = Bytes::from(key.into_key().to_bytes());
         self.write::<R>(
@@ -237,9 +242,16 @@ pub(super) async fn submit<S: Schema>(
 ) -> Result<Receipt> {
     #[cfg(feature = "client")]
     if !vtable.eventual {
-        return match request {
-            Some(request) => idempotent::submit::<S>(origin, request, vtable, write).await,
+        let submit = async |write| match request {
+            Some(request) => idempotent::submit::<S>(origin.clone(), request, vtable, write).await,
             None => agreed_write::submit::<S>(&origin, &vtable, write).await,
+        };
+        return match &write {
+            // In a box, so that the future of a put stays small.
+            Write::Remove { record, key } => {
+                Box::pin(with_cascade(&origin, (*record, key.clone()), || submit(write.clone()))).await
+            }
+            _ => submit(write).await,
         };
     }
     // Only a member that breaks the protocol returns `None` here.

@@ -5,12 +5,13 @@
 use std::sync::Arc;
 
 use super::expire::{RemovalLimits, expire, overdue_removal};
+use super::numbers::take_number;
 use super::requests::{Requests, recorded};
 use super::roster::Roster;
 use super::sessions::LogPosition;
 use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
-use super::write_rules::WriteRules;
+use super::write_rules::{CascadeBudget, WriteRules};
 use super::{level, read_set};
 use crate::Error;
 use crate::command::{Action, Applied, MembershipChange, Outcome, Refusal, Transaction, Write};
@@ -34,19 +35,23 @@ impl MutableState<'_, '_> {
     pub(super) fn execute(&mut self, action: &Action, log_position: LogPosition) -> Result<Outcome, Error> {
         let round = log_position.round;
         match action {
-            Action::Write(write) => return self.write(write, round),
+            Action::Write(write) => return self.write(write, round, &mut { CascadeBudget::PER_COMMAND }),
             Action::Transact(transaction) => return self.transact(transaction, log_position),
             Action::MembershipChange(change) => return self.change_membership(change, log_position),
             Action::Expire { now_ms } => {
                 let rules = (self.write_rules, &*self.versions);
                 let removed = expire(rules, self.draft, *now_ms, round, RemovalLimits::PER_ROUND)?;
-                return Ok(Ok(Applied { round, existed: removed > 0 }));
+                return Ok(Ok(Applied::new(round, removed > 0)));
             }
+            Action::TakeNumber(record) if self.versions.get(*record).is_some() => {
+                return take_number(self.draft, *record, round);
+            }
+            Action::TakeNumber(record) => return Ok(Err(Refusal::UnknownRecord { record: *record })),
             Action::Convert(conversion) => apply_conversion(self.write_rules, self.versions, self.draft, conversion)?,
             Action::Upgrade(record) => self.upgrade(*record, 0, round)?,
             Action::UpgradeAt { record, now_ms } => self.upgrade(*record, *now_ms, round)?,
         }
-        Ok(Ok(Applied { round, existed: false }))
+        Ok(Ok(Applied::new(round, false)))
     }
 
     fn upgrade(&mut self, record: RecordId, now_ms: u64, round: u64) -> Result<(), Error> {
@@ -60,10 +65,10 @@ impl MutableState<'_, '_> {
         }
     }
 
-    fn write(&mut self, write: &Write, round: u64) -> Result<Outcome, Error> {
+    fn write(&mut self, write: &Write, round: u64, budget: &mut CascadeBudget) -> Result<Outcome, Error> {
         let (write_rules, versions) = (self.write_rules, &*self.versions);
         loop {
-            let (changes, outcome) = write_rules.apply(self.draft, versions, write, round)?;
+            let (changes, outcome) = write_rules.apply_within(self.draft, versions, (write, round), budget)?;
             self.draft.write(changes);
             let Some(removal) = overdue_removal((write_rules, versions), self.draft, (write, &outcome), round)? else {
                 return Ok(outcome);
@@ -78,7 +83,7 @@ impl MutableState<'_, '_> {
             Ok(()) => {
                 let row = self.roster.row(self.draft)?;
                 self.draft.write(row);
-                Ok(Ok(Applied { round: log_position.round, existed: false }))
+                Ok(Ok(Applied::new(log_position.round, false)))
             }
             Err(refusal) => Ok(Err(Refusal::MembershipChange(refusal))),
         }
@@ -98,9 +103,10 @@ impl MutableState<'_, '_> {
             return Ok(Err(Refusal::Conflict));
         }
         self.draft.begin();
-        let mut outcome = Ok(Applied { round: log_position.round, existed: false });
+        let mut budget = CascadeBudget::PER_COMMAND;
+        let mut outcome = Ok(Applied::new(log_position.round, false));
         for write in &transaction.writes {
-            match self.write(write, log_position.round)? {
+            match self.write(write, log_position.round, &mut budget)? {
                 Ok(applied) => {
                     outcome = Ok(Applied { existed: applied.existed && transaction.writes.len() == 1, ..applied })
                 }
@@ -115,8 +121,11 @@ impl MutableState<'_, '_> {
         } else {
             self.draft.roll_back()
         }
-        // Not recorded either: the same request succeeds once its record type or version is active.
-        let is_early = matches!(outcome, Err(Refusal::UnknownRecord { .. } | Refusal::NotActive { .. }));
+        // Not recorded either: the same request succeeds once its record type or version is active, or its cascade is smaller.
+        let is_early = matches!(
+            outcome,
+            Err(Refusal::UnknownRecord { .. } | Refusal::NotActive { .. } | Refusal::CascadeTooLarge { .. })
+        );
         // Or once its sender has converted the values.
         let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !self.versions.converts_locally();
         if let Some(name) = transaction.name.as_ref().filter(|_| !is_early && !is_late) {

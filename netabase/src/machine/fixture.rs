@@ -14,47 +14,29 @@ use crate::schema::{
 
 pub(super) static RECORDS: [RecordVtable; 2] = [
     RecordVtable {
-        name: "person",
-        version: b'P',
         indexes: &[
-            IndexVtable { name: "by_email", unique: true, form: || KeyForm::Bytes },
-            IndexVtable { name: "by_city", unique: false, form: || KeyForm::Bytes },
-            IndexVtable { name: "by_badge", unique: true, form: || KeyForm::Bytes },
+            IndexVtable::new("by_email", true, || KeyForm::Bytes),
+            IndexVtable::new("by_city", false, || KeyForm::Bytes),
+            IndexVtable::new("by_badge", true, || KeyForm::Bytes),
         ],
         rows: |value| Person::decode(value).map(|person| person.rows()).ok_or_else(|| "not a person".to_owned()),
-        convert: |_| Err("there is one version".to_owned()),
-        format: || Err("it has no Rust type".to_owned()),
         describe: || Ok(RecordDescriptor { name: "person".to_owned(), versions: Vec::new() }),
-        before: None,
-        eventual: false,
-        published: false,
-        retired: false,
-        merged: None,
-        separate: None,
+        ..RecordVtable::untyped("person", b'P')
     },
     RecordVtable {
-        name: "note",
-        version: b'N',
         indexes: &[],
         rows: |value| match value {
             [b'N', key, ..] => Ok(RecordRows { key: vec![*key], index_keys: Vec::new() }),
             _ => Err("not a note".to_owned()),
         },
-        convert: |_| Err("there is one version".to_owned()),
-        format: || Err("it has no Rust type".to_owned()),
         describe: || note(Vec::new()),
-        before: None,
-        eventual: false,
-        published: false,
-        retired: false,
-        merged: None,
-        separate: None,
+        ..RecordVtable::untyped("note", b'N')
     },
 ];
 
 /// An incompatible schema: notes with an index.
 pub(super) static OTHER_RECORDS: [RecordVtable; 1] = [RecordVtable {
-    indexes: &[IndexVtable { name: "by_key", unique: true, form: || KeyForm::Bytes }],
+    indexes: &[IndexVtable::new("by_key", true, || KeyForm::Bytes)],
     describe: || {
         let index = IndexDescriptor { name: "by_key".to_owned(), unique: true, form: KeyForm::Bytes };
         note(vec![index])
@@ -123,7 +105,7 @@ impl Person {
     }
 
     fn rows(&self) -> RecordRows {
-        RecordRows { key: vec![self.id], index_keys: self.index_keys() }
+        RecordRows { key: vec![self.id], index_keys: self.index_keys().into_iter().map(Vec::from_iter).collect() }
     }
 
     /// Index keys of different lengths. They are terminated, so that none is a prefix of another, as with real index

@@ -55,11 +55,11 @@ impl HashableState {
             update(&mut hasher, &key);
             update(&mut hasher, &versions::without_reason(value)?);
         }
-        for key in [layout::roster_key(), layout::clock_key()] {
-            if let Some(row) = self.view.get(&key)? {
-                update(&mut hasher, &key);
-                update(&mut hasher, &row);
-            }
+        for row in self.view.scan_prefix(&[layout::SPACE_ROSTER])?.chain(self.view.scan_prefix(&[layout::SPACE_CLOCK])?)
+        {
+            let (key, value) = row?;
+            update(&mut hasher, &key);
+            update(&mut hasher, &value);
         }
         Ok(hasher.finalize())
     }

@@ -11,6 +11,7 @@
 mod convert;
 mod expire;
 mod identity;
+mod numbers;
 mod recheck;
 mod schema;
 mod upgrade;
@@ -47,6 +48,7 @@ pub(crate) use expire::{CLOCK_AHEAD_MS, RemovalLimits, expire};
 pub(crate) use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
+pub(crate) use numbers::take_number;
 pub(crate) use schema::bind_schema;
 pub(crate) use upgrade::{next_standalone_upgrade, upgrade_standalone};
 pub use verify::Verified;

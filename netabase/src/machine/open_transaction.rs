@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::expire::overdue_removal;
 use super::read_set::{Extent, ReadSet};
 use super::versions::Versions;
-use super::write_rules::WriteRules;
+use super::write_rules::{CascadeBudget, WriteRules};
 use crate::Error;
 use crate::command::{Read, Refusal, Write};
 use crate::schema::{After, Catalog, Plan, RecordId, RecordVtable};
@@ -27,6 +27,7 @@ pub(crate) struct OpenTransaction {
     read_set: ReadSet,
     /// The versions of the record types, loaded at the first write.
     versions: Option<Versions>,
+    budget: CascadeBudget,
 }
 
 /// A refused write.
@@ -40,7 +41,12 @@ pub(crate) struct RefusedWrite {
 impl OpenTransaction {
     /// Starts a transaction on this view.
     pub(crate) fn new(view: View) -> Self {
-        OpenTransaction { branch: TransactionView::new(view), read_set: ReadSet::default(), versions: None }
+        OpenTransaction {
+            branch: TransactionView::new(view),
+            read_set: ReadSet::default(),
+            versions: None,
+            budget: CascadeBudget::PER_COMMAND,
+        }
     }
 
     /// Returns the rows as the transaction sees them.
@@ -78,11 +84,20 @@ impl OpenTransaction {
     ) -> Result<Result<(), RefusedWrite>, Error> {
         // Any round above that of the view works: own writes are not part of the read set.
         let round = self.branch.below().applied() + 1;
-        let versions = match &mut self.versions {
-            Some(versions) => versions,
-            versions => versions.insert(Versions::load(self.branch.below())?),
-        };
-        let (rows, outcome) = write_rules.apply(&self.branch, versions, write, round)?;
+        let versions = loaded(&mut self.versions, &self.branch)?;
+        if let Some(cascade) = write_rules.cascade(&self.branch, versions, write, self.budget)? {
+            for (record, key) in &cascade.records {
+                if cascade.left.is_err() {
+                    self.read_set.add_record(&self.branch, *record, None, key)?;
+                    continue;
+                }
+                // Later reads show which records went with it, so the same ones must go at the commit.
+                for (referrer, index) in write_rules.cascading(versions, *record) {
+                    self.read_set.add_index_key(&self.branch, referrer, index, key)?;
+                }
+            }
+        }
+        let (rows, outcome) = write_rules.apply_within(&self.branch, versions, (write, round), &mut self.budget)?;
         if let Some(removal) = overdue_removal((write_rules, versions), &self.branch, (write, &outcome), round)? {
             self.branch.write(removal);
             return self.write(write_rules, catalog, write);
@@ -97,6 +112,11 @@ impl OpenTransaction {
         if let Some(vtable) = newest.and_then(|vtable| vtable.at(active?)) {
             self.read_set.refused(&self.branch, write, &refusal, vtable)?;
         }
+        if let Refusal::MissingReference { .. } = refusal {
+            for (record, key) in write_rules.targets(write) {
+                self.read_set.add_record(&self.branch, record, None, &key)?;
+            }
+        }
         let is_in_the_way = matches!(refusal, Refusal::AlreadyExists { .. } | Refusal::UniqueViolation { .. });
         let blocked_by_expired = match newest.filter(|vtable| is_in_the_way && vtable.expires()) {
             Some(vtable) => all_hidden(
@@ -109,10 +129,40 @@ impl OpenTransaction {
         Ok(Err(RefusedWrite { refusal, blocked_by_expired }))
     }
 
+    /// Returns the type of a record that this write would remove with its own, or name as a cause of its refusal, although
+    /// `is_allowed` forbids that. It gets the type and the value of each such record, and whether it would be removed.
+    pub(crate) fn forbidden_in_cascade(
+        &mut self,
+        write_rules: &WriteRules,
+        write: &Write,
+        is_allowed: impl Fn(RecordId, &[u8], bool) -> bool,
+    ) -> Result<Option<RecordId>, Error> {
+        let versions = loaded(&mut self.versions, &self.branch)?;
+        let Some(cascade) = write_rules.cascade(&self.branch, versions, write, self.budget)? else { return Ok(None) };
+        for (record, key) in cascade.records.iter().skip(1) {
+            if !self
+                .branch
+                .stored(*record, key)?
+                .is_some_and(|(_, value)| is_allowed(*record, &value, cascade.left.is_ok()))
+            {
+                self.budget = CascadeBudget::NONE;
+                return Ok(Some(*record));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns everything that was read.
     pub(crate) fn into_reads(self) -> Vec<Read> {
         self.read_set.into_reads()
     }
+}
+
+fn loaded<'v>(versions: &'v mut Option<Versions>, branch: &TransactionView) -> Result<&'v Versions, Error> {
+    Ok(match versions {
+        Some(versions) => versions,
+        versions => versions.insert(Versions::load(branch.below())?),
+    })
 }
 
 /// Returns whether at least one of these records exists and all that exist have expired. A record that the transaction

@@ -139,15 +139,10 @@ impl ReadSet {
             Refusal::AlreadyExists { .. } => self.add_record(branch, record, None, &rows.key),
             Refusal::UniqueViolation { index, .. } => {
                 let position = vtable.indexes.iter().position(|known| IndexId::named(known.name) == *index);
-                let index_key = position.and_then(|position| rows.index_keys.into_iter().nth(position)).flatten();
-                let Some(index_key) = index_key else { return Ok(()) };
                 // The check also read whether this record already has the value.
                 self.add_record(branch, record, None, &rows.key)?;
-                let prefix = layout::index_key_prefix(record, *index, &index_key);
-                let upper = layout::successor(&prefix);
-                // Expired records are included: one of them may have caused the refusal.
-                let (lower, index) = (Bound::Included(prefix), Some(*index));
-                self.add_range(branch, Range { record, index, lower, upper, hides: None })
+                let mut index_keys = position.and_then(|position| rows.index_keys.get(position)).into_iter().flatten();
+                index_keys.try_for_each(|index_key| self.add_index_key(branch, record, *index, index_key))
             }
             _ => Ok(()),
         }
@@ -163,7 +158,7 @@ impl ReadSet {
 
     /// Notes the record under `key`. With `None` as `vtable`, an expired record counts as visible, because a refusal or
     /// a position revealed it.
-    fn add_record(
+    pub(super) fn add_record(
         &mut self,
         branch: &TransactionView,
         record: RecordId,
@@ -181,6 +176,19 @@ impl ReadSet {
         seen.hidden &= self.records.get(&place).is_none_or(|before| before.hidden);
         self.records.insert(place, seen);
         Ok(())
+    }
+
+    /// Notes all records with this index key. Expired ones are included, since the write rules see them.
+    pub(super) fn add_index_key(
+        &mut self,
+        branch: &TransactionView,
+        record: RecordId,
+        index: IndexId,
+        index_key: &[u8],
+    ) -> Result<(), Error> {
+        let prefix = layout::index_key_prefix(record, index, index_key);
+        let upper = layout::successor(&prefix);
+        self.add_range(branch, Range { record, index: Some(index), lower: Bound::Included(prefix), upper, hides: None })
     }
 
     fn add_range(&mut self, branch: &TransactionView, range: Range<'_>) -> Result<(), Error> {

@@ -23,6 +23,7 @@ pub(crate) fn bind_schema(
     round_source: RoundSource,
     founding: &SortedMap<RecordId, u8>,
 ) -> Result<Versions, Error> {
+    catalog.check_references()?;
     match store.meta(layout::META_ROUND_SOURCE)? {
         None if store.applied() == 0 => {
             store.set_meta(layout::META_ROUND_SOURCE, round_source.name().as_bytes().into())?;

@@ -37,7 +37,7 @@ fn consistent(rows: &dyn Rows, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) 
     let versions = Versions::load(rows)?;
     for (record, vtable) in catalog.records() {
         let Some(stored) = versions.get(record) else { continue };
-        let expected = records(rows, record, vtable, &mut verified, is_wanted)?;
+        let expected = records(rows, catalog, (record, vtable, stored.active), &mut verified, is_wanted)?;
         // A row has the indexes of its own version, so check those of all versions in use.
         let in_use = || vtable.versions().filter(|vtable| (stored.floor..=stored.active).contains(&vtable.version));
         let indexes: SortedMap<IndexId, &IndexVtable> =
@@ -63,13 +63,13 @@ fn consistent(rows: &dyn Rows, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) 
 /// Checks all records of a type. Returns how many rows each index must have.
 fn records(
     rows: &dyn Rows,
-    record: RecordId,
-    vtable: &RecordVtable,
+    catalog: &Catalog,
+    (record, vtable, active): (RecordId, &RecordVtable, u8),
     verified: &mut Verified,
     is_wanted: &dyn Fn() -> bool,
 ) -> Result<SortedMap<IndexId, u64>, Error> {
     let mut expected = SortedMap::new();
-    let clock_ms = rows.clock_ms()?;
+    let (clock_ms, is_retired) = (rows.clock_ms()?, vtable.retired);
     let wrong = |what: String| damaged(format!("a `{}` {what}", vtable.name));
     for row in rows.scan_prefix(&layout::record_prefix(record))?.take_while(|_| is_wanted()) {
         let (row_key, row_value) = row?;
@@ -77,14 +77,21 @@ fn records(
         let (_, value) = layout::split_record_value(&row_value).ok_or_else(|| wrong("has a truncated row".into()))?;
         let (vtable, stored) =
             vtable.stored_rows(&value).map_err(|reason| wrong(format!("cannot be decoded: {reason}")))?;
+        let is_active = vtable.version == active && !is_retired;
         if stored.key != key {
             return Err(wrong("has another key than its row".into()));
         }
-        for (index, index_key) in vtable.indexes.iter().zip(&stored.index_keys) {
-            let Some(index_key) = index_key else { continue };
+        let in_indexes = vtable.indexes.iter().zip(&stored.index_keys);
+        for (index, index_key) in in_indexes.flat_map(|(index, keys)| keys.iter().map(move |key| (index, key))) {
             let id = IndexId::named(index.name);
             if rows.get(&layout::index_key(record, id, index_key, &key))? != Some(layout::index_value(index_key)) {
                 return Err(wrong(format!("is not in its index `{}`", index.name)));
+            }
+            if let Some((target, _)) = index.reference.and_then(|reference| catalog.target(&reference))
+                && is_active
+                && rows.stored(target, index_key)?.is_none()
+            {
+                return Err(wrong(format!("refers to a missing record in `{}`", index.name)));
             }
             if index.is_expiry() && expiry_of_key(index_key).is_none_or(|expires_at_ms| expires_at_ms <= clock_ms) {
                 return Err(wrong("has expired, but was not removed".into()));

@@ -6,14 +6,18 @@
 //! - From protocol level 2 on, a write never runs the user's conversions, which may give other bytes on each node.
 //! - An error is returned only if the rows cannot be read.
 
+mod references;
+
 use std::collections::HashMap;
 
 use bytes::Bytes;
 
+pub(crate) use self::references::CascadeBudget;
+use self::references::{Cascade, References};
 use super::versions::{StoredVersions, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
-use crate::command::{Applied, Outcome, Refusal, Write, truncate_reason};
+use crate::command::{Applied, Outcome, RecordKey, Refusal, Write, truncate_reason};
 use crate::schema::{Catalog, IndexId, KeyForm, RecordId, RecordVtable, expiry_of_key, shown};
 use crate::storage::{Change, Rows, RowsExt, WriteSet, layout};
 
@@ -21,6 +25,7 @@ use crate::storage::{Change, Rows, RowsExt, WriteSet, layout};
 #[derive(Debug)]
 pub(crate) struct WriteRules {
     records: SortedMap<RecordId, RecordType>,
+    references: References,
 }
 
 #[derive(Debug)]
@@ -44,12 +49,15 @@ struct Index {
     id: IndexId,
     unique: bool,
     is_expiry: bool,
+    /// The record type to which its keys refer.
+    target: Option<RecordId>,
 }
 
 /// The keys under which a record is stored: its own, and those in its indexes.
 #[derive(Debug, Default)]
 struct RecordKeys {
     key: Vec<u8>,
+    /// In the order of the indexes, and sorted within each.
     in_indexes: Vec<(Index, Vec<u8>)>,
 }
 
@@ -78,15 +86,26 @@ impl RecordKeys {
         expiry_of_key(index_key)
     }
 
-    fn contains(&self, (index, index_key): &(Index, Vec<u8>)) -> bool {
-        self.in_indexes.iter().any(|(known, known_key)| known.id == index.id && known_key == index_key)
+    /// Returns the index as the version of this record declares it, if the record has this key in it.
+    fn find(&self, (index, index_key): &(Index, Vec<u8>)) -> Option<Index> {
+        let mut rest = &self.in_indexes[..];
+        while let Some((first, _)) = rest.first() {
+            let keys = rest.split_off(..rest.partition_point(|(known, _)| known.id == first.id))?;
+            if first.id == index.id {
+                return keys.binary_search_by(|(_, known)| known.cmp(index_key)).is_ok().then_some(*first);
+            }
+        }
+        None
+    }
+
+    fn contains(&self, index_entry: &(Index, Vec<u8>)) -> bool {
+        self.find(index_entry).is_some()
     }
 
     /// Returns whether the record has this index key and no other record may have it. In a version where the index is
     /// not unique, other records may have the same key.
     fn owns(&self, index_entry: &(Index, Vec<u8>)) -> bool {
-        let is_unique = |index: IndexId| self.in_indexes.iter().any(|(known, _)| known.id == index && known.unique);
-        self.contains(index_entry) && is_unique(index_entry.0.id)
+        self.find(index_entry).is_some_and(|known| known.unique)
     }
 }
 
@@ -96,6 +115,7 @@ impl WriteRules {
             id: IndexId::named(index.name),
             unique: index.unique,
             is_expiry: index.is_expiry(),
+            target: index.reference.and_then(|reference| catalog.target(&reference)).map(|(target, _)| target),
         };
         let version =
             |vtable: &'static RecordVtable| Version { vtable, indexes: vtable.indexes.iter().map(index).collect() };
@@ -105,7 +125,7 @@ impl WriteRules {
             let key_form = described.and_then(|described| described.versions.last()).map(|newest| newest.key.clone());
             (id, RecordType { id, key_form, versions })
         };
-        WriteRules { records: catalog.records().map(record).collect() }
+        WriteRules { records: catalog.records().map(record).collect(), references: References::new(catalog) }
     }
 
     /// Returns what `write` does to `rows` in `round`. `versions` holds the versions in which the rows are stored.
@@ -115,6 +135,17 @@ impl WriteRules {
         versions: &Versions,
         write: &Write,
         round: u64,
+    ) -> Result<(WriteSet, Outcome), Error> {
+        self.apply_within(rows, versions, (write, round), &mut { CascadeBudget::UNLIMITED })
+    }
+
+    /// Like [`apply`](Self::apply), but a cascade must fit into the budget, and uses it up.
+    pub(crate) fn apply_within(
+        &self,
+        rows: &dyn Rows,
+        versions: &Versions,
+        (write, round): (&Write, u64),
+        budget: &mut CascadeBudget,
     ) -> Result<(WriteSet, Outcome), Error> {
         let record = write.record();
         let (Some(record_type), Some(stored)) = (self.records.get(&record), versions.get(record)) else {
@@ -126,11 +157,68 @@ impl WriteRules {
             Write::Insert { value, .. } => {
                 record_type.put(rows, (versions, stored), value, round, false, &mut changes)?
             }
+            Write::Remove { key, .. } if self.references.lead_to(record) => {
+                return self.remove_with_cascade(rows, versions, ((record, key.clone()), round), budget);
+            }
             Write::Remove { key, .. } => record_type.remove(rows, stored, key, round, &mut changes)?,
         };
         let nothing = changes.rows.is_empty() && changes.change.is_none();
         debug_assert!(outcome.is_ok() || nothing, "a refused write must not change rows");
         Ok((changes, outcome))
+    }
+
+    fn remove_with_cascade(
+        &self,
+        rows: &dyn Rows,
+        versions: &Versions,
+        (root, round): (RecordKey, u64),
+        budget: &mut CascadeBudget,
+    ) -> Result<(WriteSet, Outcome), Error> {
+        let Cascade { records, left } = self.references.cascade((rows, versions), root, *budget)?;
+        let (mut changes, mut outcome) = (WriteSet::default(), left.clone().map(|_| Applied::new(round, false)));
+        // The root comes last, so its outcome remains.
+        for (record, key) in records.iter().rev() {
+            let (Ok(_), Some(record_type), Some(stored)) = (&outcome, self.records.get(record), versions.get(*record))
+            else {
+                break;
+            };
+            changes.cascaded.extend(changes.change.take());
+            outcome = record_type.remove(rows, stored, key, round, &mut changes)?;
+        }
+        match (&outcome, left) {
+            (Ok(_), Ok(left)) => *budget = left,
+            _ => (changes, *budget) = (WriteSet::default(), CascadeBudget::NONE),
+        }
+        Ok((changes, outcome))
+    }
+
+    /// Returns what the removal of a record would lead to. `None` for any other write, and if nothing can refer to the record.
+    pub(super) fn cascade(
+        &self,
+        rows: &dyn Rows,
+        versions: &Versions,
+        write: &Write,
+        budget: CascadeBudget,
+    ) -> Result<Option<Cascade>, Error> {
+        match write {
+            Write::Remove { record, key } if self.references.lead_to(*record) => {
+                self.references.cascade((rows, versions), (*record, key.clone()), budget).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the indexes whose records go with one of this type.
+    pub(super) fn cascading(&self, versions: &Versions, record: RecordId) -> Vec<(RecordId, IndexId)> {
+        self.references.cascading(versions, record)
+    }
+
+    /// Returns the records to which the value of a write refers.
+    pub(super) fn targets(&self, write: &Write) -> Vec<RecordKey> {
+        let keys =
+            self.records.get(&write.record()).and_then(|record_type| record_type.record_keys(write.value()?).ok());
+        let in_indexes = keys.into_iter().flat_map(|keys| keys.in_indexes);
+        in_indexes.filter_map(|(index, key)| Some((index.target?, key.into()))).collect()
     }
 
     /// Returns the key of the record that `write` changes. `None` if its value cannot be decoded.
@@ -265,10 +353,13 @@ impl RecordType {
                 return Ok(Err(Refusal::UniqueViolation { record, index: index.id }));
             }
         }
+        if let Some(index) = self.missing_reference(rows, &old, &new)? {
+            return Ok(Err(Refusal::MissingReference { record, index }));
+        }
         let new_row = layout::record_value(round, &value);
         changes.change = Some(self.change(&row_key, old_row.as_ref(), Some(&new_row)));
         self.replace(changes, row_key, (&old, old_row.as_ref()), (&new, new_row));
-        Ok(Ok(Applied { round, existed }))
+        Ok(Ok(Applied::new(round, existed)))
     }
 
     fn remove(
@@ -281,7 +372,7 @@ impl RecordType {
     ) -> Result<Outcome, Error> {
         let row_key = layout::record_key(self.id, key);
         let Some(row) = rows.get(&row_key)? else {
-            return Ok(Ok(Applied { round, existed: false }));
+            return Ok(Ok(Applied::new(round, false)));
         };
         let old = match self.stored_record_keys(stored, key, &row) {
             Ok(old) => old,
@@ -293,7 +384,7 @@ impl RecordType {
             let row_key = layout::index_key(self.id, index.id, index_key, key);
             changes.replace(row_key, Some(&layout::index_value(index_key)), None);
         }
-        Ok(Ok(Applied { round, existed: true }))
+        Ok(Ok(Applied::new(round, true)))
     }
 
     fn convert_row(
@@ -325,6 +416,9 @@ impl RecordType {
                 Err(refusal) => unconvertible(format!("it cannot be removed: {refusal:?}")),
             };
         }
+        if let Some(index) = self.missing_reference(rows, &old, &new)? {
+            return unconvertible(format!("its `{}` refers to a record that does not exist", self.index_name(index)));
+        }
         let gained: Vec<_> =
             new.in_indexes.iter().filter(|index_entry| index_entry.0.unique && !old.owns(index_entry)).collect();
         for (index, index_key) in &gained {
@@ -342,6 +436,18 @@ impl RecordType {
         let new_row = layout::record_value(round, value);
         self.replace(&mut changes, layout::record_key(self.id, key), (&old, Some(row)), (&new, new_row));
         Ok(Ok(changes))
+    }
+
+    /// Returns an index in which the record gains a reference to a missing record.
+    fn missing_reference(&self, rows: &dyn Rows, old: &RecordKeys, new: &RecordKeys) -> Result<Option<IndexId>, Error> {
+        for index_entry @ (index, key) in &new.in_indexes {
+            let Some(target) = index.target else { continue };
+            let is_known = old.find(index_entry) == Some(*index) || (target == self.id && *key == new.key);
+            if !is_known && rows.get(&layout::record_key(target, key))?.is_none() {
+                return Ok(Some(index.id));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns whether the clock of the log has passed the expiry of a record.
@@ -457,7 +563,7 @@ impl RecordType {
             return Err("the record type returned a wrong number of index keys".to_owned());
         }
         let in_indexes = version.indexes.iter().zip(rows.index_keys);
-        let in_indexes = in_indexes.filter_map(|(index, index_key)| Some((*index, index_key?))).collect();
+        let in_indexes = in_indexes.flat_map(|(index, keys)| keys.into_iter().map(|key| (*index, key))).collect();
         Ok(RecordKeys { key: rows.key, in_indexes })
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::descriptor::Descriptor;
 use super::fingerprint::Fingerprint;
 use super::ids::{IndexId, RecordId};
+use super::index::Reference;
 use super::record::RecordVtable;
 use super::schema_type::Schema;
 use super::summary::Summary;
@@ -60,7 +61,7 @@ impl Catalog {
             }
             for vtable in vtable.versions() {
                 let mut indexes = SortedMap::new();
-                for index in vtable.indexes {
+                for index in vtable.indexes.iter().chain(vtable.filters) {
                     if let Some(other) = indexes.insert(IndexId::named(index.name), index.name) {
                         return Err(name_conflict("index", index.name, other));
                     }
@@ -105,6 +106,34 @@ impl Catalog {
         let merged =
             |known: &RecordVtable| Some(self.descriptor().version(vtable.name, known.version)?.shape.merged_part());
         vtable.versions().skip(1).all(|known| merged(known) == merged(vtable))
+    }
+
+    /// Returns the record type to which a reference leads.
+    pub(crate) fn target(&self, reference: &Reference) -> Option<(RecordId, &'static RecordVtable)> {
+        let is_target = |vtable: &RecordVtable| (vtable.format)().is_ok_and(|format| format.id == (reference.target)());
+        self.records().find(|(_, vtable)| vtable.versions().any(is_target))
+    }
+
+    /// Fails if this schema cannot enforce one of its references. A client need not, and may lack record types.
+    pub(crate) fn check_references(&self) -> Result<(), Error> {
+        for (_, newest) in self.records() {
+            for (vtable, index) in
+                newest.versions().flat_map(|vtable| vtable.indexes.iter().map(move |it| (vtable, it)))
+            {
+                let Some(reference) = &index.reference else { continue };
+                let is_in_use = vtable.version == newest.version && !newest.retired;
+                let reason = match self.target(reference) {
+                    None => "is not in the schema: add a variant for it",
+                    Some((_, target)) if is_in_use && target.retired => "is retired: retire the reference first",
+                    Some((_, target)) if is_in_use && target.expires() => "has a `ttl`: remove one of the two",
+                    Some(_) => continue,
+                };
+                let reason =
+                    format!("`{}` of `{}` refers to `{}`, which {reason}", index.name, newest.name, reference.name);
+                return Err(Error::Configuration { option: "schema", reason });
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn fingerprint(&self) -> Fingerprint {

@@ -16,6 +16,9 @@ use super::key::KeyForm;
 use super::shape::Shape;
 use crate::error::Error;
 
+/// In the layout of an index, this separates the name of a field from the record type to which it refers.
+const REFERS_TO: &str = " -> ";
+
 /// Domain separation for the hashes below. Change it with every change to what is hashed, or how.
 const VERSION_PURPOSE: &str = "netabase 2026 record version fingerprint 2";
 const JSON_VERSION_PURPOSE: &str = "netabase 2026 JSON record version fingerprint 1";
@@ -50,6 +53,26 @@ pub(crate) struct VersionDescriptor {
     pub(crate) key: KeyForm,
     pub(crate) shape: Shape,
     pub(crate) indexes: Vec<IndexDescriptor>,
+    pub(crate) for_tools: ForTools,
+}
+
+/// What a program without the Rust type must know in addition. The fingerprint does not cover it: it follows from the rest, or
+/// does not affect the stored bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ForTools {
+    /// The indexes in which a record can have several keys.
+    pub(crate) many: Vec<String>,
+    pub(crate) has_computed_keys: bool,
+    pub(crate) filters: Vec<IndexDescriptor>,
+    /// The name of the key field in JSON, if the key is generated.
+    pub(crate) generated: Option<String>,
+}
+
+impl ForTools {
+    fn is_empty(&self) -> bool {
+        *self == ForTools::default()
+    }
 }
 
 /// One index of a record type.
@@ -60,6 +83,23 @@ pub(crate) struct IndexDescriptor {
     pub(crate) form: KeyForm,
 }
 
+impl IndexDescriptor {
+    /// Returns the fields that the index covers. Its form names them, unless it has the name of its only field.
+    pub(crate) fn fields(&self) -> Vec<String> {
+        let field = |name: &str| name.split_once(REFERS_TO).map_or(name, |(field, _)| field).to_owned();
+        match &self.form {
+            KeyForm::Fields(fields) => fields.iter().map(|(name, _)| field(name)).collect(),
+            _ => vec![self.name.clone()],
+        }
+    }
+
+    /// Returns the stored name of the record type to which the index refers.
+    pub(crate) fn target(&self) -> Option<&str> {
+        let KeyForm::Fields(fields) = &self.form else { return None };
+        fields.first()?.0.split_once(REFERS_TO)?.1.split(' ').next()
+    }
+}
+
 impl VersionDescriptor {
     pub(crate) fn new(
         version: u8,
@@ -68,9 +108,18 @@ impl VersionDescriptor {
         shape: Shape,
         indexes: Vec<IndexDescriptor>,
     ) -> Self {
-        let (fingerprint, encoding) = (Fingerprint([0; 32]), Encoding::Bincode);
-        let version =
-            VersionDescriptor { version, fingerprint, is_exact: true, encoding, key_fields, key, shape, indexes };
+        let (fingerprint, encoding, for_tools) = (Fingerprint([0; 32]), Encoding::Bincode, ForTools::default());
+        let version = VersionDescriptor {
+            version,
+            fingerprint,
+            is_exact: true,
+            encoding,
+            key_fields,
+            key,
+            shape,
+            indexes,
+            for_tools,
+        };
         VersionDescriptor { fingerprint: version.exact_fingerprint(), ..version }
     }
 

@@ -8,8 +8,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::ids::IndexId;
+use super::index::{IndexKeys, IndexVtable};
 use super::key::{Key, KeyForm};
-use super::record::{IndexVtable, RecordVtable};
+use super::record::RecordVtable;
 
 /// The name of the expiry index.
 #[doc(hidden)]
@@ -61,8 +62,8 @@ pub trait Expiry {
     fn __expires_at_ms(&self) -> Option<u64>;
 
     #[doc(hidden)]
-    fn __expiry_key(&self) -> Option<Vec<u8>> {
-        self.__expires_at_ms().map(|expires_at_ms| expires_at_ms.to_bytes())
+    fn __expiry_key(&self) -> IndexKeys {
+        u64::element_keys(&self.__expires_at_ms())
     }
 }
 
@@ -126,7 +127,7 @@ impl RecordVtable {
     pub(crate) fn has_expired(&self, value: &[u8], now_ms: u64) -> bool {
         let expires_at_ms = self.stored_rows(value).ok().and_then(|(stored, rows)| {
             let position = stored.indexes.iter().position(IndexVtable::is_expiry)?;
-            expiry_of_key(rows.index_keys.into_iter().nth(position)??.as_slice())
+            expiry_of_key(rows.index_keys.get(position)?.first()?)
         });
         expires_at_ms.is_some_and(|expires_at_ms| expires_at_ms <= now_ms)
     }
@@ -193,6 +194,6 @@ mod tests {
         assert_eq!(latest.__expires_at_ms(), Some(u64::MAX));
         assert_eq!((7_u64.__expires_at_ms(), Some(7_u64).__expires_at_ms()), (Some(7), Some(7)));
         assert_eq!((None::<u64>.__expires_at_ms(), None::<SystemTime>.__expires_at_ms()), (None, None));
-        assert_eq!(7_u64.__expiry_key().as_deref().and_then(expiry_of_key), Some(7));
+        assert_eq!(7_u64.__expiry_key().first().map(Vec::as_slice).and_then(expiry_of_key), Some(7));
     }
 }

@@ -37,11 +37,10 @@ use self::read::Reader;
 pub(crate) use self::typescript::typescript;
 use self::write::Writer;
 use super::codec::Encoding;
-use super::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
-use super::key::KeyForm;
+use super::descriptor::{RecordDescriptor, VersionDescriptor};
 use super::merge;
 use super::shape::{Field, Form, Kind};
-use super::value::json as stored;
+use super::value::{computed, json as stored};
 
 impl RecordDescriptor {
     /// Returns a stored value as JSON. If that is impossible, returns an object with the reason and the bytes.
@@ -58,16 +57,6 @@ impl RecordDescriptor {
     }
 }
 
-impl IndexDescriptor {
-    /// Returns the fields that the index covers. Its form names them, unless it has the name of its only field.
-    pub(crate) fn fields(&self) -> Vec<String> {
-        match &self.form {
-            KeyForm::Fields(fields) => fields.iter().map(|(name, _)| name.clone()).collect(),
-            _ => vec![self.name.clone()],
-        }
-    }
-}
-
 /// Returns the stored value in the object that [`RecordDescriptor::to_json`] returns for an unreadable one.
 pub(crate) fn unreadable_value(json: &Value) -> Option<Vec<u8>> {
     let object = json.as_object().filter(|object| object.len() == 2 && object.contains_key("unreadable"))?;
@@ -79,6 +68,7 @@ impl VersionDescriptor {
         let merged = self.merged_fields();
         let (plain, encoded) =
             if merged.is_empty() { (value, Vec::new()) } else { merge::split_fields(value).ok_or("it is damaged")? };
+        let plain = if self.for_tools.has_computed_keys { computed::split(plain)?.0 } else { plain };
         let mut json = match self.encoding {
             Encoding::Bincode => {
                 Reader::new(&self.shape.types, plain.get(1..).unwrap_or_default()).read_all(&self.shape.root)?
@@ -94,13 +84,13 @@ impl VersionDescriptor {
     }
 
     /// Returns the stored value of a record in JSON. The merged fields change from `before` to the new ones: an added element of
-    /// a `Set`, for example, is an insertion. For a version in JSON, this is only a draft: see `Question::Complete`.
+    /// a `Set`, for example, is an insertion. This may be only a draft: see [`writes_drafts`](Self::writes_drafts).
     ///
     /// # Errors
     /// The path of the wrong field, and what is expected there.
     pub(crate) fn to_value(&self, json: &Value, before: Option<&Value>) -> Result<Vec<u8>, String> {
         let merged = self.merged_fields();
-        let plain = match self.encoding {
+        let mut plain = match self.encoding {
             Encoding::Bincode => {
                 let mut writer = Writer::new(&self.shape.types, vec![self.version]);
                 writer.write(&self.shape.root, json)?;
@@ -108,6 +98,9 @@ impl VersionDescriptor {
             }
             Encoding::Json => stored::join(self.version, None, text::write(&self.shape, &self.plain(json))?.as_bytes()),
         };
+        if self.for_tools.has_computed_keys {
+            computed::append(&mut plain, None);
+        }
         if merged.is_empty() {
             return Ok(plain);
         }
@@ -120,6 +113,11 @@ impl VersionDescriptor {
             Ok(Bytes::from(writer.finish()))
         });
         merge::join_fields(&plain, &encoded.collect::<Result<Vec<Bytes>, String>>()?)
+    }
+
+    /// Whether the result of `to_value` lacks keys, so that the Rust type must complete it (`Question::Complete`).
+    pub(crate) fn writes_drafts(&self) -> bool {
+        self.encoding == Encoding::Json || self.for_tools.has_computed_keys
     }
 
     /// Returns a record with the default values in its merged fields.

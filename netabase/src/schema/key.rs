@@ -15,12 +15,14 @@ mod converted;
 #[cfg(feature = "rust_decimal")]
 mod decimal;
 mod float;
+pub(super) mod folded;
 mod integer;
 #[cfg(feature = "jiff")]
 mod jiff;
 pub(super) mod moment;
 mod option;
 mod part;
+mod parts;
 mod record_spelling;
 mod shown;
 pub(super) mod spelling;
@@ -34,6 +36,8 @@ mod url;
 #[cfg(feature = "uuid")]
 mod uuid;
 mod variant;
+#[cfg(feature = "search")]
+pub(super) mod words;
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -43,12 +47,16 @@ use serde::de::{Error as _, SeqAccess};
 use serde::ser::SerializeTuple;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use self::folded::{Lowercase, Texts, Words};
 pub use self::part::{DebugPart, IntoField, KeyParts, KeyValue};
+pub(super) use self::parts::length_of;
 pub(crate) use self::shown::shown;
 pub(crate) use self::spelling::Spelling;
 pub(crate) use self::text::escape;
 pub use self::text::{Text, TextFor};
 pub use self::variant::{KeyVariants, deserialize_variant, serialize_variant};
+use super::generated::Generator;
+use super::index::{IndexKeys, distinct};
 
 /// A value that can be a key or an index: its encoded bytes sort like the values.
 ///
@@ -66,12 +74,20 @@ pub use self::variant::{KeyVariants, deserialize_variant, serialize_variant};
             `PrimitiveDateTime`, `Date` and `Time`; `chrono` adds `DateTime<Utc>`, `NaiveDateTime`, `NaiveDate` and \
             `NaiveTime`; `jiff` adds `Timestamp`, `SignedDuration`, and the civil `DateTime`, `Date` and `Time`; \
             `rust_decimal` adds `Decimal`; `url` adds `Url`; enable one in Cargo.toml, such as `features = [\"uuid\"]`",
+    note = "to index the elements of another collection, write `index(each)`",
     note = "the size of `usize` and `isize` depends on the machine: use `u64` or `i64`"
 )]
 pub trait Key: Send + Sync + Unpin + Sized + 'static {
     /// Whether this type is an `Option`. A single-field index then holds only the `Some` values.
     #[doc(hidden)]
     const OPTIONAL: bool = false;
+
+    /// Whether this type is `u8`. A `Vec` of it is one key, and not one per element.
+    #[doc(hidden)]
+    const IS_BYTE: bool = false;
+
+    #[doc(hidden)]
+    const GENERATOR: Option<Generator> = None;
 
     /// Appends the encoded key to `out`.
     #[doc(hidden)]
@@ -151,6 +167,27 @@ pub trait Key: Send + Sync + Unpin + Sized + 'static {
         self.encode(&mut out);
         out
     }
+
+    #[doc(hidden)]
+    fn index_keys(&self) -> IndexKeys {
+        vec![self.to_bytes()]
+    }
+
+    #[doc(hidden)]
+    fn element_keys<'a>(elements: impl IntoIterator<Item = &'a Self>) -> IndexKeys {
+        distinct(elements.into_iter().map(Self::to_bytes).collect())
+    }
+
+    /// Returns the keys of a `Vec` of this type.
+    #[doc(hidden)]
+    fn vec_keys<'a>(elements: impl IntoIterator<Item = &'a Self>) -> IndexKeys {
+        if !Self::IS_BYTE {
+            return Self::element_keys(elements);
+        }
+        let mut bytes = Vec::new();
+        elements.into_iter().for_each(|byte| byte.encode(&mut bytes));
+        bytes.index_keys()
+    }
 }
 
 /// `Send + Sync + Unpin` with an unused lifetime. Generated impls use it as a higher-ranked bound: for a key that is
@@ -220,7 +257,6 @@ pub fn fields_form(fields: &[FieldForm]) -> KeyForm {
 }
 
 /// Decodes a key that must take all of `input`.
-#[cfg(test)]
 pub(crate) fn decode_all<K: Key>(mut input: &[u8]) -> Result<K, KeyError> {
     let key = K::decode(&mut input)?;
     if input.is_empty() { Ok(key) } else { Err(KeyError::Trailing(input.len())) }

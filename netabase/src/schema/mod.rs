@@ -8,12 +8,15 @@
 //!
 //! Code below the handle does not use the user's types. It works on bytes and calls the functions in [`RecordVtable`].
 
+mod bounds;
 mod catalog;
 pub(crate) mod codec;
 mod descriptor;
 mod expiry;
 mod fingerprint;
+mod generated;
 mod ids;
+mod index;
 #[cfg(feature = "json")]
 mod json;
 mod key;
@@ -26,50 +29,57 @@ mod question;
 mod recheck;
 mod record;
 mod schema_type;
+mod search;
 mod selection;
+mod selector;
 mod shape;
 mod summary;
 mod value;
 mod version_traits;
 
+pub(crate) use self::bounds::{Bounds, lower_rank, successor, upper_rank};
 pub(crate) use self::catalog::{Catalog, RECORD_TYPES_MAX};
 pub use self::codec::Encoding;
 pub(crate) use self::descriptor::Descriptor;
-#[cfg(test)]
-pub(crate) use self::descriptor::IndexDescriptor;
 pub use self::descriptor::describe;
 #[cfg(any(test, feature = "json"))]
-pub(crate) use self::descriptor::{RecordDescriptor, VersionDescriptor};
+pub(crate) use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form};
 pub(crate) use self::expiry::{expiry_key, expiry_of_key};
 pub(crate) use self::fingerprint::Fingerprint;
+pub(crate) use self::generated::with_key;
+pub use self::generated::{Generated, Generator};
 pub(crate) use self::ids::{IndexId, RecordId};
+pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
 #[cfg(feature = "json")]
 pub(crate) use self::json::{key_from_json, key_from_text, key_to_json, text_prefix, typescript, unreadable_value};
-pub(crate) use self::key::shown;
 pub use self::key::{
     DebugPart, FieldForm, IntoField, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants,
-    PartReader, PartWriter, Text, TextFor, deserialize_variant, fields_form, serialize_variant,
+    Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, deserialize_variant, fields_form,
+    serialize_variant,
 };
+pub(crate) use self::key::{decode_all, shown};
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
 pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
 };
-pub(crate) use self::plan::{After, Plan, successor};
+pub(crate) use self::plan::{After, Condition, Plan};
 pub use self::query::Query;
 pub(crate) use self::question::Question;
 pub(crate) use self::record::apply_change;
 pub use self::record::{
-    IndexVtable, Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual,
+    Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual, filters, generated,
     is_unused_name, is_version, merged, named, published, retired, vtable,
 };
 pub(crate) use self::schema_type::assert_no_merged_fields;
 #[cfg(feature = "native")]
 pub(crate) use self::schema_type::assert_only_eventual_records;
 pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
-#[cfg(feature = "fuzzing")]
-pub(crate) use self::selection::Bounds;
-pub use self::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, leading, starts_with};
+pub(crate) use self::search::Search;
+pub use self::selection::{
+    IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, Then, leading, starts_with,
+};
+pub(crate) use self::selector::Selector;
 #[cfg(test)]
 pub(crate) use self::shape::{Form, Shape};
 pub(crate) use self::summary::Summary;

@@ -4,13 +4,14 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{IndexId, RecordId};
+use super::{Bounds, IndexId, RecordId};
 
 /// The rows to read, as bounds on the encoded key, or on the index key if `index` is set.
 ///
 /// `lower <= upper` always holds: an inverted range was replaced by an empty one. With an index, `Included(k)` as
-/// `upper` includes every row with that index key.
+/// `upper` includes every row with that index key. A record with several rows counts at the first one between the bounds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "SentPlan", into = "SentPlan")]
 pub(crate) struct Plan {
     pub(crate) record: RecordId,
     pub(crate) index: Option<IndexId>,
@@ -19,14 +20,47 @@ pub(crate) struct Plan {
     pub(crate) limit: Option<usize>,
     pub(crate) reverse: bool,
     pub(crate) after: Option<After>,
+    /// Only the records that meet all of these count. From protocol level 2 on.
+    pub(crate) conditions: Vec<Condition>,
 }
 
 impl Plan {
     /// Selects all records of a type, in the order of their keys.
-    #[cfg(feature = "dht")]
     pub(crate) fn all(record: RecordId) -> Plan {
-        let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-        Plan { record, index: None, lower, upper, limit: None, reverse: false, after: None }
+        Plan::of(record, None, Bounds::everything())
+    }
+
+    pub(crate) fn of(record: RecordId, index: Option<IndexId>, Bounds { lower, upper }: Bounds) -> Plan {
+        Plan { record, index, lower, upper, limit: None, reverse: false, after: None, conditions: Vec::new() }
+    }
+
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds { lower: self.lower.clone(), upper: self.upper.clone() }
+    }
+
+    /// Returns the indexes and filters that the plan uses.
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = IndexId> {
+        self.index.into_iter().chain(Condition::leaves(&self.conditions).into_iter().flatten())
+    }
+}
+
+/// A condition on a record, which the node that has the record evaluates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Condition {
+    /// One of its keys in this index or filter is between the bounds. With `None`, its own key is.
+    Has(Option<IndexId>, Bounds),
+    /// At least one of these conditions is not met.
+    Not(Vec<Condition>),
+}
+
+impl Condition {
+    /// Returns the index of each comparison.
+    pub(crate) fn leaves(conditions: &[Condition]) -> Vec<Option<IndexId>> {
+        let leaves = |condition: &Condition| match condition {
+            Condition::Has(index, _) => vec![*index],
+            Condition::Not(conditions) => Condition::leaves(conditions),
+        };
+        conditions.iter().flat_map(leaves).collect()
     }
 }
 
@@ -44,14 +78,45 @@ pub(crate) enum After {
     },
 }
 
-/// Returns the smallest byte string above everything that starts with `prefix`. `Unbounded` if there is none.
-pub(crate) fn successor(mut prefix: Vec<u8>) -> Bound<Vec<u8>> {
-    while let Some(last) = prefix.last_mut() {
-        if *last < u8::MAX {
-            *last += 1;
-            return Bound::Excluded(prefix);
-        }
-        prefix.pop();
+impl After {
+    /// Returns the encoded primary key.
+    pub(crate) fn key(&self) -> &[u8] {
+        let (After::Key(key) | After::Row { key, .. }) = self;
+        key
     }
-    Bound::Unbounded
+}
+
+/// A [`Plan`] on the wire.
+#[derive(Serialize, Deserialize)]
+struct SentPlan(RecordId, Option<IndexId>, Bounds, Option<usize>, bool, Rest);
+
+/// The first two variants have the bytes of an `Option<After>`. So a member of the first protocol level reads a plan without
+/// conditions, and refuses one with conditions instead of ignoring them.
+#[derive(Serialize, Deserialize)]
+enum Rest {
+    None,
+    After(After),
+    Conditions(Option<After>, Vec<Condition>),
+}
+
+impl From<Plan> for SentPlan {
+    fn from(Plan { record, index, lower, upper, limit, reverse, after, conditions }: Plan) -> Self {
+        let rest = if conditions.is_empty() {
+            after.map_or(Rest::None, Rest::After)
+        } else {
+            Rest::Conditions(after, conditions)
+        };
+        SentPlan(record, index, Bounds { lower, upper }, limit, reverse, rest)
+    }
+}
+
+impl From<SentPlan> for Plan {
+    fn from(SentPlan(record, index, bounds, limit, reverse, rest): SentPlan) -> Self {
+        let (after, conditions) = match rest {
+            Rest::None => (None, Vec::new()),
+            Rest::After(after) => (Some(after), Vec::new()),
+            Rest::Conditions(after, conditions) => (after, conditions),
+        };
+        Plan { limit, reverse, after, conditions, ..Plan::of(record, index, bounds) }
+    }
 }

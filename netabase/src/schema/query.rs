@@ -4,11 +4,15 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Bound;
 
-use super::key::Key;
+use bytes::Bytes;
+
+use super::key::{Key, KeyForm, decode_all};
 use super::plan::{After, Plan};
-use super::record::Record;
-use super::selection::{Bounds, IntoKey, IntoPrefix, IntoRange, IntoSelection};
-use super::{IndexId, RecordId};
+use super::record::{Record, all_rows};
+use super::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection};
+use super::selector::counted_key;
+use super::{Bounds, IndexId, IndexKeys, RecordId, Search};
+use crate::error::{Error, Result};
 
 /// Which records of a type to read, in which order, and how many.
 ///
@@ -16,37 +20,63 @@ use super::{IndexId, RecordId};
 /// `query`, `count`, `stream` or `watch`. The records are sorted by their key, or by the index and then by the key.
 #[must_use = "a query reads nothing until you pass it to `db.query(..)`"]
 pub struct Query<R: Record> {
-    index: Option<&'static str>,
-    bounds: Bounds,
+    search: Search,
     limit: Option<usize>,
     reverse: bool,
-    after: Option<After>,
-    /// Whether the page starts after a record that is not in the index. The result is then empty.
-    is_past_end: bool,
+    start: Option<Start>,
     record: PhantomData<fn() -> R>,
 }
 
+/// What a query starts after.
+#[derive(Clone, Debug)]
+enum Start {
+    Position(After),
+    /// A record with this key and these keys in the index. The direction decides which of them counts.
+    Record(Vec<u8>, IndexKeys),
+}
+
 impl<R: Record> Query<R> {
-    fn new(index: Option<&'static str>, bounds: Bounds) -> Self {
-        Query { index, bounds, limit: None, reverse: false, after: None, is_past_end: false, record: PhantomData }
+    fn new(search: Search) -> Self {
+        Query { search, limit: None, reverse: false, start: None, record: PhantomData }
     }
 
     pub(crate) fn all() -> Self {
-        Query::new(None, Bounds::everything())
+        Query::new(Search::new(None, Bounds::everything()))
     }
 
     pub(crate) fn range(range: impl IntoRange<R::Key>) -> Self {
-        Query::new(None, range.into_bounds())
+        Query::new(Search::new(None, range.into_bounds()))
     }
 
     pub(crate) fn prefix(prefix: impl IntoPrefix<R::Key>) -> Self {
-        Query::new(None, prefix.into_prefix())
+        Query::new(Search::new(None, prefix.into_prefix()))
     }
 
     /// Creates the query that a generated `by_…` function returns.
     #[doc(hidden)]
     pub fn __index<P>(index: &'static str, selection: impl IntoSelection<P>) -> Self {
-        Query::new(Some(index), selection.into_selection())
+        let (id, vtable) = (IndexId::named(index), &R::__VTABLE);
+        if selection.is_missing() {
+            return Query::new(Search::missing_in(id));
+        }
+        let mut search = Search::new(Some(id), selection.into_selection());
+        if let Some(known) = vtable.indexes.iter().chain(vtable.filters).find(|it| it.name == index && it.is_computed) {
+            search = search.by_words(&(known.form)());
+        }
+        Query::new(if vtable.filters.iter().any(|filter| filter.name == index) { search.by_scan() } else { search })
+    }
+
+    /// Returns only the records that another query also selects: `Issue::by_project(7).and(Issue::by_priority(3..))`.
+    ///
+    /// The node reads the rows of the first query, in its order, and checks each record. So begin with the query that selects
+    /// the fewest records. A `limit` counts only the records that remain. That of `other` has no effect, nor has its order.
+    pub fn and(self, other: Query<R>) -> Self {
+        Query { search: self.search.and(other.search), ..self }
+    }
+
+    /// Returns only the records that another query does not select. Works like [`and`](Self::and).
+    pub fn and_not(self, other: Query<R>) -> Self {
+        Query { search: self.search.and_not(other.search), ..self }
     }
 
     /// Returns at most this many records.
@@ -65,64 +95,66 @@ impl<R: Record> Query<R> {
     ///
     /// With an index, the query continues after the index row of the record that has this key when the query runs.
     /// [`after_record`](Query::after_record) also works if that record was changed or removed in the meantime.
-    pub fn after(mut self, key: impl IntoKey<R::Key>) -> Self {
-        (self.after, self.is_past_end) = (Some(After::Key(key.into_key().to_bytes())), false);
-        self
+    pub fn after(self, key: impl IntoKey<R::Key>) -> Self {
+        self.after_position(After::Key(key.into_key().to_bytes()))
     }
 
     /// Returns only records after this one, in the order of the query. Pass the last record of a page to get the next
     /// page.
-    pub fn after_record(mut self, record: &R) -> Self {
-        let key = record.key().to_bytes();
-        self.after = match self.index {
-            None => Some(After::Key(key)),
-            Some(name) => index_key(record, name).map(|index_key| After::Row { index_key, key }),
-        };
-        // The record is not in the index, so no row comes after it.
-        self.is_past_end = self.after.is_none();
-        self
+    pub fn after_record(self, record: &R) -> Self {
+        let Some(id) = self.search.index else { return self.after_position(After::Key(record.key().to_bytes())) };
+        let rows = all_rows(record);
+        let mut indexes = R::__VTABLE.indexes.iter().zip(rows.index_keys);
+        let index_keys = indexes.find(|(index, _)| IndexId::named(index.name) == id).map(|(_, keys)| keys);
+        Query { start: Some(Start::Record(rows.key, index_keys.unwrap_or_default())), ..self }
     }
 
     /// Returns only records after this position.
     pub(crate) fn after_position(self, after: After) -> Self {
-        Query { after: Some(after), is_past_end: false, ..self }
+        Query { start: Some(Start::Position(after)), ..self }
     }
 
-    /// The name of the index that the query reads. `None` if it reads by key.
-    pub(crate) fn index(&self) -> Option<&'static str> {
-        self.index
+    /// Returns the layout of the keys by which the query is sorted.
+    pub(crate) fn form(&self) -> KeyForm {
+        let vtable = &R::__VTABLE;
+        self.search.index.and_then(|id| vtable.index(id)).map_or_else(R::Key::form, |index| (index.form)())
+    }
+
+    /// Returns the layout of `K`, if the query can be grouped by it.
+    pub(crate) fn group_form<K: Key>(&self) -> Result<KeyForm> {
+        if self.form().begins_with(&K::form()) {
+            return Ok(K::form());
+        }
+        let reason = format!(
+            "the query is not sorted by a `{}`: begin with an index, and name the types of its first fields",
+            std::any::type_name::<K>()
+        );
+        Err(Error::InvalidCall { call: "count_by", reason })
+    }
+
+    pub(crate) fn decode_groups<K: Key>(groups: Vec<(Bytes, u64)>) -> Result<Vec<(K, u64)>> {
+        let wrong =
+            |error| Error::Codec { record: R::NAME.to_owned(), reason: format!("the value of a group: {error}") };
+        groups.into_iter().map(|(group, records)| Ok((decode_all(&group).map_err(wrong)?, records))).collect()
     }
 
     /// Converts the query to byte bounds for the record type with this id.
     pub(super) fn plan_of(&self, record: RecordId) -> Plan {
-        Plan {
-            record,
-            index: self.index.map(IndexId::named),
-            lower: self.bounds.lower.clone(),
-            upper: self.bounds.upper.clone(),
-            limit: if self.is_past_end { Some(0) } else { self.limit },
-            reverse: self.reverse,
-            after: self.after.clone(),
-        }
+        let after = self.start.clone().and_then(|start| match start {
+            Start::Position(after) => Some(after),
+            Start::Record(key, index_keys) => {
+                Some(After::Row { index_key: counted_key(index_keys, &self.search.bounds, self.reverse)?, key })
+            }
+        });
+        // No row comes after a record that is not in the index.
+        let limit = if self.start.is_some() && after.is_none() { Some(0) } else { self.limit };
+        Plan { limit, reverse: self.reverse, after, ..self.search.clone().into_plan(record) }
     }
-}
-
-fn index_key<R: Record>(record: &R, name: &str) -> Option<Vec<u8>> {
-    let position = R::__VTABLE.indexes.iter().position(|index| index.name == name)?;
-    record.__index_keys().into_iter().nth(position).flatten()
 }
 
 impl<R: Record> Clone for Query<R> {
     fn clone(&self) -> Self {
-        Query {
-            index: self.index,
-            bounds: self.bounds.clone(),
-            limit: self.limit,
-            reverse: self.reverse,
-            after: self.after.clone(),
-            is_past_end: self.is_past_end,
-            record: PhantomData,
-        }
+        Query { search: self.search.clone(), start: self.start.clone(), ..*self }
     }
 }
 
@@ -140,12 +172,13 @@ impl<R: Record> fmt::Debug for Query<R> {
         }
         f.debug_struct("Query")
             .field("record", &R::NAME)
-            .field("index", &self.index)
-            .field("lower", &Bytes(&self.bounds.lower))
-            .field("upper", &Bytes(&self.bounds.upper))
+            .field("index", &self.search.index.and_then(|id| Some(R::__VTABLE.index(id)?.name)))
+            .field("lower", &Bytes(&self.search.bounds.lower))
+            .field("upper", &Bytes(&self.search.bounds.upper))
+            .field("conditions", &self.search.conditions.len())
             .field("limit", &self.limit)
             .field("reverse", &self.reverse)
-            .field("after", &self.after)
+            .field("after", &self.start)
             .finish()
     }
 }

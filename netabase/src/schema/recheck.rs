@@ -9,6 +9,7 @@ use super::codec::Encoding;
 use super::merge;
 use super::outline::place;
 use super::record::RecordVtable;
+use super::value::computed;
 
 impl RecordVtable {
     /// Returns the Rust type of this version if a part of it may change without a change of the shape.
@@ -45,6 +46,20 @@ impl RecordVtable {
     pub(crate) fn check_foreign(&self, plain: &[u8]) -> Result<(), String> {
         let format = plain.first().and_then(|version| (self.at(*version)?.format)().ok());
         format.filter(|format| format.encoding == Encoding::Json).map_or(Ok(()), |it| it.check_is_read_whole(plain))
+    }
+
+    /// Fails if the computed index keys in a value differ from those that this program computes.
+    pub(crate) fn check_computed_keys(&self, value: &[u8]) -> Result<(), String> {
+        let stored = value.first().and_then(|version| self.at(*version));
+        let Some(stored) = stored.filter(|stored| stored.indexes.iter().any(|index| index.is_computed)) else {
+            return Ok(());
+        };
+        let ours = (stored.convert)(value)?;
+        if computed::stored(stored.plain(value))? == computed::stored(stored.plain(&ours))? {
+            return Ok(());
+        }
+        Err("its computed index keys differ from those of the member: build the client with the same functions"
+            .to_owned())
     }
 
     /// Returns the field that differs if a value of an earlier version is converted twice.

@@ -7,11 +7,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::codec::Encoding;
 use super::descriptor::RecordDescriptor;
 use super::ids::IndexId;
-use super::key::{Key, KeyForm};
+use super::index::{IndexKeys, IndexVtable, check_rows};
+use super::key::Key;
 use super::merge::{MergedField, NewMergedFields, SeparateFields};
 use super::query::Query;
 use super::selection::{IntoPrefix, IntoRange};
-use super::value::{AnyRecord, Reader, RecordRows, ValueFormat, Writer};
+use super::value::{AnyRecord, Reader, RecordRows, ValueFormat, Writer, computed};
 use crate::error::Error;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.
@@ -74,9 +75,21 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
     #[doc(hidden)]
     fn __decode(bytes: &[u8]) -> Result<Self, Error>;
 
-    /// Returns one key per index, in declaration order. `None` if the record is not in that index.
+    /// Returns the keys in each index, in declaration order. Those of computed indexes are left empty.
     #[doc(hidden)]
-    fn __index_keys(&self) -> Vec<Option<Vec<u8>>>;
+    fn __index_keys(&self) -> Vec<IndexKeys>;
+
+    /// Returns the keys in each computed index.
+    #[doc(hidden)]
+    fn __computed_keys(&self) -> Vec<IndexKeys> {
+        Vec::new()
+    }
+
+    /// Returns the keys in each filter.
+    #[doc(hidden)]
+    fn __filter_keys(&self) -> Vec<IndexKeys> {
+        Vec::new()
+    }
 
     /// Returns the fields with `merge`, in declaration order.
     #[doc(hidden)]
@@ -116,6 +129,12 @@ pub struct RecordVtable {
     pub indexes: &'static [IndexVtable],
     /// Decodes a stored value of this version or an earlier one, and returns its key and index keys as of this version.
     pub rows: fn(value: &[u8]) -> Result<RecordRows, String>,
+    /// The filters, in declaration order.
+    pub filters: &'static [IndexVtable],
+    /// Decodes a stored value of this version or an earlier one, and returns its keys in each filter.
+    pub filter_keys: fn(value: &[u8]) -> Result<Vec<IndexKeys>, String>,
+    /// Whether the key is declared `generated`.
+    pub generated: bool,
     /// Decodes a stored value of this version or an earlier one, and encodes it in this version.
     pub convert: fn(value: &[u8]) -> Result<Vec<u8>, String>,
     pub format: fn() -> Result<&'static ValueFormat, String>,
@@ -137,6 +156,29 @@ pub struct RecordVtable {
 }
 
 impl RecordVtable {
+    /// A record type without indexes and without a Rust type. It cannot decode a value.
+    pub(crate) const fn untyped(name: &'static str, version: u8) -> RecordVtable {
+        const NO_TYPES: &str = "this needs the Rust type of the record, which only the program itself has";
+        RecordVtable {
+            name,
+            version,
+            indexes: &[],
+            rows: |_| Err(NO_TYPES.into()),
+            filters: &[],
+            filter_keys: |_| Err(NO_TYPES.into()),
+            generated: false,
+            convert: |_| Err(NO_TYPES.into()),
+            format: || Err(NO_TYPES.into()),
+            describe: || Err(NO_TYPES.into()),
+            before: None,
+            eventual: false,
+            published: false,
+            retired: false,
+            merged: None,
+            separate: None,
+        }
+    }
+
     /// Iterates over this version and the earlier ones, newest first.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &RecordVtable> {
         std::iter::successors(Some(self), |vtable| vtable.before)
@@ -160,6 +202,10 @@ impl RecordVtable {
 
     pub(crate) fn index(&self, id: IndexId) -> Option<&IndexVtable> {
         self.indexes.iter().find(|index| IndexId::named(index.name) == id)
+    }
+
+    pub(crate) fn index_or_filter(&self, id: IndexId) -> Option<&IndexVtable> {
+        self.index(id).or_else(|| self.filters.iter().find(|filter| IndexId::named(filter.name) == id))
     }
 
     /// Returns the newest version that has this index.
@@ -190,27 +236,6 @@ pub(super) fn unknown_version(version: u8) -> String {
     format!("the value was written in version {version}, which this program cannot read")
 }
 
-/// One index of a record type.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug)]
-pub struct IndexVtable {
-    pub name: &'static str,
-    pub unique: bool,
-    pub form: fn() -> KeyForm,
-}
-
-impl IndexVtable {
-    /// Whether both indexes have the same key layout and are both unique or both not.
-    fn is_same(&self, other: &IndexVtable) -> bool {
-        self.unique == other.unique && self.has_form_of(other)
-    }
-
-    /// Whether both indexes have the same key layout.
-    pub(crate) fn has_form_of(&self, other: &IndexVtable) -> bool {
-        (self.form)().bare() == (other.form)().bare()
-    }
-}
-
 /// Builds the vtable of a record type, for the generated `__VTABLE`.
 #[doc(hidden)]
 #[must_use]
@@ -220,22 +245,8 @@ pub const fn vtable<R: Record>(
     describe: fn() -> Result<RecordDescriptor, String>,
     before: Option<&'static RecordVtable>,
 ) -> RecordVtable {
-    let name = R::NAME;
-    RecordVtable {
-        name,
-        version,
-        indexes,
-        rows: rows::<R>,
-        convert: convert::<R>,
-        format: R::__format,
-        describe,
-        before,
-        eventual: false,
-        published: false,
-        retired: false,
-        merged: None,
-        separate: None,
-    }
+    let (rows, convert, format) = (rows::<R>, convert::<R>, R::__format);
+    RecordVtable { indexes, rows, convert, format, describe, before, ..RecordVtable::untyped(R::NAME, version) }
 }
 
 /// Marks a record type as eventually consistent: its writes do not go through consensus.
@@ -252,6 +263,21 @@ pub const fn published(vtable: RecordVtable) -> RecordVtable {
     RecordVtable { published: true, ..vtable }
 }
 
+/// Marks the key of a record type as generated.
+#[doc(hidden)]
+#[must_use]
+pub const fn generated(vtable: RecordVtable) -> RecordVtable {
+    RecordVtable { generated: true, ..vtable }
+}
+
+/// Adds the filters to the vtable of a record type.
+#[doc(hidden)]
+#[must_use]
+pub const fn filters<R: Record>(vtable: RecordVtable, filters: &'static [IndexVtable]) -> RecordVtable {
+    let filter_keys = |value: &[u8]| catch_panic(value, |value| Ok(R::__decode(value)?.__filter_keys()));
+    RecordVtable { filters, filter_keys, ..vtable }
+}
+
 /// Marks a record type as retired.
 #[doc(hidden)]
 #[must_use]
@@ -260,11 +286,29 @@ pub const fn retired(vtable: RecordVtable) -> RecordVtable {
 }
 
 fn rows<R: Record>(value: &[u8]) -> Result<RecordRows, String> {
-    let format = R::__format()?;
-    if format.encoding == Encoding::Json && is_version(value, format.version) {
-        return format.split(value)?.0.ok_or_else(|| "the value has no keys".to_owned());
-    }
-    catch_panic(value, |value| Ok(R::__decode(value)?.rows()))
+    let (format, vtable) = (R::__format()?, &R::__VTABLE);
+    let rows = if is_version(value, format.version) {
+        let mut rows = match format.encoding {
+            Encoding::Json => format.split(vtable.plain(value))?.0.ok_or("the value has no keys")?,
+            Encoding::Bincode => catch_panic(value, |value| Ok(R::__decode(value)?.rows()))?,
+        };
+        if format.has_computed_keys {
+            computed::fill(vtable.indexes, &mut rows.index_keys, computed::stored(vtable.plain(value))?)?;
+        }
+        rows
+    } else {
+        catch_panic(value, |value| Ok(all_rows(&R::__decode(value)?)))?
+    };
+    check_rows(vtable.indexes, &rows.index_keys, rows.key.len())?;
+    Ok(rows)
+}
+
+/// Returns the rows of a record, with the computed keys as this program computes them.
+pub(super) fn all_rows<R: Record>(record: &R) -> RecordRows {
+    let mut rows = record.rows();
+    computed::fill(R::__VTABLE.indexes, &mut rows.index_keys, record.__computed_keys())
+        .expect("the derive computes the keys of each computed index");
+    rows
 }
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {

@@ -5,49 +5,8 @@
 
 use std::ops::{Bound, Range, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive};
 
+use super::bounds::Bounds;
 use super::key::{IntoField, Key, KeyParts, KeyValue, Text, escape};
-use super::plan::successor;
-
-/// Bounds on encoded keys.
-#[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bounds {
-    pub lower: Bound<Vec<u8>>,
-    pub upper: Bound<Vec<u8>>,
-}
-
-impl Bounds {
-    #[doc(hidden)]
-    #[must_use]
-    pub fn exactly(key: &impl Key) -> Bounds {
-        let bytes = key.to_bytes();
-        Bounds { lower: Bound::Included(bytes.clone()), upper: Bound::Included(bytes) }
-    }
-
-    pub(crate) fn everything() -> Bounds {
-        Bounds { lower: Bound::Unbounded, upper: Bound::Unbounded }
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn starting_with(prefix: Vec<u8>) -> Bounds {
-        Bounds { lower: Bound::Included(prefix.clone()), upper: successor(prefix) }
-    }
-
-    fn between<T>((lower, upper): (Bound<T>, Bound<T>), bytes: impl Fn(T) -> Vec<u8>) -> Bounds {
-        Bounds { lower: lower.map(&bytes), upper: upper.map(&bytes) }.empty_if_inverted()
-    }
-
-    /// Replaces inverted bounds such as `20..10` by an empty range, because ordered maps panic on them.
-    fn empty_if_inverted(self) -> Bounds {
-        match (&self.lower, &self.upper) {
-            (Bound::Included(low), Bound::Included(high) | Bound::Excluded(high)) if low > high => {
-                Bounds { lower: Bound::Included(high.clone()), upper: Bound::Excluded(high.clone()) }
-            }
-            _ => self,
-        }
-    }
-}
 
 /// A value that converts to the key type `K`: `7`, `"name"`, `(7, 3)`, or the key itself.
 #[diagnostic::on_unimplemented(
@@ -93,6 +52,12 @@ pub trait IntoRange<K> {
 pub trait IntoSelection<P> {
     #[doc(hidden)]
     fn into_selection(self) -> Bounds;
+
+    /// Whether this is `None`, which selects the records that are not in the index.
+    #[doc(hidden)]
+    fn is_missing(&self) -> bool {
+        false
+    }
 }
 
 /// The first fields of a composite key or of an index over several fields: one value, or a tuple.
@@ -107,19 +72,23 @@ pub trait IntoPrefix<K> {
     fn into_prefix(self) -> Bounds;
 }
 
+fn between<T>((lower, upper): (Bound<T>, Bound<T>), bytes: impl Fn(T) -> Vec<u8>) -> Bounds {
+    Bounds::between(lower.map(&bytes), upper.map(&bytes))
+}
+
 macro_rules! ranges {
     ($($t:ty, $range:ident => $ends:expr;)*) => { $(
         impl<K: Key, T: IntoKey<K>> IntoRange<K> for $t {
             fn into_bounds(self) -> Bounds {
                 let $range = self;
-                Bounds::between($ends, |value: T| value.into_key().to_bytes())
+                between($ends, |value: T| value.into_key().to_bytes())
             }
         }
         #[diagnostic::do_not_recommend]
         impl<P: Key, T: IntoField<P>> IntoSelection<P> for $t {
             fn into_selection(self) -> Bounds {
                 let $range = self;
-                Bounds::between($ends, |value: T| value.into_field().to_bytes())
+                between($ends, |value: T| value.into_field().to_bytes())
             }
         }
     )* };
@@ -162,9 +131,9 @@ pub fn starts_with(prefix: impl Into<String>) -> StartsWith {
 }
 
 impl StartsWith {
-    fn bounds(&self) -> Bounds {
+    fn bounds<P: Text>(&self) -> Bounds {
         let mut prefix = Vec::new();
-        escape(self.0.as_bytes(), &mut prefix);
+        escape(P::__fold(&self.0).as_bytes(), &mut prefix);
         Bounds::starting_with(prefix)
     }
 }
@@ -172,14 +141,14 @@ impl StartsWith {
 #[diagnostic::do_not_recommend]
 impl<K: KeyParts<Parts: Text>> IntoRange<K> for StartsWith {
     fn into_bounds(self) -> Bounds {
-        self.bounds()
+        self.bounds::<K::Parts>()
     }
 }
 
 #[diagnostic::do_not_recommend]
 impl<P: Text> IntoSelection<P> for StartsWith {
     fn into_selection(self) -> Bounds {
-        self.bounds()
+        self.bounds::<P>()
     }
 }
 
@@ -190,8 +159,8 @@ pub struct Leading<T>(T);
 /// Selects the records with these first fields, for an index over several fields.
 ///
 /// `Account::by_city_balance(leading("Paris"))` returns all accounts in Paris, sorted by balance. `leading(("Paris",
-/// 10))` fixes two fields; the remaining fields can have any value. For a range in the second field, pass a range of
-/// tuples: `("Paris", 10)..("Paris", 20)`. For a composite key, use `Entry::prefix(7)` instead.
+/// 10))` fixes two fields; the remaining fields can have any value. For a range in the next field, add
+/// [`then`](Leading::then). For a composite key, use `Entry::prefix(7)` instead.
 pub fn leading<T>(fields: T) -> Leading<T> {
     Leading(fields)
 }
@@ -199,14 +168,41 @@ pub fn leading<T>(fields: T) -> Leading<T> {
 #[diagnostic::do_not_recommend]
 impl<P, T: IntoFirst<P>> IntoSelection<P> for Leading<T> {
     fn into_selection(self) -> Bounds {
-        self.0.into_first()
+        Bounds::starting_with(self.0.into_first())
+    }
+}
+
+/// All keys with given first fields, and a selection in the next one. Created by [`Leading::then`].
+#[derive(Clone, Debug)]
+pub struct Then<T, S>(T, S);
+
+impl<T> Leading<T> {
+    /// Also selects by the next field: `leading("Paris").then(10..=20)`, or `leading(7).then(starts_with("a"))`.
+    ///
+    /// This works for an index over several fields, and in `range` for a composite key.
+    pub fn then<S>(self, next: S) -> Then<T, S> {
+        Then(self.0, next)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<P, T: IntoFirst<P>, S: IntoSelection<T::Next>> IntoSelection<P> for Then<T, S> {
+    fn into_selection(self) -> Bounds {
+        self.1.into_selection().after_fields(&self.0.into_first())
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<K: KeyParts, T: IntoFirst<K::Parts>, S: IntoSelection<T::Next>> IntoRange<K> for Then<T, S> {
+    fn into_bounds(self) -> Bounds {
+        self.into_selection()
     }
 }
 
 #[diagnostic::do_not_recommend]
 impl<K: KeyParts, T: IntoFirst<K::Parts>> IntoPrefix<K> for T {
     fn into_prefix(self) -> Bounds {
-        self.into_first()
+        Bounds::starting_with(self.into_first())
     }
 }
 
@@ -217,7 +213,10 @@ impl<K: KeyParts, T: IntoFirst<K::Parts>> IntoPrefix<K> for T {
     label = "expected the first fields: one value, or a tuple"
 )]
 pub trait IntoFirst<P> {
-    fn into_first(self) -> Bounds;
+    /// The type of the field after these.
+    type Next;
+
+    fn into_first(self) -> Vec<u8>;
 }
 
 /// The first `N` fields of a tuple.
@@ -228,30 +227,74 @@ pub trait IntoFirst<P> {
 )]
 pub trait FirstFields<const N: usize> {
     type Parts: Key;
+    /// The type of the field after these, or `()`.
+    type Next;
 }
 
 macro_rules! first_fields {
-    ($($n:literal ($($p:ident)*) of ($($all:ident)*);)*) => { $(
+    ($($n:literal ($($p:ident)*) $next:tt of ($($all:ident)*);)*) => { $(
         impl<$($all: Key),*> FirstFields<$n> for ($($all,)*) {
             type Parts = ($($p,)*);
+            type Next = $next;
         }
     )* };
 }
 
 first_fields! {
-    1 (A) of (A B); 2 (A B) of (A B);
-    1 (A) of (A B C); 2 (A B) of (A B C); 3 (A B C) of (A B C);
-    1 (A) of (A B C D); 2 (A B) of (A B C D); 3 (A B C) of (A B C D); 4 (A B C D) of (A B C D);
-    1 (A) of (A B C D E); 2 (A B) of (A B C D E); 3 (A B C) of (A B C D E); 4 (A B C D) of (A B C D E);
-    5 (A B C D E) of (A B C D E);
-    1 (A) of (A B C D E F); 2 (A B) of (A B C D E F); 3 (A B C) of (A B C D E F); 4 (A B C D) of (A B C D E F);
-    5 (A B C D E) of (A B C D E F); 6 (A B C D E F) of (A B C D E F);
+    1 (A) B of (A B); 2 (A B) () of (A B);
+    1 (A) B of (A B C); 2 (A B) C of (A B C); 3 (A B C) () of (A B C);
+    1 (A) B of (A B C D); 2 (A B) C of (A B C D); 3 (A B C) D of (A B C D); 4 (A B C D) () of (A B C D);
+    1 (A) B of (A B C D E); 2 (A B) C of (A B C D E); 3 (A B C) D of (A B C D E);
+    4 (A B C D) E of (A B C D E); 5 (A B C D E) () of (A B C D E);
+    1 (A) B of (A B C D E F); 2 (A B) C of (A B C D E F); 3 (A B C) D of (A B C D E F);
+    4 (A B C D) E of (A B C D E F); 5 (A B C D E) F of (A B C D E F);
+    6 (A B C D E F) () of (A B C D E F);
+}
+
+/// Every key type but `Option`.
+#[doc(hidden)]
+pub trait NoOption {}
+
+/// For a field that is itself a key of the type `Option`, in an index over several fields.
+#[diagnostic::do_not_recommend]
+impl<P: Key, T: IntoField<P>> IntoSelection<Option<P>> for Option<T> {
+    fn into_selection(self) -> Bounds {
+        Bounds::exactly(&IntoField::<Option<P>>::into_field(self))
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<P: Key + NoOption> IntoSelection<P> for Option<P> {
+    fn into_selection(self) -> Bounds {
+        match self {
+            Some(key) => Bounds::exactly(&key),
+            None => Bounds::between(Bound::Included(Vec::new()), Bound::Excluded(Vec::new())),
+        }
+    }
+
+    fn is_missing(&self) -> bool {
+        self.is_none()
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<T, P: FirstFields<1>> IntoFirst<P> for Option<T>
+where
+    (Option<T>,): IntoField<P::Parts>,
+{
+    type Next = P::Next;
+
+    fn into_first(self) -> Vec<u8> {
+        (self,).into_field().to_bytes()
+    }
 }
 
 // One impl per source type. A blanket impl could not distinguish a value from a tuple, and would leave the type of
 // integer literals open; with these impls, the type of the key field selects exactly one.
 macro_rules! values {
     ($([$($g:tt)*] $t:ty;)*) => { $(
+        impl<$($g)*> NoOption for $t {}
+
         #[diagnostic::do_not_recommend]
         impl<$($g)* P: Key> IntoSelection<P> for $t
         where
@@ -267,8 +310,10 @@ macro_rules! values {
         where
             ($t,): IntoField<P::Parts>,
         {
-            fn into_first(self) -> Bounds {
-                Bounds::starting_with((self,).into_field().to_bytes())
+            type Next = P::Next;
+
+            fn into_first(self) -> Vec<u8> {
+                (self,).into_field().to_bytes()
             }
         }
     )* };
@@ -283,12 +328,13 @@ values! {
     [] String; ['a,] &'a str; ['a,] &'a String;
     [] Vec<u8>; ['a,] &'a [u8]; ['a,] &'a Vec<u8>;
     [const N: usize,] [u8; N]; ['a, const N: usize,] &'a [u8; N];
-    [T,] Option<T>;
     [T: KeyValue,] T;
 }
 
 macro_rules! tuples {
     ($($n:literal ($($t:ident)*);)*) => { $(
+        impl<$($t),*> NoOption for ($($t,)*) {}
+
         #[diagnostic::do_not_recommend]
         impl<P: Key, $($t),*> IntoSelection<P> for ($($t,)*)
         where
@@ -304,8 +350,10 @@ macro_rules! tuples {
         where
             ($($t,)*): IntoField<P::Parts>,
         {
-            fn into_first(self) -> Bounds {
-                Bounds::starting_with(self.into_field().to_bytes())
+            type Next = P::Next;
+
+            fn into_first(self) -> Vec<u8> {
+                self.into_field().to_bytes()
             }
         }
     )* };

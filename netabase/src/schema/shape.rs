@@ -231,7 +231,7 @@ impl Form {
 
 impl Kind {
     /// Returns all fields, each with the name of its variant.
-    fn fields(&self) -> Vec<(Option<&str>, &Field)> {
+    pub(super) fn fields(&self) -> Vec<(Option<&str>, &Field)> {
         match self {
             Kind::Struct(fields) => fields.iter().map(|field| (None, field)).collect(),
             Kind::Enum(variants) => variants

@@ -77,7 +77,7 @@ fn a_stored_value_yields_its_rows() {
     let value = account(7, Some("a@x.org"), "Paris", -5).__encode().expect("it encodes");
     let rows = (Account::__VTABLE.rows)(&value).expect("it has rows");
     assert_eq!(rows.key, 7u64.to_bytes());
-    assert_eq!(rows.index_keys, [Some(text("a@x.org")), Some(text("Paris")), Some((-5i64).to_bytes())]);
+    assert_eq!(rows.index_keys, [[text("a@x.org")], [text("Paris")], [(-5i64).to_bytes()]]);
     let names: Vec<_> = Account::__VTABLE.indexes.iter().map(|index| (index.name, index.unique)).collect();
     assert_eq!(names, [("email", true), ("city", false), ("balance", false)]);
 }
@@ -85,7 +85,7 @@ fn a_stored_value_yields_its_rows() {
 #[test]
 fn none_is_not_in_an_index() {
     let value = account(7, None, "", 0).__encode().expect("it encodes");
-    assert_eq!((Account::__VTABLE.rows)(&value).expect("it has rows").index_keys[0], None);
+    assert_eq!((Account::__VTABLE.rows)(&value).expect("it has rows").index_keys[0].len(), 0);
 }
 
 #[test]

@@ -4,11 +4,14 @@
 //! bincode  [version][the fields]
 //! JSON     [version][codec(key and index keys)][the text of serde_json]
 //! ```
+//! The keys of computed indexes follow: see `computed`.
+//!
 //! Invariants:
 //! - A value is only written if reading it gives the same value.
 //! - The encoding of a version follows from the program alone, so all nodes and clients choose the same one.
 
 mod adjust;
+pub(super) mod computed;
 mod fits;
 mod format;
 pub(super) mod json;
@@ -21,6 +24,7 @@ pub(crate) use self::format::RecordRows;
 pub use self::format::{Declared, ValueFormat};
 pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
 use super::codec::Encoding;
+use super::index::check_rows;
 use super::record::{Record, unknown_version};
 use crate::error::Error;
 
@@ -29,7 +33,20 @@ const OTHER_KEYS: &str = "its key or an indexed field differs from what it is st
 /// Returns the stored value of a record, for the generated `__encode`.
 #[doc(hidden)]
 pub fn encode<R: Record>(record: &R) -> Result<Vec<u8>, Error> {
-    R::__format().and_then(|format| format.write(record)).map_err(|reason| codec_error(R::NAME, reason))
+    let write = || {
+        let (format, indexes) = (R::__format()?, R::__VTABLE.indexes);
+        let mut value = format.write(record)?;
+        if format.has_computed_keys || indexes.iter().any(|index| index.many.is_some()) {
+            let (mut rows, computed) = (record.rows(), record.__computed_keys());
+            if format.has_computed_keys {
+                computed::append(&mut value, Some(&computed));
+            }
+            computed::fill(indexes, &mut rows.index_keys, computed)?;
+            check_rows(indexes, &rows.index_keys, rows.key.len())?;
+        }
+        Ok(value)
+    };
+    write().map_err(|reason| codec_error(R::NAME, reason))
 }
 
 /// Decodes a stored value of the version of `R`, for the generated `__decode`.
@@ -55,6 +72,7 @@ impl ValueFormat {
     /// Returns the keys that travel with a stored value, and the encoded record.
     #[inline]
     pub(super) fn split<'v>(&self, value: &'v [u8]) -> Result<(Option<RecordRows>, &'v [u8]), String> {
+        let value = if self.has_computed_keys { computed::split(value)?.0 } else { value };
         match value.split_first() {
             Some((version, _)) if *version != self.version => Err(unknown_version(*version)),
             Some((_, fields)) if self.encoding == Encoding::Bincode => Ok((None, fields)),

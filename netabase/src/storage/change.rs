@@ -69,6 +69,11 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    /// Returns the stored values before and after the change.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Bytes> {
+        self.before.iter().map(|(_, value)| value).chain(&self.after)
+    }
+
     /// The size of this change in a row.
     pub(crate) fn encoded_bytes(&self) -> usize {
         let before = self.before.as_ref().map_or(0, |(_, value)| 8 + 4 + value.len());

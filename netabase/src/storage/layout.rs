@@ -10,6 +10,7 @@
 //! roster   [0x06]                                               -> codec(Roster)
 //! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
 //! clock    [0x08]                                               -> [milliseconds since 1970 BE8][ExpiryBacklog, if there is one]
+//! number   [0x08][RecordId BE4]                                 -> [the last generated key BE8]
 //! meta     [0x0f][name]                                         -> see the constants `META_…`
 //! ```
 //! Invariants:
@@ -38,7 +39,8 @@ const SPACE_INDEX: u8 = 0x02;
 const SPACE_CHANGE: u8 = 0x05;
 pub(crate) const SPACE_ROSTER: u8 = 0x06;
 const SPACE_VERSION: u8 = 0x07;
-pub(super) const SPACE_CLOCK: u8 = 0x08;
+/// The expiry clock, and the counters of generated keys.
+pub(crate) const SPACE_CLOCK: u8 = 0x08;
 const SPACE_META: u8 = 0x0f;
 
 /// `FORMAT` as BE4.
@@ -201,6 +203,11 @@ pub(crate) fn split_version_key(row_key: &[u8]) -> Option<RecordId> {
 /// The key of the expiry clock: the time up to which expired records are removed. The same on every node.
 pub(crate) fn clock_key() -> Bytes {
     Bytes::from_static(&[SPACE_CLOCK])
+}
+
+/// The key of the last number that was given out for a generated key. From protocol level 2 on.
+pub(crate) fn number_key(record: RecordId) -> Bytes {
+    joined(&[SPACE_CLOCK], &[&record.0.to_be_bytes()])
 }
 
 /// The last step of a removal of expired records, if it has left some. From protocol level 2 on.

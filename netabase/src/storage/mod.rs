@@ -78,8 +78,8 @@ pub(crate) use read_only::ReadOnlyFile;
 pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database};
 pub(crate) use scan::Scan;
 #[cfg(test)]
-pub(crate) use select::PAGE_EXPIRED_MAX;
-pub(crate) use select::{PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, as_slice};
+pub(crate) use select::PAGE_SKIPPED_MAX;
+pub(crate) use select::{Group, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups};
 #[cfg(feature = "sled")]
 pub(crate) use sled::SledEngine;
 #[cfg(feature = "paxos")]

@@ -3,20 +3,22 @@
 //! Keys and index keys are prefix-free. So "all rows with index key k" is one byte prefix, and a bound on an index key
 //! becomes a bound on rows that includes or excludes everything with that prefix.
 
+mod groups;
 mod pages;
 
 use std::ops::Bound;
 
 use bytes::Bytes;
 
-pub(crate) use self::pages::{PAGE_BYTES, PAGE_EXPIRED_MAX, PAGE_ROWS, Pages};
+pub(crate) use self::groups::{Group, groups};
+pub(crate) use self::pages::{PAGE_BYTES, PAGE_ROWS, PAGE_SKIPPED_MAX, PageKeys, Pages};
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
 use super::layout;
 use super::scan::Scan;
 use super::view::Rows;
 use crate::Error;
-use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable, expiry_key, expiry_of_key};
+use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable, Selector, expiry_key, expiry_of_key};
 
 /// A record that a plan selected, in encoded form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,25 +118,28 @@ pub(crate) trait RowsExt: Rows {
             rows: self.scan_plan(plan, vtable)?,
             record: plan.record,
             over_index: plan.index.is_some(),
-            expiry_cutoff: self.expiry_cutoff(plan.record, vtable)?.map(|now_ms| (now_ms, *vtable)),
+            selector: Selector::new(plan, vtable)?,
+            is_from_start: plan.after.is_none(),
+            first_index_key: None,
+            expiry_cutoff: self.expiry_cutoff(plan.record, vtable)?,
             left: plan.limit.unwrap_or(usize::MAX),
-            expired_left: usize::MAX,
+            skipped_left: usize::MAX,
             cut: None,
         })
     }
 
-    /// Returns how many records the plan selects. Decodes no values, unless some records have expired and are not
-    /// removed yet. A count over an index does not read the records.
+    /// Returns how many records the plan selects. Does not read the records if every row counts.
     fn count(&self, plan: &Plan, vtable: &RecordVtable) -> Result<u64, Error> {
         let mut count = 0;
-        if self.expiry_cutoff(plan.record, vtable)?.is_some() {
-            for row in self.select(plan, vtable)? {
+        let mut selected = self.select(plan, vtable)?;
+        if selected.may_skip() {
+            for row in selected {
                 row?;
                 count += 1;
             }
             return Ok(count);
         }
-        for row in self.scan_plan(plan, vtable)?.take(plan.limit.unwrap_or(usize::MAX)) {
+        for row in selected.rows.by_ref().take(selected.left) {
             row?;
             count += 1;
         }
@@ -208,7 +213,7 @@ pub(crate) trait RowsExt: Rows {
             Some(After::Row { index_key, key }) => Ok(row(index_key, key)),
             Some(After::Key(key)) => {
                 let index_key = match self.stored(plan.record, key)? {
-                    Some((_, value)) => index_key_of(vtable, index, &value)?,
+                    Some((_, value)) => Selector::new(plan, vtable)?.counted_row(&value)?,
                     None => None,
                 };
                 // Without the record, its key does not determine a position in the index.
@@ -240,36 +245,53 @@ fn not_ready(vtable: &RecordVtable, index: IndexId) -> Error {
     Error::IndexNotReady { record: vtable.name.to_owned(), index: name.to_owned() }
 }
 
-fn index_key_of(vtable: &RecordVtable, index: IndexId, value: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    let (stored, rows) =
-        vtable.stored_rows(value).map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
-    let position = stored.indexes.iter().position(|vtable| IndexId::named(vtable.name) == index);
-    Ok(position.and_then(|position| rows.index_keys.into_iter().nth(position)).flatten())
-}
-
 /// The records that a plan selects. Ends after the first error.
 pub(crate) struct Select<'a, R: ?Sized> {
     source: &'a R,
     rows: Scan<'a>,
     record: RecordId,
     over_index: bool,
-    /// The time of the read and the record type, if expired records are still stored and must be hidden.
-    expiry_cutoff: Option<(u64, RecordVtable)>,
+    selector: Selector,
+    is_from_start: bool,
+    first_index_key: Option<Bytes>,
+    /// The time of the read, if expired records are still stored and must be hidden.
+    expiry_cutoff: Option<u64>,
     left: usize,
-    /// How many more expired records the query may skip.
-    expired_left: usize,
+    /// How many more rows the query may skip.
+    skipped_left: usize,
     cut: Option<After>,
 }
 
 impl<R: Rows + ?Sized> Select<'_, R> {
-    /// Limits how many expired records the query skips, because the reader of a page waits for them, too.
+    /// Limits how many rows the query skips, because the reader of a page waits for them, too.
     pub(crate) fn limited_to_page(self) -> Self {
-        Select { expired_left: PAGE_EXPIRED_MAX, ..self }
+        Select { skipped_left: PAGE_SKIPPED_MAX, ..self }
     }
 
     /// The position after which to continue, if the query ended because of that limit.
     pub(crate) fn cut(&self) -> Option<&After> {
         self.cut.as_ref()
+    }
+
+    fn may_skip(&self) -> bool {
+        self.expiry_cutoff.is_some() || self.selector.has_conditions() || self.selector.has_repeats()
+    }
+
+    /// Whether the row has a record that has not expired, counts at this row, and meets the conditions.
+    fn counts(&mut self, row: &Row) -> Result<bool, Error> {
+        let selector = &self.selector;
+        if self.expiry_cutoff.is_some_and(|now_ms| selector.vtable.has_expired(&row.value, now_ms)) {
+            return Ok(false);
+        }
+        if let Some(index_key) = row.index_key.as_ref().filter(|_| selector.has_repeats()) {
+            // No record has a row before those of the first index key, so these need no decoding.
+            let is_first =
+                self.is_from_start && self.first_index_key.get_or_insert_with(|| index_key.clone()) == index_key;
+            if !is_first && selector.counted_row(&row.value)?.as_deref() != Some(index_key) {
+                return Ok(false);
+            }
+        }
+        selector.meets_conditions(&row.key, &row.value)
     }
 
     fn row(&self, row_key: &Bytes, row_value: &Bytes) -> Result<Row, Error> {
@@ -294,19 +316,20 @@ impl<R: Rows + ?Sized> Iterator for Select<'_, R> {
         self.left = self.left.checked_sub(1)?;
         loop {
             let row = self.rows.next()?.and_then(|(key, value)| self.row(&key, &value));
-            match (&row, &self.expiry_cutoff) {
-                (Ok(row), Some((now_ms, vtable))) if vtable.has_expired(&row.value, *now_ms) => {
-                    self.expired_left -= 1;
-                    if self.expired_left == 0 {
+            match row.and_then(|row| Ok((self.counts(&row)?, row))) {
+                Ok((true, row)) => return Some(Ok(row)),
+                Ok((false, row)) => {
+                    self.skipped_left -= 1;
+                    if self.skipped_left == 0 {
                         (self.left, self.cut) = (0, Some(row.place()));
                         return None;
                     }
-                    continue;
                 }
-                (Ok(_), _) => {}
-                (Err(_), _) => self.left = 0,
+                Err(error) => {
+                    self.left = 0;
+                    return Some(Err(error));
+                }
             }
-            return Some(row);
         }
     }
 }

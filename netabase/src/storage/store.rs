@@ -60,6 +60,8 @@ pub(crate) struct WriteSet {
     pub(crate) rows: Vec<(Bytes, Option<Bytes>)>,
     /// The change of the record, for watchers.
     pub(crate) change: Option<Change>,
+    /// The changes of the records that its removal takes with it. Watchers get them first.
+    pub(crate) cascaded: Vec<Change>,
     /// The contribution of the rows to the checksum of the store.
     pub(crate) sum: Sum,
 }
@@ -352,7 +354,7 @@ impl Draft<'_> {
     /// Adds the rows to the round.
     pub(crate) fn write(&mut self, rows: WriteSet) {
         self.sum.join(rows.sum);
-        if let Some(change) = rows.change {
+        for change in rows.cascaded.into_iter().chain(rows.change) {
             self.changes.push(change);
         }
         let Some(undo) = &mut self.undo else {

@@ -9,7 +9,7 @@
 //!
 //! Invariants:
 //! - The checksum equals that of all rows in the store, whatever was written and in whatever order.
-//! - It covers records, indexes, the roster and the expiry clock.
+//! - It covers records, indexes, the roster, the expiry clock and the counters of generated keys.
 //! - It does not cover sessions, which only become rows in a flush; the change table, which repeats what happened to
 //!   records and would double the cost of a write; the outcomes of requests; and the versions of record types.
 
@@ -66,10 +66,9 @@ impl Sum {
             let (key, value) = row?;
             sum.add(&key, &value);
         }
-        for key in [layout::roster_key(), layout::clock_key()] {
-            if let Some(row) = view.get(&key)? {
-                sum.add(&key, &row);
-            }
+        for row in view.scan_prefix(&[layout::SPACE_ROSTER])?.chain(view.scan_prefix(&[layout::SPACE_CLOCK])?) {
+            let (key, value) = row?;
+            sum.add(&key, &value);
         }
         Ok(sum)
     }

@@ -8,9 +8,11 @@ use bytes::Bytes;
 
 use super::{Inner, Store, encode};
 use crate::command::Write;
-use crate::error::Result;
-use crate::schema::{IntoKey, Key, Query, RecordId, RecordOf, Schema};
-use crate::storage::{Draft, RowsExt};
+use crate::error::{Error, Result};
+use crate::machine::take_number;
+use crate::new_uuid::new_uuid;
+use crate::schema::{Generated, Generator, IntoKey, Key, Query, RecordId, RecordOf, Schema, with_key};
+use crate::storage::{Draft, Pages, RowsExt};
 
 /// A running transaction of a [`Store`]: it reads its own writes, and others see them only after it has committed.
 pub struct StoreTx<'s, S: Schema> {
@@ -29,8 +31,19 @@ impl<S: Schema> Store<S> {
     /// Write with `tx` only: a write on the store itself inside the closure deadlocks.
     ///
     /// # Errors
-    /// The error of the closure, or [`Error::NotDurable`](crate::Error::NotDurable) if the disk fails.
+    /// The error of the closure, or [`Error::NotDurable`] if the disk fails.
     pub fn transaction<T>(&self, run: impl FnOnce(&StoreTx<'_, S>) -> Result<T>) -> Result<T> {
+        self.try_transaction(run)
+    }
+
+    /// Like [`transaction`](Self::transaction), for a closure with your own error type.
+    ///
+    /// # Errors
+    /// The error of the closure, or one of [`transaction`](Self::transaction), converted with `From`.
+    pub fn try_transaction<T, E: From<Error>>(
+        &self,
+        run: impl FnOnce(&StoreTx<'_, S>) -> Result<T, E>,
+    ) -> Result<T, E> {
         let mut writer = self.inner.writer()?;
         let now_ms = self.inner.expire(&mut writer)?;
         let round = writer.store.applied() + 1;
@@ -67,6 +80,14 @@ impl<S: Schema> StoreTx<'_, S> {
         draft.select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
     }
 
+    /// Returns the first record that a query selects, or `None` if it selects none.
+    ///
+    /// # Errors
+    /// As for [`Store::query`].
+    pub fn first<R: RecordOf<S>>(&self, query: Query<R>) -> Result<Option<R>> {
+        Ok(self.query(query.limit(1))?.pop())
+    }
+
     /// Returns the number of records that a query selects, without reading their values.
     ///
     /// # Errors
@@ -91,6 +112,47 @@ impl<S: Schema> StoreTx<'_, S> {
     pub fn insert_record<R: RecordOf<S>>(&self, record: R) -> Result<()> {
         let value = encode::<S, R>(&record)?;
         self.write(&Write::Insert { record: RecordId::of_member::<S, R>(), value })
+    }
+
+    /// Stores a record under a new key, and returns it with that key.
+    ///
+    /// # Errors
+    /// As for [`Store::put_record`]. A failed call may use up a number.
+    pub fn create_record<R: RecordOf<S> + Generated>(&self, record: R) -> Result<R> {
+        let key = match Generator::of(&R::Key::form()) {
+            Generator::Uuid => new_uuid(),
+            Generator::Number => {
+                let taken = take_number(&mut self.draft.borrow_mut(), RecordId::of_member::<S, R>(), self.round)?;
+                let taken = taken.map_err(|refusal| refusal.into_error(&self.inner.catalog))?;
+                taken.number.expect("`take_number` returns a number").to_bytes()
+            }
+        };
+        let record = with_key(record, &key)?;
+        self.insert_record(record.__clone())?;
+        Ok(record)
+    }
+
+    /// Removes the records that a query selects, and returns their number.
+    ///
+    /// # Errors
+    /// As for [`Store::remove_record`]. Return the error from the closure: some of the records may be removed.
+    pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
+        let (mut pages, mut removed) = (Pages::of(query.plan::<S>()), 0);
+        while !pages.is_finished() {
+            removed += self.remove_page::<R>(&mut pages)?;
+        }
+        Ok(removed)
+    }
+
+    /// Removes the records of the next page, if there is one.
+    pub(super) fn remove_page<R: RecordOf<S>>(&self, pages: &mut Pages) -> Result<u64> {
+        if pages.is_finished() {
+            return Ok(0);
+        }
+        let rows = pages.read(&*self.draft.borrow(), &R::__VTABLE);
+        let (record, removed) = (RecordId::of_member::<S, R>(), rows.len() as u64);
+        rows.into_iter().try_for_each(|row| self.write(&Write::Remove { record, key: row?.key }))?;
+        Ok(removed)
     }
 
     /// Removes the record with this key, if there is one.

@@ -327,15 +327,7 @@ pub fn watch<S: Schema>() -> Vec<u8> {
 fn plan<S: Schema>() -> Plan {
     let catalog = Catalog::of::<S>().expect("the schema of the test is valid");
     let record: RecordId = catalog.records().next().expect("a schema has record types").0;
-    Plan {
-        record,
-        index: None,
-        lower: std::ops::Bound::Unbounded,
-        upper: std::ops::Bound::Unbounded,
-        limit: None,
-        reverse: false,
-        after: None,
-    }
+    Plan::all(record)
 }
 
 fn encoded(message: &impl Serialize) -> Vec<u8> {

@@ -21,6 +21,7 @@ mod linearizable;
 mod locks;
 mod membership;
 mod merging;
+mod modelling;
 mod monitoring;
 mod one_cluster;
 mod private_network;

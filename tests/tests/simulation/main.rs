@@ -10,6 +10,7 @@ mod repairs;
 mod swarm;
 mod sync_model;
 mod time_limits;
+mod tracker;
 
 /// Held by each test that keeps all cores busy. Several of them at once would make healthy nodes time out.
 static CORES: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -19,6 +19,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("entropy", &["simulated"]),
     ("error", &[]),
     ("level", &[]),
+    ("new_uuid", &["clock", "entropy"]),
     ("simulated", &[]),
     ("sync", &[]),
     ("system", &[]),
@@ -125,6 +126,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "client_server",
             "node",
             "client",
+            "new_uuid",
             "receipt",
             "tasks",
         ],
@@ -193,6 +195,7 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ),
     ("netabase/src/schema/expiry.rs", "only the type of a field, whose value comes from the user"),
     ("netabase/src/storage/view.rs", "hides expired records from readers; `apply` reads all rows"),
+    ("netabase/src/new_uuid.rs", "the time only sorts the keys; their random part makes them unique"),
     ("netabase/src/store/expire.rs", "a store without a node has no other clock"),
     ("netabase/src/consensus/member/answer.rs", "voters report their time, which decides when records expire"),
     (

@@ -16,6 +16,7 @@ mod process;
 mod report;
 mod running;
 mod systems;
+mod tracker;
 mod usage;
 mod worker;
 
@@ -69,6 +70,9 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
     std::fs::create_dir_all(&plan.dir)?;
     if plan.growth.records > 0 {
         return growth::run(&plan).await;
+    }
+    if plan.tracker > 0 {
+        return tracker::run(&plan).await;
     }
     let mut report = Report::new(&plan);
     let mut systems = plan.systems.clone();

@@ -18,7 +18,7 @@ Compares Netabase with other databases. Without arguments, it takes about two ho
   --puts, --gets, --loads, --idle
                    only these measurements
   --callers N,…    these numbers of callers (1,16,64,256)
-  --seconds N      the time of each measurement (2 for gets, 20 for the others)
+  --seconds N      the time of each measurement (10 for gets, 20 for the others)
   --turns N        how often to measure each system (5)
   --dir DIR        where to store the databases (./target); must be on a disk, not in memory
   --json FILE      write all results to a file
@@ -26,7 +26,9 @@ Compares Netabase with other databases. Without arguments, it takes about two ho
 
   --growth N       instead: load N records of 100 bytes into one node of Netabase, kill it, and restart it
   --random         with random keys instead of ascending ones
-  --fjall          with the engine fjall instead of redb";
+  --fjall          with the engine fjall instead of redb
+
+  --tracker N      instead: pages of N issues in Netabase, SQLite and native_db, a removal, and live queries";
 
 /// The parts of the benchmark to run, and where its output goes.
 pub(crate) struct Plan {
@@ -40,6 +42,7 @@ pub(crate) struct Plan {
     pub(crate) json: Option<PathBuf>,
     pub(crate) svg: Option<PathBuf>,
     pub(crate) growth: Growth,
+    pub(crate) tracker: u64,
 }
 
 impl Plan {
@@ -58,6 +61,7 @@ impl Plan {
             json: None,
             svg: None,
             growth: Growth::default(),
+            tracker: 0,
         };
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("`{argument}` needs a value"));
@@ -76,6 +80,7 @@ impl Plan {
                 "--json" => plan.json = Some(value()?.into()),
                 "--svg" => plan.svg = Some(value()?.into()),
                 "--growth" => plan.growth.records = positive(&value()?)? as u64,
+                "--tracker" => plan.tracker = positive(&value()?)? as u64,
                 "--random" => plan.growth.random = true,
                 "--fjall" => plan.growth.fjall = true,
                 other => return Err(format!("unknown argument `{other}`: see --help").into()),
@@ -94,9 +99,9 @@ impl Plan {
         if Operation::LOADS.contains(&operation) { &[1] } else { &self.callers }
     }
 
-    /// Returns the time of one measurement. Writes need longer, so that they include the flushes of the store.
+    /// Returns the time of one measurement. It must be far longer than a flush of the store.
     pub(crate) fn time(&self, operation: Operation) -> Duration {
-        let default = if Operation::GETS.contains(&operation) { 2 } else { 20 };
+        let default = if Operation::GETS.contains(&operation) { 10 } else { 20 };
         Duration::from_secs(self.seconds.unwrap_or(default) as u64)
     }
 

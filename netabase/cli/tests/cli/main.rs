@@ -4,6 +4,7 @@ mod addresses;
 mod doctor;
 mod keys;
 mod manage;
+mod modelling;
 mod records;
 mod released;
 

@@ -34,7 +34,7 @@ fn take(relay: &Relay) -> Vec<RelayId> {
 }
 
 fn done(number: u64) -> CommandAnswer {
-    CommandAnswer::Write { session: SESSION, number, reply: WriteReply::Done(Ok(Applied { round: 9, existed: false })) }
+    CommandAnswer::Write { session: SESSION, number, reply: WriteReply::Done(Ok(Applied::new(9, false))) }
 }
 
 #[test]

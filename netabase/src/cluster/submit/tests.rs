@@ -72,7 +72,7 @@ impl TestSubmitter {
     }
 
     fn done(&self, session: SessionId, number: u64) {
-        self.reply(session, number, WriteReply::Done(Ok(Applied { round: number + 10, existed: false })));
+        self.reply(session, number, WriteReply::Done(Ok(Applied::new(number + 10, false))));
     }
 }
 
@@ -143,7 +143,7 @@ async fn the_floor_is_the_lowest_awaited_number() {
     let mut three = fixture.submit().await;
     assert_eq!(fixture.take_numbers(), [(1, 1), (2, 1), (3, 1)]);
     fixture.done(SESSION, 2);
-    assert_eq!(ended(&mut two).await.unwrap(), Applied { round: 12, existed: false });
+    assert_eq!(ended(&mut two).await.unwrap(), Applied::new(12, false));
     fixture.done(SESSION, 2);
     let _four = fixture.submit().await;
     assert_eq!(fixture.take_numbers(), [(4, 1)], "1 is still awaited");

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{JsonQuery, JsonRecords, Reader, RecordType};
+use super::{JsonQuery, JsonRecords, Reader, RecordType, invalid};
 #[cfg(doc)]
 use crate::Netabase;
 use crate::error::Result;
 use crate::handle::page::PAGE_RECORDS;
 use crate::handle::{Page, PageToken, QueryPlan};
-use crate::schema::{After, EXPIRY, Plan, key_from_text};
-use crate::storage::{Pages, RowsExt};
+use crate::schema::{After, EXPIRY, IndexDescriptor, KeyForm, Plan, key_from_text, key_to_json};
+use crate::storage::{Pages, RowsExt, groups};
 use crate::tasks;
 
 /// A record type. Returned by [`JsonRecords::types`].
@@ -30,6 +30,10 @@ pub struct JsonType {
     pub key: Vec<String>,
     /// The indexes.
     pub indexes: Vec<JsonIndex>,
+    /// The filters. A query uses them like indexes, but reads each record.
+    pub filters: Vec<JsonIndex>,
+    /// Whether [`JsonRecords::with_new_key`] generates its keys.
+    pub generated: bool,
 }
 
 /// An index of a [`JsonType`].
@@ -42,6 +46,8 @@ pub struct JsonIndex {
     pub fields: Vec<String>,
     /// Whether each value occurs only once.
     pub unique: bool,
+    /// The record type whose keys are its values, if it has `references`.
+    pub references: Option<String>,
 }
 
 /// A record with its key. Returned by [`JsonRecords::page`].
@@ -90,15 +96,21 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let version = self.read_version(record_type)?;
         let indexes = version.indexes.iter().filter(|index| index.name != EXPIRY);
-        let indexes =
-            indexes.map(|index| JsonIndex { name: index.name.clone(), fields: index.fields(), unique: index.unique });
+        let describe = |index: &IndexDescriptor| JsonIndex {
+            name: index.name.clone(),
+            fields: index.fields(),
+            unique: index.unique,
+            references: index.target().map(str::to_owned),
+        };
         Ok(JsonType {
             name: record_type.descriptor.name.clone(),
             version: version.version,
             eventual: record_type.vtable.eventual,
             fields: version.field_names(),
             key: version.key_fields.clone(),
-            indexes: indexes.collect(),
+            indexes: indexes.map(describe).collect(),
+            filters: version.for_tools.filters.iter().map(describe).collect(),
+            generated: version.for_tools.generated.is_some(),
         })
     }
 
@@ -176,7 +188,54 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`query`](Self::query).
     pub async fn count(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
-        Ok(self.explain(record_type, query).await?.rows)
+        let record_type = self.record_type(record_type)?;
+        self.count_plan(record_type, query.plan(record_type, self.read_version(record_type)?)?).await
+    }
+
+    async fn count_plan(&self, record_type: RecordType<'_>, plan: Plan) -> Result<u64> {
+        let vtable = record_type.vtable;
+        match self.reader(record_type)? {
+            Reader::View(view) => tasks::spawn_blocking(move || view.count(&plan, vtable)).await?,
+            #[cfg(feature = "client")]
+            Reader::Member(client) => client.count(plan).await,
+        }
+    }
+
+    /// Counts the records for each value of the first `fields` of the index, as [`Netabase::count_by`] does. The value of
+    /// several fields is an array.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::count_by`] and of [`query`](Self::query).
+    pub async fn count_by(&self, record_type: &str, query: &JsonQuery, fields: usize) -> Result<Vec<(Value, u64)>> {
+        let record_type = self.record_type(record_type)?;
+        let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
+        let plan = query.plan(record_type, version)?;
+        let all = query.form(record_type, version, &plan)?.tuple();
+        let form = match all.get(..fields) {
+            _ if plan.index.is_none() && query.index.is_some() => {
+                return Err(invalid(
+                    "groups need the rows of an index: begin with one, and pass this query to `and`".into(),
+                ));
+            }
+            Some([only]) => (*only).clone(),
+            Some(first @ [_, ..]) => KeyForm::Tuple(first.iter().copied().cloned().collect()),
+            _ => return Err(invalid(format!("groups can have 1 to {} fields here, not {fields}", all.len()))),
+        };
+        let grouped = form.clone();
+        let groups = match self.reader(record_type)? {
+            Reader::View(view) => {
+                tasks::spawn_blocking(move || groups(&view, (&plan, vtable), &grouped, |it| view.count(it, vtable)))
+                    .await??
+            }
+            #[cfg(feature = "client")]
+            Reader::Member(client) => client.groups(plan, grouped).await?,
+        };
+        let value =
+            |group: &[u8]| key_to_json(&form, group).map_err(|error| record_type.codec_error(error.to_string()));
+        groups.into_iter().map(|(group, records)| Ok((value(&group)?, records))).collect()
     }
 
     /// Returns which rows a query reads, as [`Netabase::explain`] does.
@@ -190,14 +249,8 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
         let plan = query.plan(record_type, version)?;
-        let counted = plan.clone();
-        let rows = match self.reader(record_type)? {
-            Reader::View(view) => tasks::spawn_blocking(move || view.count(&counted, vtable)).await??,
-            #[cfg(feature = "client")]
-            Reader::Member(client) => client.count(counted).await?,
-        };
-        let index = plan.index.and_then(|id| vtable.newest_with_index(id)?.index(id)).map(|index| index.name);
-        Ok(QueryPlan::new(vtable.name, index, record_type.form(version, query.index.as_deref())?, &plan, rows))
+        let rows = self.count_plan(record_type, QueryPlan::rows_of(&plan)).await?;
+        Ok(QueryPlan::new(vtable.name, vtable, query.form(record_type, version, &plan)?, &plan, rows))
     }
 
     /// Returns the last writes to a record, or without a key to all records of a type, the newest first. The list ends after `limit`

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{RecordType, invalid};
 use crate::error::Result;
 use crate::schema::{
-    After, IndexId, KeyForm, Plan, Question, VersionDescriptor, key_from_json, successor, text_prefix,
+    After, Bounds, IndexId, KeyForm, Plan, Question, Search, Selector, VersionDescriptor, key_from_json, text_prefix,
 };
 
 /// Which records to read, in which order, and how many. All fields are optional, also in JSON: `{"index": "city", "equals":
@@ -25,6 +25,14 @@ pub struct JsonQuery {
     reverse: bool,
     limit: Option<usize>,
     after: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leading: Option<Value>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    missing: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    and: Vec<JsonQuery>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    and_not: Vec<JsonQuery>,
 }
 
 impl JsonQuery {
@@ -33,12 +41,13 @@ impl JsonQuery {
         JsonQuery::default()
     }
 
-    /// Selects all records in this index, such as `city`, in its order.
+    /// Selects all records in this index, such as `city`, in its order. With a filter, the order is that of the keys.
     pub fn index(name: impl Into<String>) -> Self {
         JsonQuery { index: Some(name.into()), ..JsonQuery::default() }
     }
 
-    /// Selects the records with this value in the index, or this key. An array can have the first fields of several.
+    /// Selects the records with this value in the index, or this key. An array can have the first fields of several. In an
+    /// index of words, this searches for the words of a text.
     pub fn equals(mut self, value: impl Into<Value>) -> Self {
         self.equals = Some(value.into());
         self
@@ -62,6 +71,30 @@ impl JsonQuery {
         self
     }
 
+    /// Selects the records with these first fields: one value, or an array. The other selections then apply to the next field.
+    pub fn leading(mut self, fields: impl Into<Value>) -> Self {
+        self.leading = Some(fields.into());
+        self
+    }
+
+    /// Selects the records that have no value in the index, such as those with `None`. This scans all records.
+    pub fn missing(mut self) -> Self {
+        self.missing = true;
+        self
+    }
+
+    /// Keeps only the records that another query also selects, as [`Query::and`](crate::Query::and) does.
+    pub fn and(mut self, other: JsonQuery) -> Self {
+        self.and.push(other);
+        self
+    }
+
+    /// Keeps only the records that another query does not select.
+    pub fn and_not(mut self, other: JsonQuery) -> Self {
+        self.and_not.push(other);
+        self
+    }
+
     /// Reverses the order.
     pub fn reverse(mut self) -> Self {
         self.reverse = true;
@@ -81,7 +114,52 @@ impl JsonQuery {
     }
 
     pub(super) fn plan(&self, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Plan> {
-        let form = record_type.form(version, self.index.as_deref())?;
+        let plan = self.search(record_type, version)?.into_plan(record_type.id);
+        let plan = Plan { limit: self.limit, reverse: self.reverse, ..plan };
+        let after =
+            self.after.as_ref().map(|record| self.position_of(record_type, version, &plan, record)).transpose()?;
+        Ok(Plan { after, ..plan })
+    }
+
+    /// Returns the layout of the keys by which a plan of this query is sorted.
+    pub(super) fn form<'v>(
+        &self,
+        record_type: RecordType<'_>,
+        version: &'v VersionDescriptor,
+        plan: &Plan,
+    ) -> Result<&'v KeyForm> {
+        record_type.form(version, plan.index.and(self.index.as_deref()))
+    }
+
+    fn search(&self, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Search> {
+        let (form, index) =
+            (record_type.form(version, self.index.as_deref())?, self.index.as_deref().map(IndexId::named));
+        let bounds = match &self.leading {
+            None => self.bounds(form)?,
+            Some(leading) => {
+                let fields = leading.as_array().map_or(1, Vec::len);
+                let next = form.tuple().get(fields).copied();
+                let next = next.ok_or_else(|| invalid("`leading` leaves no field: use `equals` instead".to_owned()))?;
+                self.bounds(next)?.after_fields(&bytes("leading", form, leading)?)
+            }
+        };
+        let is_filter = version.for_tools.filters.iter().any(|filter| Some(&filter.name) == self.index.as_ref());
+        let mut search = match (self.missing, index) {
+            (true, Some(index)) if bounds == Bounds::everything() => Search::missing_in(index),
+            (true, _) => return Err(invalid("`missing` needs an `index`, and excludes its values".to_owned())),
+            (false, _) if is_filter => Search::new(index, bounds).by_words(form).by_scan(),
+            (false, _) => Search::new(index, bounds).by_words(form),
+        };
+        for other in &self.and {
+            search = search.and(other.search(record_type, version)?);
+        }
+        for other in &self.and_not {
+            search = search.and_not(other.search(record_type, version)?);
+        }
+        Ok(search)
+    }
+
+    fn bounds(&self, form: &KeyForm) -> Result<Bounds> {
         let prefix = match (&self.equals, &self.starts_with) {
             (Some(_), Some(_)) => return Err(invalid("`equals` excludes `starts_with`: remove one".to_owned())),
             (Some(value), None) => Some(("equals", bytes("equals", form, value)?)),
@@ -91,45 +169,41 @@ impl JsonQuery {
             }
             (None, None) => None,
         };
-        let (lower, upper) = match prefix {
-            Some((_, prefix)) if self.from.is_none() && self.below.is_none() => {
-                (Bound::Included(prefix.clone()), successor(prefix))
-            }
-            Some((name, _)) => return Err(invalid(format!("`{name}` excludes `from` and `below`: remove it or them"))),
+        match prefix {
+            Some((_, prefix)) if self.from.is_none() && self.below.is_none() => Ok(Bounds::starting_with(prefix)),
+            Some((name, _)) => Err(invalid(format!("`{name}` excludes `from` and `below`: remove it or them"))),
             None => {
                 let from = self.from.as_ref().map(|value| bytes("from", form, value)).transpose()?;
                 let below = self.below.as_ref().map(|value| bytes("below", form, value)).transpose()?;
-                // An inverted range becomes an empty one.
-                let below = below.map(|below| below.max(from.clone().unwrap_or_default()));
-                (from.map_or(Bound::Unbounded, Bound::Included), below.map_or(Bound::Unbounded, Bound::Excluded))
+                Ok(Bounds::between(
+                    from.map_or(Bound::Unbounded, Bound::Included),
+                    below.map_or(Bound::Unbounded, Bound::Excluded),
+                ))
             }
-        };
-        let after = self.after.as_ref().map(|record| self.position_of(record_type, version, record)).transpose()?;
-        Ok(Plan {
-            record: record_type.id,
-            index: self.index.as_deref().map(IndexId::named),
-            lower,
-            upper,
-            limit: self.limit,
-            reverse: self.reverse,
-            after,
-        })
+        }
     }
 
-    fn position_of(&self, record_type: RecordType<'_>, version: &VersionDescriptor, record: &Value) -> Result<After> {
+    fn position_of(
+        &self,
+        record_type: RecordType<'_>,
+        version: &VersionDescriptor,
+        plan: &Plan,
+        record: &Value,
+    ) -> Result<After> {
+        let answer = |question, value: &[u8]| {
+            record_type.vtable.answer(question, value).map_err(|reason| record_type.codec_error(reason))
+        };
         let mut value = record_type.encode(version, record, None)?;
         if record_type.is_draft(&value) {
-            let completed = record_type.vtable.answer(Question::Complete, &value);
-            value = completed.map_err(|reason| record_type.codec_error(reason))?;
+            value = answer(Question::Complete, &value)?;
         }
-        let (vtable, rows) =
-            record_type.vtable.stored_rows(&value).map_err(|reason| record_type.codec_error(reason))?;
-        let Some(name) = &self.index else { return Ok(After::Key(rows.key)) };
-        let position = vtable.indexes.iter().position(|index| index.name == name);
-        let index_key = position.and_then(|position| rows.index_keys.into_iter().nth(position)).flatten();
+        let key = answer(Question::Key, &value)?.to_vec();
+        let Some(name) = plan.index.and(self.index.as_ref()) else { return Ok(After::Key(key)) };
+        let vtable = record_type.vtable.at(version.version).unwrap_or(record_type.vtable);
+        let index_key = Selector::new(&Plan { conditions: Vec::new(), ..plan.clone() }, vtable)?.counted_row(&value)?;
         let index_key =
             index_key.ok_or_else(|| invalid(format!("`after`: the record is not in the index `{name}`")))?;
-        Ok(After::Row { index_key, key: rows.key })
+        Ok(After::Row { index_key, key })
     }
 }
 

@@ -5,14 +5,16 @@ use std::any::Any;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::{JsonRecords, RecordType};
+use super::{JsonQuery, JsonRecords, RecordType, invalid};
 use crate::command::Write;
 use crate::error::Result;
 use crate::handle::Receipt;
+use crate::handle::create::new_key;
 use crate::handle::encode::check_size;
 use crate::handle::pipeline::run_all;
+use crate::handle::removal::remove_all;
 use crate::handle::write::submit;
-use crate::schema::{Question, RecordVtable, Schema, merge};
+use crate::schema::{Generator, Question, RecordVtable, Schema, merge};
 #[cfg(doc)]
 use crate::{Error, Netabase};
 
@@ -43,6 +45,52 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, None).await?;
         self.put(record_type, record, key, value).await
+    }
+
+    /// Stores a record if there is none with the same key, as [`Netabase::insert_record`] does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
+    /// # Errors
+    /// [`Error::AlreadyExists`], and those of [`put_record`](Self::put_record).
+    pub async fn insert_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
+        let record_type = self.record_type(record_type)?;
+        let (_, value) = self.checked(record_type, record, None).await?;
+        self.submit(record_type, Write::Insert { record: record_type.id, value }).await
+    }
+
+    /// Returns the record with a newly generated key, and stores nothing. Pass it to [`insert_record`](Self::insert_record),
+    /// which you can repeat under a request id. Together they do what [`Netabase::create_record`] does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, a number may remain unused.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the key is not `generated` or the record is no object, and [`Error::NoQuorum`].
+    pub async fn with_new_key(&self, record_type: &str, mut record: Value) -> Result<Value> {
+        let record_type = self.record_type(record_type)?;
+        let (name, newest) = (record_type.vtable.name, record_type.newest()?);
+        let field =
+            self.read_version(record_type)?.for_tools.generated.as_ref().or(newest.for_tools.generated.as_ref());
+        let field =
+            field.ok_or_else(|| invalid(format!("the key of `{name}` is not generated: put it into the record")))?;
+        let fields = record.as_object_mut().ok_or_else(|| invalid(format!("a new `{name}` must be an object")))?;
+        let key = new_key(self.origin()?, (record_type.id, name), Generator::of(&newest.key)).await?;
+        fields.insert(field.clone(), record_type.key_to_json(&key)?);
+        Ok(record)
+    }
+
+    /// Removes the records that a query selects, as [`Netabase::remove_records`] does. A request id has no effect on this call.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the remaining records stay.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::remove_records`] and of [`query`](Self::query).
+    pub async fn remove_records(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
+        let record_type = self.record_type(record_type)?;
+        remove_all(self.origin()?, query.plan(record_type, self.read_version(record_type)?)?, record_type.vtable).await
     }
 
     /// Stores many records, as [`Netabase::put_records`] does. A request id has no effect on this call.

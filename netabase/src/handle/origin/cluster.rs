@@ -1,6 +1,7 @@
 //! The calls that need a cluster, on a member and on a client.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Origin;
 #[cfg(feature = "paxos")]
@@ -9,10 +10,17 @@ use crate::client::Shared;
 use crate::cluster::Submitter;
 use crate::command::{Action, Applied, RequestId};
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::machine::{Recorded, recorded};
 #[cfg(feature = "paxos")]
 use crate::node::Node;
-use crate::schema::Catalog;
+use crate::schema::{Catalog, RecordId};
+use crate::tasks::time::{self, Instant};
+
+/// How long a call waits for the second protocol level. A new cluster activates it just after its start, and a client learns
+/// that from its next greeting.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+const LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An origin that belongs to a cluster.
 pub(in crate::handle) enum InCluster<'o> {
@@ -57,6 +65,24 @@ impl Origin {
     /// Submits a write or a transaction, and waits until it is applied.
     pub(crate) async fn submit(&self, action: Action) -> Result<Applied> {
         self.submitter()?.submit_writes(action, Some(self.record_bytes_max())).await
+    }
+
+    /// Takes the next number for a generated key of the record type with this id and name.
+    pub(in crate::handle) async fn take_number(&self, (record, name): (RecordId, &str)) -> Result<u64> {
+        let deadline = Instant::now() + LEVEL_TIMEOUT;
+        while self.active(RecordId::LEVEL)? < Some(Level::SECOND.number()) {
+            self.confirm_reads().await?;
+            if Instant::now() >= deadline {
+                return Err(Error::UpgradePending { record: name.to_owned(), active: None });
+            }
+            time::sleep(LEVEL_POLL_INTERVAL).await;
+        }
+        match self.submit(Action::TakeNumber(record)).await {
+            // At most a number is lost, and no record is written.
+            Err(Error::Timeout | Error::ConnectionLost) => Err(Error::NoQuorum),
+            // Only a member that breaks the protocol returns no number.
+            taken => taken?.number.ok_or(Error::NoQuorum),
+        }
     }
 
     pub(in crate::handle) fn catalog(&self) -> Result<Catalog> {

@@ -17,7 +17,7 @@ use crate::machine::{
 };
 use crate::schema::{After, Catalog, Query, Record, RecordId, RecordOf, Schema};
 use crate::storage::{
-    ChangePosition, Changes, Engine, MemoryEngine, PAGE_EXPIRED_MAX, Pages, Rows as _, RowsExt, Store, WriteSet, layout,
+    ChangePosition, Changes, Engine, MemoryEngine, PAGE_SKIPPED_MAX, Pages, Rows as _, RowsExt, Store, WriteSet, layout,
 };
 
 /// A login that expires at `until`, or never if that is `None`.

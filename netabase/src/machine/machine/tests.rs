@@ -44,7 +44,7 @@ pub(super) fn reply(answers: &[CommandAnswer]) -> WriteReply {
 }
 
 pub(super) fn done(round: u64, existed: bool) -> WriteReply {
-    WriteReply::Done(Ok(Applied { round, existed }))
+    WriteReply::Done(Ok(Applied::new(round, existed)))
 }
 
 #[test]

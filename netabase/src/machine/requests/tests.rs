@@ -17,7 +17,7 @@ fn log_position(round: u64) -> LogPosition {
 /// Executes the request in a round of its own.
 fn done(store: &mut Store, requests: &mut Requests, n: u8) {
     let round = store.applied() + 1;
-    let outcome = Ok(Applied { round, existed: false });
+    let outcome = Ok(Applied::new(round, false));
     let rows = requests.record(&id(n).returning(vec![n]), log_position(round), outcome).expect("it encodes");
     let mut draft = store.draft();
     draft.write(rows);

@@ -14,7 +14,7 @@ fn log_position(round: u64) -> LogPosition {
 }
 
 fn done(round: u64) -> Outcome {
-    Ok(Applied { round, existed: false })
+    Ok(Applied::new(round, false))
 }
 
 fn small() -> Sessions {

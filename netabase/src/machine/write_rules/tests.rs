@@ -49,7 +49,7 @@ impl Bench {
 }
 
 fn done(round: u64, existed: bool) -> Outcome {
-    Ok(Applied { round, existed })
+    Ok(Applied::new(round, existed))
 }
 
 fn index_row(person: &Person, position: usize) -> (Bytes, Bytes) {

@@ -10,8 +10,6 @@ use crate::schema::ids::RecordId;
 use crate::schema::{Descriptor, IndexVtable, KeyForm, RecordDescriptor, RecordVtable};
 use crate::sync::lock;
 
-const NO_TYPES: &str = "this needs the Rust type of the record, which only the program itself has";
-
 /// Vtables are never freed. With this list, a tool that connects again and again creates each one once.
 static CREATED: Mutex<Vec<(RecordDescriptor, &RecordVtable)>> = Mutex::new(Vec::new());
 
@@ -43,25 +41,18 @@ fn vtable(record: &RecordDescriptor, eventual: bool) -> Option<&'static RecordVt
     let vtable = record.versions.iter().fold(None, |before, version| {
         // The forms below are all equal. So an index that has changed is left out, and counts as incomplete.
         let unchanged = version.bare_indexes().into_iter().filter(|index| newest.bare_indexes().contains(index));
-        let indexes = unchanged.map(|index| IndexVtable {
-            name: index.name.clone().leak(),
-            unique: index.unique,
-            form: || KeyForm::Bytes,
+        let indexes = unchanged.map(|index| {
+            let has_many = version.for_tools.many.contains(&index.name);
+            IndexVtable::new(index.name.leak(), index.unique, || KeyForm::Bytes).with_many(usize::MAX, has_many)
         });
+        let filters = version.for_tools.filters.iter();
+        let filters = filters.map(|filter| IndexVtable::new(filter.name.clone().leak(), false, || KeyForm::Bytes));
         Some(&*Box::leak(Box::new(RecordVtable {
-            name,
-            version: version.version,
             indexes: indexes.collect::<Vec<_>>().leak(),
-            rows: |_| Err(NO_TYPES.into()),
-            convert: |_| Err(NO_TYPES.into()),
-            format: || Err(NO_TYPES.into()),
-            describe: || Err(NO_TYPES.into()),
+            filters: filters.collect::<Vec<_>>().leak(),
             before,
             eventual,
-            published: false,
-            retired: false,
-            merged: None,
-            separate: None,
+            ..RecordVtable::untyped(name, version.version)
         })))
     })?;
     created.push((record.clone(), vtable));

@@ -1,11 +1,12 @@
 //! Builds the descriptor of a record type from its vtable.
 
-use super::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+use super::{ForTools, IndexDescriptor, REFERS_TO, RecordDescriptor, VersionDescriptor};
 use crate::schema::codec::Encoding;
+use crate::schema::index::{IndexVtable, Reference};
 use crate::schema::key::{KeyForm, Spelling};
 use crate::schema::merge;
-use crate::schema::record::{IndexVtable, RecordVtable};
-use crate::schema::shape::Form;
+use crate::schema::record::RecordVtable;
+use crate::schema::shape::{Field, Form};
 use crate::schema::value::ValueFormat;
 
 /// Returns the descriptor of this version and the earlier ones, for the generated `__VTABLE`. The fields have their names in
@@ -28,13 +29,35 @@ pub fn describe(
         (_, form) => form,
     };
     let indexes = vtable.indexes.iter().map(|index| keys.index(index)).collect::<Result<_, _>>()?;
+    let for_tools = ForTools {
+        many: vtable.indexes.iter().filter(|index| index.many.is_some()).map(|index| index.name.to_owned()).collect(),
+        has_computed_keys: format.has_computed_keys,
+        filters: vtable.filters.iter().map(|filter| keys.index(filter)).collect::<Result<_, _>>()?,
+        generated: key_fields
+            .first()
+            .filter(|_| vtable.generated)
+            .map(|name| keys.field(name).map_or(*name, |field| &field.name).to_owned()),
+    };
     let key_fields = key_fields.iter().map(|&field| field.to_owned()).collect();
     let mut version = VersionDescriptor::new(vtable.version, key_fields, key, format.shape.clone(), indexes);
-    version.encoding = format.encoding;
+    (version.encoding, version.for_tools) = (format.encoding, for_tools);
     version.fingerprint = version.fingerprint_with(format.released_shape.as_ref().unwrap_or(&format.shape));
     let mut versions = vtable.before.map_or(Ok(Vec::new()), |before| (before.describe)().map(|all| all.versions))?;
     versions.push(version);
     Ok(RecordDescriptor { name: vtable.name.to_owned(), versions })
+}
+
+fn referring(field: &str, reference: Reference) -> String {
+    format!("{field}{REFERS_TO}{} {}", reference.name, if reference.cascades { "cascade" } else { "restrict" })
+}
+
+/// Returns the form of the elements of a list or a set.
+fn elements(form: &Form) -> Option<&Form> {
+    match form {
+        Form::Seq(element) if !matches!(&**element, Form::Leaf(leaf) if leaf == "u8") => Some(element),
+        Form::Option(some) => elements(some),
+        _ => None,
+    }
 }
 
 /// Completes the forms of keys with what the shape says about their fields.
@@ -52,14 +75,27 @@ impl Keys<'_> {
             }
             form => self.of_field(index.name, form)?,
         };
+        // The reference is part of the layout, and so of the fingerprint: all nodes must check the same ones.
+        let form = match (index.reference, form) {
+            (Some(reference), KeyForm::Fields(mut fields)) => {
+                fields.iter_mut().for_each(|(name, _)| *name = referring(name, reference));
+                KeyForm::Fields(fields)
+            }
+            (Some(reference), form) => KeyForm::Fields(vec![(referring(index.name, reference), form)]),
+            (None, form) => form,
+        };
         Ok(IndexDescriptor { name: index.name.to_owned(), unique: index.unique, form })
+    }
+
+    fn field(&self, name: &str) -> Option<&Field> {
+        let fields = self.format.shape_of_types.types.first()?.kind.fields();
+        let position = self.stored_fields.iter().position(|known| *known == name)?;
+        fields.get(position).filter(|_| fields.len() == self.stored_fields.len()).map(|(_, field)| *field)
     }
 
     fn of_field(&self, field: &str, form: KeyForm) -> Result<KeyForm, String> {
         let shape = &self.format.shape_of_types;
-        let forms = shape.types.first().map(|root| root.kind.forms());
-        let forms = forms.filter(|forms| forms.len() == self.stored_fields.len());
-        let shown = self.stored_fields.iter().position(|name| *name == field).zip(forms).map(|(at, forms)| forms[at]);
+        let shown = self.field(field).map(|field| elements(&field.form).unwrap_or(&field.form));
         let mut form = form.shown_as(shown.unwrap_or(&Form::Unseen), shape, self.format.encoding == Encoding::Json);
         self.remove_added(&mut form).map_err(|added| {
             format!(

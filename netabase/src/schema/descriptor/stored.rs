@@ -7,7 +7,7 @@ use std::mem::replace;
 
 use serde::{Deserialize, Serialize};
 
-use super::{IndexDescriptor, VersionDescriptor};
+use super::{ForTools, IndexDescriptor, VersionDescriptor};
 use crate::schema::codec::Encoding;
 use crate::schema::fingerprint::Fingerprint;
 use crate::schema::key::KeyForm;
@@ -33,6 +33,8 @@ struct Extension {
     spelled: Vec<KeyForm>,
     /// The root of a version in JSON. The shape has an unknown leaf instead, so that no earlier release reads it as bincode.
     json_root: Option<Form>,
+    #[serde(skip_serializing_if = "ForTools::is_empty")]
+    for_tools: ForTools,
 }
 
 impl Extension {
@@ -62,28 +64,37 @@ impl StoredVersion {
 
 impl From<VersionDescriptor> for StoredVersion {
     fn from(descriptor: VersionDescriptor) -> Self {
-        let VersionDescriptor { version, fingerprint, is_exact, encoding, key_fields, key, mut shape, indexes } =
-            descriptor;
+        let VersionDescriptor {
+            version,
+            fingerprint,
+            is_exact,
+            encoding,
+            key_fields,
+            key,
+            mut shape,
+            indexes,
+            for_tools,
+        } = descriptor;
         let json_root = (encoding == Encoding::Json).then(|| replace(&mut shape.root, Form::Leaf("JSON".to_owned())));
         let mut stored = StoredVersion { version, fingerprint, key_fields, key, shape, indexes };
         let mut spelled: Vec<_> = stored.key_forms().map(|form| replace(form, form.bare())).collect();
         if stored.key_forms().zip(&spelled).all(|(bare, spelled)| bare == spelled) {
             spelled.clear();
         }
-        Extension { is_exact, spelled, json_root }.add_to(&mut stored.shape);
+        Extension { is_exact, spelled, json_root, for_tools }.add_to(&mut stored.shape);
         stored
     }
 }
 
 impl From<StoredVersion> for VersionDescriptor {
     fn from(mut stored: StoredVersion) -> Self {
-        let Extension { is_exact, spelled, json_root } = Extension::take_from(&mut stored.shape);
+        let Extension { is_exact, spelled, json_root, for_tools } = Extension::take_from(&mut stored.shape);
         for (form, spelled) in stored.key_forms().zip(spelled) {
             *form = spelled;
         }
         let StoredVersion { version, fingerprint, key_fields, key, mut shape, indexes } = stored;
         let encoding = if json_root.is_some() { Encoding::Json } else { Encoding::Bincode };
         shape.root = json_root.unwrap_or(shape.root);
-        VersionDescriptor { version, fingerprint, is_exact, encoding, key_fields, key, shape, indexes }
+        VersionDescriptor { version, fingerprint, is_exact, encoding, key_fields, key, shape, indexes, for_tools }
     }
 }

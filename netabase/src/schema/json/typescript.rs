@@ -22,9 +22,12 @@ pub(crate) fn typescript(descriptor: &Descriptor) -> String {
         let Some(version) = record.versions.last() else { continue };
         let declared = Declared::new(version, &mut names);
         declared.write(&mut types);
-        let VersionDescriptor { key, indexes, .. } = version;
-        let indexes: Vec<String> =
-            indexes.iter().map(|index| format!("{}: {}", property(&index.name), of_key(&index.form))).collect();
+        let VersionDescriptor { key, indexes, for_tools, .. } = version;
+        let indexes: Vec<String> = indexes
+            .iter()
+            .chain(&for_tools.filters)
+            .map(|index| format!("{}: {}", property(&index.name), of_key(&index.form)))
+            .collect();
         let indexes = if indexes.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", indexes.join("; ")) };
         let (name, of_record) = (property(&record.name), declared.of(&version.shape.root));
         let line = format!("    {name}: {{ record: {of_record}; key: {}; indexes: {indexes} }};\n", of_key(key));
@@ -171,7 +174,9 @@ fn of_key(form: &KeyForm) -> String {
         KeyForm::Spelled(Spelling::Hex | Spelling::Uuid | Spelling::Decimal { .. } | Spelling::Address { .. }, _) => {
             "string".to_owned()
         }
+        KeyForm::Spelled(Spelling::Lowercase | Spelling::Words, inner) => of_key(inner),
         KeyForm::Tuple(forms) => tuple(forms.iter().map(of_key).collect()),
+        KeyForm::Fields(fields) if fields.len() == 1 => format!("{0} | [{0}]", of_key(&fields[0].1)),
         KeyForm::Fields(fields) => tuple(fields.iter().map(|(_, form)| of_key(form)).collect()),
         KeyForm::Variants(names) | KeyForm::Spelled(Spelling::Names(names), _) => {
             names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(" | ")

@@ -5,12 +5,13 @@
 /// The first line names the macro that implements cloning and comparing, and the function for `Key::show`. Each type then
 /// has the key type in which it is stored, its spelling, and the conversions to and from that key type.
 macro_rules! converted_keys {
-    ($methods:ident, $show:path; $($t:ty: $stored:ty $(as $spelling:expr)?, $to:expr, $from:expr;)*) => { $(
+    ($methods:ident, $show:expr; $($t:ty: $stored:ty $(as $spelling:expr)?, $to:expr, $from:expr;)*) => { $(
         const _: () = {
             use ::std::fmt;
 
             use $crate::schema::key::{IntoField, Key, KeyError, KeyForm};
-            use $crate::schema::selection::{Bounds, FirstFields, IntoFirst, IntoSelection};
+            use $crate::schema::Bounds;
+            use $crate::schema::selection::{FirstFields, IntoFirst, IntoSelection, NoOption};
 
             const TO: fn(&$t) -> $stored = $to;
             const FROM: fn($stored) -> Option<$t> = $from;
@@ -29,7 +30,7 @@ macro_rules! converted_keys {
                     <$stored>::form().bare()$(.spelled($spelling))?
                 }
                 fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                    $show(self, f)
+                    ($show)(self, f)
                 }
                 $methods!();
                 $crate::schema::key::serde_key!();

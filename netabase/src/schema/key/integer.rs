@@ -2,13 +2,16 @@
 
 use std::fmt::{self, Display};
 
-use super::{Key, KeyError, KeyForm, native_key, serde_key, take};
+use super::{Generator, Key, KeyError, KeyForm, native_key, serde_key, take};
 
 // `^ MIN` flips the sign bit of a signed integer, and changes nothing in an unsigned one.
 macro_rules! integers {
     ($form:ident: $($t:ty)*) => { $(
         #[diagnostic::do_not_recommend]
         impl Key for $t {
+            const IS_BYTE: bool = <$t>::MAX as u128 == u8::MAX as u128;
+            const GENERATOR: Option<Generator> = if <$t>::MAX as u128 == u64::MAX as u128 { Some(Generator::Number) } else { None };
+
             fn encode(&self, out: &mut Vec<u8>) {
                 out.extend_from_slice(&(*self ^ <$t>::MIN).to_be_bytes());
             }

@@ -37,6 +37,10 @@ pub enum Spelling {
     Address { is_text: bool },
     /// A date, a time or a duration.
     Time(TimeSpelling),
+    /// Text that is converted to lower case.
+    Lowercase,
+    /// One word of a text. In a query, a text to search for.
+    Words,
 }
 
 impl KeyForm {
@@ -61,13 +65,13 @@ impl KeyForm {
 impl Spelling {
     /// Decodes one key with the layout `inner` and returns its JSON.
     ///
-    /// Returns `None` and leaves `input` unchanged if the bytes are not a whole value, and for [`Spelling::Field`]. The caller
+    /// Returns `None` and leaves `input` unchanged if the bytes are not a whole value, and for texts and [`Spelling::Field`]. The caller
     /// then shows the inner form.
     pub(crate) fn read(&self, inner: &KeyForm, input: &mut &[u8]) -> Option<Value> {
         let rest = &mut &**input;
         let json = match self {
             Spelling::Names(names) => names.get(usize::from(u16::decode(rest).ok()?))?.as_str().into(),
-            Spelling::Field(_) => return None,
+            Spelling::Field(_) | Spelling::Lowercase | Spelling::Words => return None,
             Spelling::Hex => hex(&bytes(inner, rest)?).into(),
             Spelling::Numbers => bytes(inner, rest)?.into(),
             Spelling::Uuid => {

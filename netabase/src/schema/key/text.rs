@@ -4,6 +4,7 @@
 //! end sorts before any continuation, so "a" < "a\0" < "ab", even if other fields follow. Arrays have a fixed length
 //! and are stored unescaped.
 
+use std::borrow::Cow;
 use std::fmt::{self, Display};
 
 use serde::de::{Error as _, SeqAccess, Visitor};
@@ -29,7 +30,12 @@ pub(crate) fn escape(bytes: &[u8], out: &mut Vec<u8>) {
     message = "`{Self}` is not a string key",
     label = "expected a `String`, or a struct with one `String` field and `#[derive(NetabaseKey)]`"
 )]
-pub trait Text {}
+pub trait Text {
+    /// Returns the start of a text as its key has it.
+    fn __fold(prefix: &str) -> Cow<'_, str> {
+        prefix.into()
+    }
+}
 
 impl Text for String {}
 

@@ -6,7 +6,8 @@ use ::url::Url;
 
 use super::converted::converted_keys;
 use super::{IntoField, Key, Text, native_key};
-use crate::schema::selection::{Bounds, FirstFields, IntoFirst, IntoSelection, values};
+use crate::schema::Bounds;
+use crate::schema::selection::{FirstFields, IntoFirst, IntoSelection, NoOption, values};
 
 converted_keys! {
     native_key, Display::fmt;

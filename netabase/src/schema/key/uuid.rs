@@ -5,10 +5,17 @@ use std::fmt::Display;
 use ::uuid::Uuid;
 
 use super::converted::converted_keys;
-use super::{Spelling, native_key};
+use super::{Generator, Spelling, native_key};
+
+macro_rules! generated_key {
+    () => {
+        const GENERATOR: Option<Generator> = Some(Generator::Uuid);
+        native_key!();
+    };
+}
 
 converted_keys! {
-    native_key, Display::fmt;
+    generated_key, Display::fmt;
     Uuid: [u8; 16] as Spelling::Uuid, |uuid| uuid.into_bytes(), |bytes| Some(Uuid::from_bytes(bytes));
 }
 

@@ -41,7 +41,7 @@ fn index_rows_have_the_fields_in_the_declared_order() {
     let balance = [0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
     let city_balance = [&b"a\0\0"[..], &balance].concat();
     // A single-field index leaves out `None`. In an index over several fields, `None` is a value.
-    assert_eq!(rows.index_keys, [None, Some([&[0][..], &city_balance].concat()), Some(city_balance)]);
+    assert_eq!(rows.index_keys, [vec![], vec![[&[0][..], &city_balance].concat()], vec![city_balance]]);
 }
 
 fn any_account() -> impl Strategy<Value = Account> {
@@ -59,7 +59,7 @@ proptest! {
     #[test]
     fn index_keys_sort_like_tuples(a in any_account(), b in any_account()) {
         let tuple = |account: &Account| (account.nick.clone(), account.city.clone(), account.balance);
-        let bytes = |account: &Account| account.__index_keys()[1].clone().expect("this index holds all records");
+        let bytes = |account: &Account| account.__index_keys()[1][0].clone();
         prop_assert_eq!(bytes(&a).cmp(&bytes(&b)), tuple(&a).cmp(&tuple(&b)));
         let key: AccountByAllKey = tuple(&a);
         prop_assert_eq!(key.to_bytes(), bytes(&a));

@@ -5,7 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::{Deserialize, Serialize};
 
+use super::computed;
 use crate::schema::codec::{CodecError, Encoding, Gap};
+use crate::schema::index::IndexKeys;
 use crate::schema::outline::Outline;
 use crate::schema::shape::{self, Added, Mode, Shape, Traced, Tracer};
 
@@ -30,6 +32,7 @@ pub struct ValueFormat {
     pub(in crate::schema) id: TypeId,
     pub(in crate::schema) version: u8,
     pub(in crate::schema) encoding: Encoding,
+    pub(in crate::schema) has_computed_keys: bool,
     pub(in crate::schema) shape: Shape,
     /// The shape by which the releases up to ad177f5b know this version. `None` if they refuse it.
     pub(in crate::schema) released_shape: Option<Shape>,
@@ -52,6 +55,7 @@ type Read = fn(&ValueFormat, &[u8]) -> Result<Box<dyn AnyRecord>, String>;
 #[derive(Clone, Copy)]
 pub(super) struct Serde {
     pub(super) id: TypeId,
+    pub(super) has_computed_keys: bool,
     pub(super) sample: fn(Tracer<'_, '_>) -> Option<Box<dyn AnyRecord>>,
     pub(super) read: Read,
 }
@@ -81,6 +85,7 @@ impl ValueFormat {
             id: serde.id,
             version: declared.version,
             encoding: Encoding::Bincode,
+            has_computed_keys: serde.has_computed_keys,
             shape: empty.clone(),
             released_shape: None,
             shape_of_types: empty,
@@ -109,6 +114,9 @@ impl ValueFormat {
             format.check_added_fields_have_defaults(&samples)?;
         }
         format.sample = samples.iter().find_map(|sample| attempt(|| format.round_trip(sample).ok()));
+        if let Some(sample) = format.sample.as_mut().filter(|_| serde.has_computed_keys) {
+            computed::append(sample, None);
+        }
         Ok(format)
     }
 
@@ -159,11 +167,11 @@ pub(in crate::schema) trait AnyRecord {
     fn rows(&self) -> RecordRows;
 }
 
-/// The rows that a stored record takes: one under its key, and one per index.
+/// The rows that a stored record takes: one under its key, and one per index key.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordRows {
     pub key: Vec<u8>,
-    /// One key per index, in declaration order. `None` if the record is not in that index.
-    pub index_keys: Vec<Option<Vec<u8>>>,
+    /// In declaration order. A list with at most one key has the bytes of an `Option`.
+    pub index_keys: Vec<IndexKeys>,
 }

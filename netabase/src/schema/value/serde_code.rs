@@ -135,6 +135,7 @@ impl Serde {
     fn of<R: Record>() -> Serde {
         Serde {
             id: TypeId::of::<R>(),
+            has_computed_keys: R::__VTABLE.indexes.iter().any(|index| index.is_computed),
             sample: |tracer| Some(Box::new((R::__reader().sample)(tracer)?)),
             read: |format, payload| Ok(Box::new((R::__reader().read)(format, payload)?)),
         }

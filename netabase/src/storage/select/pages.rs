@@ -15,8 +15,10 @@ use crate::schema::{After, Plan, RecordVtable};
 /// The maximum size of a page. A page always holds at least one record.
 pub(crate) const PAGE_ROWS: usize = 256;
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
-/// A page ends after it skipped this many expired records, even if it has no rows.
-pub(crate) const PAGE_EXPIRED_MAX: usize = 4_096;
+/// A page ends after it skipped this many rows, even if it has no rows.
+pub(crate) const PAGE_SKIPPED_MAX: usize = 4_096;
+
+pub(crate) type PageKeys = (Vec<(After, u64)>, Option<After>);
 
 /// The rest of a plan that is read in pages.
 #[derive(Debug)]
@@ -52,6 +54,12 @@ impl Pages {
             page.push_back(Err(error));
         }
         page
+    }
+
+    /// Returns the positions of the records of the next page with the rounds of their last writes, and where to continue.
+    pub(crate) fn read_keys<S: RowsExt>(mut self, source: &S, vtable: &RecordVtable) -> Result<PageKeys, Error> {
+        let rows = self.read(source, vtable).into_iter().map(|row| row.map(|row| (row.place(), row.round)));
+        Ok((rows.collect::<Result<_, _>>()?, self.next().cloned()))
     }
 
     fn read_into<S: RowsExt>(

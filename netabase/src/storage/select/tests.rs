@@ -8,22 +8,12 @@ use crate::storage::{MemoryEngine, Store, WriteSet};
 
 /// The stored value of a person is the version, then the key twice.
 static VTABLE: RecordVtable = RecordVtable {
-    name: "person",
-    version: 1,
-    indexes: &[IndexVtable { name: "by_city", unique: false, form: || KeyForm::Bytes }],
+    indexes: &[IndexVtable::new("by_city", false, || KeyForm::Bytes)],
     rows: |value| match value {
-        [_, person, ..] => Ok(RecordRows { key: vec![*person], index_keys: vec![Some(city_of(*person))] }),
+        [_, person, ..] => Ok(RecordRows { key: vec![*person], index_keys: vec![vec![city_of(*person)]] }),
         _ => Err("too short".to_owned()),
     },
-    convert: |_| Err("there is one version".to_owned()),
-    format: || Err("not asked for".to_owned()),
-    describe: || Err("not asked for".to_owned()),
-    before: None,
-    eventual: false,
-    published: false,
-    retired: false,
-    merged: None,
-    separate: None,
+    ..RecordVtable::untyped("person", 1)
 };
 
 const PERSON: RecordId = RecordId(1);
@@ -61,7 +51,7 @@ fn by_city() -> IndexId {
 
 fn plan(index: Option<IndexId>) -> Plan {
     let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-    Plan { record: PERSON, index, lower, upper, limit: None, reverse: false, after: None }
+    Plan { record: PERSON, index, lower, upper, limit: None, reverse: false, after: None, conditions: Vec::new() }
 }
 
 fn selected(store: &Store, plan: &Plan) -> Vec<u8> {

@@ -61,13 +61,13 @@ fn transactions_hide_expired_records_but_only_the_log_removes_them() {
 fn a_page_ends_after_a_limited_number_of_expired_records() {
     let mut node = Node::new::<Login>();
     let until = now_ms() + HOUR_MS;
-    let ids = 0..PAGE_EXPIRED_MAX as u64 + 100;
+    let ids = 0..PAGE_SKIPPED_MAX as u64 + 100;
     let put = |id, until: Option<u64>| Write::Put { record: record(), value: value(&login(id, until)) };
     let writes = ids.clone().map(|id| put(id, Some(until))).chain([put(ids.end, None)]).collect();
     node.act(Action::Transact(Arc::new(Transaction { writes, ..Transaction::default() }))).expect("accepted");
     skew_thread_clock(2 * HOUR_S);
     let view = node.machine.views().view();
-    let ended_behind = After::Key(crate::Key::to_bytes(&(PAGE_EXPIRED_MAX as u64 - 1)));
+    let ended_behind = After::Key(crate::Key::to_bytes(&(PAGE_SKIPPED_MAX as u64 - 1)));
     let mut pages = Pages::of(Login::all().limit(1).plan::<Login>());
     assert!(pages.read(&view, &Login::__VTABLE).is_empty());
     assert_eq!(pages.next(), Some(&ended_behind));
@@ -83,9 +83,9 @@ fn a_page_ends_after_a_limited_number_of_expired_records() {
         Action::Transact(Arc::new(Transaction { reads: open_transaction.into_reads(), ..Transaction::default() }))
     };
     let (one, other) = (first_page(), first_page());
-    node.put(&login(PAGE_EXPIRED_MAX as u64, None)).expect("accepted");
+    node.put(&login(PAGE_SKIPPED_MAX as u64, None)).expect("accepted");
     node.act(one).expect("the change is after the page");
-    node.put(&login(PAGE_EXPIRED_MAX as u64 - 1, None)).expect("accepted");
+    node.put(&login(PAGE_SKIPPED_MAX as u64 - 1, None)).expect("accepted");
     assert_eq!(node.act(other), Err(Refusal::Conflict));
 }
 

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::number::{fixed_point, sign, text_of};
 use super::{WrongValue, bytes, encode as encode_form, encode_variant, expected, from_hex, time};
+use crate::schema::key::folded::lowercase;
 use crate::schema::key::spelling::DECIMAL_DIGITS;
 use crate::schema::key::{Key, KeyForm, Spelling};
 
@@ -23,7 +24,8 @@ pub(super) fn encode(spelling: &Spelling, inner: &KeyForm, json: &Value, out: &m
             (Ok(bytes), KeyForm::Tuple(forms)) if bytes.len() == forms.len() => bytes,
             _ => return encode_form(inner, json, out),
         },
-        Spelling::Numbers | Spelling::Uuid => return encode_form(inner, json, out),
+        Spelling::Numbers | Spelling::Uuid | Spelling::Words => return encode_form(inner, json, out),
+        Spelling::Lowercase => lowercase(json.as_str().ok_or_else(|| expected("a string", json))?).to_bytes(),
         Spelling::Float => float(inner, json)?,
         Spelling::Decimal { .. } => decimal(json)
             .ok_or_else(|| expected(&format!("a number with up to {DECIMAL_DIGITS} digits after the point"), json))?,

@@ -1,14 +1,14 @@
 use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
+pub struct Project;
+
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(unique(name = "by_city_balance", fields(city, balance)))] // mistake
-pub struct Account {
+pub struct Issue {
     #[netabase(key)]
     id: u64,
-    city: String,
-    balance: i64,
+    #[netabase(references(Project))] // mistake
+    project: u64,
 }
 
-fn main() {
-}
+fn main() {}

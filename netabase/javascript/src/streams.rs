@@ -1,0 +1,126 @@
+//! Watches and live queries, as objects with `next` and `end`.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+use netabase::{Error, JsonChange, JsonChanges, JsonLive};
+use serde_json::json;
+use wasm_bindgen::prelude::*;
+
+use crate::{parse, to_js};
+
+/// A watch returns changes together until they exceed this.
+const ARRIVED_BYTES: usize = 64 << 10;
+
+/// A stream that one call can end while another one waits for it.
+struct Endable<S> {
+    /// `None` after the end.
+    stream: RefCell<Option<S>>,
+    /// Wakes the call that waits.
+    reader: RefCell<Option<Waker>>,
+}
+
+impl<S> Endable<S> {
+    fn new(stream: S) -> Self {
+        Endable { stream: RefCell::new(Some(stream)), reader: RefCell::default() }
+    }
+
+    /// Returns `undefined` after the end.
+    async fn next(
+        &self,
+        mut poll: impl FnMut(&mut S, &mut Context<'_>) -> Poll<Option<Result<JsValue, JsError>>>,
+    ) -> Result<JsValue, JsError> {
+        let next = poll_fn(|cx| {
+            self.reader.replace(Some(cx.waker().clone()));
+            self.stream.borrow_mut().as_mut().map_or(Poll::Ready(None), |stream| poll(stream, cx))
+        });
+        next.await.unwrap_or(Ok(JsValue::UNDEFINED))
+    }
+
+    fn end(&self) {
+        self.stream.take();
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
+    }
+}
+
+/// A running watch.
+#[wasm_bindgen]
+pub struct Changes(Endable<JsonChanges>);
+
+impl Changes {
+    pub(crate) fn new(changes: JsonChanges) -> Self {
+        Changes(Endable::new(changes))
+    }
+}
+
+#[wasm_bindgen]
+impl Changes {
+    /// Waits for changes, and returns all that have arrived. `{missed: true}` stands for changes that were missed. Returns
+    /// `undefined` when the watch has ended.
+    pub async fn next(&self) -> Result<JsValue, JsError> {
+        let next = self.0.next(|changes, cx| {
+            let mut arrived = Arrived::default();
+            while arrived.bytes < ARRIVED_BYTES {
+                match pin!(changes.next()).poll(cx) {
+                    Poll::Ready(Some(change)) => arrived.add(change)?,
+                    Poll::Ready(None) if arrived.changes.is_empty() => return Poll::Ready(None),
+                    Poll::Pending if arrived.changes.is_empty() => return Poll::Pending,
+                    _ => break,
+                }
+            }
+            Poll::Ready(Some(parse(&format!("[{}]", arrived.changes.join(",")))))
+        });
+        next.await
+    }
+
+    /// Ends the watch, also while `next` waits.
+    pub fn end(&self) {
+        self.0.end();
+    }
+}
+
+/// Changes as JSON.
+#[derive(Default)]
+struct Arrived {
+    changes: Vec<String>,
+    bytes: usize,
+}
+
+impl Arrived {
+    fn add(&mut self, change: netabase::Result<JsonChange>) -> Result<(), JsError> {
+        let json = match change {
+            Err(Error::Lagged { .. }) => json!({ "missed": true }).to_string(),
+            change => serde_json::to_string(&change?)?,
+        };
+        self.bytes += json.len();
+        self.changes.push(json);
+        Ok(())
+    }
+}
+
+/// A running live query.
+#[wasm_bindgen]
+pub struct LiveList(Endable<JsonLive>);
+
+impl LiveList {
+    pub(crate) fn new(live: JsonLive) -> Self {
+        LiveList(Endable::new(live))
+    }
+}
+
+#[wasm_bindgen]
+impl LiveList {
+    /// Waits for the next result. Returns `undefined` when the query has ended.
+    pub async fn next(&self) -> Result<JsValue, JsError> {
+        self.0.next(|live, cx| pin!(live.next()).poll(cx).map(|next| next.map(|records| to_js(&records?)))).await
+    }
+
+    /// Ends the query, also while `next` waits.
+    pub fn end(&self) {
+        self.0.end();
+    }
+}

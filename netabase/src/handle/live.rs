@@ -1,0 +1,183 @@
+//! Live queries: the result of a query, and again after each change that affects it.
+//!
+//! ```text
+//! watch of the selection ─▶ is the change within the result? ─▶ run the query again ─▶ does it differ? ─▶ the caller
+//! ```
+//! Invariant: each result is that of one moment, so it never shows half of a transaction.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures::Stream;
+
+use super::origin::Origin;
+use super::watch::{Source, WatchOrigin};
+use super::{Answer, Netabase};
+use crate::error::{Error, Result};
+use crate::event::Start;
+use crate::schema::{Plan, Query, Record, RecordOf, RecordVtable, Schema, Selector};
+use crate::storage::Change;
+
+/// After this many changes, other tasks may run.
+const CHANGES_PER_POLL: usize = 1_024;
+
+impl<S: Schema> Netabase<S> {
+    /// Returns the result of a query, and again whenever it has changed.
+    ///
+    /// Unlike a [`watch`](Self::watch), this takes any query, also with `limit` and `reverse`. A change outside of the result
+    /// does not run the query again. A slow reader skips results, and gets the newest one.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Issue { #[netabase(key)] id: u64 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Issue>::start().data_dir(directory.path()).await?;
+    /// let mut newest = db.live(Issue::all().reverse().limit(20)).await?;
+    /// assert_eq!(newest.next().await.expect("the node runs")?, []);
+    /// db.put_record(Issue { id: 7 }).await?;
+    /// assert_eq!(newest.next().await.expect("the node runs")?, [Issue { id: 7 }]);
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of a [`watch`](Self::watch).
+    pub fn live<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Live<R>> {
+        LiveValues::start(&self.origin, query.plan::<S>(), R::__VTABLE)
+            .map(|values| Live { values, record: PhantomData })
+    }
+}
+
+/// A running live query. Created by [`Netabase::live`]. Like a handle, it keeps the node running until it is dropped.
+///
+/// Call [`next`](Self::next) in a loop, or use it as a [`Stream`].
+pub struct Live<R: Record> {
+    values: LiveValues,
+    record: PhantomData<fn() -> R>,
+}
+
+impl<R: Record> Live<R> {
+    /// Returns the current result at the first call, and later waits for another one. Returns `None` after a shutdown.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no result is lost if you drop the future, as in `select!`.
+    ///
+    /// # Errors
+    /// After an error of [`Netabase::query`], the next call runs the query again. Otherwise as for
+    /// [`Changes::next`](crate::Changes::next), but never [`Error::Lagged`].
+    pub async fn next(&mut self) -> Option<Result<Vec<R>>> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl<R: Record> Stream for Live<R> {
+    type Item = Result<Vec<R>>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let decode = |values: Result<&[Bytes]>| values?.iter().map(|value| R::__decode(value)).collect();
+        self.values.poll_next(cx).map(|values| values.map(decode))
+    }
+}
+
+impl<R: Record> fmt::Debug for Live<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Live").field("record", &R::NAME).finish_non_exhaustive()
+    }
+}
+
+/// A live query without the user's types.
+pub(super) struct LiveValues {
+    origin: Origin,
+    plan: Plan,
+    selector: Selector,
+    changes: Source,
+    /// Whether a change may have affected the last result.
+    is_stale: bool,
+    reading: Option<Answer<Vec<Bytes>>>,
+    result: Option<Vec<Bytes>>,
+    /// The index key and the key of the last record, if the result has reached its limit.
+    end: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl LiveValues {
+    pub(super) fn start(origin: &Origin, plan: Plan, vtable: RecordVtable) -> Answer<LiveValues> {
+        let selector = match Selector::new(&plan, &vtable) {
+            Ok(selector) => selector,
+            Err(error) => return Answer::ready(Err(error)),
+        };
+        let watched = Plan { limit: None, reverse: false, after: None, ..plan.clone() };
+        let (changes, origin) =
+            (WatchOrigin::of(origin, &vtable).start(watched, vtable, Start::Now, None), origin.clone());
+        changes.map(|changes| LiveValues {
+            origin,
+            plan,
+            selector,
+            changes,
+            is_stale: true,
+            reading: None,
+            result: None,
+            end: None,
+        })
+    }
+
+    pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<&[Bytes]>>> {
+        loop {
+            if let Some(reading) = &mut self.reading {
+                let values = ready!(Pin::new(reading).poll(cx));
+                (self.reading, self.is_stale) = (None, values.is_err());
+                let values = values?;
+                if self.result.as_ref() != Some(&values) {
+                    self.end = self.end_of(&values);
+                    return Poll::Ready(Some(Ok(self.result.insert(values))));
+                }
+            }
+            if !self.take_changes(cx)? {
+                return Poll::Ready(None);
+            }
+            if !self.is_stale {
+                return Poll::Pending;
+            }
+            self.reading = Some(self.origin.query(self.plan.clone(), &self.selector.vtable));
+        }
+    }
+
+    /// Looks at the changes that have arrived. Returns whether more can follow.
+    fn take_changes(&mut self, cx: &mut Context<'_>) -> Result<bool> {
+        for _ in 0..CHANGES_PER_POLL {
+            match self.changes.poll_next(cx) {
+                Poll::Pending => return Ok(true),
+                Poll::Ready(None) => return Ok(false),
+                Poll::Ready(Some(Ok(event))) => self.is_stale = self.is_stale || self.is_affected_by(&event.change),
+                Poll::Ready(Some(Err(Error::Lagged { .. }))) => self.is_stale = true,
+                Poll::Ready(Some(Err(error))) => return Err(error),
+            }
+        }
+        cx.waker().wake_by_ref();
+        Ok(true)
+    }
+
+    fn end_of(&self, values: &[Bytes]) -> Option<(Vec<u8>, Vec<u8>)> {
+        let last = values.last().filter(|_| Some(values.len()) == self.plan.limit)?;
+        let key = (self.selector.vtable.rows)(last).ok()?.key;
+        Some((self.selector.position(&key, last).ok()??, key))
+    }
+
+    fn is_affected_by(&self, change: &Change) -> bool {
+        let Some((index_key, key)) = &self.end else { return true };
+        change.values().any(|value| match self.selector.position(&change.key, value) {
+            Ok(position) => position.is_some_and(|position| {
+                let order = (&position, &change.key[..]).cmp(&(index_key, key));
+                if self.plan.reverse { order.is_ge() } else { order.is_le() }
+            }),
+            Err(_) => true,
+        })
+    }
+}

@@ -1,0 +1,13 @@
+//! UUIDs of version 7 (RFC 9562), for generated keys. They sort by the time of their creation.
+
+use std::time::UNIX_EPOCH;
+
+use crate::{clock, entropy};
+
+/// Returns the bytes of a new UUID. 12 bits hold a fraction of the millisecond, so that the keys of one caller ascend.
+pub(crate) fn new_uuid() -> Vec<u8> {
+    let since = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let fraction = u128::from(since.subsec_nanos() % 1_000_000) * 4_096 / 1_000_000;
+    let random = u128::from(u64::from_be_bytes(entropy::bytes()) >> 2);
+    (since.as_millis() << 80 | 7 << 76 | fraction << 64 | 0b10 << 62 | random).to_be_bytes().to_vec()
+}

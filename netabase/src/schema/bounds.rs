@@ -1,0 +1,121 @@
+//! Ranges of encoded keys.
+
+use std::cmp::Ordering;
+use std::ops::{Bound, RangeBounds};
+
+use serde::{Deserialize, Serialize};
+
+use super::key::Key;
+
+/// Bounds on encoded keys.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bounds {
+    pub lower: Bound<Vec<u8>>,
+    pub upper: Bound<Vec<u8>>,
+}
+
+impl Bounds {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exactly(key: &impl Key) -> Bounds {
+        Bounds::only(key.to_bytes())
+    }
+
+    pub(crate) fn only(key: Vec<u8>) -> Bounds {
+        Bounds { lower: Bound::Included(key.clone()), upper: Bound::Included(key) }
+    }
+
+    pub(crate) fn everything() -> Bounds {
+        Bounds { lower: Bound::Unbounded, upper: Bound::Unbounded }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn starting_with(prefix: Vec<u8>) -> Bounds {
+        Bounds { lower: Bound::Included(prefix.clone()), upper: successor(prefix) }
+    }
+
+    /// Inverted bounds such as `20..10` become an empty range, because ordered maps panic on them.
+    pub(crate) fn between(lower: Bound<Vec<u8>>, upper: Bound<Vec<u8>>) -> Bounds {
+        match (&lower, &upper) {
+            (Bound::Included(low), Bound::Included(high) | Bound::Excluded(high)) if low > high => {
+                Bounds { lower: Bound::Included(high.clone()), upper: Bound::Excluded(high.clone()) }
+            }
+            _ => Bounds { lower, upper },
+        }
+    }
+
+    /// Turns bounds on one field into bounds on the keys in which it follows `prefix`. More fields may follow it.
+    pub(crate) fn after_fields(self, prefix: &[u8]) -> Bounds {
+        let joined = |field: &[u8]| [prefix, field].concat();
+        let lower = match &self.lower {
+            Bound::Unbounded => Bound::Included(prefix.to_vec()),
+            bound => bound.as_ref().map(|field| joined(field)),
+        };
+        let upper = match &self.upper {
+            Bound::Unbounded => successor(prefix.to_vec()),
+            Bound::Included(field) => successor(joined(field)),
+            Bound::Excluded(field) => Bound::Excluded(joined(field)),
+        };
+        Bounds { lower, upper }
+    }
+
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        RangeBounds::<[u8]>::contains(&(as_slice(&self.lower), as_slice(&self.upper)), key)
+    }
+
+    /// Returns the key if the range consists of exactly one.
+    pub(crate) fn exact(&self) -> Option<&[u8]> {
+        match (&self.lower, &self.upper) {
+            (Bound::Included(lower), Bound::Included(upper)) if lower == upper => Some(lower),
+            _ => None,
+        }
+    }
+
+    /// Returns the keys that are in both ranges.
+    pub(crate) fn and(&self, other: &Bounds) -> Bounds {
+        let lower = std::cmp::max_by_key(&self.lower, &other.lower, |bound| lower_rank(bound));
+        let upper = std::cmp::min_by_key(&self.upper, &other.upper, |bound| upper_rank(bound));
+        Bounds::between(lower.clone(), upper.clone())
+    }
+
+    /// Whether every key in the range begins with `prefix`.
+    pub(super) fn all_start_with(&self, prefix: &[u8]) -> bool {
+        self.and(&Bounds::starting_with(prefix.to_vec())) == *self
+    }
+}
+
+fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
+    bound.as_ref().map(Vec::as_slice)
+}
+
+/// Sorts lower bounds by where they begin.
+pub(crate) fn lower_rank(bound: &Bound<Vec<u8>>) -> Option<(&[u8], Ordering)> {
+    match bound {
+        Bound::Unbounded => None,
+        Bound::Included(key) => Some((key, Ordering::Equal)),
+        Bound::Excluded(key) => Some((key, Ordering::Greater)),
+    }
+}
+
+/// Sorts upper bounds by where they end.
+pub(crate) fn upper_rank(bound: &Bound<Vec<u8>>) -> (bool, &[u8], Ordering) {
+    match bound {
+        Bound::Excluded(key) => (false, key, Ordering::Less),
+        Bound::Included(key) => (false, key, Ordering::Equal),
+        Bound::Unbounded => (true, &[], Ordering::Equal),
+    }
+}
+
+/// Returns the smallest byte string above everything that starts with `prefix`. `Unbounded` if there is none.
+pub(crate) fn successor(mut prefix: Vec<u8>) -> Bound<Vec<u8>> {
+    while let Some(last) = prefix.last_mut() {
+        if *last < u8::MAX {
+            *last += 1;
+            return Bound::Excluded(prefix);
+        }
+        prefix.pop();
+    }
+    Bound::Unbounded
+}

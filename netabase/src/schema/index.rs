@@ -1,0 +1,184 @@
+//! Indexes: each one gives a record any number of keys, and each key becomes a row.
+//!
+//! | Declaration | Keys of a record |
+//! | --- | --- |
+//! | a field, or several | one |
+//! | an `Option` | none or one |
+//! | a list or a set | one per element |
+//! | `lowercase`, `words`, `with` | *computed*: the writer computes them, and they travel in the value (`value::computed`) |
+//!
+//! A *filter* is declared like an index, but has no rows. A query computes its keys for each record that it reads.
+
+use std::any::TypeId;
+
+use super::key::{Key, KeyForm, KeyParts};
+use super::record::Record;
+use super::schema_type::Agreed;
+
+/// The most rows that one record may have in all indexes with several keys per record.
+pub(crate) const INDEX_ROWS_MAX: usize = 4_096;
+/// The most bytes in the keys of those rows.
+const INDEX_BYTES_MAX: usize = 4 << 20;
+
+/// The keys of one record in one index: encoded, sorted and distinct.
+#[doc(hidden)]
+pub type IndexKeys = Vec<Vec<u8>>;
+
+/// One index or filter of a record type.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct IndexVtable {
+    pub(crate) name: &'static str,
+    pub(crate) unique: bool,
+    pub(crate) form: fn() -> KeyForm,
+    /// The position of the last field in which the keys of one record can differ. `None` if it has at most one key.
+    pub(crate) many: Option<usize>,
+    pub(crate) is_computed: bool,
+    pub(crate) reference: Option<Reference>,
+}
+
+impl IndexVtable {
+    #[must_use]
+    pub const fn new(name: &'static str, unique: bool, form: fn() -> KeyForm) -> Self {
+        IndexVtable { name, unique, form, many: None, is_computed: false, reference: None }
+    }
+
+    #[must_use]
+    pub const fn with_many(self, field: usize, has_many: bool) -> Self {
+        IndexVtable { many: if has_many { Some(field) } else { self.many }, ..self }
+    }
+
+    #[must_use]
+    pub const fn computed(self) -> Self {
+        IndexVtable { is_computed: true, ..self }
+    }
+
+    /// `K` is the type of the keys of this index.
+    #[must_use]
+    pub const fn references<R: Agreed, K: RefersTo<R, How>, How>(self, cascades: bool) -> Self {
+        IndexVtable { reference: Some(Reference { target: TypeId::of::<R>, name: R::NAME, cascades }), ..self }
+    }
+
+    /// Whether both indexes have the same rows and rules.
+    pub(super) fn is_same(&self, other: &IndexVtable) -> bool {
+        let has_same_target = self.reference.zip(other.reference).is_none_or(|(ours, theirs)| ours.name == theirs.name);
+        has_same_target && (self.unique, self.many) == (other.unique, other.many) && self.has_form_of(other)
+    }
+
+    /// Whether both indexes have the same key layout.
+    pub(crate) fn has_form_of(&self, other: &IndexVtable) -> bool {
+        (self.form)().bare() == (other.form)().bare()
+    }
+}
+
+/// Each key of an index is the key of a record of another type.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reference {
+    pub(super) target: fn() -> TypeId,
+    pub(super) name: &'static str,
+    /// Whether the removal of that record also removes this one. Otherwise it is refused.
+    pub(crate) cascades: bool,
+}
+
+/// Requires that a field has the type of the key of `R`.
+#[doc(hidden)]
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not the type of the key of `{R}`",
+    label = "this field refers to a `{R}`",
+    note = "give the field the type of the key field of `{R}`, or its generated key type; an `Option`, a list or a set of \
+            them works, too"
+)]
+pub trait RefersTo<R, How> {}
+
+#[diagnostic::do_not_recommend]
+impl<R: Record<Key = K>, K> RefersTo<R, ()> for K {}
+
+#[diagnostic::do_not_recommend]
+impl<R: Record<Key: KeyParts<Parts = K>>, K> RefersTo<R, ((),)> for K {}
+
+/// What the function of an index returns.
+#[doc(hidden)]
+#[diagnostic::on_unimplemented(
+    message = "the function of this index returns `{Self}`, which has no keys of the type `{K}`",
+    label = "expected a function that returns `Option<{K}>` or `Vec<{K}>`",
+    note = "return `Some(key)` for one key and `None` for no key, or correct `key_type`"
+)]
+pub trait ComputedKeys<K> {
+    fn into_index_keys(self) -> IndexKeys;
+}
+
+#[diagnostic::do_not_recommend]
+impl<K: Key, I: IntoIterator<Item = K>> ComputedKeys<K> for I {
+    fn into_index_keys(self) -> IndexKeys {
+        distinct(self.into_iter().map(|key| key.to_bytes()).collect())
+    }
+}
+
+pub(super) fn distinct(mut keys: IndexKeys) -> IndexKeys {
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+/// Returns each combination of the keys of several fields. Stops just above the limits, which then refuse the record.
+#[doc(hidden)]
+#[must_use]
+pub fn combinations(fields: &[IndexKeys]) -> IndexKeys {
+    fields.iter().fold(vec![Vec::new()], |firsts, field| {
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        for key in firsts.iter().flat_map(|first| field.iter().map(move |next| [&first[..], next].concat())) {
+            bytes += key.len();
+            keys.push(key);
+            if keys.len() > INDEX_ROWS_MAX || bytes > INDEX_BYTES_MAX {
+                break;
+            }
+        }
+        keys
+    })
+}
+
+/// Fails if a record with a key of this size would take too many index rows.
+pub(super) fn check_rows(indexes: &[IndexVtable], index_keys: &[IndexKeys], key_bytes: usize) -> Result<(), String> {
+    let (mut rows, mut bytes) = (0, 0);
+    for (index, keys) in indexes.iter().zip(index_keys) {
+        if index.many.is_none() {
+            if keys.len() > 1 {
+                return Err(format!("it has several keys in the index `{}`", index.name));
+            }
+            continue;
+        }
+        rows += keys.len();
+        bytes += keys.iter().map(|key| key.len() + key_bytes).sum::<usize>();
+        if rows > INDEX_ROWS_MAX || bytes > INDEX_BYTES_MAX {
+            return Err(format!(
+                "it has too many keys in the index `{}`: the elements, words and computed keys of a record may take \
+                 {INDEX_ROWS_MAX} rows and {} MiB together; index less of it, or split it into several records",
+                index.name,
+                INDEX_BYTES_MAX >> 20
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The type of the keys of an index on a `Vec<T>`. The macro cannot see that `T` is an alias of `u8`, which makes the whole
+/// list one key.
+#[doc(hidden)]
+pub type VecKey<T, const IS_BYTE: bool> = <Byte<IS_BYTE> as ChooseVecKey<T>>::Key;
+
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Byte<const IS_BYTE: bool>;
+
+#[doc(hidden)]
+pub trait ChooseVecKey<T> {
+    type Key;
+}
+
+impl<T> ChooseVecKey<T> for Byte<true> {
+    type Key = Vec<u8>;
+}
+
+impl<T> ChooseVecKey<T> for Byte<false> {
+    type Key = T;
+}

@@ -1,0 +1,105 @@
+//! Generated keys, and the caller's own errors.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use netabase::testing::Cluster;
+use netabase::{Counter, Error, NetabaseKey, NetabaseSchema, Record as _, Result};
+use netabase_tests::tracker::{Issue, Project};
+use netabase_tests::{HandleKind, test_in_simulation};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{issue, tracker};
+
+test_in_simulation!(node and client:
+    numbers_follow_the_stored_keys_and_are_never_used_again,
+    a_transaction_refers_to_a_new_record_and_returns_its_own_error,
+    eventual_records_get_uuids_and_have_all_kinds_of_queries,
+);
+
+async fn numbers_follow_the_stored_keys_and_are_never_used_again(kind: HandleKind) -> Result<()> {
+    let (mut cluster, db) = tracker(kind).await?;
+    let created = try_join_all((0..50).map(|_| db.create_record(Project { id: 0 }))).await?;
+    let mut numbers: Vec<u64> = created.iter().map(|(_, project)| project.id).collect();
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(3..53));
+    db.remove_records(Project::range(2..)).await?;
+    cluster.stop(0).await?;
+    cluster.restart(0).await?;
+    assert_eq!(kind.of(&cluster).await?.json()?.with_new_key("project", json!({})).await?, json!({"id": 53}));
+    let db = kind.of(&cluster).await?;
+    db.put_record(Project { id: u64::MAX }).await?;
+    assert!(db.create_record(Project { id: 0 }).await.unwrap_err().to_string().contains("no number is left"));
+    cluster.shutdown().await
+}
+
+#[derive(Debug, thiserror::Error)]
+enum OwnError {
+    #[error("changed my mind about {0}")]
+    Undone(u64),
+    #[error(transparent)]
+    Database(#[from] Error),
+}
+
+async fn a_transaction_refers_to_a_new_record_and_returns_its_own_error(kind: HandleKind) -> Result<()> {
+    let (cluster, db) = tracker(kind).await?;
+    let create = async |id: u8, is_undone: bool| {
+        let once = db.request_id([id; 16]);
+        let created = once.try_transaction(async |tx| {
+            let project = tx.create_record(Project { id: 0 }).await?.id;
+            let created = tx.create_record(issue(0, project)).await?;
+            if is_undone { Err(OwnError::Undone(project)) } else { Ok(created) }
+        });
+        created.await.map(|(_, issue)| issue)
+    };
+    assert!(matches!(create(1, true).await, Err(OwnError::Undone(_))));
+    let created = create(2, false).await.unwrap();
+    assert_eq!(create(2, false).await.unwrap(), created);
+    assert_eq!((db.query(Issue::all()).await?, db.count(Project::all()).await?), (vec![created], 3));
+    let refused = db.try_transaction(async |tx| Ok::<_, OwnError>(tx.create_record(issue(0, 99)).await?)).await;
+    assert!(matches!(refused, Err(OwnError::Database(Error::MissingReference { .. }))), "{refused:?}");
+    cluster.shutdown().await
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseKey)]
+struct CardId(Uuid);
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual", merge_fields)]
+#[serde(rename_all = "camelCase")]
+struct Card {
+    #[netabase(key, generated)]
+    card_id: CardId,
+    #[netabase(index(words))]
+    title: String,
+    #[netabase(index)]
+    tags: Vec<String>,
+    #[netabase(merge)]
+    votes: Counter,
+}
+
+async fn eventual_records_get_uuids_and_have_all_kinds_of_queries(kind: HandleKind) -> Result<()> {
+    let cluster = Cluster::<Card>::start(1).await?;
+    let (db, mut cards) = (kind.of(&cluster).await?, Vec::new());
+    for number in 0..40 {
+        let card = Card { title: format!("Card {number}"), tags: vec![format!("t{}", number % 2)], ..Card::default() };
+        cards.push(db.create_record(card).await?.1);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!((cards[0].card_id.0.get_version_num(), cards[0].card_id.0.get_variant()), (7, uuid::Variant::RFC4122));
+    assert_eq!(db.query(Card::all()).await?, cards, "the keys ascend");
+    let mut found = db.live(Card::by_title("RENAMED")).await?;
+    assert_eq!(found.next().await.unwrap()?, []);
+    db.update_record::<Card>(cards[3].key(), |card| (card.votes.add(1), card.title = "Renamed".into()).0).await?;
+    assert_eq!(found.next().await.unwrap()?[0].votes.value(), 1);
+
+    let records = db.json()?;
+    let card = records.with_new_key("card", json!({"title": "From JSON", "tags": ["t1"]})).await?;
+    records.insert_record("card", &card).await?;
+    assert_eq!(db.count(Card::by_title("json fr")).await?, 1);
+    assert_eq!(db.remove_records(Card::by_title("card")).await?, 39);
+    assert_eq!(db.count_by(Card::by_tags(..)).await?, [("t1".to_owned(), 2)]);
+    cluster.shutdown().await
+}

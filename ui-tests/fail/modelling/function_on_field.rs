@@ -1,0 +1,12 @@
+use netabase::prelude::*;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+pub struct Issue {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index(with = due))] // mistake
+    due: u64,
+}
+
+fn main() {}
