@@ -98,7 +98,7 @@ pub enum Error {
 
     /// Another record refers to the one that was to be removed, without `cascade`. The record remains.
     #[error(
-        "the `{index}` of a `{record}` still refers to a record that would be removed: change or remove that `{record}` first"
+        "the `{index}` of one `{record}` still refers to a record that would be removed: change or remove that `{record}` first"
     )]
     StillReferenced {
         /// The stored name of the type of the other record.

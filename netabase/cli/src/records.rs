@@ -56,7 +56,8 @@ impl Session<'_> {
         let query = limit.into_iter().fold(selection.query(records, order.reverse)?, JsonQuery::limit);
         let (fields, mut live) = (records.describe(name)?.fields, records.live(name, &query).await?);
         while let Some(found) = live.next().await.transpose()? {
-            self.options.print(&found, || table(&fields, found.iter().map(|it| row(&fields, it)).collect::<Vec<_>>()) + "\n")?;
+            self.options
+                .print(&found, || table(&fields, found.iter().map(|it| row(&fields, it)).collect::<Vec<_>>()) + "\n")?;
         }
         Ok(())
     }

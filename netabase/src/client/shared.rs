@@ -132,23 +132,22 @@ impl Shared {
         lock(&self.active).get(&record).copied()
     }
 
-    /// Fails if an index of a plan has other keys in this program than it has in the store: the member would search
+    /// Fails if the index of a plan has other keys in this program than it has in the store: the member would search
     /// for keys that do not exist.
     pub(super) fn check_index(&self, plan: &Plan) -> Result<()> {
         if !plan.conditions.is_empty() {
             self.check_member_level()?;
         }
-        let Some(vtable) = self.catalog.record(plan.record) else { return Ok(()) };
-        plan.indexes().try_for_each(|index| {
-            let eventual = lock(&self.eventual).get(&plan.record).copied();
-            let version = eventual.or_else(|| self.active(plan.record));
-            match (vtable.index(index), version.and_then(|version| vtable.at(version)?.index(index))) {
-                (Some(ours), Some(written)) if !ours.has_form_of(written) => {
-                    Err(Error::IndexNotReady { record: vtable.name.to_owned(), index: ours.name.to_owned() })
-                }
-                _ => Ok(()),
+        let (Some(index), Some(vtable)) = (plan.index, self.catalog.record(plan.record)) else { return Ok(()) };
+        let eventual = lock(&self.eventual).get(&plan.record).copied();
+        let version = eventual.or_else(|| self.active(plan.record));
+        let written = version.and_then(|version| vtable.at(version)?.index(index));
+        match (vtable.index(index), written) {
+            (Some(ours), Some(written)) if !ours.has_form_of(written) => {
+                Err(Error::IndexNotReady { record: vtable.name.to_owned(), index: ours.name.to_owned() })
             }
-        })
+            _ => Ok(()),
+        }
     }
 
     /// Fails if the member has the first protocol level.

@@ -91,27 +91,19 @@ impl ClientRequestHandler {
             if limit == 0 {
                 return Ok(Page { applied: 0, values: Vec::new(), next: None });
             }
-            let (mut values, mut bytes, mut rest) = (Vec::new(), 0, Plan { limit: None, ..plan });
+            let (mut values, mut bytes) = (Vec::new(), 0);
             // Each page notes the range from the last row of the previous page to its own last row. The last page also
             // notes the range after it.
-            let next = loop {
-                let is_full = |values: &[Bytes], bytes| values.len() >= limit.min(PAGE_ROWS) || bytes >= PAGE_BYTES;
-                let (_, next) = run.open_transaction.page(&rest, vtable, |row| {
-                    if client.access.may_read(record, &row.value) {
-                        bytes += row.value.len();
-                        values.push(row.value.clone());
-                    }
-                    !is_full(&values, bytes)
-                })?;
-                let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
-                run.add_bytes(range_bytes, entry_bytes_max(handler.parts.record_bytes_max))?;
-                // Otherwise, the page has ended at expired records, whose keys the client may not know.
-                if next.is_none() || client.access.is_unlimited() || is_full(&values, bytes) {
-                    break next.filter(|_| values.len() < limit);
+            let (_, next) = run.open_transaction.page(&Plan { limit: None, ..plan }, vtable, |row| {
+                if client.access.may_read(record, &row.value) {
+                    bytes += row.value.len();
+                    values.push(row.value.clone());
                 }
-                rest.after = next;
-            };
-            Ok(Page { applied: 0, values, next })
+                values.len() < limit.min(PAGE_ROWS) && bytes < PAGE_BYTES
+            })?;
+            let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
+            run.add_bytes(range_bytes, entry_bytes_max(handler.parts.record_bytes_max))?;
+            Ok(Page { applied: 0, next: next.filter(|_| values.len() < limit), values })
         })
         .await
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
-use crate::schema::{After, IndexId, Plan, Query, RecordId, RecordOf, Schema, codec};
+use crate::schema::{After, IndexId, Key, Plan, Query, RecordId, RecordOf, Schema, Selector, codec};
 
 /// The size of a page if the query has no limit.
 pub(super) const PAGE_RECORDS: usize = 100;
@@ -106,18 +106,21 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] if the token is damaged or belongs to another query, and otherwise as for
     /// [`query`](Self::query).
     pub fn page<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Page<R>> {
-        let plan = query.plan::<S>();
-        let query = match token.map(|token| token.position_in(&plan)) {
-            None => query,
-            Some(Ok(after)) => query.after_position(after),
-            Some(Err(error)) => return Answer::ready(Err(error)),
-        };
-        let size = plan.limit.unwrap_or(PAGE_RECORDS).max(1);
+        let size = query.plan::<S>().limit.unwrap_or(PAGE_RECORDS).max(1);
         // One more record shows whether there is another page.
-        self.query(query.clone().limit(size.saturating_add(1))).map(move |mut records| {
-            let rest = (records.len() > size).then(|| query.after_record(&records[size - 1]).plan::<S>());
-            records.truncate(size);
-            Page { records, next: rest.as_ref().and_then(PageToken::of) }
+        let (origin, mut plan) = (self.origin.clone(), query.limit(size.saturating_add(1)).plan::<S>());
+        Answer::pending(async move {
+            plan.after = token.map(|token| token.position_in(&plan)).transpose()?.or(plan.after);
+            let values = origin.query(plan.clone(), &R::__VTABLE).await?;
+            let records: Vec<R> = values.iter().take(size).map(|value| R::__decode(value)).collect::<Result<_>>()?;
+            let Some(last) = records.last().filter(|_| values.len() > size) else {
+                return Ok(Page { records, next: None });
+            };
+            // Computed keys may differ from those with which the record is stored.
+            let (key, index_key) =
+                (last.key().to_bytes(), Selector::new(&plan, &R::__VTABLE)?.counted_row(&values[size - 1])?);
+            plan.after = Some(index_key.map_or(After::Key(key.clone()), |index_key| After::Row { index_key, key }));
+            Ok(Page { records, next: PageToken::of(&plan) })
         })
     }
 }

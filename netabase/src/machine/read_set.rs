@@ -49,8 +49,7 @@ impl RowBudget {
 /// How much of a plan is read.
 pub(crate) enum Extent<'a> {
     All,
-    /// Reads until the closure returns `false` for a row, which is then the last one. A page may end earlier: see
-    /// [`Pages`](crate::storage::Pages).
+    /// Reads until the closure returns `false` for a row, which is then the last one.
     Page(&'a mut dyn FnMut(&Row) -> bool),
 }
 
@@ -91,13 +90,11 @@ impl ReadSet {
         }
         let (mut lower, mut upper) = branch.plan_bounds(plan, vtable)?;
         let (mut values, mut last, mut is_full) = (Vec::new(), None, false);
-        let mut rows = branch.select(plan, vtable)?;
+        // No range may end at a skipped row, whose key a client may not know. More skipped rows than this exceed the budget.
+        let mut rows = branch.select(plan, vtable)?.skipping_at_most((RANGE_ROWS_MAX + HIDDEN_ROWS_MAX) as usize + 1);
         let mut more = match extent {
             Extent::All => None,
-            Extent::Page(more) => {
-                rows = rows.limited_to_page();
-                Some(more)
-            }
+            Extent::Page(more) => Some(more),
         };
         for row in rows.by_ref() {
             let row = row?;
@@ -109,8 +106,8 @@ impl ReadSet {
             }
         }
         let is_over = plan.limit == Some(values.len());
-        if let Some(cut) = rows.cut() {
-            (last, is_full) = (Some(cut.clone()), true);
+        if rows.cut().is_some() {
+            return Err(too_many_rows());
         }
         if (is_full || is_over)
             && let Some(last) = &last
@@ -194,17 +191,21 @@ impl ReadSet {
     fn add_range(&mut self, branch: &TransactionView, range: Range<'_>) -> Result<(), Error> {
         let mut budget = self.budget;
         let seen = digest(branch.below(), &range, &mut budget)?;
-        let seen = seen.ok_or_else(|| Error::TransactionTooLarge {
-            reason: format!(
-                "its queries read more than {RANGE_ROWS_MAX} rows, or skip more than {HIDDEN_ROWS_MAX} expired ones, \
-                 all of which are checked again at commit: set a `limit`, or read them with `db.query`"
-            ),
-        })?;
+        let seen = seen.ok_or_else(too_many_rows)?;
         self.budget = budget;
         let Range { record, index, lower, upper, hides } = range;
         let hidden_by_ms = hides.map_or(0, |(now_ms, _)| now_ms);
         self.ranges.push(RangeRead { record, index, lower, upper, hidden_by_ms, seen });
         Ok(())
+    }
+}
+
+fn too_many_rows() -> Error {
+    Error::TransactionTooLarge {
+        reason: format!(
+            "its queries read more than {RANGE_ROWS_MAX} rows, or skip more than {HIDDEN_ROWS_MAX} expired ones, all of which \
+             are checked again at commit: set a `limit`, or read them with `db.query`"
+        ),
     }
 }
 

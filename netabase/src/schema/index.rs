@@ -84,7 +84,7 @@ pub(crate) struct Reference {
 #[doc(hidden)]
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not the type of the key of `{R}`",
-    label = "this field refers to a `{R}`",
+    label = "this field refers to `{R}`",
     note = "give the field the type of the key field of `{R}`, or its generated key type; an `Option`, a list or a set of \
             them works, too"
 )]

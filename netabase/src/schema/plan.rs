@@ -51,14 +51,27 @@ pub(crate) enum Condition {
     Has(Option<IndexId>, Bounds),
     /// At least one of these conditions is not met.
     Not(Vec<Condition>),
+    /// Always met. The bounds for this index or filter are keys with this [`layout`](super::KeyForm::layout).
+    Layout(IndexId, u32),
 }
 
 impl Condition {
+    /// Returns the number of steps in which a record is checked.
+    pub(super) fn steps(conditions: &[Condition]) -> usize {
+        let steps = |condition: &Condition| match condition {
+            Condition::Has(..) => 1,
+            Condition::Not(conditions) => 1 + Condition::steps(conditions),
+            Condition::Layout(..) => 0,
+        };
+        conditions.iter().map(steps).sum()
+    }
+
     /// Returns the index of each comparison.
     pub(crate) fn leaves(conditions: &[Condition]) -> Vec<Option<IndexId>> {
         let leaves = |condition: &Condition| match condition {
             Condition::Has(index, _) => vec![*index],
             Condition::Not(conditions) => Condition::leaves(conditions),
+            Condition::Layout(..) => Vec::new(),
         };
         conditions.iter().flat_map(leaves).collect()
     }

@@ -101,6 +101,8 @@ impl<R: Record> Query<R> {
 
     /// Returns only records after this one, in the order of the query. Pass the last record of a page to get the next
     /// page.
+    ///
+    /// For a computed index, this computes the keys of the record again. If they may have changed, use `page` instead.
     pub fn after_record(self, record: &R) -> Self {
         let Some(id) = self.search.index else { return self.after_position(After::Key(record.key().to_bytes())) };
         let rows = all_rows(record);
@@ -109,8 +111,7 @@ impl<R: Record> Query<R> {
         Query { start: Some(Start::Record(rows.key, index_keys.unwrap_or_default())), ..self }
     }
 
-    /// Returns only records after this position.
-    pub(crate) fn after_position(self, after: After) -> Self {
+    fn after_position(self, after: After) -> Self {
         Query { start: Some(Start::Position(after)), ..self }
     }
 
@@ -126,7 +127,7 @@ impl<R: Record> Query<R> {
             return Ok(K::form());
         }
         let reason = format!(
-            "the query is not sorted by a `{}`: begin with an index, and name the types of its first fields",
+            "the query is not sorted by `{}`: begin with an index, and name the types of its first fields",
             std::any::type_name::<K>()
         );
         Err(Error::InvalidCall { call: "count_by", reason })
@@ -146,9 +147,10 @@ impl<R: Record> Query<R> {
                 Some(After::Row { index_key: counted_key(index_keys, &self.search.bounds, self.reverse)?, key })
             }
         });
+        let form = |id| R::__VTABLE.index_or_filter(id).map(|index| (index.form)());
         // No row comes after a record that is not in the index.
         let limit = if self.start.is_some() && after.is_none() { Some(0) } else { self.limit };
-        Plan { limit, reverse: self.reverse, after, ..self.search.clone().into_plan(record) }
+        Plan { limit, reverse: self.reverse, after, ..self.search.clone().into_plan(record, form) }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::slice::from_ref;
 
 use super::codec::Encoding;
 use super::descriptor::RecordDescriptor;
@@ -274,8 +275,7 @@ pub const fn generated(vtable: RecordVtable) -> RecordVtable {
 #[doc(hidden)]
 #[must_use]
 pub const fn filters<R: Record>(vtable: RecordVtable, filters: &'static [IndexVtable]) -> RecordVtable {
-    let filter_keys = |value: &[u8]| catch_panic(value, |value| Ok(R::__decode(value)?.__filter_keys()));
-    RecordVtable { filters, filter_keys, ..vtable }
+    RecordVtable { filters, filter_keys: filter_keys::<R>, ..vtable }
 }
 
 /// Marks a record type as retired.
@@ -309,6 +309,19 @@ pub(super) fn all_rows<R: Record>(record: &R) -> RecordRows {
     computed::fill(R::__VTABLE.indexes, &mut rows.index_keys, record.__computed_keys())
         .expect("the derive computes the keys of each computed index");
     rows
+}
+
+fn filter_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
+    let keys = catch_panic(value, |value| Ok(R::__decode(value)?.__filter_keys()))?;
+    for (filter, keys) in R::__VTABLE.filters.iter().zip(&keys) {
+        // The combinations of several fields are incomplete above the limits.
+        if let Err(reason) = check_rows(from_ref(filter), from_ref(keys), 0)
+            && (filter.form)().fields().len() > 1
+        {
+            return Err(reason);
+        }
+    }
+    Ok(keys)
 }
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {

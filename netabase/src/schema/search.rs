@@ -1,6 +1,8 @@
 //! What a query selects, and how it finds it: the rows of one index or of the records, and conditions on each of them. Typed
 //! queries and those in JSON both build this.
 
+use std::collections::BTreeSet;
+
 use super::plan::{Condition, Plan};
 use super::{Bounds, IndexId, KeyForm, RecordId};
 
@@ -43,7 +45,11 @@ impl Search {
         self.conditions
     }
 
-    pub(crate) fn into_plan(self, record: RecordId) -> Plan {
+    /// `form` returns the layout of an index or a filter in this program. The node may have another version.
+    pub(crate) fn into_plan(mut self, record: RecordId, form: impl Fn(IndexId) -> Option<KeyForm>) -> Plan {
+        let checked: BTreeSet<IndexId> = Condition::leaves(&self.conditions).into_iter().flatten().collect();
+        self.conditions
+            .extend(checked.into_iter().filter_map(|index| Some(Condition::Layout(index, form(index)?.layout()))));
         Plan { conditions: self.conditions, ..Plan::of(record, self.index, self.bounds) }
     }
 
@@ -76,10 +82,10 @@ impl Search {
     /// Returns the encoded fields before the words, and the text.
     #[cfg(feature = "search")]
     fn searched_text(&self, form: &KeyForm) -> Option<(Vec<u8>, String)> {
-        use super::key::{Key, Spelling, length_of};
+        use super::key::{Key, length_of};
 
         let mut fields = form.fields();
-        fields.pop().filter(|last| matches!(last, KeyForm::Spelled(Spelling::Words, _)))?;
+        fields.pop().filter(|last| last.is_words())?;
         let std::ops::Bound::Included(key) = &self.bounds.lower else { return None };
         let (prefix, mut text) = key.split_at(length_of(&fields, key)?);
         let text = String::decode(&mut text).ok().filter(|_| self.bounds.all_start_with(key))?;

@@ -12,8 +12,8 @@ use super::record::RecordVtable;
 use super::{Bounds, IndexId};
 use crate::error::{Error, Result};
 
-/// The most comparisons in the conditions of a query. Each word of a search is one.
-const COMPARISONS_MAX: usize = 64;
+/// The most conditions of a query. Each word of a search is one.
+const CONDITIONS_MAX: usize = 64;
 
 /// A plan with its indexes looked up.
 #[derive(Clone, Debug)]
@@ -26,6 +26,8 @@ pub(crate) struct Selector {
     /// Whether a record can have several keys between the bounds.
     has_repeats: bool,
     checks: Vec<Check>,
+    /// The earlier version whose keys the conditions name, if they do not name those of `vtable`.
+    checked_version: Option<&'static RecordVtable>,
 }
 
 /// A [`Condition`], with the position of its index or filter.
@@ -48,13 +50,27 @@ struct Candidate<'c> {
 
 impl Selector {
     pub(crate) fn new(plan: &Plan, vtable: &RecordVtable) -> Result<Selector> {
-        if Condition::leaves(&plan.conditions).len() > COMPARISONS_MAX {
-            return Err(invalid(format!("it has more than {COMPARISONS_MAX} conditions and words: use fewer")));
+        if Condition::steps(&plan.conditions) > CONDITIONS_MAX {
+            return Err(invalid(format!("it has more than {CONDITIONS_MAX} conditions and words: use fewer")));
         }
         let (index, bounds) = (plan.index.and_then(|id| position(vtable.indexes, id)), plan.bounds());
         let has_repeats = index.is_some_and(|index| has_repeats(&vtable.indexes[index], &bounds));
-        let checks = checks(&plan.conditions, vtable)?;
-        Ok(Selector { vtable: *vtable, index, bounds, reverse: plan.reverse, has_repeats, checks })
+        let has_layouts = |version: &RecordVtable| {
+            plan.conditions.iter().all(|condition| match condition {
+                Condition::Layout(id, layout) => {
+                    version.index_or_filter(*id).is_some_and(|it| (it.form)().layout() == *layout)
+                }
+                Condition::Has(..) | Condition::Not(_) => true,
+            })
+        };
+        let mut earlier = std::iter::successors(vtable.before, |version| version.before);
+        let checked_version = if has_layouts(vtable) {
+            None
+        } else {
+            Some(earlier.find(|it| has_layouts(it)).ok_or_else(|| unknown_index(vtable))?)
+        };
+        let checks = checks(&plan.conditions, checked_version.unwrap_or(vtable))?;
+        Ok(Selector { vtable: *vtable, index, bounds, reverse: plan.reverse, has_repeats, checks, checked_version })
     }
 
     pub(crate) fn has_conditions(&self) -> bool {
@@ -83,8 +99,10 @@ impl Selector {
         let mut position = || {
             let position = match self.index {
                 None => self.bounds.contains(key).then(Vec::new),
-                Some(index) => counted_key(candidate.in_index(index)?.to_vec(), &self.bounds, self.reverse)
-                    .filter(|index_key| self.bounds.contains(index_key)),
+                Some(index) => {
+                    let keys = (self.vtable.rows)(value)?.index_keys.into_iter().nth(index).unwrap_or_default();
+                    counted_key(keys, &self.bounds, self.reverse).filter(|index_key| self.bounds.contains(index_key))
+                }
             };
             Ok(if position.is_some() && candidate.meets(&self.checks)? { position } else { None })
         };
@@ -92,7 +110,13 @@ impl Selector {
     }
 
     fn candidate<'c>(&'c self, key: &'c [u8], value: &'c [u8]) -> Candidate<'c> {
-        Candidate { vtable: &self.vtable, key, value, in_indexes: None, in_filters: None }
+        Candidate {
+            vtable: self.checked_version.unwrap_or(&self.vtable),
+            key,
+            value,
+            in_indexes: None,
+            in_filters: None,
+        }
     }
 
     fn codec_error(&self, reason: String) -> Error {
@@ -121,19 +145,29 @@ fn has_repeats(index: &IndexVtable, bounds: &Bounds) -> bool {
 }
 
 fn checks(conditions: &[Condition], vtable: &RecordVtable) -> Result<Vec<Check>> {
-    let check = |condition: &Condition| match condition {
-        Condition::Not(conditions) => checks(conditions, vtable).map(Check::Not),
-        Condition::Has(None, bounds) => Ok(Check::Key(bounds.clone())),
-        Condition::Has(Some(id), bounds) => match (position(vtable.indexes, *id), position(vtable.filters, *id)) {
-            (Some(index), _) => Ok(Check::Index(index, bounds.clone())),
-            (None, Some(filter)) => Ok(Check::Filter(filter, bounds.clone())),
-            (None, None) => Err(invalid(format!(
-                "the program of the node lacks an index or a filter of `{}` that it uses: update the nodes first",
-                vtable.name
-            ))),
-        },
+    let check = |condition: &Condition| {
+        Ok(Some(match condition {
+            Condition::Layout(..) => return Ok(None),
+            Condition::Not(conditions) => Check::Not(checks(conditions, vtable)?),
+            Condition::Has(None, bounds) => Check::Key(bounds.clone()),
+            Condition::Has(Some(id), bounds) => match (position(vtable.indexes, *id), position(vtable.filters, *id)) {
+                (Some(index), _) => Check::Index(index, bounds.clone()),
+                (None, Some(filter)) => Check::Filter(filter, bounds.clone()),
+                (None, None) => return Err(unknown_index(vtable)),
+            },
+        }))
     };
-    conditions.iter().map(check).collect()
+    conditions.iter().filter_map(|condition| check(condition).transpose()).collect()
+}
+
+fn unknown_index(vtable: &RecordVtable) -> Error {
+    // A tool has no functions for any index.
+    invalid((vtable.format)().err().unwrap_or_else(|| {
+        format!(
+            "the node lacks an index or a filter of `{}` as this program declares it: update the nodes first",
+            vtable.name
+        )
+    }))
 }
 
 fn invalid(reason: String) -> Error {

@@ -79,7 +79,7 @@ pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database};
 pub(crate) use scan::Scan;
 #[cfg(test)]
 pub(crate) use select::PAGE_SKIPPED_MAX;
-pub(crate) use select::{Group, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups};
+pub(crate) use select::{Group, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups, not_in_index};
 #[cfg(feature = "sled")]
 pub(crate) use sled::SledEngine;
 #[cfg(feature = "paxos")]

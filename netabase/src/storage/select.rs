@@ -6,6 +6,7 @@
 mod groups;
 mod pages;
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -19,6 +20,10 @@ use super::scan::Scan;
 use super::view::Rows;
 use crate::Error;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable, Selector, expiry_key, expiry_of_key};
+
+/// A query remembers the counted row of this many records, if they have this size.
+const REMEMBERED_MAX: usize = 16_384;
+const REMEMBERED_BYTES_MIN: usize = 512;
 
 /// A record that a plan selected, in encoded form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +126,7 @@ pub(crate) trait RowsExt: Rows {
             selector: Selector::new(plan, vtable)?,
             is_from_start: plan.after.is_none(),
             first_index_key: None,
+            counted_rows: BTreeMap::new(),
             expiry_cutoff: self.expiry_cutoff(plan.record, vtable)?,
             left: plan.limit.unwrap_or(usize::MAX),
             skipped_left: usize::MAX,
@@ -217,14 +223,7 @@ pub(crate) trait RowsExt: Rows {
                     None => None,
                 };
                 // Without the record, its key does not determine a position in the index.
-                let index_key = index_key.ok_or_else(|| Error::InvalidCall {
-                    call: "after",
-                    reason: format!(
-                        "no `{}` with this key is in the index now, so the query cannot continue after it: \
-                         use `after_record(&last)`",
-                        vtable.name
-                    ),
-                })?;
+                let index_key = index_key.ok_or_else(|| not_in_index(vtable))?;
                 Ok(row(&index_key, key))
             }
         }
@@ -238,6 +237,14 @@ fn expiry_row(row_key: &Bytes, row_value: &[u8]) -> Result<(u64, Bytes), Error> 
     let split = layout::split_index_row(row_key, row_value);
     let expiry = split.and_then(|(index_key, key)| Some((expiry_of_key(&index_key)?, key)));
     expiry.ok_or_else(|| damaged("a row of the expiry index is invalid"))
+}
+
+pub(crate) fn not_in_index(vtable: &RecordVtable) -> Error {
+    let reason = format!(
+        "no `{}` with this key is in the index now, so the query cannot continue after it: use `after_record(&last)`",
+        vtable.name
+    );
+    Error::InvalidCall { call: "after", reason }
 }
 
 fn not_ready(vtable: &RecordVtable, index: IndexId) -> Error {
@@ -254,6 +261,8 @@ pub(crate) struct Select<'a, R: ?Sized> {
     selector: Selector,
     is_from_start: bool,
     first_index_key: Option<Bytes>,
+    /// The rows at which large records count, by their keys. Such a record may have thousands of rows.
+    counted_rows: BTreeMap<Bytes, Option<Vec<u8>>>,
     /// The time of the read, if expired records are still stored and must be hidden.
     expiry_cutoff: Option<u64>,
     left: usize,
@@ -265,7 +274,11 @@ pub(crate) struct Select<'a, R: ?Sized> {
 impl<R: Rows + ?Sized> Select<'_, R> {
     /// Limits how many rows the query skips, because the reader of a page waits for them, too.
     pub(crate) fn limited_to_page(self) -> Self {
-        Select { skipped_left: PAGE_SKIPPED_MAX, ..self }
+        self.skipping_at_most(PAGE_SKIPPED_MAX)
+    }
+
+    pub(crate) fn skipping_at_most(self, rows: usize) -> Self {
+        Select { skipped_left: rows, ..self }
     }
 
     /// The position after which to continue, if the query ended because of that limit.
@@ -279,19 +292,29 @@ impl<R: Rows + ?Sized> Select<'_, R> {
 
     /// Whether the row has a record that has not expired, counts at this row, and meets the conditions.
     fn counts(&mut self, row: &Row) -> Result<bool, Error> {
-        let selector = &self.selector;
-        if self.expiry_cutoff.is_some_and(|now_ms| selector.vtable.has_expired(&row.value, now_ms)) {
+        if self.expiry_cutoff.is_some_and(|now_ms| self.selector.vtable.has_expired(&row.value, now_ms)) {
             return Ok(false);
         }
-        if let Some(index_key) = row.index_key.as_ref().filter(|_| selector.has_repeats()) {
+        if let Some(index_key) = row.index_key.as_ref().filter(|_| self.selector.has_repeats()) {
             // No record has a row before those of the first index key, so these need no decoding.
             let is_first =
                 self.is_from_start && self.first_index_key.get_or_insert_with(|| index_key.clone()) == index_key;
-            if !is_first && selector.counted_row(&row.value)?.as_deref() != Some(index_key) {
+            if !is_first && self.counted_row(row)?.as_deref() != Some(index_key) {
                 return Ok(false);
             }
         }
-        selector.meets_conditions(&row.key, &row.value)
+        self.selector.meets_conditions(&row.key, &row.value)
+    }
+
+    fn counted_row(&mut self, row: &Row) -> Result<Option<Vec<u8>>, Error> {
+        if let Some(known) = self.counted_rows.get(&row.key) {
+            return Ok(known.clone());
+        }
+        let counted = self.selector.counted_row(&row.value)?;
+        if row.value.len() >= REMEMBERED_BYTES_MIN && self.counted_rows.len() < REMEMBERED_MAX {
+            self.counted_rows.insert(row.key.clone(), counted.clone());
+        }
+        Ok(counted)
     }
 
     fn row(&self, row_key: &Bytes, row_value: &Bytes) -> Result<Row, Error> {

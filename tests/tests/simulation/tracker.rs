@@ -26,7 +26,7 @@ struct Shared {
 /// Creates a project whose issues exceed one step of a cascade, and often removes it again.
 async fn live_and_die(shared: &Shared, db: &Netabase<Tracker>, random: &mut Random) -> Result<()> {
     let project = db.create_record(Project { id: 0 }).await?.1.id;
-    assert!(shared.numbers.lock().unwrap().insert(project), "{project} was given out twice");
+    assert!(shared.numbers.lock().expect("no panic").insert(project), "{project} was given out twice");
     RANK.set(Rank { priority_min: 0, is_by_project: true, count: random.below(3) });
     let first = project * 1_000;
     let count = if random.below(2) == 0 { 300 } else { 10 };
@@ -41,7 +41,7 @@ async fn live_and_die(shared: &Shared, db: &Netabase<Tracker>, random: &mut Rand
         return Ok(());
     }
     db.remove_record::<Project>(project).await?;
-    shared.removed.lock().unwrap().insert(project);
+    shared.removed.lock().expect("no panic").insert(project);
     Ok(())
 }
 
@@ -58,7 +58,7 @@ async fn check_references(db: &Netabase<Tracker>) -> Result<()> {
 
 async fn work(shared: Arc<Shared>, is_reader: bool, mut random: Random) {
     while !shared.stop.load(Ordering::Relaxed) {
-        let db = shared.handles.read().unwrap()[random.below(NODES as u64 + 1) as usize].clone();
+        let db = shared.handles.read().expect("no panic")[random.below(NODES as u64 + 1) as usize].clone();
         let result =
             if is_reader { check_references(&db).await } else { live_and_die(&shared, &db, &mut random).await };
         let cause = match &result {

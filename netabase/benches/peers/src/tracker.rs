@@ -102,7 +102,10 @@ impl Systems {
     async fn measure(&self, turns: usize, page: impl Fn(u64) -> Page) -> Result<[Duration; 3]> {
         for number in 0..20 {
             let expected = self.page(1, page(number)).await?;
-            if expected.is_empty() || self.page(0, page(number)).await? != expected || self.page(2, page(number)).await? != expected {
+            if expected.is_empty()
+                || self.page(0, page(number)).await? != expected
+                || self.page(2, page(number)).await? != expected
+            {
                 return Err("the systems return different pages".into());
             }
         }
@@ -137,7 +140,11 @@ pub(crate) async fn run(plan: &Plan) -> Result<()> {
             for (position, is_first) in [("first", true), ("later", false)] {
                 let after = |number| (!is_first).then(|| random(number, 10, issues / 2));
                 let page = |number| Page { index, value: random(number, 9, values), after: after(number) };
-                println!("  {:<28} {:>10.1?}", format!("{index:?}, {position}"), systems.measure(plan.turns, page).await?);
+                println!(
+                    "  {:<28} {:>10.1?}",
+                    format!("{index:?}, {position}"),
+                    systems.measure(plan.turns, page).await?
+                );
             }
         }
     }

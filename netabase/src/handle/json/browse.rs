@@ -123,7 +123,8 @@ impl JsonRecords {
         Ok(key_from_text(record_type.form(self.read_version(record_type)?, index)?, text))
     }
 
-    /// Returns a page of a query, as [`Netabase::page`] does. A page ends early after 256 records or 1 MiB.
+    /// Returns a page of a query, as [`Netabase::page`] does. A page ends early after 256 records or 1 MiB, and may
+    /// do so after 4,096 that the conditions reject. So even an empty page can have a next one.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the records, and frees what the call holds.

@@ -114,7 +114,9 @@ impl JsonQuery {
     }
 
     pub(super) fn plan(&self, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Plan> {
-        let plan = self.search(record_type, version)?.into_plan(record_type.id);
+        let known = || version.indexes.iter().chain(&version.for_tools.filters);
+        let form = |id| known().find(|index| IndexId::named(&index.name) == id).map(|index| index.form.clone());
+        let plan = self.search(record_type, version)?.into_plan(record_type.id, form);
         let plan = Plan { limit: self.limit, reverse: self.reverse, ..plan };
         let after =
             self.after.as_ref().map(|record| self.position_of(record_type, version, &plan, record)).transpose()?;
@@ -163,6 +165,9 @@ impl JsonQuery {
         let prefix = match (&self.equals, &self.starts_with) {
             (Some(_), Some(_)) => return Err(invalid("`equals` excludes `starts_with`: remove one".to_owned())),
             (Some(value), None) => Some(("equals", bytes("equals", form, value)?)),
+            (None, Some(text)) if form.is_words() => {
+                Some(("starts_with", bytes("starts_with", form, &text[..].into())?))
+            }
             (None, Some(text)) => {
                 let prefix = text_prefix(form, text).map_err(|reason| invalid(format!("`starts_with`: {reason}")))?;
                 Some(("starts_with", prefix))

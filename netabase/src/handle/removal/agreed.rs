@@ -119,7 +119,7 @@ impl<'o> Removal<'o> {
             referrers = referrers.and_not(Search::new(None, key()));
         }
         self.levels.push(Level {
-            rest: Rest::new(referrers.into_plan(record), *vtable),
+            rest: Rest::new(referrers.into_plan(record, |_| None), *vtable),
             parent: Some(parent),
             removed: 0,
         });

@@ -1,6 +1,7 @@
 //! Finds the ends of the fields in an encoded key. Needs only the layout of the key.
 
-use super::{Key, KeyForm};
+use super::{Key, KeyForm, Spelling};
+use crate::schema::ids::id;
 
 impl KeyForm {
     /// Returns the length of the key with which `bytes` begin. `None` if they end before it does.
@@ -46,6 +47,34 @@ impl KeyForm {
     /// Whether each key of this layout begins with one of the other layout.
     pub(crate) fn begins_with(&self, other: &KeyForm) -> bool {
         self.bare().leaves().starts_with(&other.bare().leaves())
+    }
+
+    /// Returns a hash of what the bytes of a key mean. Appended variants and the spellings of JSON do not change it.
+    pub(crate) fn layout(&self) -> u32 {
+        id("layout:", &self.layout_text())
+    }
+
+    fn layout_text(&self) -> String {
+        match self {
+            KeyForm::Tuple(_) | KeyForm::Fields(_) => self.fields().into_iter().map(KeyForm::layout_text).collect(),
+            KeyForm::Option(inner) => format!("?({})", inner.layout_text()),
+            KeyForm::Spelled(Spelling::Lowercase, _) => "l".to_owned(),
+            KeyForm::Spelled(Spelling::Words, _) => "w".to_owned(),
+            KeyForm::Spelled(_, inner) => inner.layout_text(),
+            KeyForm::Unsigned(bytes) => format!("u{bytes}"),
+            KeyForm::Signed(bytes) => format!("i{bytes}"),
+            KeyForm::Array(bytes) => format!("a{bytes}"),
+            KeyForm::Bool => "b".to_owned(),
+            KeyForm::Char => "c".to_owned(),
+            KeyForm::Text => "t".to_owned(),
+            KeyForm::Bytes => "y".to_owned(),
+            KeyForm::Variants(_) => "v".to_owned(),
+        }
+    }
+
+    /// Whether a text for its first field is a search for words.
+    pub(crate) fn is_words(&self) -> bool {
+        matches!(self.fields()[..], [KeyForm::Spelled(Spelling::Words, _)])
     }
 
     fn leaves(&self) -> Vec<&KeyForm> {

@@ -86,6 +86,43 @@ fn a_changed_function_leaves_no_rows_behind() -> Result<()> {
 }
 
 #[test]
+fn pages_follow_the_stored_keys() {
+    netabase_tests::one_seed().run(async |_| -> Result<()> {
+        let (cluster, db) = tracker(HandleKind::Node).await?;
+        db.put_records((0..3).map(|id| Issue { priority: 3, ..issue(id, 1) })).await?;
+        RANK.set(Rank { priority_min: 9, is_by_project: true, count: 1 });
+        let first = db.page(Issue::by_rank(..).limit(2), None).await?;
+        assert!(first.next.is_some());
+        assert_eq!(ids(&db.page(Issue::by_rank(..), first.next).await?.records), [2]);
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn a_filter_with_other_keys_at_the_member_is_refused() {
+    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    struct Name(#[netabase(key)] u8, #[netabase(filter(name = "by_text"))] String);
+    mod later {
+        use super::*;
+
+        #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+        pub(super) struct Name(#[netabase(key)] u8, #[netabase(filter(name = "by_text", lowercase))] String);
+    }
+
+    netabase_tests::one_seed().run(async |_| -> Result<()> {
+        let mut cluster = Cluster::<Name>::start(1).await?;
+        let client = cluster.client().await?;
+        client.put_record(Name(1, "Kept".into())).await?;
+        cluster.stop(0).await?;
+        cluster.change_schema::<later::Name>()?;
+        cluster.restart(0).await?;
+        let error = client.remove_records(Name::all().and_not(Name::by_text("Kept"))).await.unwrap_err().to_string();
+        assert!(error.contains("lacks an index or a filter of `name` as this program declares it"), "{error}");
+        cluster.shutdown().await
+    });
+}
+
+#[test]
 fn indexes_are_added_to_stored_records() -> Result<()> {
     mod before {
         use super::*;
@@ -136,11 +173,12 @@ async fn wrong_queries_and_large_records_are_refused(kind: HandleKind) -> Result
     let (cluster, db) = tracker(kind).await?;
     let words = |count: usize| (0..count).map(|word| format!("w{word} ")).collect::<String>();
     db.put_record(Issue { title: words(4_096), ..issue(1, 1) }).await?;
-    let many = db.put_record(Issue { title: words(4_097), ..issue(1, 1) }).await.unwrap_err().to_string();
+    let many =
+        db.put_record(Issue { title: words(4_097), ..issue(1, 1) }).await.expect_err("too many rows").to_string();
     assert!(many.contains("too many keys in the index `title`") && many.contains("4096 rows"), "{many}");
-    let long = db.query(Issue::by_title(words(100))).await.unwrap_err().to_string();
+    let long = db.query(Issue::by_title(words(100))).await.expect_err("too many words").to_string();
     assert!(long.contains("more than 64 conditions and words"), "{long}");
-    let groups = db.count_by::<String, _>(Issue::by_project(..)).await.unwrap_err().to_string();
+    let groups = db.count_by::<String, _>(Issue::by_project(..)).await.expect_err("another key type").to_string();
     assert!(groups.contains("not sorted by a `alloc::string::String`"), "{groups}");
 
     let narrow = db.explain(Issue::by_project(1).and(Issue::by_priority(1))).await?;
@@ -186,6 +224,8 @@ fn rules_limit_groups_numbers_removals_and_computed_keys() {
         client.put_record(Issue { priority: 3, ..issue(9, 1) }).await?;
 
         cluster.node(0).put_record(Issue { parent: Some(9), ..issue(10, 2) }).await?;
+        cluster.node(0).put_record(Issue { title: "secret merger".into(), ..issue(11, 2) }).await?;
+        assert!(matches!(client.query(Issue::by_title("merger").after(11)).await, Err(Error::InvalidCall { .. })));
         let in_transaction = client.transaction(async |tx| tx.remove_record::<Issue>(9)).await.map(drop);
         for hidden in [in_transaction, client.remove_record::<Issue>(9).await.map(drop)] {
             assert!(matches!(hidden, Err(Error::NotAuthorized { .. })), "{hidden:?}");

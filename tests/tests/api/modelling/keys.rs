@@ -31,7 +31,13 @@ async fn numbers_follow_the_stored_keys_and_are_never_used_again(kind: HandleKin
     assert_eq!(kind.of(&cluster).await?.json()?.with_new_key("project", json!({})).await?, json!({"id": 53}));
     let db = kind.of(&cluster).await?;
     db.put_record(Project { id: u64::MAX }).await?;
-    assert!(db.create_record(Project { id: 0 }).await.unwrap_err().to_string().contains("no number is left"));
+    assert!(
+        db.create_record(Project { id: 0 })
+            .await
+            .expect_err("the last number is taken")
+            .to_string()
+            .contains("no number is left")
+    );
     cluster.shutdown().await
 }
 
@@ -55,8 +61,8 @@ async fn a_transaction_refers_to_a_new_record_and_returns_its_own_error(kind: Ha
         created.await.map(|(_, issue)| issue)
     };
     assert!(matches!(create(1, true).await, Err(OwnError::Undone(_))));
-    let created = create(2, false).await.unwrap();
-    assert_eq!(create(2, false).await.unwrap(), created);
+    let created = create(2, false).await.expect("it commits");
+    assert_eq!(create(2, false).await.expect("it commits"), created);
     assert_eq!((db.query(Issue::all()).await?, db.count(Project::all()).await?), (vec![created], 3));
     let refused = db.try_transaction(async |tx| Ok::<_, OwnError>(tx.create_record(issue(0, 99)).await?)).await;
     assert!(matches!(refused, Err(OwnError::Database(Error::MissingReference { .. }))), "{refused:?}");
@@ -91,9 +97,9 @@ async fn eventual_records_get_uuids_and_have_all_kinds_of_queries(kind: HandleKi
     assert_eq!((cards[0].card_id.0.get_version_num(), cards[0].card_id.0.get_variant()), (7, uuid::Variant::RFC4122));
     assert_eq!(db.query(Card::all()).await?, cards, "the keys ascend");
     let mut found = db.live(Card::by_title("RENAMED")).await?;
-    assert_eq!(found.next().await.unwrap()?, []);
+    assert_eq!(found.next().await.expect("the node runs")?, []);
     db.update_record::<Card>(cards[3].key(), |card| (card.votes.add(1), card.title = "Renamed".into()).0).await?;
-    assert_eq!(found.next().await.unwrap()?[0].votes.value(), 1);
+    assert_eq!(found.next().await.expect("the node runs")?[0].votes.value(), 1);
 
     let records = db.json()?;
     let card = records.with_new_key("card", json!({"title": "From JSON", "tags": ["t1"]})).await?;

@@ -26,7 +26,7 @@ async fn each_result_follows_the_writes(kind: HandleKind) -> Result<()> {
     let mut lives = Vec::new();
     for query in queries {
         let mut live = db.live(query.clone()).await?;
-        let result = live.next().await.unwrap()?;
+        let result = live.next().await.expect("the node runs")?;
         lives.push((query, live, result));
     }
     for _ in 0..120 {
@@ -37,7 +37,8 @@ async fn each_result_follows_the_writes(kind: HandleKind) -> Result<()> {
         };
         for (query, live, result) in &mut lives {
             let expected = db.query(query.clone()).await?;
-            let next = timeout(QUIET, live.next()).await.ok().map(|next| next.unwrap().unwrap());
+            let next =
+                timeout(QUIET, live.next()).await.ok().map(|next| next.expect("the node runs").expect("a result"));
             assert_eq!(next.as_ref(), (expected != *result).then_some(&expected), "{query:?}");
             *result = expected;
         }
@@ -53,11 +54,13 @@ async fn a_result_has_whole_transactions(kind: HandleKind) -> Result<()> {
     let mut live = db.live(Issue::all()).await?;
     let write = async {
         for step in 0..20 {
-            db.transaction(async |tx| (0..5).try_for_each(|id| tx.put_record(issue(5 * step + id, 1)))).await.unwrap();
+            db.transaction(async |tx| (0..5).try_for_each(|id| tx.put_record(issue(5 * step + id, 1))))
+                .await
+                .expect("it commits");
         }
     };
     let read = async {
-        while let found @ ..100 = live.next().await.unwrap().unwrap().len() {
+        while let found @ ..100 = live.next().await.expect("the node runs").expect("a result").len() {
             assert_eq!(found % 5, 0);
         }
     };

@@ -87,7 +87,7 @@ fn selection(random: &mut Random) -> Selection {
         _ => {
             let mut words: Vec<String> =
                 (0..=random.below(2)).map(|_| WORDS[random.below(8) as usize].into()).collect();
-            let last = words.pop().unwrap().chars().take(1 + random.below(6) as usize).collect();
+            let last = words.pop().expect("there is a word").chars().take(1 + random.below(6) as usize).collect();
             words.push(last);
             let text = words.join(" ");
             let sql = plain(format!("id IN (SELECT rowid FROM title WHERE title MATCH '{text}*')"));
@@ -118,7 +118,11 @@ fn with_conditions(random: &mut Random) -> Selection {
 
 fn select(sqlite: &Connection, sql: &str) -> Vec<u64> {
     let mut statement = sqlite.prepare(sql).unwrap_or_else(|error| panic!("{error}"));
-    statement.query_map([], |row| row.get::<_, i64>(0)).unwrap().map(|id| id.unwrap() as u64).collect()
+    statement
+        .query_map([], |row| row.get::<_, i64>(0))
+        .expect("valid SQL")
+        .map(|id| id.expect("an id") as u64)
+        .collect()
 }
 
 async fn compare_query(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut Random) -> Result<usize> {
@@ -137,7 +141,7 @@ async fn compare_query(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut
     assert_eq!(compared, expected, "{sql}");
     assert_eq!(db.count(query.clone()).await?, found.len() as u64, "{sql}");
     let in_json = db.json()?.query("issue", &json).await?;
-    assert_eq!(in_json.iter().map(|issue| issue["id"].as_u64().unwrap()).collect::<Vec<_>>(), found, "{json:?}");
+    assert_eq!(in_json.iter().map(|issue| issue["id"].as_u64().expect("an id")).collect::<Vec<_>>(), found, "{json:?}");
 
     let size = 1 + random.below(4) as usize;
     let (mut paged, mut token) = (Vec::new(), None);

@@ -52,7 +52,13 @@ impl Issues {
     pub(super) fn add(&self, ids: Range<u64>) -> Result<()> {
         let (transaction, mut keys) = (self.0.rw_transaction()?, Vec::new());
         for fields @ Fields { id, project, priority, labels, words } in ids.map(Fields::of) {
-            transaction.insert(Issue { id, project, priority, labels: labels.map(label).into(), title: fields.title() })?;
+            transaction.insert(Issue {
+                id,
+                project,
+                priority,
+                labels: labels.map(label).into(),
+                title: fields.title(),
+            })?;
             keys.push(key(Index::ProjectAndPriority, project, priority, id));
             keys.extend(labels.map(|label| key(Index::Label, label, 0, id)));
             keys.extend(words.map(|word| key(Index::Word, word, 0, id)));

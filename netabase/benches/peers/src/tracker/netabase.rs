@@ -53,7 +53,9 @@ impl Issues {
     pub(super) async fn page(&self, Page { index, value, after }: Page) -> Result<Vec<u64>> {
         let (query, last) = match index {
             Index::Label => (Issue::by_labels(label(value)), Issue { labels: vec![label(value)], ..Issue::default() }),
-            Index::ProjectAndPriority => (Issue::by_project(leading(value)), Issue { project: value, ..Issue::default() }),
+            Index::ProjectAndPriority => {
+                (Issue::by_project(leading(value)), Issue { project: value, ..Issue::default() })
+            }
             Index::Word => (Issue::by_title(word(value)), Issue { title: word(value), ..Issue::default() }),
         };
         let query = match after {
@@ -78,7 +80,11 @@ impl Issues {
     pub(super) async fn measure_live_queries(&self, turns: usize) -> Result<()> {
         println!("median time of a put, and results of live queries for each put");
         let mut medians = [const { Vec::new() }; 3];
-        let cases = [("no live query", 0, 0), ("1,000, of which it affects none", PROJECTS, PROJECTS), ("1,000, of which it affects one", PROJECTS, 0)];
+        let cases = [
+            ("no live query", 0, 0),
+            ("1,000, of which it affects none", PROJECTS, PROJECTS),
+            ("1,000, of which it affects one", PROJECTS, 0),
+        ];
         for (case, (_, queries, project)) in (0..turns).flat_map(|_| cases.into_iter().enumerate()) {
             let (results, mut readers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
             for project in 0..queries {

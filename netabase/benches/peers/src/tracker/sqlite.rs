@@ -19,9 +19,9 @@ const SCHEMA: &str = "
 
 const BY_LABEL: &str =
     "SELECT issue.* FROM label JOIN issue USING (id) WHERE label = ?1 AND label.id > ?2 ORDER BY label.id LIMIT ?3";
-const BY_PROJECT: &str = "SELECT * FROM issue WHERE project = ?1 AND (priority, id) > (0, ?2) ORDER BY priority, id LIMIT ?3";
-const BY_WORD: &str =
-    "SELECT issue.* FROM word JOIN issue ON id = word.rowid WHERE word MATCH ?1 AND word.rowid > ?2 ORDER BY word.rowid LIMIT ?3";
+const BY_PROJECT: &str =
+    "SELECT * FROM issue WHERE project = ?1 AND (priority, id) > (0, ?2) ORDER BY priority, id LIMIT ?3";
+const BY_WORD: &str = "SELECT issue.* FROM word JOIN issue ON id = word.rowid WHERE word MATCH ?1 AND word.rowid > ?2 ORDER BY word.rowid LIMIT ?3";
 
 pub(super) struct Issues(Connection);
 

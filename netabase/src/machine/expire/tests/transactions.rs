@@ -74,18 +74,18 @@ fn a_page_ends_after_a_limited_number_of_expired_records() {
     let rows = pages.read(&view, &Login::__VTABLE);
     assert!(rows.len() == 1 && rows[0].as_ref().is_ok_and(|row| row.key[..] == crate::Key::to_bytes(&ids.end)[..]));
     assert!(pages.is_finished());
-    // In a transaction, rows after the page are not part of its read set.
+    // A transaction reads on to the first record, and rows after that one are not part of its read set.
     let first_page = || {
         let mut open_transaction = OpenTransaction::new(node.machine.views().view());
-        let plan = Login::all().plan::<Login>();
-        let page = open_transaction.page(&plan, &Login::__VTABLE, |_| true).expect("in-memory read");
-        assert_eq!(page, (Vec::new(), Some(ended_behind.clone())));
+        let plan = Login::all().limit(1).plan::<Login>();
+        let (rows, _) = open_transaction.page(&plan, &Login::__VTABLE, |_| true).expect("in-memory read");
+        assert_eq!(rows.len(), 1);
         Action::Transact(Arc::new(Transaction { reads: open_transaction.into_reads(), ..Transaction::default() }))
     };
     let (one, other) = (first_page(), first_page());
-    node.put(&login(PAGE_SKIPPED_MAX as u64, None)).expect("accepted");
+    node.put(&login(ids.end + 1, None)).expect("accepted");
     node.act(one).expect("the change is after the page");
-    node.put(&login(PAGE_SKIPPED_MAX as u64 - 1, None)).expect("accepted");
+    node.put(&login(PAGE_SKIPPED_MAX as u64, None)).expect("accepted");
     assert_eq!(node.act(other), Err(Refusal::Conflict));
 }
 
