@@ -11,14 +11,13 @@ use std::marker::PhantomData;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-#[cfg(all(feature = "handle", not(any(test, feature = "testing"))))]
+#[cfg(not(any(test, feature = "testing")))]
 type HashKeys = std::hash::RandomState;
 #[cfg(any(test, feature = "testing"))]
 use crate::simulated::HashKeys;
 
 #[cfg(feature = "handle")]
 pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
-#[cfg(feature = "handle")]
 pub(crate) type HashSet<T> = std::collections::HashSet<T, HashKeys>;
 
 /// A map in a sorted vector.

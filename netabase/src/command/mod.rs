@@ -43,7 +43,9 @@ pub(crate) use self::{
     },
     outcome::MembershipRefusal,
     transaction::{
-        Digest, HIDDEN_ROWS_MAX, IdempotentRequest, RANGE_ROWS_MAX, RangeRead, Read, RecordKey, Transaction,
-        VALUE_BYTES_MAX,
+        Digest, HIDDEN_ROWS_MAX, IdempotentRequest, RANGE_ROWS_MAX, RangeRead, Read, Transaction, VALUE_BYTES_MAX,
     },
 };
+
+/// The type and the key of one record.
+pub(crate) type RecordKey = (crate::schema::RecordId, bytes::Bytes);

@@ -94,12 +94,9 @@ const READ_RANGE_AT: u8 = 4;
 /// The most bytes of a transaction in a command, in addition to keys and values: the header, one read and one write.
 pub(super) const TRANSACTION_OVERHEAD_BYTES: usize = 21 + 4 + (1 + 4 + 4 + 8) + 4 + (1 + 4 + 4);
 
-/// The type and the key of one record.
-pub(crate) type RecordKey = (RecordId, Bytes);
-
 impl Transaction {
     /// Returns the record that the transaction has read, if it has read nothing else.
-    pub(crate) fn only_read(&self) -> Option<RecordKey> {
+    pub(crate) fn only_read(&self) -> Option<super::RecordKey> {
         let mut keys = self.reads.iter().map(|read| match read {
             Read::Record { record, key, .. } | Read::Hidden { record, key, .. } => Some((*record, key)),
             Read::Range(_) => None,

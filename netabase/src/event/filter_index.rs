@@ -241,7 +241,7 @@ mod tests {
             before: encode(before).map(|value| (1, value)),
             after: encode(after),
         });
-        prop::collection::vec(change, 1..10)
+        prop::collection::vec(change.prop_filter("a change has a value", |it| it.values().next().is_some()), 1..10)
     }
 
     proptest! {

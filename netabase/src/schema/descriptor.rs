@@ -83,6 +83,7 @@ pub(crate) struct IndexDescriptor {
     pub(crate) form: KeyForm,
 }
 
+#[cfg(feature = "json")]
 impl IndexDescriptor {
     /// Returns the fields that the index covers. Its form names them, unless it has the name of its only field.
     pub(crate) fn fields(&self) -> Vec<String> {

@@ -26,6 +26,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Selects all records of a type, in the order of their keys.
+    #[cfg(any(test, feature = "dht", feature = "testing"))]
     pub(crate) fn all(record: RecordId) -> Plan {
         Plan::of(record, None, Bounds::everything())
     }

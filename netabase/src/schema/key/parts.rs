@@ -37,6 +37,7 @@ impl KeyForm {
     }
 
     /// Like [`fields`](Self::fields), but if the only field is a tuple, as from the function of an index, returns its fields.
+    #[cfg(feature = "json")]
     pub(crate) fn tuple(&self) -> Vec<&KeyForm> {
         match self.fields()[..] {
             [only] => only.fields(),
@@ -73,6 +74,7 @@ impl KeyForm {
     }
 
     /// Whether a text for its first field is a search for words.
+    #[cfg(any(feature = "json", feature = "search"))]
     pub(crate) fn is_words(&self) -> bool {
         matches!(self.fields()[..], [KeyForm::Spelled(Spelling::Words, _)])
     }

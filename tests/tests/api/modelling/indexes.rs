@@ -179,7 +179,7 @@ async fn wrong_queries_and_large_records_are_refused(kind: HandleKind) -> Result
     let long = db.query(Issue::by_title(words(100))).await.expect_err("too many words").to_string();
     assert!(long.contains("more than 64 conditions and words"), "{long}");
     let groups = db.count_by::<String, _>(Issue::by_project(..)).await.expect_err("another key type").to_string();
-    assert!(groups.contains("not sorted by a `alloc::string::String`"), "{groups}");
+    assert!(groups.contains("not sorted by `alloc::string::String`"), "{groups}");
 
     let narrow = db.explain(Issue::by_project(1).and(Issue::by_priority(1))).await?;
     assert_eq!((narrow.scans, narrow.rows, narrow.conditions), (false, 1, vec!["priority"]));
