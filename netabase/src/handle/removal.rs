@@ -10,9 +10,11 @@
 
 #[cfg(feature = "client")]
 mod agreed;
+mod pace;
 
 use futures::future::join_all;
 
+use self::pace::Pace;
 use super::origin::{Origin, RecordsOrigin};
 use super::{Answer, Netabase};
 use crate::command::Write;
@@ -21,12 +23,10 @@ use crate::error::Error;
 use crate::error::Result;
 use crate::schema::{After, Plan, Query, RecordOf, RecordVtable, Schema};
 use crate::storage::Pages;
+use crate::tasks::time::Instant;
 
 #[cfg(feature = "client")]
 pub(super) use self::agreed::with_cascade;
-
-/// The most records in one step.
-const STEP_RECORDS: usize = 32;
 
 impl<S: Schema> Netabase<S> {
     /// Removes the records that a query selects, however many they are. Returns their number, without those of cascades.
@@ -93,18 +93,19 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &RecordVtabl
 struct Rest {
     plan: Plan,
     vtable: RecordVtable,
-    step_records: usize,
+    pace: Pace,
 }
 
 struct Step {
     /// The position of each record, and the round of its last write.
     rows: Vec<(After, u64)>,
     next: Option<After>,
+    began: Instant,
 }
 
 impl Rest {
     fn new(plan: Plan, vtable: RecordVtable) -> Rest {
-        Rest { plan, vtable, step_records: STEP_RECORDS }
+        Rest { plan, vtable, pace: Pace::new() }
     }
 
     fn is_empty(&self) -> bool {
@@ -114,7 +115,8 @@ impl Rest {
     async fn next_step(&self, origin: &Origin) -> Result<Step> {
         // A step without records never waits.
         tokio::task::coop::consume_budget().await;
-        let limit = self.step_records.min(self.plan.limit.unwrap_or(usize::MAX));
+        let began = Instant::now();
+        let limit = self.pace.records().min(self.plan.limit.unwrap_or(usize::MAX));
         let plan = Plan { limit: Some(limit), ..self.plan.clone() };
         let (rows, next): (Vec<_>, _) = match origin.of(&self.vtable) {
             RecordsOrigin::Local(records) => {
@@ -124,13 +126,13 @@ impl Rest {
             RecordsOrigin::Member(reader) => reader.keys(plan).await?,
         };
         let last = rows.last().filter(|_| rows.len() == limit).map(|(place, _)| place.clone());
-        Ok(Step { rows, next: next.or(last) })
+        Ok(Step { rows, next: next.or(last), began })
     }
 
-    fn advance(&mut self, Step { rows, next }: Step) {
+    fn advance(&mut self, Step { rows, next, began }: Step) {
         let left = self.plan.limit.map(|limit| limit.saturating_sub(rows.len()));
         self.plan.limit = if next.is_some() { left } else { Some(0) };
         self.plan.after = next;
-        self.step_records = (self.step_records + 1).min(STEP_RECORDS);
+        self.pace.advance(began.elapsed());
     }
 }

@@ -97,7 +97,7 @@ impl<'o> Removal<'o> {
                     if self.conflicts < Self::CONFLICTS_MAX =>
                 {
                     self.conflicts += 1;
-                    level.rest.step_records = rows.len().div_ceil(2);
+                    level.rest.pace.halve(rows.len());
                 }
                 (Err(error), _) => return Err(error),
             }
