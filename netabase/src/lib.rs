@@ -247,8 +247,8 @@ pub mod requirement {
     #[allow(deprecated)]
     pub use crate::deprecated::{MadeFrom, RecordThreads, WrittenAs};
     pub use crate::schema::{
-        DowngradeTo, Expiry, Merge, RecordClone, RecordDeserialize, RecordSendSync, RecordSerialize, SameKeyAs,
-        UpgradeFrom,
+        ComputedKeys, DowngradeTo, Expiry, Merge, RecordClone, RecordDeserialize, RecordSendSync, RecordSerialize,
+        RefersTo, SameKeyAs, Texts, UpgradeFrom,
     };
 }
 

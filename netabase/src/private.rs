@@ -30,8 +30,8 @@ pub use crate::schema::{
     Generated, Generator, IndexKeys, IndexVtable, IntoField, IntoSelection, IsMerged, Joined, Key, KeyError, KeyForm,
     KeyParts, KeySendSyncFor, KeyValue, KeyVariants, LogEntry, Lowercase, Merge, MergedField, Mirror, NotMerged,
     PartReader, PartWriter, Query, Reader, Record, RecordClone, RecordDeserialize, RecordFor, RecordOf, RecordSendSync,
-    RecordSendSyncFor, RecordSerialize, RecordVtable, SameKeyAs, Schema, SchemaKey, Text, TextFor, Texts, UpgradeFrom,
-    ValueFormat, VecKey, Words, Writer, cast, combinations, decode, decode_merged, describe, deserialize_variant,
-    encode, encode_merged, encode_without_loss, eventual, expiry_form, fields_form, filters, generated, is_unused_name,
-    is_version, merged, named, published, retired, separate, serialize_variant, vtable,
+    RecordSendSyncFor, RecordSerialize, RecordVtable, RefersTo, SameKeyAs, Schema, SchemaKey, Text, TextFor, Texts,
+    UpgradeFrom, ValueFormat, VecKey, Words, Writer, cast, combinations, decode, decode_merged, describe,
+    deserialize_variant, encode, encode_merged, encode_without_loss, eventual, expiry_form, fields_form, filters,
+    generated, is_unused_name, is_version, merged, named, published, retired, separate, serialize_variant, vtable,
 };

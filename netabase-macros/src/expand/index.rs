@@ -172,7 +172,7 @@ fn vtable(record: &Record, index: &Index) -> TokenStream {
     let computed = index.is_computed().then(|| quote!(.computed()));
     let reference = index.reference.as_ref().map(|Reference { target, cascades }| {
         let target = record.without_self(target);
-        quote!(.references::<#target, #(#types,)* _>(#cascades))
+        quote!(.references(<#(#types)* as #private::RefersTo<#target, _>>::TARGET, #cascades))
     });
     quote!(#private::IndexVtable::new(#name, #unique, #form) #(#many)* #computed #reference)
 }

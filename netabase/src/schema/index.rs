@@ -53,10 +53,9 @@ impl IndexVtable {
         IndexVtable { is_computed: true, ..self }
     }
 
-    /// `K` is the type of the keys of this index.
     #[must_use]
-    pub const fn references<R: Agreed, K: RefersTo<R, How>, How>(self, cascades: bool) -> Self {
-        IndexVtable { reference: Some(Reference { target: TypeId::of::<R>, name: R::NAME, cascades }), ..self }
+    pub const fn references(self, (target, name): Target, cascades: bool) -> Self {
+        IndexVtable { reference: Some(Reference { target, name, cascades }), ..self }
     }
 
     /// Whether both indexes have the same rows and rules.
@@ -80,30 +79,40 @@ pub(crate) struct Reference {
     pub(crate) cascades: bool,
 }
 
-/// Requires that a field has the type of the key of `R`.
-#[doc(hidden)]
+/// The type and the stored name of a record type.
+type Target = (fn() -> TypeId, &'static str);
+
+/// Requires that `R` is a record type on which the nodes agree, and that a field with `references(R)` has the type of its key.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not the type of the key of `{R}`",
-    label = "this field refers to `{R}`",
+    message = "a field with `{Self}` cannot refer to `{R}`",
+    label = "expected the type of the key of `{R}`",
     note = "give the field the type of the key field of `{R}`, or its generated key type; an `Option`, a list or a set of \
-            them works, too"
+            them works, too",
+    note = "`{R}` must derive `NetabaseSchema`, without `consistency = \"eventual\"`"
 )]
-pub trait RefersTo<R, How> {}
+pub trait RefersTo<R, How> {
+    #[doc(hidden)]
+    const TARGET: Target;
+}
 
 #[diagnostic::do_not_recommend]
-impl<R: Record<Key = K>, K> RefersTo<R, ()> for K {}
+impl<R: Agreed + Record<Key = K>, K> RefersTo<R, ()> for K {
+    const TARGET: Target = (TypeId::of::<R>, R::NAME);
+}
 
 #[diagnostic::do_not_recommend]
-impl<R: Record<Key: KeyParts<Parts = K>>, K> RefersTo<R, ((),)> for K {}
+impl<R: Agreed + Record<Key: KeyParts<Parts = K>>, K> RefersTo<R, ((),)> for K {
+    const TARGET: Target = (TypeId::of::<R>, R::NAME);
+}
 
-/// What the function of an index returns.
-#[doc(hidden)]
+/// Requires that the function of an index returns an `Option`, a list or another iterator of keys.
 #[diagnostic::on_unimplemented(
     message = "the function of this index returns `{Self}`, which has no keys of the type `{K}`",
     label = "expected a function that returns `Option<{K}>` or `Vec<{K}>`",
     note = "return `Some(key)` for one key and `None` for no key, or correct `key_type`"
 )]
 pub trait ComputedKeys<K> {
+    #[doc(hidden)]
     fn into_index_keys(self) -> IndexKeys;
 }
 

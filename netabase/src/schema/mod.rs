@@ -50,7 +50,7 @@ pub(crate) use self::fingerprint::Fingerprint;
 pub(crate) use self::generated::with_key;
 pub use self::generated::{Generated, Generator};
 pub(crate) use self::ids::{IndexId, RecordId};
-pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
+pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, RefersTo, VecKey, combinations};
 #[cfg(feature = "json")]
 pub(crate) use self::json::{key_from_json, key_from_text, key_to_json, text_prefix, typescript, unreadable_value};
 pub use self::key::{

@@ -49,8 +49,7 @@ pub(crate) fn lowercase(text: &str) -> String {
     text.chars().flat_map(char::to_lowercase).map(|letter| if letter == 'ς' { 'σ' } else { letter }).collect()
 }
 
-/// A field with any number of texts.
-#[doc(hidden)]
+/// Requires that a field with `lowercase` or `words` is a text, or an `Option`, a list or a set of them.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not text, so it has no lower case and no words",
     label = "expected a `String`, or an `Option`, a list or a set of them",
@@ -58,10 +57,13 @@ pub(crate) fn lowercase(text: &str) -> String {
             struct"
 )]
 pub trait Texts {
+    #[doc(hidden)]
     const HAS_MANY: bool = false;
 
+    #[doc(hidden)]
     fn visit(&self, visit: &mut dyn FnMut(&str));
 
+    #[doc(hidden)]
     fn lowercase_keys(&self) -> IndexKeys {
         let mut keys = Vec::new();
         self.visit(&mut |text| keys.push(lowercase(text).to_bytes()));
@@ -69,6 +71,7 @@ pub trait Texts {
     }
 
     #[cfg(feature = "search")]
+    #[doc(hidden)]
     fn word_keys(&self) -> IndexKeys {
         let mut keys = Vec::new();
         self.visit(&mut |text| keys.extend(super::words::split(text).iter().map(Key::to_bytes)));
