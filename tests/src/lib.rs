@@ -8,6 +8,7 @@ pub mod machine;
 pub mod net;
 mod note;
 mod processes;
+pub mod random_schema;
 pub mod tracker;
 pub mod words;
 

@@ -3,6 +3,7 @@
 mod indexes;
 mod keys;
 mod live;
+mod random_schemas;
 mod references;
 mod sqlite;
 

@@ -116,7 +116,7 @@ fn with_conditions(random: &mut Random) -> Selection {
     all
 }
 
-fn select(sqlite: &Connection, sql: &str) -> Vec<u64> {
+pub(super) fn select(sqlite: &Connection, sql: &str) -> Vec<u64> {
     let mut statement = sqlite.prepare(sql).unwrap_or_else(|error| panic!("{error}"));
     statement
         .query_map([], |row| row.get::<_, i64>(0))
