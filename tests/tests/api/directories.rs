@@ -16,6 +16,8 @@ mod migration;
 #[path = "../../fixtures/bin/records.rs"]
 mod records;
 mod single;
+#[path = "../../fixtures/bin/tracker.rs"]
+mod tracker;
 #[path = "../../fixtures/bin/types.rs"]
 mod types;
 mod values;

@@ -42,6 +42,7 @@ const OPENED: &[&str] = &[
     "recovering.tar.gz",
     "replaced.tar.gz",
     "spilled.tar.gz",
+    "tracker.tar.gz",
     "types.tar.gz",
 ];
 

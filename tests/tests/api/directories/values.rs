@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::for_each_release;
 use super::json::{Bill, bills};
+use super::tracker::{Issue, Project, Tracker, issue, project};
 use super::types::{Sale, Sku, State, sales};
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -91,6 +92,25 @@ async fn records_in_json_open_from_a_store_and_from_the_log() {
             let db = Netabase::<Bill>::start().data_dir(folder.join(name)).store(kind).await?;
             assert_eq!(db.linearizable().query(Bill::by_shop("東京")).await?, bills());
             db.put_records(bills()).await?;
+            db.shutdown().await?;
+        }
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn computed_keys_counters_and_references_open_from_a_store_and_from_the_log() {
+    for_each_release("tracker", async |folder| -> Result<()> {
+        for (name, kind) in [("redb", StoreKind::Redb), ("memory", StoreKind::Memory)] {
+            let db = Netabase::<Tracker>::start().data_dir(folder.join(name)).store(kind).await?;
+            assert_eq!(db.linearizable().query(Project::by_names("STORE")).await?, [project()]);
+            for query in [Issue::by_title("cafe cra"), Issue::by_labels("ui"), Issue::by_project(1)] {
+                assert_eq!(db.query(query).await?, [issue()]);
+            }
+            assert_eq!(db.create_record(issue()).await?.1.id, 3, "the number of the removed issue stays taken");
+            db.remove_record::<Project>(1).await?;
+            assert_eq!(db.count(Issue::all()).await?, 0);
             db.shutdown().await?;
         }
         Ok(())
