@@ -33,6 +33,7 @@ pages! {
     web_pages: "web-pages.md",
     vite: "vite.md",
     tools: "tools.md",
+    http: "http.md" needs "http",
     operations: "operations.md",
     deployment: "deployment.md",
     recovery: "recovery.md",

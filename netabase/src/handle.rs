@@ -87,6 +87,8 @@ pub use self::events::Events;
 pub use self::explain::QueryPlan;
 #[cfg(feature = "tools")]
 pub(crate) use self::json::JsonSource;
+#[cfg(feature = "http")]
+pub(crate) use self::json::{Caller, CallerChanges, Condition, Operation, OperationKind, Rejection, Written};
 #[cfg(feature = "json")]
 pub use self::json::{
     JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,

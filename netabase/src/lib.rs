@@ -143,6 +143,7 @@
 //! | `nat` | no | nodes behind NATs connect to each other, if another node of their network is reachable |
 //! | `json` | no | [`Netabase::json`](Netabase#method.json): records as JSON, for web servers, web pages and tools |
 //! | `console` | no | `netabase::console`: web pages that show the cluster and its records, and health probes, for axum. Includes `tools` |
+//! | `http` | no | `netabase::http`: an HTTP API for the records with an OpenAPI document, for axum. Includes `json` |
 //! | `tools` | no | `netabase::tools`: the functions of the command line, for your own tools. Includes `json` |
 //! | `metrics` | no | `db.metrics(&mut registry)`, for prometheus-client |
 //! | `fjall` | no | `StoreKind::Fjall`: stores records with fjall instead of redb. Faster for writes with random keys |
@@ -215,6 +216,8 @@ mod client;
 pub mod console;
 #[cfg(feature = "coordination")]
 pub mod coordination;
+#[cfg(feature = "http")]
+pub mod http;
 #[cfg(feature = "tools")]
 pub mod tools;
 

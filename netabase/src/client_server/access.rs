@@ -41,6 +41,15 @@ pub(crate) struct Rules {
     pub(crate) writes: HashMap<RecordId, WriteRule>,
 }
 
+impl Rules {
+    pub(crate) fn user(&self, token: &str) -> Option<User> {
+        catch_unwind(AssertUnwindSafe(|| (self.log_in)(token))).unwrap_or_else(|_| {
+            tracing::error!("the login function for clients panicked, so the login is refused");
+            None
+        })
+    }
+}
+
 impl fmt::Debug for Rules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Rules").field("reads", &self.reads.len()).field("writes", &self.writes.len()).finish()
@@ -49,18 +58,18 @@ impl fmt::Debug for Rules {
 
 /// The rights of one client.
 #[derive(Clone, Debug)]
-pub(super) enum Access {
+pub(crate) enum Access {
     /// The cluster has no rules, or the client is an admin.
     Unlimited,
     User(Arc<Rules>, User),
 }
 
 impl Access {
-    pub(super) fn is_unlimited(&self) -> bool {
+    pub(crate) fn is_unlimited(&self) -> bool {
         matches!(self, Access::Unlimited)
     }
 
-    pub(super) fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
+    pub(crate) fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
         match self {
             Access::Unlimited => true,
             Access::User(rules, user) => {
@@ -69,14 +78,14 @@ impl Access {
         }
     }
 
-    pub(super) fn may_write_any(&self, record: RecordId) -> bool {
+    pub(crate) fn may_write_any(&self, record: RecordId) -> bool {
         match self {
             Access::Unlimited => true,
             Access::User(rules, _) => rules.writes.contains_key(&record),
         }
     }
 
-    pub(super) fn may_write(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
+    pub(crate) fn may_write(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
         match self {
             Access::Unlimited => true,
             Access::User(rules, user) => {
@@ -131,11 +140,7 @@ impl Logins {
     /// Checks the token of a greeting.
     pub(super) fn log_in(&mut self, now: Instant, client: PeerId, token: &str) -> Result<(), ServerError> {
         let Some(rules) = &self.rules else { return Ok(()) };
-        let user = catch_unwind(AssertUnwindSafe(|| (rules.log_in)(token))).unwrap_or_else(|_| {
-            tracing::error!("the login function for clients panicked, so the login is refused");
-            None
-        });
-        let Some(user) = user else {
+        let Some(user) = rules.user(token) else {
             self.users.remove(&client);
             return Err(ServerError::NotAuthorized {
                 reason: "the login was refused: connect with a valid `token`, or renew it with `set_token`".into(),

@@ -10,7 +10,7 @@
 //! Invariants:
 //! - No request of a client causes a panic, unbounded memory or a delay of the consensus.
 //! - A peer that is no client of the cluster gets no information.
-//! - A client gets and changes only the records that the rules of the application allow (`access.rs`).
+//! - A client gets and changes only the records that the rules of the application allow (`access.rs`, `limited.rs`).
 //! - An answer is at least as new as what the client has already seen.
 //! - Watches and writes keep no state here between two requests, so a client can continue at any other member. Only
 //!   eventually consistent records belong to this member alone.
@@ -21,6 +21,7 @@ mod access;
 mod backup;
 mod cancel;
 mod lease;
+mod limited;
 mod managed_node;
 mod read;
 mod recent_writes;
@@ -38,3 +39,8 @@ mod write;
 pub(crate) use self::access::{Rules, User};
 pub(crate) use self::managed_node::{ManagedNode, NodeSlot, WriteBackup};
 pub(crate) use self::serve::{ClientServer, ClientServerParts};
+#[cfg(feature = "http")]
+pub(crate) use self::{
+    access::Access,
+    limited::{readable_count, readable_rows},
+};

@@ -7,6 +7,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::access::{Access, Client};
 use super::lease::Lease;
+use super::limited::{readable_count, readable_rows};
 use super::serve::{ClientRequestHandler, stopping_error};
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
@@ -15,7 +16,7 @@ use crate::command::RequestId;
 use crate::error::Error;
 use crate::machine::recorded;
 use crate::schema::{KeyForm, Plan, RecordId, RecordVtable};
-use crate::storage::{Group, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, View, groups};
+use crate::storage::{Group, PageKeys, Pages, Row, RowsExt, View, groups};
 use crate::tasks;
 use crate::tasks::time::Instant;
 
@@ -90,7 +91,7 @@ impl ClientRequestHandler {
     }
 
     pub(super) async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {
-        let (applied, count) = self.read_plan(client, seen, plan, count).await?;
+        let (applied, count) = self.read_plan(client, seen, plan, readable_count).await?;
         Ok(Count { applied, count })
     }
 
@@ -116,7 +117,7 @@ impl ClientRequestHandler {
         form: KeyForm,
     ) -> Result<(Round, Vec<Group>), ServerError> {
         self.read_plan(client, seen, plan, move |view, plan, vtable, access| {
-            groups(view, (plan, vtable), &form, |group| count(view, group, vtable, access))
+            groups(view, (plan, vtable), &form, |group| readable_count(view, group, vtable, access))
         })
         .await
     }
@@ -163,47 +164,6 @@ async fn read_long<T: Send + 'static>(
         read()
     });
     Ok(read.await.map_err(|_| stopping_error())??)
-}
-
-/// Returns the first selected records that the client may read, and whether there may be more.
-pub(super) fn readable_rows(
-    view: &View,
-    plan: &Plan,
-    vtable: &RecordVtable,
-    access: &Access,
-) -> Result<(Vec<Row>, bool), Error> {
-    let (limit, all) = (plan.limit.unwrap_or(usize::MAX), Plan { limit: None, ..plan.clone() });
-    let (mut rows, mut bytes) = (Vec::new(), 0);
-    for row in view.select(&all, vtable)? {
-        if rows.len() == limit {
-            break;
-        }
-        let row = row?;
-        if access.may_read(plan.record, &row.value) {
-            bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
-            rows.push(row);
-            if rows.len() < limit && (rows.len() == PAGE_ROWS || bytes >= PAGE_BYTES) {
-                return Ok((rows, true));
-            }
-        }
-    }
-    Ok((rows, false))
-}
-
-/// Counts the selected records that the client may read.
-fn count(view: &View, plan: &Plan, vtable: &RecordVtable, access: &Access) -> Result<u64, Error> {
-    if access.is_unlimited() {
-        return view.count(plan, vtable);
-    }
-    let (limit, all) = (plan.limit.unwrap_or(usize::MAX), Plan { limit: None, ..plan.clone() });
-    let mut count = 0;
-    for row in view.select(&all, vtable)? {
-        if count == limit {
-            break;
-        }
-        count += usize::from(access.may_read(plan.record, &row?.value));
-    }
-    Ok(count as u64)
 }
 
 /// Returns the round of the view, for the client to remember. Eventually consistent records have none: each member numbers

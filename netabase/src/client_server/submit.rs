@@ -22,7 +22,6 @@ use crate::command::{
 };
 use crate::level::Level;
 use crate::machine::OpenTransaction;
-use crate::schema::RecordId;
 
 /// How long a member waits for the outcomes of commands. After the same time, the client sends them again.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -131,21 +130,6 @@ impl ClientRequestHandler {
         });
     }
 
-    /// Returns the type of a record that a removal concerns, and that the client may not read or remove.
-    pub(super) fn forbidden_in_cascade(
-        &self,
-        access: &Access,
-        transaction: &mut OpenTransaction,
-        write: &Write,
-    ) -> Result<Option<RecordId>, ServerError> {
-        if access.is_unlimited() {
-            return Ok(None);
-        }
-        Ok(transaction.forbidden_in_cascade(&self.write_rules, write, |record, value, is_removed| {
-            access.may_read(record, value) && (!is_removed || access.may_write(record, Some(value), None))
-        })?)
-    }
-
     /// Checks the writes of a command, and makes it depend on the records that the rules have seen.
     ///
     /// # Errors
@@ -161,12 +145,7 @@ impl ClientRequestHandler {
             let vtable = record_vtable(&self.parts.catalog, record)?;
             let key = self.write_rules.key(write);
             let key = key.ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
-            let before = seen.get(record, vtable, &key)?;
-            let forbidden = match access.may_write(record, before.as_deref(), write.value()) {
-                true => self.forbidden_in_cascade(access, &mut seen, write)?,
-                false => Some(record),
-            };
-            if let Some(record) = forbidden {
+            if let Some(record) = access.forbidden(&mut seen, &self.write_rules, (vtable, &key), write)? {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
                 let is_applied = self.parts.replica.machine().has_outcome(*session, *number);
                 return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });

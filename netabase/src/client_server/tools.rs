@@ -11,8 +11,8 @@ use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::access::Client;
+use super::limited::readable_rows;
 use super::managed_node::ManagedNode;
-use super::read::readable_rows;
 use super::serve::{ClientRequestHandler, ClientServerParts, send, stopping_error};
 use super::vtables::record_vtable;
 use crate::cluster::Round;

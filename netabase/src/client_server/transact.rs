@@ -45,7 +45,7 @@ impl ClientRequestHandler {
         for write in transaction.writes.iter().skip(known) {
             run.add_bytes(write.payload_bytes(), entry_bytes_max(self.parts.record_bytes_max))?;
             // The notes of the transaction would reveal the keys of those records.
-            let forbidden = self.forbidden_in_cascade(&client.access, &mut run.open_transaction, write)?;
+            let forbidden = client.access.forbidden_in_cascade(&mut run.open_transaction, &self.write_rules, write)?;
             if let Some(refusal) =
                 forbidden.map(|record| Refusal::NotAllowed { record }).or_else(|| self.unread(&client.access, write))
             {

@@ -214,7 +214,7 @@ pub(super) async fn submit<S: Schema>(
 }
 
 /// Runs the closure, unless the outcome of an earlier call under this id is known: then returns that.
-async fn transact_once<S, T, F, Fut>(
+pub(super) async fn transact_once<S, T, F, Fut>(
     origin: &Origin,
     request: RequestId,
     updated: Option<&RecordKey>,

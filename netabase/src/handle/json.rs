@@ -1,8 +1,11 @@
 //! Records as JSON, for programs that do not know the record types: web servers, web pages and tools.
 
 mod browse;
+#[cfg(feature = "http")]
+mod caller;
 mod changes;
 mod live;
+mod options;
 mod query;
 mod write;
 
@@ -10,6 +13,8 @@ use bytes::Bytes;
 use serde_json::Value;
 
 pub use self::browse::{JsonEntry, JsonIndex, JsonType, JsonWrite};
+#[cfg(feature = "http")]
+pub(crate) use self::caller::{Caller, CallerChanges, Condition, Operation, OperationKind, Rejection, Written};
 pub use self::changes::{JsonChange, JsonChanges};
 pub use self::live::JsonLive;
 pub use self::query::JsonQuery;

@@ -219,6 +219,22 @@ impl Run {
         }
     }
 
+    /// Returns the type of a record that this write may not change. A member decides that for a client.
+    #[cfg(feature = "http")]
+    pub(super) fn forbidden(
+        &self,
+        access: &crate::client_server::Access,
+        written: (&RecordVtable, &[u8]),
+        write: &Write,
+    ) -> Result<Option<RecordId>> {
+        match &self.rows {
+            Rows::Node(node, state) if !access.is_unlimited() => {
+                access.forbidden(lock(state).running()?, &node.write_rules, written, write)
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Adds a write, which later reads of the closure see. Returns the refusal that the write would get now.
     fn write(&self, write: Write) -> Result<()> {
         let bytes = write.payload_bytes();

@@ -65,6 +65,8 @@ pub(crate) struct Node {
     pub(crate) record_bytes_max: usize,
     /// How a write changes rows; transactions use it to read their own writes.
     pub(crate) write_rules: WriteRules,
+    #[cfg(feature = "http")]
+    pub(crate) client_rules: Option<Arc<crate::client_server::Rules>>,
     pub(crate) catalog: Catalog,
     local_status: watch::Receiver<LocalStatus>,
     pub(super) control: mpsc::Sender<Control>,
@@ -93,6 +95,8 @@ impl Node {
         let disk_full_policy = node_parts.volume.disk_full_policy();
         let record_bytes_max = node_parts.limits.record_bytes();
         let catalog = node_parts.catalog.clone();
+        #[cfg(feature = "http")]
+        let client_rules = node_parts.client_rules.clone();
         let reason = Arc::clone(&failure);
         let (running, ended) = watch::channel(());
         let event_bus = EventBus::new();
@@ -123,6 +127,8 @@ impl Node {
             network: shared.network,
             record_bytes_max,
             write_rules: WriteRules::new(&catalog),
+            #[cfg(feature = "http")]
+            client_rules,
             catalog,
             local_status: shared.local_status,
             control,

@@ -16,6 +16,9 @@
 //! - The JSON of a value leads back to the same value.
 //! - Any bytes, any JSON and any descriptor give a result or an error, in time and memory proportional to the input.
 
+mod declared;
+#[cfg(feature = "http")]
+mod json_schema;
 mod key;
 mod layout;
 mod read;
@@ -31,6 +34,8 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use serde_json::{Map, Value};
 
+#[cfg(feature = "http")]
+pub(crate) use self::json_schema::{Components, RecordSchemas};
 pub(crate) use self::key::{key_from_json, key_from_text, key_to_json, text_prefix};
 use self::layout::{Layout, merged_type};
 use self::read::Reader;

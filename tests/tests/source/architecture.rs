@@ -147,6 +147,7 @@ const UNRESTRICTED: &[&str] = &[
     "coordination",
     "tools",
     "console",
+    "http",
     "testing",
     "fuzzing",
 ];

@@ -138,23 +138,24 @@ impl JsonRecords {
         token: Option<&PageToken>,
     ) -> Result<Page<JsonEntry>> {
         let record_type = self.record_type(record_type)?;
+        let plan = self.page_plan(record_type, query, token)?;
+        let (rows, after) = self.first_rows(record_type, &plan).await?;
+        record_type.page(plan, rows, after)
+    }
+
+    /// Returns a plan for one record more than the page has. That shows whether there is another page.
+    pub(super) fn page_plan(
+        &self,
+        record_type: RecordType<'_>,
+        query: &JsonQuery,
+        token: Option<&PageToken>,
+    ) -> Result<Plan> {
         let mut plan = query.plan(record_type, self.read_version(record_type)?)?;
         if let Some(token) = token {
             plan.after = Some(token.position_in(&plan)?);
         }
-        let size = plan.limit.unwrap_or(PAGE_RECORDS).max(1);
-        // One more record shows whether there is another page.
-        plan.limit = Some(size.saturating_add(1));
-        let (mut rows, mut after) = self.first_rows(record_type, &plan).await?;
-        if rows.len() > size {
-            rows.truncate(size);
-            after = rows.last().map(|(position, _)| position.clone());
-        }
-        let records = rows.iter().map(|(After::Key(key) | After::Row { key, .. }, value)| {
-            let version = value.first().copied().unwrap_or(0);
-            Ok(JsonEntry { key: record_type.key_to_json(key)?, version, record: record_type.descriptor.to_json(value) })
-        });
-        Ok(Page { records: records.collect::<Result<_>>()?, next: PageToken::of(&Plan { after, ..plan }) })
+        plan.limit = Some(plan.limit.unwrap_or(PAGE_RECORDS).max(1).saturating_add(1));
+        Ok(plan)
     }
 
     /// Returns the first records of a plan with their positions, and the position after which more may follow.
@@ -287,5 +288,25 @@ impl JsonRecords {
                 changes.into_iter().map(|change| write(change.round, change.key, change.before, change.after)).collect()
             }
         }
+    }
+}
+
+impl RecordType<'_> {
+    /// Makes a page of the first rows of a [`JsonRecords::page_plan`]. More rows may follow `after`.
+    pub(super) fn page(
+        &self,
+        plan: Plan,
+        mut rows: Vec<(After, Bytes)>,
+        mut after: Option<After>,
+    ) -> Result<Page<JsonEntry>> {
+        if plan.limit == Some(rows.len()) {
+            rows.pop();
+            after = rows.last().map(|(position, _)| position.clone());
+        }
+        let records = rows.iter().map(|(After::Key(key) | After::Row { key, .. }, value)| {
+            let version = value.first().copied().unwrap_or(0);
+            Ok(JsonEntry { key: self.key_to_json(key)?, version, record: self.descriptor.to_json(value) })
+        });
+        Ok(Page { records: records.collect::<Result<_>>()?, next: PageToken::of(&Plan { after, ..plan }) })
     }
 }

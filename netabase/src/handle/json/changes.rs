@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{JsonQuery, JsonRecords};
 use crate::error::{Error, Result};
-use crate::event::Start;
+use crate::event::{Event, Start};
 use crate::handle::change::Cursor;
 use crate::handle::watch::{Source, WatchOrigin};
 use crate::schema::{After, KeyForm, RecordDescriptor, key_to_json};
@@ -114,8 +114,8 @@ impl JsonRecords {
 
 /// A running watch. Dropping it ends the watch. Returned by [`JsonRecords::watch`].
 pub struct JsonChanges {
-    source: Source,
-    descriptor: RecordDescriptor,
+    pub(super) source: Source,
+    pub(super) descriptor: RecordDescriptor,
     key: KeyForm,
 }
 
@@ -148,27 +148,24 @@ impl JsonChanges {
     pub fn cursor(&self) -> Option<Cursor> {
         self.source.cursor()
     }
+
+    /// Converts the last event of the source, with the stored values for which `is_shown` holds.
+    pub(super) fn shown(&self, event: &Event, is_shown: impl Fn(&[u8]) -> bool) -> Result<JsonChange> {
+        let change = &event.change;
+        let key = key_to_json(&self.key, &change.key)
+            .map_err(|error| Error::Codec { record: self.descriptor.name.clone(), reason: error.to_string() })?;
+        let to_json = |value: &[u8]| is_shown(value).then(|| self.descriptor.to_json(value));
+        let record = change.after.as_deref().and_then(to_json);
+        let previous = change.before.as_ref().and_then(|(_, value)| to_json(value));
+        Ok(JsonChange { key, record, previous, cursor: Cursor::new(self.source.log(), event.place) })
+    }
 }
 
 impl Stream for JsonChanges {
     type Item = Result<JsonChange>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let next = self.source.poll_next(cx);
-        let log = self.source.log();
-        next.map(|item| {
-            item.map(|event| {
-                let event = event?;
-                let change = &event.change;
-                let key = key_to_json(&self.key, &change.key).map_err(|error| Error::Codec {
-                    record: self.descriptor.name.clone(),
-                    reason: error.to_string(),
-                })?;
-                let record = change.after.as_ref().map(|value| self.descriptor.to_json(value));
-                let previous = change.before.as_ref().map(|(_, value)| self.descriptor.to_json(value));
-                Ok(JsonChange { key, record, previous, cursor: Cursor::new(log, event.place) })
-            })
-        })
+        self.source.poll_next(cx).map(|next| next.map(|event| self.shown(&event?, |_| true)))
     }
 }
 

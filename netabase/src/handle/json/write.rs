@@ -19,7 +19,7 @@ use crate::schema::{Generator, Question, RecordVtable, Schema, merge};
 use crate::{Error, Netabase};
 
 /// Stands for any schema: transactions of typed records need one.
-enum AnySchema {}
+pub(super) enum AnySchema {}
 
 impl Schema for AnySchema {
     type Key = ();
@@ -173,7 +173,7 @@ impl JsonRecords {
         }
     }
 
-    async fn submit(&self, record_type: RecordType<'_>, write: Write) -> Result<Receipt> {
+    pub(super) async fn submit(&self, record_type: RecordType<'_>, write: Write) -> Result<Receipt> {
         submit::<AnySchema>(self.origin()?.clone(), *record_type.vtable, self.request, write).await
     }
 
@@ -189,7 +189,12 @@ impl JsonRecords {
         Ok(value)
     }
 
-    async fn checked(&self, record_type: RecordType<'_>, record: &Value, before: Option<&Value>) -> Result<Checked> {
+    pub(super) async fn checked(
+        &self,
+        record_type: RecordType<'_>,
+        record: &Value,
+        before: Option<&Value>,
+    ) -> Result<Checked> {
         let values = vec![self.encode(record_type, record, before)?];
         self.check_all(record_type, values).await?.pop().expect("each value has a result")
     }

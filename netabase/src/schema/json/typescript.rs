@@ -1,14 +1,14 @@
 //! TypeScript types of the records, as they appear in JSON.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use super::declared::Declared;
 use super::layout::{Layout, is_name, is_nullable, merged_type};
-use crate::schema::codec::Encoding;
 use crate::schema::descriptor::{Descriptor, VersionDescriptor};
 use crate::schema::key::moment::{Library, TimeKind, TimeStyle};
 use crate::schema::key::{KeyForm, Spelling};
 use crate::schema::merge;
-use crate::schema::shape::{Field, Form, Kind, TypeShape};
+use crate::schema::shape::{Field, Form, Kind};
 
 /// Large integers are strings, because JavaScript would round them.
 const PRELUDE: &str =
@@ -36,33 +36,7 @@ pub(crate) fn typescript(descriptor: &Descriptor) -> String {
     format!("{types}\nexport interface Records {{\n{records}}}\n")
 }
 
-/// The types that appear in the JSON of a record, with names that are unique in the whole schema.
-struct Declared<'s> {
-    types: &'s [TypeShape],
-    names: BTreeMap<u32, String>,
-    /// Whether the record appears as serde_json writes it.
-    is_json: bool,
-}
-
-impl<'s> Declared<'s> {
-    fn new(version: &'s VersionDescriptor, used: &mut BTreeSet<String>) -> Self {
-        let (shape, is_json) = (&version.shape, version.encoding == Encoding::Json);
-        let mut declared = Declared { types: &shape.types, names: BTreeMap::new(), is_json };
-        let mut forms = vec![&shape.root];
-        while let Some(form) = forms.pop() {
-            forms.extend(form.children());
-            let Form::Type(id) = form else { continue };
-            if let Some((_, parts)) = merged_type(&shape.types, form) {
-                // Only the value appears, and not its changes.
-                forms.extend(parts.first().map(|value| &value.form));
-            } else if let Some(known) = shape.types.get(*id as usize).filter(|_| !declared.names.contains_key(id)) {
-                declared.names.insert(*id, unique_name(&known.name, used));
-                forms.extend(known.kind.forms());
-            }
-        }
-        declared
-    }
-
+impl Declared<'_> {
     fn write(&self, out: &mut String) {
         for (id, name) in &self.names {
             let Some(known) = self.types.get(*id as usize) else { continue };
@@ -87,8 +61,7 @@ impl<'s> Declared<'s> {
     }
 
     fn field(&self, field: &Field) -> String {
-        let is_optional = matches!(field.form, Form::Option(_)) || merged_type(self.types, &field.form).is_some();
-        format!("{}{}: {}", property(&field.name), if is_optional { "?" } else { "" }, self.of(&field.form))
+        format!("{}{}: {}", property(&field.name), if self.is_optional(field) { "?" } else { "" }, self.of(&field.form))
     }
 
     fn fields(&self, fields: &[Field]) -> String {
@@ -122,11 +95,7 @@ impl<'s> Declared<'s> {
                 format!("{{ some: {} }} | null", self.of(inner))
             }
             Form::Option(inner) => format!("{} | null", self.of(inner)),
-            Form::Seq(inner) | Form::Array(_, inner)
-                if !self.is_json && matches!(&**inner, Form::Leaf(name) if name == "u8") =>
-            {
-                "string".to_owned()
-            }
+            Form::Seq(inner) | Form::Array(_, inner) if self.is_hex(inner) => "string".to_owned(),
             Form::Seq(inner) | Form::Array(_, inner) => format!("Array<{}>", self.of(inner)),
             Form::Tuple(forms) => self.tuple(forms.iter()),
             Form::Map(key, value) if is_name(self.types, key) => format!("Record<string, {}>", self.of(value)),
@@ -139,15 +108,6 @@ impl<'s> Declared<'s> {
             Form::OneOf(_) | Form::Unseen => "unknown".to_owned(),
         }
     }
-}
-
-/// Returns a name that no other type has.
-fn unique_name(name: &str, used: &mut BTreeSet<String>) -> String {
-    let name: String = name.chars().filter(|character| character.is_alphanumeric() || *character == '_').collect();
-    let name = if name.is_empty() { "Type".to_owned() } else { name };
-    let numbered = (2..).map(|number| format!("{name}{number}"));
-    let free = std::iter::once(name.clone()).chain(numbered).find(|name| used.insert(name.clone()));
-    free.unwrap_or(name)
 }
 
 fn of_key(form: &KeyForm) -> String {

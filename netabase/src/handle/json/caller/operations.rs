@@ -1,0 +1,271 @@
+//! A list of conditions and writes, as one transaction.
+//!
+//! Invariants:
+//! - A write is applied only if every record that a condition or a rule has seen is unchanged.
+//! - To a condition, a record that the caller may not read does not exist.
+//! - The outcome under an idempotency key has a hash of the operations, so other operations never pass for a repetition.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Caller, Condition, Tag};
+use crate::command::{Refusal, RequestId, Write};
+use crate::error::{Error, Result};
+use crate::handle::Tx;
+use crate::handle::idempotent::transact_once;
+use crate::handle::json::write::AnySchema;
+use crate::handle::json::{RecordType, invalid};
+use crate::handle::removal::with_cascade;
+use crate::handle::transaction::transact;
+use crate::schema::{RecordId, unreadable_value};
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Operation {
+    pub(crate) record_type: String,
+    pub(crate) kind: OperationKind,
+    pub(crate) condition: Condition,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) enum OperationKind {
+    /// Only the condition, for the record with this key.
+    Check(Value),
+    /// With a key, the record must have that one.
+    Put {
+        key: Option<Value>,
+        record: Value,
+    },
+    /// Inserts the record, under a new key if its type generates them.
+    Create(Value),
+    Remove(Value),
+}
+
+/// The result of an operation.
+#[derive(Debug)]
+pub(crate) struct Written {
+    pub(crate) key: Value,
+    /// That of a stored record on which the nodes agree.
+    pub(crate) tag: Option<Tag>,
+}
+
+/// Why nothing was written, inside of [`Error::Aborted`]. The numbers are positions in the list.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Rejection {
+    #[error("{1}")]
+    Invalid(usize, Error),
+    #[error("the record has changed, or does not meet the condition: read it again")]
+    Unmet(usize),
+    #[error("the record has the key {0}, but the path has another one: make them equal")]
+    OtherKey(Value),
+    #[error("this `Idempotency-Key` was used for another request: use a new one, such as a UUID, for each")]
+    ReusedKey,
+}
+
+/// An operation with its encoded record.
+struct Encoded<'o> {
+    operation: &'o Operation,
+    record_type: RecordType<'o>,
+    key: Vec<u8>,
+    /// The record of a `Create` with its generated key.
+    generated: Option<Value>,
+    write: Option<Write>,
+}
+
+/// What a repetition returns. For each operation, it has the generated key and the tag.
+#[derive(Serialize, Deserialize)]
+struct Outcome {
+    operations_hash: Option<[u8; 32]>,
+    results: Vec<(Option<Vec<u8>>, Option<Tag>)>,
+}
+
+impl Caller {
+    /// With more, an outcome may be too large to store.
+    pub(crate) const OPERATIONS_MAX: usize = 100;
+
+    pub(crate) async fn run(&self, operations: &[Operation], idempotency_key: Option<&str>) -> Result<Vec<Written>> {
+        if !(1..=Self::OPERATIONS_MAX).contains(&operations.len()) {
+            return Err(invalid(format!("a transaction needs 1 to {} operations", Self::OPERATIONS_MAX)));
+        }
+        let mut encoded = Vec::with_capacity(operations.len());
+        for (position, operation) in operations.iter().enumerate() {
+            encoded.push(self.encode(operation).await.map_err(|error| match error {
+                Error::Aborted(_) => error,
+                error => Error::abort(Rejection::Invalid(position, error)),
+            })?);
+        }
+        let operations_hash = idempotency_key.map(|_| hash_of(operations));
+        let outcome = match &encoded[..] {
+            [only] if only.operation.condition.is_empty() && idempotency_key.is_none() && only.write.is_some() => {
+                self.write_alone(only).await?
+            }
+            all => self.transact(all, idempotency_key, operations_hash).await?,
+        };
+        if outcome.operations_hash != operations_hash {
+            return Err(Error::abort(Rejection::ReusedKey));
+        }
+        let results = encoded.iter().zip(outcome.results);
+        let written = results.map(|(encoded, (generated, tag))| {
+            Ok(Written { key: encoded.record_type.key_to_json(generated.as_ref().unwrap_or(&encoded.key))?, tag })
+        });
+        written.collect()
+    }
+
+    async fn encode<'o>(&'o self, operation: &'o Operation) -> Result<Encoded<'o>> {
+        let record_type = self.records.record_type(&operation.record_type)?;
+        let (record, mut generated) = (record_type.id, None);
+        if !matches!(operation.kind, OperationKind::Check(_)) && !self.access.may_write_any(record) {
+            return Err(self.not_allowed(record));
+        }
+        let (key, write) = match &operation.kind {
+            OperationKind::Check(key) => (record_type.key(key)?, None),
+            OperationKind::Remove(key) => {
+                let key = record_type.key(key)?;
+                (key.clone(), Some(Write::Remove { record, key: key.into() }))
+            }
+            OperationKind::Put { key: expected, record: json } => {
+                let (key, value) = self.checked(record_type, json).await?;
+                if expected.as_ref().map(|key| record_type.key(key)).transpose()?.is_some_and(|other| other != key) {
+                    return Err(Error::abort(Rejection::OtherKey(record_type.key_to_json(&key)?)));
+                }
+                (key, Some(Write::Put { record, value }))
+            }
+            OperationKind::Create(json) => {
+                generated = self.with_generated_key(&operation.record_type, json).await?;
+                let (key, value) = self.checked(record_type, generated.as_ref().unwrap_or(json)).await?;
+                (key, Some(Write::Insert { record, value }))
+            }
+        };
+        Ok(Encoded { operation, record_type, key, generated, write })
+    }
+
+    /// Returns `None` if the type does not generate its keys.
+    async fn with_generated_key(&self, record_type: &str, record: &Value) -> Result<Option<Value>> {
+        let Some(field) = &self.version(record_type)?.for_tools.generated else { return Ok(None) };
+        if record.get(field).is_some() {
+            return Err(invalid(format!("`{field}` is generated: leave it out, or put the record under that key")));
+        }
+        self.records.with_new_key(record_type, record.clone()).await.map(Some)
+    }
+
+    async fn checked(&self, record_type: RecordType<'_>, record: &Value) -> Result<(Vec<u8>, Bytes)> {
+        // Bytes could contain forged keys of an index.
+        if !self.access.is_unlimited() && unreadable_value(record).is_some() {
+            return Err(self.not_allowed(record_type.id));
+        }
+        self.records.checked(record_type, record, None).await
+    }
+
+    async fn write_alone(&self, encoded: &Encoded<'_>) -> Result<Outcome> {
+        let only = std::slice::from_ref(encoded);
+        match &encoded.write {
+            _ if encoded.record_type.vtable.eventual => self.write_eventual(encoded).await?,
+            Some(write) if self.access.is_unlimited() => {
+                self.records.submit(encoded.record_type, write.clone()).await.map(drop)?
+            }
+            _ => return self.transact(only, None, None).await,
+        }
+        Ok(Outcome::of(only, None))
+    }
+
+    async fn write_eventual(
+        &self,
+        Encoded { operation, record_type, key, generated, write }: &Encoded<'_>,
+    ) -> Result<()> {
+        let (name, records) = (&operation.record_type, &self.records);
+        if !self.access.is_unlimited() {
+            let before = records.stored(*record_type, key.clone()).await?;
+            let after = match &operation.kind {
+                // A merged field without a value keeps the one that it has.
+                OperationKind::Put { record, .. } => {
+                    let before = before.as_ref().map(|before| record_type.descriptor.to_json(before));
+                    Some(records.checked(*record_type, record, before.as_ref()).await?.1)
+                }
+                _ => write.as_ref().and_then(Write::value).map(Bytes::copy_from_slice),
+            };
+            if !self.access.may_write(record_type.id, before.as_deref(), after.as_deref()) {
+                return Err(self.not_allowed(record_type.id));
+            }
+        }
+        match &operation.kind {
+            OperationKind::Check(_) => Ok(()),
+            OperationKind::Put { record, .. } => records.put_record(name, record).await.map(drop),
+            OperationKind::Create(new) => {
+                records.insert_record(name, generated.as_ref().unwrap_or(new)).await.map(drop)
+            }
+            OperationKind::Remove(key) => records.remove_record(name, key).await.map(drop),
+        }
+    }
+
+    async fn transact(&self, all: &[Encoded<'_>], name: Option<&str>, hash: Option<[u8; 32]>) -> Result<Outcome> {
+        if let Some(eventual) = all.iter().find(|encoded| encoded.record_type.vtable.eventual) {
+            return Err(invalid(format!(
+                "`{}` is eventually consistent: write each record alone, without a condition or an `Idempotency-Key`",
+                eventual.operation.record_type
+            )));
+        }
+        let origin = self.records.origin()?;
+        let closure = |tx| async move { self.apply(&tx, all).await.map(|()| Outcome::of(all, hash)) };
+        let attempt = || async {
+            let (_, outcome) = match name {
+                Some(name) => transact_once(origin, request_id(name), None, closure).await?,
+                None => {
+                    // A condition that fails is not checked again in the log.
+                    origin.confirm_reads().await?;
+                    transact(origin, None, None, closure).await?
+                }
+            };
+            Ok(outcome)
+        };
+        match all {
+            [Encoded { write: Some(Write::Remove { record, key }), .. }] if self.access.is_unlimited() => {
+                with_cascade(origin, (*record, key.clone()), attempt).await
+            }
+            _ => attempt().await,
+        }
+    }
+
+    async fn apply(&self, tx: &Tx<AnySchema>, all: &[Encoded<'_>]) -> Result<()> {
+        for (position, Encoded { operation, record_type, key, write, .. }) in all.iter().enumerate() {
+            if !operation.condition.is_empty() {
+                let current = tx.run.get((record_type.id, record_type.vtable), key.clone(), Ok).await?;
+                let current = current.filter(|value| self.access.may_read(record_type.id, value));
+                if !operation.condition.holds(current.map(|value| Tag::of(&value))) {
+                    return Err(Error::abort(Rejection::Unmet(position)));
+                }
+            }
+            let Some(write) = write else { continue };
+            if let Some(record) = tx.run.forbidden(&self.access, (record_type.vtable, key), write)? {
+                return Err(self.not_allowed(record));
+            }
+            tx.write(write.clone())?;
+        }
+        Ok(())
+    }
+
+    fn not_allowed(&self, record: RecordId) -> Error {
+        Refusal::NotAllowed { record }.into_error(&self.records.catalog)
+    }
+}
+
+impl Outcome {
+    fn of(all: &[Encoded<'_>], operations_hash: Option<[u8; 32]>) -> Outcome {
+        let result = |encoded: &Encoded<'_>| {
+            let value = encoded.write.as_ref().and_then(Write::value).filter(|_| !encoded.record_type.vtable.eventual);
+            (encoded.generated.as_ref().map(|_| encoded.key.clone()), value.map(Tag::of))
+        };
+        Outcome { operations_hash, results: all.iter().map(result).collect() }
+    }
+}
+
+/// The order of the fields of an object does not count.
+fn hash_of(operations: &[Operation]) -> [u8; 32] {
+    let mut json = serde_json::json!(operations);
+    json.sort_all_objects();
+    blake3::hash(json.to_string().as_bytes()).into()
+}
+
+fn request_id(idempotency_key: &str) -> RequestId {
+    let hash = blake3::derive_key("netabase Idempotency-Key", idempotency_key.as_bytes());
+    RequestId(std::array::from_fn(|byte| hash[byte]))
+}

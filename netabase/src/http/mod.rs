@@ -1,0 +1,116 @@
+//! An HTTP API for the records, as a router of axum. Needs the cargo feature `http`. The [guide](crate::docs::http) has the routes.
+//!
+//! ```no_run
+//! # use netabase::prelude::*;
+//! # #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+//! # struct Account { #[netabase(key)] id: u64 }
+//! # async fn run(db: Netabase<Account>) -> Result<(), Box<dyn std::error::Error>> {
+//! let api = netabase::http::Api::new(db.json()?).with_token(std::env::var("API_TOKEN")?)?;
+//! let app = axum::Router::new().nest("/api", api.router()?);
+//! axum::serve(tokio::net::TcpListener::bind("127.0.0.1:3000").await?, app).await?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod openapi;
+mod problem;
+mod read;
+mod request;
+mod watch;
+mod write;
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::StatusCode;
+use axum::routing::{get, post};
+use tokio::sync::Semaphore;
+
+use self::problem::Problem;
+use crate::error::{Error, Result};
+use crate::handle::{Caller, JsonRecords};
+
+const TOKEN_CHARS_MIN: usize = 16;
+
+/// The options of an HTTP API.
+///
+/// Each request needs a bearer token. The one of [`with_token`](Self::with_token) has all rights of the handle. On a node that
+/// was started with [`client_rules`](crate::Start::client_rules), these rules decide about any other token.
+pub struct Api {
+    unlimited: Caller,
+    /// Hashes are compared in constant time.
+    token: Option<blake3::Hash>,
+    writing: bool,
+    watches: Arc<Semaphore>,
+}
+
+impl Api {
+    /// Creates an API for the result of [`Netabase::json`](crate::Netabase::json). It keeps the handle running like a clone.
+    #[must_use]
+    pub fn new(records: JsonRecords) -> Self {
+        let watches = Arc::new(Semaphore::new(watch::WATCHES_MAX));
+        Api { unlimited: Caller::unlimited(records), token: None, writing: true, watches }
+    }
+
+    /// Sets the token that has all rights of the handle. Treat it like a password.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] unless it has at least 16 characters of ASCII, without spaces.
+    pub fn with_token(self, token: impl AsRef<str>) -> Result<Self> {
+        let token = token.as_ref().as_bytes();
+        if token.len() < TOKEN_CHARS_MIN || !token.iter().all(u8::is_ascii_graphic) {
+            return Err(invalid_token(format!("use at least {TOKEN_CHARS_MIN} random letters and digits")));
+        }
+        Ok(Api { token: Some(blake3::hash(token)), ..self })
+    }
+
+    /// Sets whether requests can write. By default they can.
+    #[must_use]
+    pub fn writing(self, writing: bool) -> Self {
+        Api { writing, ..self }
+    }
+
+    /// Returns the routes, for `Router::nest` or as a whole site.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] if there are neither rules nor a token, so that every request would be refused.
+    pub fn router<T>(self) -> Result<Router<T>> {
+        if self.token.is_none() && self.unlimited.rules().is_none() {
+            let reason = "nobody could use the API: call `with_token`, or create it on a node with `client_rules`";
+            return Err(invalid_token(reason.into()));
+        }
+        let no_route = |status| Problem::new(status, "no_route", "there is no such route: `openapi.json` lists them");
+        Ok(Router::new()
+            .route("/openapi.json", get(openapi::document))
+            .route("/records/{type}", get(read::page).post(write::create))
+            .route("/records/{type}/{key}", get(read::record).put(write::put).delete(write::remove))
+            .route("/count/{type}", get(read::count))
+            .route("/watch/{type}", get(watch::watch))
+            .route("/transaction", post(write::transaction))
+            .method_not_allowed_fallback(async move || no_route(StatusCode::METHOD_NOT_ALLOWED))
+            .fallback(async move || no_route(StatusCode::NOT_FOUND))
+            .with_state(Arc::new(self)))
+    }
+
+    fn log_in(&self, token: &str) -> Result<Caller, Problem> {
+        if self.token == Some(blake3::hash(token.as_bytes())) {
+            return Ok(self.unlimited.clone());
+        }
+        self.unlimited.log_in(token).ok_or_else(|| {
+            let detail = "the token is missing, wrong or expired: send `Authorization: Bearer TOKEN`";
+            Problem::new(StatusCode::UNAUTHORIZED, "invalid_token", detail)
+        })
+    }
+}
+
+fn invalid_token(reason: String) -> Error {
+    Error::Configuration { option: "token", reason }
+}
+
+/// Omits the token.
+impl fmt::Debug for Api {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Api").field("writing", &self.writing).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,219 @@
+//! The OpenAPI 3.1 document, with routes of its own for each record type.
+
+use axum::Json;
+use axum::extract::NestedPath;
+use axum::extract::rejection::NestedPathRejection;
+use serde_json::{Map, Value, json};
+
+use super::problem::{self, Problem};
+use super::request::Call;
+use super::write::IDEMPOTENCY_KEY_CHARS_MAX;
+use crate::handle::{Caller, JsonType};
+use crate::schema::{Components, RecordSchemas};
+
+pub(super) async fn document(
+    call: Call,
+    base: Result<NestedPath, NestedPathRejection>,
+) -> Result<Json<Value>, Problem> {
+    let (mut components, mut paths) = (Components::new(own_schemas()), Map::new());
+    let types = call.caller.records.types()?;
+    for record_type in &types {
+        let schemas = components.add(call.caller.version(&record_type.name)?);
+        paths.extend(routes_of(record_type, &schemas));
+    }
+    let agreed: Vec<&str> = types.iter().filter(|known| !known.eventual).map(|known| &*known.name).collect();
+    if !agreed.is_empty() {
+        components.schemas["Operation"]["properties"]["type"]["enum"] = agreed.into();
+        paths.insert("/transaction".into(), json!({"post": transaction()}));
+    }
+    Ok(Json(json!({
+        "openapi": "3.1.0",
+        "info": {"title": "Netabase", "version": "1"},
+        "servers": [{"url": base.as_ref().map_or("/", NestedPath::as_str)}],
+        "security": [{"token": []}],
+        "paths": paths,
+        "components": {
+            "schemas": components.schemas,
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+        },
+    })))
+}
+
+fn own_schemas() -> Map<String, Value> {
+    let mut problem = Components::object([
+        ("title", typed("string")),
+        ("status", typed("integer")),
+        ("detail", typed("string")),
+        ("code", typed("string")),
+        ("may_have_happened", typed("boolean")),
+    ]);
+    problem["properties"]["operation"] = typed("integer");
+    let mut operation = Components::object([
+        ("op", json!({"type": "string", "enum": ["check", "put", "create", "remove"]})),
+        ("type", typed("string")),
+        ("key", json!({"description": "For `check` and `remove`"})),
+        ("record", json!({"description": "For `put` and `create`"})),
+        ("if_match", typed(["string", "null"])),
+        ("if_none_match", typed(["string", "null"])),
+    ]);
+    operation["required"] = json!(["op", "type"]);
+    Map::from_iter([("Problem".into(), problem), ("Operation".into(), operation)])
+}
+
+fn routes_of(
+    record_type: &JsonType,
+    RecordSchemas { record, new_record, key }: &RecordSchemas,
+) -> [(String, Value); 4] {
+    let name = &record_type.name;
+    let route = |verb: &str, summary| Route::new(format!("{verb}_{name}"), name, summary);
+    let selecting = |verb, summary| route(verb, summary).with(selection(record_type)).with([stale()]);
+    let agreed = |headers: Vec<Value>| headers.into_iter().filter(|_| !record_type.eventual);
+    let spelled = if *key == json!({}) { typed("string") } else { key.clone() };
+    let in_path = [parameter("path", "key", spelled, "7, Paris, or a JSON array if it has several fields")];
+    let (if_none_match, flag) =
+        (|| header("If-None-Match", "`*`, or the ETag that the record must not have"), || typed("boolean"));
+    let conditions =
+        || vec![header("If-Match", "`*`, or the ETag that the record must have"), if_none_match(), idempotency_key()];
+    let entry = Components::object([("key", key.clone()), ("version", typed("integer")), ("record", record.clone())]);
+    let page = Components::object([("records", array(entry)), ("next", typed(["string", "null"]))]);
+
+    let list = selecting("list", "Read a page of a query").answers("200", page).with([
+        parameter("query", "reverse", flag(), "Begin with the greatest value"),
+        parameter(
+            "query",
+            "limit",
+            json!({"type": "integer", "minimum": 1}),
+            "100 by default. A page has at most 256 records",
+        ),
+        parameter("query", "page", typed("string"), "The `next` of the page before"),
+    ]);
+    let create = route("create", "Store a new record").with(agreed(vec![idempotency_key()])).takes(new_record);
+    let get = route("get", "Read a record").with(in_path.clone()).with([if_none_match(), stale()]);
+    let put = route("put", "Store a record").with(in_path.clone()).with(agreed(conditions())).takes(record);
+    let remove = route("remove", "Remove a record").with(in_path).with(agreed(conditions()));
+    let count = selecting("count", "Count the records of a query");
+    let watch = selecting("watch", "Receive the events `record`, `ready`, `change` and `problem`").with([
+        parameter("query", "current", flag(), "Begin with the current records"),
+        header("Last-Event-ID", "Continue after this event"),
+    ]);
+    let events =
+        json!({"description": "Server-sent events", "content": {"text/event-stream": {"schema": typed("string")}}});
+    [
+        (format!("/records/{name}"), json!({"get": list.0, "post": create.answers("201", written(key)).0})),
+        (
+            format!("/records/{name}/{{key}}"),
+            json!({
+                "get": get.answers("200", record.clone()).responds("304", json!({"description": "Unchanged"})).0,
+                "put": put.answers("200", written(key)).0,
+                "delete": remove.responds("204", json!({"description": "There is no such record any more"})).0,
+            }),
+        ),
+        (
+            format!("/count/{name}"),
+            json!({"get": count.answers("200", Components::object([("count", typed("integer"))])).0}),
+        ),
+        (format!("/watch/{name}"), json!({"get": watch.responds("200", events).0})),
+    ]
+}
+
+fn transaction() -> Value {
+    let mut operations = array(Components::reference("Operation"));
+    (operations["minItems"], operations["maxItems"]) = (1.into(), Caller::OPERATIONS_MAX.into());
+    let route = Route::new("transaction".into(), "transaction", "Check and write several records: all, or none");
+    let route = route.with([idempotency_key()]).takes(&Components::object([("operations", operations)]));
+    route.answers("200", Components::object([("results", array(written(&json!({}))))])).0
+}
+
+fn selection(record_type: &JsonType) -> Vec<Value> {
+    let text = |name, description| parameter("query", name, typed("string"), description);
+    let indexes: Vec<&str> = record_type.indexes.iter().chain(&record_type.filters).map(|index| &*index.name).collect();
+    let mut parameters = vec![
+        text("equals", "Only this value, these first fields of several, or these words"),
+        text("starts_with", "Only values that begin with this text"),
+        text("from", "Only this value and greater ones"),
+        text("below", "Only smaller values"),
+        text("leading", "Only these first fields. The other parameters then apply to the next field"),
+    ];
+    if !indexes.is_empty() {
+        let conditions = "Conditions on indexes and filters: NAME=VALUE, also with !=, >= and <";
+        parameters.extend([
+            parameter(
+                "query",
+                "index",
+                json!({"type": "string", "enum": indexes}),
+                "Select and sort by this, not by the key",
+            ),
+            parameter("query", "where", array(typed("string")), conditions),
+        ]);
+    }
+    parameters
+}
+
+/// An operation in the words of OpenAPI: one method of one path.
+struct Route(Value);
+
+impl Route {
+    fn new(id: String, tag: &str, summary: &str) -> Route {
+        let content = json!({problem::MEDIA_TYPE: {"schema": Components::reference("Problem")}});
+        let responses = json!({"default": {"description": "A problem", "content": content}});
+        Route(json!({"operationId": id, "tags": [tag], "summary": summary, "parameters": [], "responses": responses}))
+    }
+
+    fn with(mut self, parameters: impl IntoIterator<Item = Value>) -> Route {
+        self.0["parameters"].as_array_mut().expect("`new` has made it an array").extend(parameters);
+        self
+    }
+
+    fn takes(mut self, schema: &Value) -> Route {
+        self.0["requestBody"] = json!({"required": true, "content": {"application/json": {"schema": schema}}});
+        self
+    }
+
+    fn answers(self, status: &str, schema: Value) -> Route {
+        self.responds(status, json!({"description": "Done", "content": {"application/json": {"schema": schema}}}))
+    }
+
+    fn responds(mut self, status: &str, response: Value) -> Route {
+        self.0["responses"][status] = response;
+        self
+    }
+}
+
+fn parameter(place: &str, name: &str, schema: Value, description: &str) -> Value {
+    json!({"in": place, "name": name, "required": place == "path", "schema": schema, "description": description})
+}
+
+fn header(name: &str, description: &str) -> Value {
+    parameter("header", name, typed("string"), description)
+}
+
+fn idempotency_key() -> Value {
+    let schema = json!({"type": "string", "minLength": 1, "maxLength": IDEMPOTENCY_KEY_CHARS_MAX});
+    parameter(
+        "header",
+        "Idempotency-Key",
+        schema,
+        "A UUID. A repetition with the same one writes nothing, and has the same answer",
+    )
+}
+
+fn stale() -> Value {
+    parameter(
+        "query",
+        "stale",
+        typed("boolean"),
+        "Do not wait for the newest writes. This also works without a majority",
+    )
+}
+
+fn written(key: &Value) -> Value {
+    Components::object([("key", key.clone()), ("etag", typed(["string", "null"]))])
+}
+
+fn typed(name: impl serde::Serialize) -> Value {
+    json!({"type": name})
+}
+
+fn array(items: Value) -> Value {
+    json!({"type": "array", "items": items})
+}

@@ -1,0 +1,99 @@
+//! Watches as server-sent events.
+//!
+//! ```text
+//! record … ─▶ ready (id) ─▶ change (id) … ─▶ problem, and the end
+//! ```
+//! Invariants:
+//! - An id is a cursor after everything that was sent. Current records have none, so a client that loses its connection before
+//!   `ready` starts again.
+//! - An event is made when the connection can take it, so a slow client costs no memory here.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::response::sse::{Event, Sse};
+use futures::{Stream, stream};
+use serde_json::json;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep_until};
+
+use super::problem::Problem;
+use super::request::Call;
+use crate::handle::{CallerChanges, Cursor};
+
+pub(super) const WATCHES_MAX: usize = 1_024;
+/// How often the token is checked again.
+const LOGIN_INTERVAL: Duration = Duration::from_secs(1);
+/// A quiet watch sends its cursor after this time. That keeps proxies from closing it, and the cursor among the kept changes.
+const QUIET_MAX: Duration = Duration::from_secs(15);
+
+struct Watch {
+    call: Call,
+    changes: CallerChanges,
+    is_ready: bool,
+    next_login: Instant,
+    _permit: OwnedSemaphorePermit,
+}
+
+pub(super) async fn watch(mut call: Call) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
+    let permit = call.api.watches.clone().try_acquire_owned().map_err(|_| {
+        let detail = format!("this server has its limit of {WATCHES_MAX} watches: close some, or use another server");
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail)
+    })?;
+    let after = call.header("last-event-id").filter(|id| !id.is_empty()).map(|id| id.parse::<Cursor>()).transpose();
+    let after = after.map_err(|_| Problem::invalid("`Last-Event-ID` must be the id of an event, unchanged"))?;
+    call.catch_up().await?;
+    let with_current = call.take_flag("current")?;
+    let changes = call.caller.watch(&call.record_type, &call.query()?, after, with_current).await?;
+    let watch = Watch { call, changes, is_ready: false, next_login: Instant::now() + LOGIN_INTERVAL, _permit: permit };
+    Ok(Sse::new(stream::unfold(Some(watch), |watch| async {
+        let mut watch = watch?;
+        Some(match watch.next().await {
+            Ok(event) => (Ok(event), Some(watch)),
+            Err(problem) => (Ok(Event::default().event("problem").data(problem.to_json().to_string())), None),
+        })
+    })))
+}
+
+impl Watch {
+    async fn next(&mut self) -> Result<Event, Problem> {
+        let quiet_until = Instant::now() + QUIET_MAX;
+        loop {
+            if Instant::now() >= self.next_login {
+                self.call.renew()?;
+                self.next_login = Instant::now() + LOGIN_INTERVAL;
+            }
+            tokio::select! {
+                biased;
+                () = sleep_until(self.next_login) => {}
+                event = self.next_data() => return event,
+            }
+            if Instant::now() >= quiet_until {
+                return Ok(self.with_cursor(Event::default().comment("quiet")));
+            }
+        }
+    }
+
+    /// Cancel safe.
+    async fn next_data(&mut self) -> Result<Event, Problem> {
+        let event = |name| Event::default().event(name);
+        if self.is_ready {
+            let change = self.changes.next(&self.call.caller).await?;
+            let data = json!({"key": change.key, "record": change.record, "previous": change.previous});
+            return Ok(event("change").id(change.cursor.to_string()).data(data.to_string()));
+        }
+        if let Some(record) = self.changes.next_current(&self.call.caller).await? {
+            return Ok(event("record").data(record.to_string()));
+        }
+        self.is_ready = true;
+        Ok(self.with_cursor(event("ready").data("{}")))
+    }
+
+    fn with_cursor(&self, event: Event) -> Event {
+        match self.changes.cursor().filter(|_| self.is_ready) {
+            Some(cursor) => event.id(cursor.to_string()),
+            None => event,
+        }
+    }
+}

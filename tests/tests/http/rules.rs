@@ -1,0 +1,106 @@
+//! Tokens that go to the rules for clients. A token is the number of a project, and its user owns that one's issues.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use netabase::testing::Cluster;
+use netabase::{ClientRules, Result};
+use netabase_tests::tracker::{Issue, Project};
+use serde_json::{Value, json};
+
+use crate::user::HttpUser;
+use crate::{Note, Records, issue, new_issue};
+
+/// Returns the user with all rights, and a switch that ends all logins. The issues 1 and 3 belong to project 1, and 2 to project 2.
+async fn started() -> Result<(Cluster<Records>, HttpUser, Arc<AtomicBool>)> {
+    let expired = Arc::new(AtomicBool::new(false));
+    let has_expired = Arc::clone(&expired);
+    let rules =
+        ClientRules::new(move |token| token.parse::<u64>().ok().filter(|_| !has_expired.load(Ordering::Relaxed)))
+            .allow_reads(|own, issue: &Issue| issue.project == *own)
+            .allow_writes(|own, before: Option<&Issue>, after| {
+                before.into_iter().chain(after).all(|it| it.project == *own)
+            })
+            .allow_writes(|own, before: Option<&Note>, after| {
+                before.into_iter().chain(after).all(|it| it.name == own.to_string())
+            });
+    let cluster = Cluster::start(1).client_rules(rules).await?;
+    let db = cluster.node(0);
+    db.put_records([1, 2].map(|id| Project { id })).await?;
+    db.put_records([(1, 1), (2, 2), (3, 1)].map(|(id, project)| Issue { id, project, ..Issue::default() })).await?;
+    Ok((cluster, HttpUser::of(&db)?, expired))
+}
+
+#[tokio::test]
+async fn a_user_reads_only_own_records() -> Result<()> {
+    let (cluster, admin, _) = started().await?;
+    let user = admin.with_token("1");
+    assert_eq!(admin.with_token("nobody").get("count/issue").await.problem(), (401, "invalid_token"));
+    assert_eq!((user.get("records/issue/1").await.status, user.get("records/issue/2").await.status), (200, 404));
+    assert_eq!(user.get("count/issue").await.ok()["count"], 2);
+    assert_eq!(user.get("records/project").await.ok(), json!({"records": [], "next": null}));
+    let first = user.get("records/issue?limit=1").await.ok();
+    let second =
+        user.get(&format!("records/issue?limit=1&page={}", first["next"].as_str().expect("a token"))).await.ok();
+    assert_eq!(
+        [&first["records"][0]["key"], &second["records"][0]["key"], &second["next"]],
+        [&json!(1), &json!(3), &Value::Null]
+    );
+
+    let check =
+        json!({"op": "check", "type": "issue", "key": 2, "if_match": admin.get("records/issue/2").await.etag()});
+    assert_eq!(user.send("POST", "transaction", json!({"operations": [check]})).await.status, 412);
+    assert_eq!(admin.send("POST", "transaction", json!({"operations": [check]})).await.status, 200);
+    // A client does not have the rules.
+    let client = HttpUser::of(&cluster.client_with_token("2").await?)?;
+    assert_eq!(client.with_token("1").get("count/issue").await.status, 401);
+    assert_eq!(client.get("count/issue").await.ok()["count"], 1);
+    cluster.shutdown().await
+}
+
+#[tokio::test]
+async fn a_user_changes_only_own_records() -> Result<()> {
+    let (cluster, admin, _) = started().await?;
+    cluster.node(0).put_record(Issue { id: 2, project: 2, parent: Some(3), ..Issue::default() }).await?;
+    admin.send("PUT", "records/note/2", json!({"name": "2", "likes": 1})).await.ok();
+    let (user, before) = (admin.with_token("1"), cluster.node(0).content_hash().await?);
+    let own_then_other = [1, 2].map(|key| json!({"op": "remove", "type": "issue", "key": key}));
+    for (method, path, body) in [
+        ("PUT", "records/issue/2", issue(2, 1, "taken")),
+        ("PUT", "records/issue/1", issue(1, 2, "given away")),
+        ("PUT", "records/issue/1", json!({"unreadable": "", "bytes": "00"})),
+        ("POST", "records/issue", new_issue(2, "foreign")),
+        ("POST", "records/project", json!({})),
+        ("DELETE", "records/issue/2", Value::Null),
+        // Its cascade has the issue 2.
+        ("DELETE", "records/issue/3", Value::Null),
+        ("POST", "transaction", json!({"operations": own_then_other})),
+        ("PUT", "records/note/2", json!({"name": "2", "likes": 5})),
+        ("POST", "records/note", json!({"name": "3"})),
+        ("DELETE", "records/note/2", Value::Null),
+    ] {
+        assert_eq!(user.send(method, path, &body).await.problem(), (403, "not_allowed"), "{method} {path} {body}");
+    }
+    assert_eq!(cluster.node(0).content_hash().await?, before);
+
+    user.send("PUT", "records/note/1", json!({"name": "1", "likes": 5})).await.ok();
+    user.send("DELETE", "records/issue/1", "").await.ok();
+    assert_eq!(admin.get("records/note/1").await.ok()["likes"], 5);
+    assert_eq!(admin.get("records/issue/1").await.status, 404);
+    cluster.shutdown().await
+}
+
+#[tokio::test]
+async fn a_watch_shows_only_own_records_and_ends_with_the_login() -> Result<()> {
+    let (cluster, admin, expired) = started().await?;
+    let mut events = admin.with_token("2").watch("issue?current=true").await;
+    assert_eq!(events.expect("record").await["id"], 2);
+    events.expect("ready").await;
+    admin.send("PUT", "records/issue/1", issue(1, 1, "secret")).await.ok();
+    admin.send("PUT", "records/issue/1", issue(1, 2, "moved")).await.ok();
+    assert_eq!(events.expect("change").await, json!({"key": 1, "record": issue(1, 2, "moved"), "previous": null}));
+    expired.store(true, Ordering::Relaxed);
+    assert_eq!(events.expect("problem").await["code"], "invalid_token");
+    assert!(events.has_ended().await);
+    cluster.shutdown().await
+}
