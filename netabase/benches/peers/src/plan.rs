@@ -13,8 +13,8 @@ pub(crate) const HELP: &str = "\
 Compares Netabase with other databases. Without arguments, it takes about two hours.
 
   --short          one turn with 3 seconds per measurement: about 10 minutes
-  --only NAME,…    these systems: etcd, client, client_follower, embedded, alone, redb, native_db,
-                   sqlite, and hiqlite with the cargo feature of that name
+  --only NAME,…    these systems: etcd, client, client_follower, embedded, http, alone, redb,
+                   native_db, sqlite, and hiqlite with the cargo feature of that name
   --puts, --gets, --loads, --idle
                    only these measurements
   --callers N,…    these numbers of callers (1,16,64,256)

@@ -4,6 +4,7 @@
 pub(crate) mod etcd;
 #[cfg(feature = "hiqlite")]
 pub(crate) mod hiqlite;
+pub(crate) mod http;
 pub(crate) mod native_db;
 pub(crate) mod netabase;
 pub(crate) mod redb;
@@ -27,6 +28,7 @@ pub(crate) enum System {
     Client,
     ClientFollower,
     Embedded,
+    Http,
     #[cfg(feature = "hiqlite")]
     Hiqlite,
     Alone,
@@ -41,6 +43,7 @@ impl System {
         System::Client,
         System::ClientFollower,
         System::Embedded,
+        System::Http,
         #[cfg(feature = "hiqlite")]
         System::Hiqlite,
         System::Alone,
@@ -60,6 +63,7 @@ impl System {
             System::Client => "client",
             System::ClientFollower => "client_follower",
             System::Embedded => "embedded",
+            System::Http => "http",
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => "hiqlite",
             System::Alone => "alone",
@@ -76,9 +80,9 @@ impl System {
             Operation::LinearizableGet => {
                 !matches!(self, System::Alone | System::Redb | System::NativeDb | System::Sqlite)
             }
-            // A transaction of etcd has too few records.
-            Operation::Load => self != System::Etcd,
-            Operation::IndexedLoad => !matches!(self, System::Etcd | System::Redb),
+            // A transaction of etcd, and one over HTTP, has too few records.
+            Operation::Load => !matches!(self, System::Etcd | System::Http),
+            Operation::IndexedLoad => !matches!(self, System::Etcd | System::Http | System::Redb),
         }
     }
 
@@ -87,7 +91,7 @@ impl System {
         let package = match self {
             System::Etcd => return Ok(("etcd", etcd::version()?)),
             System::Sqlite => return Ok(("SQLite", rusqlite::version().to_owned())),
-            System::Client | System::ClientFollower | System::Embedded | System::Alone => "netabase",
+            System::Client | System::ClientFollower | System::Embedded | System::Http | System::Alone => "netabase",
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => "hiqlite",
             System::Redb => "redb",
@@ -103,6 +107,7 @@ impl System {
             System::Client => netabase::start_with_client(directory, true).await,
             System::ClientFollower => netabase::start_with_client(directory, false).await,
             System::Embedded => netabase::start(directory).await,
+            System::Http => netabase::start_with_http(directory).await,
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => hiqlite::start(directory).await,
             System::Alone => netabase::start_alone(directory).await,

@@ -12,7 +12,7 @@ use crate::growth;
 use crate::load::{self, Calls, Operation, Store};
 #[cfg(feature = "hiqlite")]
 use crate::systems::hiqlite;
-use crate::systems::{etcd, native_db, netabase, redb, sqlite};
+use crate::systems::{etcd, http, native_db, netabase, redb, sqlite};
 
 /// The hidden argument in front of the role.
 pub(crate) const ARGUMENT: &str = "worker";
@@ -22,6 +22,7 @@ pub(crate) enum Role {
     EtcdClient(etcd::Client),
     #[cfg(feature = "hiqlite")]
     HiqliteNode(hiqlite::Node),
+    HttpClient(http::Client),
     NetabaseNode(netabase::Node),
     NetabaseSingleNode(netabase::SingleNode),
     NetabaseClient(netabase::Client),
@@ -53,6 +54,7 @@ pub(crate) async fn run(role: String) -> Result<()> {
         Role::EtcdClient(role) => serve(role.connect().await).await,
         #[cfg(feature = "hiqlite")]
         Role::HiqliteNode(role) => serve(role.start().await).await,
+        Role::HttpClient(role) => serve(Ok(role.connect())).await,
         Role::NetabaseNode(role) => serve(role.start().await).await,
         Role::NetabaseSingleNode(role) => serve(role.start().await).await,
         Role::NetabaseClient(role) => serve(role.connect().await).await,

@@ -6,7 +6,7 @@ use netabase::prelude::*;
 use netabase::{Identity, PeerId};
 use serde::{Deserialize, Serialize};
 
-use super::NODES;
+use super::{NODES, http};
 use crate::Result;
 use crate::load::Store;
 use crate::order::Order;
@@ -40,6 +40,7 @@ pub(crate) struct Node {
     founders: Vec<String>,
     /// Where to store an invite for a client.
     invite: PathBuf,
+    http_port: Option<u16>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,7 +67,7 @@ pub(crate) struct Handle {
 
 /// Starts three nodes. The callers run in the process of the leader.
 pub(crate) async fn start(directory: &Path) -> Result<Running> {
-    let (mut running, _) = start_nodes(directory).await?;
+    let (mut running, _) = start_nodes(directory, false).await?;
     running.call_at_leader().await?;
     Ok(running)
 }
@@ -79,28 +80,42 @@ pub(crate) async fn start_alone(directory: &Path) -> Result<Running> {
 
 /// Starts three nodes, and a client for the callers.
 pub(crate) async fn start_with_client(directory: &Path, to_leader: bool) -> Result<Running> {
-    let (Running { mut workers, .. }, ids) = start_nodes(directory).await?;
-    let nodes = workers.iter().map(|worker| worker.process.id()).zip(ids).collect();
+    let (running, started) = start_nodes(directory, false).await?;
+    let nodes = running.workers.iter().zip(started).map(|(worker, (id, _))| (worker.process.id(), id)).collect();
     let client = Client { invite: invite_file(directory, 0), nodes, to_leader };
-    workers.push(Worker::start(&WorkerRole::NetabaseClient(client))?);
-    let last = workers.len() - 1;
-    workers[last].wait_until_started().await?;
-    Ok(Running { servers: Vec::new(), workers, callers: last })
+    with_callers(running, &WorkerRole::NetabaseClient(client)).await
 }
 
-async fn start_nodes(directory: &Path) -> Result<(Running, Vec<PeerId>)> {
-    let (mut nodes, mut ids) = (Vec::new(), Vec::new());
-    for (index, port) in free_ports(NODES)?.into_iter().enumerate() {
+/// Starts three nodes that serve the HTTP API, and a process whose callers use that of the leader.
+pub(crate) async fn start_with_http(directory: &Path) -> Result<Running> {
+    let (mut running, started) = start_nodes(directory, true).await?;
+    running.call_at_leader().await?;
+    let (_, port) = started[running.callers];
+    with_callers(running, &WorkerRole::HttpClient(http::Client { port })).await
+}
+
+async fn with_callers(Running { mut workers, servers, .. }: Running, role: &WorkerRole) -> Result<Running> {
+    let mut callers = Worker::start(role)?;
+    callers.wait_until_started().await?;
+    workers.push(callers);
+    Ok(Running { servers, callers: workers.len() - 1, workers })
+}
+
+/// Also returns the id of each node, and its port for HTTP.
+async fn start_nodes(directory: &Path, serves_http: bool) -> Result<(Running, Vec<(PeerId, u16)>)> {
+    let (mut nodes, mut started) = (Vec::new(), Vec::new());
+    for (index, ports) in free_ports(2 * NODES)?.chunks(2).enumerate() {
         let data_dir = directory.join(index.to_string());
         std::fs::create_dir_all(&data_dir)?;
-        ids.push(Identity::load_or_create(&data_dir)?.peer_id());
-        let (listen, invite) = (format!("/ip4/127.0.0.1/tcp/{port}"), invite_file(directory, index));
-        nodes.push(Node { data_dir, listen, founders: Vec::new(), invite });
+        started.push((Identity::load_or_create(&data_dir)?.peer_id(), ports[1]));
+        let (listen, invite) = (format!("/ip4/127.0.0.1/tcp/{}", ports[0]), invite_file(directory, index));
+        nodes.push(Node { data_dir, listen, founders: Vec::new(), invite, http_port: serves_http.then_some(ports[1]) });
     }
-    let founders: Vec<String> = nodes.iter().zip(&ids).map(|(node, id)| format!("{}/p2p/{id}", node.listen)).collect();
+    let founders: Vec<String> =
+        nodes.iter().zip(&started).map(|(node, (id, _))| format!("{}/p2p/{id}", node.listen)).collect();
     let start = |node| Worker::start(&WorkerRole::NetabaseNode(Node { founders: founders.clone(), ..node }));
     let workers = nodes.into_iter().map(start).collect::<Result<_>>()?;
-    Ok((Running::new(Vec::new(), workers).await?, ids))
+    Ok((Running::new(Vec::new(), workers).await?, started))
 }
 
 fn invite_file(directory: &Path, node: usize) -> PathBuf {
@@ -112,6 +127,9 @@ impl Node {
         let db =
             Netabase::<Records>::start().data_dir(self.data_dir).listen(self.listen).founders(self.founders).await?;
         std::fs::write(self.invite, db.invite(Role::Client).await?.to_string())?;
+        if let Some(port) = self.http_port {
+            http::serve(&db, port).await?;
+        }
         Ok(Handle { leader: db.peer_id(), db })
     }
 }
