@@ -239,7 +239,11 @@ where
         Err(error) if error.may_have_happened() || matches!(error, Error::NoQuorum) => Err(error),
         // Another call under this id may have been faster. Then this closure has read its writes, or its return value
         // was not stored. In both cases the stored outcome is the right one.
-        done => stored_outcome(origin, request).await?.unwrap_or(done),
+        done => match stored_outcome(origin, request).await {
+            // The error of a read would say that nothing was written.
+            Err(_) if done.is_ok() => Err(Error::ConnectionLost),
+            stored => stored?.unwrap_or(done),
+        },
     }
 }
 

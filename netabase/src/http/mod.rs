@@ -25,9 +25,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use tokio::sync::Semaphore;
 
 use self::problem::Problem;
+use self::watch::OpenWatches;
 use crate::error::{Error, Result};
 use crate::handle::{Caller, JsonRecords};
 
@@ -35,22 +35,28 @@ const TOKEN_CHARS_MIN: usize = 16;
 
 /// The options of an HTTP API.
 ///
-/// Each request needs a bearer token. The one of [`with_token`](Self::with_token) has all rights of the handle. On a node that
-/// was started with [`client_rules`](crate::Start::client_rules), these rules decide about any other token.
+/// Each request needs a bearer token. Choose which ones count with [`with_token`](Self::with_token) and
+/// [`with_client_rules`](Self::with_client_rules).
 pub struct Api {
     unlimited: Caller,
     /// Hashes are compared in constant time.
     token: Option<blake3::Hash>,
+    has_users: bool,
     writing: bool,
-    watches: Arc<Semaphore>,
+    watches: OpenWatches,
 }
 
 impl Api {
     /// Creates an API for the result of [`Netabase::json`](crate::Netabase::json). It keeps the handle running like a clone.
     #[must_use]
     pub fn new(records: JsonRecords) -> Self {
-        let watches = Arc::new(Semaphore::new(watch::WATCHES_MAX));
-        Api { unlimited: Caller::unlimited(records), token: None, writing: true, watches }
+        Api {
+            unlimited: Caller::unlimited(records),
+            token: None,
+            has_users: false,
+            writing: true,
+            watches: OpenWatches::default(),
+        }
     }
 
     /// Sets the token that has all rights of the handle. Treat it like a password.
@@ -65,6 +71,19 @@ impl Api {
         Ok(Api { token: Some(blake3::hash(token)), ..self })
     }
 
+    /// Passes any other token to the [`client_rules`](crate::Start::client_rules) of this node. Its user then reads and writes what
+    /// the rules allow, and needs no invite.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] unless the handle is that of a node with rules.
+    pub fn with_client_rules(self) -> Result<Self> {
+        if self.unlimited.rules().is_none() {
+            let reason = "the API needs a node that was started with them".to_owned();
+            return Err(Error::Configuration { option: "client_rules", reason });
+        }
+        Ok(Api { has_users: true, ..self })
+    }
+
     /// Sets whether requests can write. By default they can.
     #[must_use]
     pub fn writing(self, writing: bool) -> Self {
@@ -76,8 +95,8 @@ impl Api {
     /// # Errors
     /// [`Error::Configuration`] if there are neither rules nor a token, so that every request would be refused.
     pub fn router<T>(self) -> Result<Router<T>> {
-        if self.token.is_none() && self.unlimited.rules().is_none() {
-            let reason = "nobody could use the API: call `with_token`, or create it on a node with `client_rules`";
+        if self.token.is_none() && !self.has_users {
+            let reason = "nobody could use the API: call `with_token` or `with_client_rules`";
             return Err(invalid_token(reason.into()));
         }
         let no_route = |status| Problem::new(status, "no_route", "there is no such route: `openapi.json` lists them");
@@ -97,7 +116,9 @@ impl Api {
         if self.token == Some(blake3::hash(token.as_bytes())) {
             return Ok(self.unlimited.clone());
         }
-        self.unlimited.log_in(token).ok_or_else(|| {
+        // Any web page could send a request without a token.
+        let user = if self.has_users && !token.is_empty() { self.unlimited.log_in(token) } else { None };
+        user.ok_or_else(|| {
             let detail = "the token is missing, wrong or expired: send `Authorization: Bearer TOKEN`";
             Problem::new(StatusCode::UNAUTHORIZED, "invalid_token", detail)
         })

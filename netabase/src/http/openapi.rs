@@ -70,15 +70,14 @@ fn routes_of(
     let agreed = |headers: Vec<Value>| headers.into_iter().filter(|_| !record_type.eventual);
     let spelled = if *key == json!({}) { typed("string") } else { key.clone() };
     let in_path = [parameter("path", "key", spelled, "7, Paris, or a JSON array if it has several fields")];
-    let (if_none_match, flag) =
-        (|| header("If-None-Match", "`*`, or the ETag that the record must not have"), || typed("boolean"));
+    let if_none_match = || header("If-None-Match", "`*`, or the ETag that the record must not have");
     let conditions =
         || vec![header("If-Match", "`*`, or the ETag that the record must have"), if_none_match(), idempotency_key()];
     let entry = Components::object([("key", key.clone()), ("version", typed("integer")), ("record", record.clone())]);
     let page = Components::object([("records", array(entry)), ("next", typed(["string", "null"]))]);
 
-    let list = selecting("list", "Read a page of a query").answers("200", page).with([
-        parameter("query", "reverse", flag(), "Begin with the greatest value"),
+    let list = selecting("list", "Read a page of a query").returns_json("200", page).with([
+        parameter("query", "reverse", typed("boolean"), "Begin with the greatest value"),
         parameter(
             "query",
             "limit",
@@ -93,35 +92,36 @@ fn routes_of(
     let remove = route("remove", "Remove a record").with(in_path).with(agreed(conditions()));
     let count = selecting("count", "Count the records of a query");
     let watch = selecting("watch", "Receive the events `record`, `ready`, `change` and `problem`").with([
-        parameter("query", "current", flag(), "Begin with the current records"),
+        parameter("query", "current", typed("boolean"), "Begin with the current records"),
         header("Last-Event-ID", "Continue after this event"),
     ]);
     let events =
         json!({"description": "Server-sent events", "content": {"text/event-stream": {"schema": typed("string")}}});
     [
-        (format!("/records/{name}"), json!({"get": list.0, "post": create.answers("201", written(key)).0})),
+        (format!("/records/{name}"), json!({"get": list.0, "post": create.returns_json("201", written(key)).0})),
         (
             format!("/records/{name}/{{key}}"),
             json!({
-                "get": get.answers("200", record.clone()).responds("304", json!({"description": "Unchanged"})).0,
-                "put": put.answers("200", written(key)).0,
-                "delete": remove.responds("204", json!({"description": "There is no such record any more"})).0,
+                "get": get.returns_json("200", record.clone()).with_etag().returns("304", json!({"description": "Unchanged"})).0,
+                "put": put.returns_json("200", written(key)).0,
+                "delete": remove.returns("204", json!({"description": "There is no such record any more"})).0,
             }),
         ),
         (
             format!("/count/{name}"),
-            json!({"get": count.answers("200", Components::object([("count", typed("integer"))])).0}),
+            json!({"get": count.returns_json("200", Components::object([("count", typed("integer"))])).0}),
         ),
-        (format!("/watch/{name}"), json!({"get": watch.responds("200", events).0})),
+        (format!("/watch/{name}"), json!({"get": watch.returns("200", events).0})),
     ]
 }
 
 fn transaction() -> Value {
     let mut operations = array(Components::reference("Operation"));
-    (operations["minItems"], operations["maxItems"]) = (1.into(), Caller::OPERATIONS_MAX.into());
+    operations["minItems"] = 1.into();
+    operations["maxItems"] = Caller::OPERATIONS_MAX.into();
     let route = Route::new("transaction".into(), "transaction", "Check and write several records: all, or none");
     let route = route.with([idempotency_key()]).takes(&Components::object([("operations", operations)]));
-    route.answers("200", Components::object([("results", array(written(&json!({}))))])).0
+    route.returns_json("200", Components::object([("results", array(written(&json!({}))))])).0
 }
 
 fn selection(record_type: &JsonType) -> Vec<Value> {
@@ -169,11 +169,16 @@ impl Route {
         self
     }
 
-    fn answers(self, status: &str, schema: Value) -> Route {
-        self.responds(status, json!({"description": "Done", "content": {"application/json": {"schema": schema}}}))
+    fn returns_json(self, status: &str, schema: Value) -> Route {
+        self.returns(status, json!({"description": "Done", "content": {"application/json": {"schema": schema}}}))
     }
 
-    fn responds(mut self, status: &str, response: Value) -> Route {
+    fn with_etag(mut self) -> Route {
+        self.0["responses"]["200"]["headers"] = json!({"ETag": {"required": true, "schema": typed("string")}});
+        self
+    }
+
+    fn returns(mut self, status: &str, response: Value) -> Route {
         self.0["responses"][status] = response;
         self
     }

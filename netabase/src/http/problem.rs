@@ -38,7 +38,8 @@ impl Problem {
         let mut problem = Problem { may_have_happened: error.may_have_happened(), ..Problem::of(error) };
         if problem.may_have_happened && problem.status == StatusCode::SERVICE_UNAVAILABLE {
             problem.detail =
-                "the write may have happened: repeat it with the same `Idempotency-Key`, or read the record".into();
+                "the write may have happened: read the record, or repeat the request if it had an `Idempotency-Key`"
+                    .into();
         }
         problem
     }
@@ -50,16 +51,17 @@ impl Problem {
         let conflict = |code| (StatusCode::CONFLICT, code);
         let (status, code) = match error {
             Error::Batch { source, .. } => return Problem::of(source),
-            Error::InvalidCall { reason, .. } => return Problem::invalid(reason),
             Error::AlreadyExists { .. } => {
                 let detail = "a record with this key exists: put the record to replace it";
                 return Problem::new(StatusCode::CONFLICT, "already_exists", detail);
             }
-            Error::Compacted { .. } | Error::Lagged { .. } => {
+            // `after` refuses the cursor of another log.
+            Error::Compacted { .. } | Error::Lagged { .. } | Error::InvalidCall { call: "after", .. } => {
                 let detail =
                     "the watch has missed changes: start it again with `current=true`, and without `Last-Event-ID`";
                 return Problem::new(StatusCode::GONE, "missed_changes", detail);
             }
+            Error::InvalidCall { reason, .. } => return Problem::invalid(reason),
             Error::NotAuthorized { .. } => (StatusCode::FORBIDDEN, "not_allowed"),
             Error::UniqueViolation { .. } => conflict("unique_violation"),
             Error::MissingReference { .. } => conflict("missing_reference"),
@@ -122,7 +124,7 @@ impl From<&Rejection> for Problem {
                 Problem { operation: Some(*position), ..new(StatusCode::PRECONDITION_FAILED, "condition_failed") }
             }
             Rejection::OtherKey(_) => new(StatusCode::CONFLICT, "other_key"),
-            Rejection::ReusedKey => new(StatusCode::UNPROCESSABLE_ENTITY, "reused_idempotency_key"),
+            Rejection::ReusedIdempotencyKey => new(StatusCode::UNPROCESSABLE_ENTITY, "reused_idempotency_key"),
         }
     }
 }

@@ -19,8 +19,8 @@ pub(super) async fn record(mut call: Call) -> Result<Response, Problem> {
     let (record, tag) = call.caller.get(&call.record_type, &key).await?.ok_or_else(|| {
         Problem::new(StatusCode::NOT_FOUND, "not_found", format!("no `{}` has the key {key}", call.record_type))
     })?;
-    let (is_wanted, headers) =
-        (Condition { if_match: None, ..call.condition() }.holds(Some(tag)), [(ETAG, tag.to_string())]);
+    let is_wanted = Condition { if_match: None, ..call.condition() }.holds(Some(tag));
+    let headers = [(ETAG, tag.to_string())];
     Ok(if is_wanted {
         (headers, Json(record)).into_response()
     } else {

@@ -50,7 +50,7 @@ impl FromRequestParts<Arc<Api>> for Call {
     }
 }
 
-/// Empty if there is none, as for a client.
+/// Empty if there is none.
 fn bearer_token(headers: &HeaderMap) -> &str {
     let parts = headers.get("authorization").and_then(|value| value.to_str().ok()?.split_once(' '));
     parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map_or("", |(_, token)| token.trim_start())
@@ -59,8 +59,12 @@ fn bearer_token(headers: &HeaderMap) -> &str {
 impl Call {
     /// Checks the token again: it may have expired, or its user may have other rights.
     pub(super) fn renew(&mut self) -> Result<(), Problem> {
-        self.caller = self.api.log_in(bearer_token(&self.headers))?;
+        self.caller = self.api.log_in(self.token())?;
         Ok(())
+    }
+
+    pub(super) fn token(&self) -> &str {
+        bearer_token(&self.headers)
     }
 
     pub(super) fn key(&self) -> Result<Value, Problem> {

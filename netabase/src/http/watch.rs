@@ -9,38 +9,57 @@
 //! - An event is made when the connection can take it, so a slow client costs no memory here.
 
 use std::convert::Infallible;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::sse::{Event, Sse};
 use futures::{Stream, stream};
 use serde_json::json;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
 use super::problem::Problem;
 use super::request::Call;
 use crate::handle::{CallerChanges, Cursor};
+use crate::sync::lock;
 
-pub(super) const WATCHES_MAX: usize = 1_024;
+const WATCHES_MAX: usize = 1_024;
+/// So that one user cannot take all of them.
+const WATCHES_OF_USER_MAX: usize = 256;
 /// How often the token is checked again.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(1);
 /// A quiet watch sends its cursor after this time. That keeps proxies from closing it, and the cursor among the kept changes.
 const QUIET_MAX: Duration = Duration::from_secs(15);
+
+/// The hash of the token of each watch, which that watch keeps alive.
+#[derive(Default)]
+pub(super) struct OpenWatches(Mutex<Vec<Weak<blake3::Hash>>>);
+
+impl OpenWatches {
+    fn open(&self, call: &Call) -> Result<Arc<blake3::Hash>, Problem> {
+        let (mut open, token) = (lock(&self.0), Arc::new(blake3::hash(call.token().as_bytes())));
+        open.retain(|watch| watch.strong_count() > 0);
+        let of_user = open.iter().filter_map(Weak::upgrade).filter(|other| *other == token).count();
+        if open.len() >= WATCHES_MAX || (of_user >= WATCHES_OF_USER_MAX && call.api.token != Some(*token)) {
+            let detail =
+                format!("a server has at most {WATCHES_MAX} watches, and a user {WATCHES_OF_USER_MAX}: close some");
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail));
+        }
+        open.push(Arc::downgrade(&token));
+        Ok(token)
+    }
+}
 
 struct Watch {
     call: Call,
     changes: CallerChanges,
     is_ready: bool,
     next_login: Instant,
-    _permit: OwnedSemaphorePermit,
+    _permit: Arc<blake3::Hash>,
 }
 
 pub(super) async fn watch(mut call: Call) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
-    let permit = call.api.watches.clone().try_acquire_owned().map_err(|_| {
-        let detail = format!("this server has its limit of {WATCHES_MAX} watches: close some, or use another server");
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail)
-    })?;
+    let permit = call.api.watches.open(&call)?;
     let after = call.header("last-event-id").filter(|id| !id.is_empty()).map(|id| id.parse::<Cursor>()).transpose();
     let after = after.map_err(|_| Problem::invalid("`Last-Event-ID` must be the id of an event, unchanged"))?;
     call.catch_up().await?;

@@ -49,6 +49,8 @@ async fn records_are_written_queried_and_removed(kind: HandleKind) -> Result<()>
 
     cluster.node(0).put_records((4..400).map(|id| Issue { id, project: 1, ..Issue::default() })).await?;
     assert_eq!(keys(&user.get("records/issue?limit=1000").await.ok()), (1..=256).collect::<Value>());
+    let on_condition = user.with("if-match", "*").send("DELETE", "records/project/1", "").await;
+    assert_eq!(on_condition.problem(), (409, "cascade_too_large"));
     assert_eq!(user.with("idempotency-key", "a").send("DELETE", "records/project/1", "").await.status, 204);
     assert_eq!(user.get("records/issue/2").await.problem(), (404, "not_found"));
     assert_eq!(user.get("count/issue").await.ok()["count"], 0);
@@ -66,8 +68,8 @@ async fn a_write_needs_its_condition(kind: HandleKind) -> Result<()> {
     let statuses: Vec<u16> = join_all(rivals).await.iter().map(|answer| answer.status).collect();
     assert_eq!(statuses.iter().filter(|status| **status == 412).count(), 7, "{statuses:?}");
     let winner = statuses.iter().position(|status| *status == 200).expect("one has written");
-    for outdated in [tag.as_str(), "", "é"] {
-        assert_eq!(user.with("if-match", outdated).send("DELETE", "records/issue/7", "").await.status, 412);
+    for (wrong, status) in [(tag.as_str(), 412), ("", 400), ("é", 400), (tag.trim_matches('"'), 400)] {
+        assert_eq!(user.with("if-match", wrong).send("DELETE", "records/issue/7", "").await.status, status);
     }
     assert_eq!(user.get("records/issue/7").await.ok()["title"], winner.to_string());
     cluster.shutdown().await
@@ -131,6 +133,8 @@ async fn bad_requests_get_a_short_problem(kind: HandleKind) -> Result<()> {
     let (cluster, user) = started(kind).await?;
     let (long_name, deep) = (format!("{{\"{}\": 1}}", "a".repeat(1 << 20)), "[".repeat(100_000));
     let too_many = json!({"operations": vec![json!({"op": "remove", "type": "project", "key": 1}); 101]}).to_string();
+    let only =
+        |op, record_type, key: Value| json!({"operations": [{"op": op, "type": record_type, "key": key}]}).to_string();
     for (method, path, body, status, named) in [
         ("GET", "nothing", "", 404, "openapi.json"),
         ("PATCH", "records/project/1", "", 405, "openapi.json"),
@@ -151,6 +155,8 @@ async fn bad_requests_get_a_short_problem(kind: HandleKind) -> Result<()> {
         ("POST", "records/user", &deep, 400, "recursion"),
         ("POST", "records/user", &" ".repeat(3 << 20), 413, "2 MiB"),
         ("POST", "transaction", &too_many, 400, "100"),
+        ("POST", "transaction", &only("check", "project", 1.into()), 400, "`if_match`"),
+        ("POST", "transaction", &only("remove", "note", "a".repeat(3 << 19).into()), 413, "limit"),
     ] {
         let answer = user.send(method, path, body).await;
         let detail = answer.body["detail"].as_str().unwrap_or_default();

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use netabase::http::Api;
 use netabase::testing::Cluster;
 use netabase::{ClientRules, Result};
-use netabase_tests::tracker::{Issue, Project};
+use netabase_tests::tracker::{Issue, Project, User};
 use serde_json::{Value, json};
 
 use crate::user::HttpUser;
@@ -17,6 +18,7 @@ async fn started() -> Result<(Cluster<Records>, HttpUser, Arc<AtomicBool>)> {
     let has_expired = Arc::clone(&expired);
     let rules =
         ClientRules::new(move |token| token.parse::<u64>().ok().filter(|_| !has_expired.load(Ordering::Relaxed)))
+            .allow_writes(|_, _: Option<&User>, _| true)
             .allow_reads(|own, issue: &Issue| issue.project == *own)
             .allow_writes(|own, before: Option<&Issue>, after| {
                 before.into_iter().chain(after).all(|it| it.project == *own)
@@ -28,7 +30,7 @@ async fn started() -> Result<(Cluster<Records>, HttpUser, Arc<AtomicBool>)> {
     let db = cluster.node(0);
     db.put_records([1, 2].map(|id| Project { id })).await?;
     db.put_records([(1, 1), (2, 2), (3, 1)].map(|(id, project)| Issue { id, project, ..Issue::default() })).await?;
-    Ok((cluster, HttpUser::of(&db)?, expired))
+    Ok((cluster, HttpUser::of_api(Api::new(db.json()?).with_client_rules()?)?, expired))
 }
 
 #[tokio::test]
@@ -51,7 +53,9 @@ async fn a_user_reads_only_own_records() -> Result<()> {
         json!({"op": "check", "type": "issue", "key": 2, "if_match": admin.get("records/issue/2").await.etag()});
     assert_eq!(user.send("POST", "transaction", json!({"operations": [check]})).await.status, 412);
     assert_eq!(admin.send("POST", "transaction", json!({"operations": [check]})).await.status, 200);
+    assert_eq!(HttpUser::of(&cluster.node(0))?.with_token("1").get("count/issue").await.status, 401);
     // A client does not have the rules.
+    assert!(Api::new(cluster.client_with_token("2").await?.json()?).with_client_rules().is_err());
     let client = HttpUser::of(&cluster.client_with_token("2").await?)?;
     assert_eq!(client.with_token("1").get("count/issue").await.status, 401);
     assert_eq!(client.get("count/issue").await.ok()["count"], 1);
@@ -83,6 +87,10 @@ async fn a_user_changes_only_own_records() -> Result<()> {
     }
     assert_eq!(cluster.node(0).content_hash().await?, before);
 
+    // The user may write all users, and read none.
+    let (only_new, ada) = (user.with("if-none-match", "*"), json!({"id": 1, "tenant": 1, "email": "ada"}));
+    only_new.send("PUT", "records/user/1", &ada).await.ok();
+    assert_eq!(only_new.send("PUT", "records/user/1", &ada).await.problem(), (409, "already_exists"));
     user.send("PUT", "records/note/1", json!({"name": "1", "likes": 5})).await.ok();
     user.send("DELETE", "records/issue/1", "").await.ok();
     assert_eq!(admin.get("records/note/1").await.ok()["likes"], 5);
@@ -99,6 +107,12 @@ async fn a_watch_shows_only_own_records_and_ends_with_the_login() -> Result<()> 
     admin.send("PUT", "records/issue/1", issue(1, 1, "secret")).await.ok();
     admin.send("PUT", "records/issue/1", issue(1, 2, "moved")).await.ok();
     assert_eq!(events.expect("change").await, json!({"key": 1, "record": issue(1, 2, "moved"), "previous": null}));
+    let mut open = Vec::new();
+    for _ in 0..256 {
+        open.push(admin.with_token("1").watch("issue?stale=true").await);
+    }
+    assert_eq!(admin.with_token("1").get("watch/issue").await.status, 503);
+    admin.with_token("2").watch("issue").await.expect("ready").await;
     expired.store(true, Ordering::Relaxed);
     assert_eq!(events.expect("problem").await["code"], "invalid_token");
     assert!(events.has_ended().await);

@@ -30,6 +30,11 @@ async fn a_watch_continues_at_another_node_after_the_leader_has_died() -> Result
     other.caught_up().await?;
     other.remove_record::<Project>(10).await?;
     other.remove_record::<Project>(1).await?;
+    let mut notes = HttpUser::of(&other)?.watch("note").await;
+    notes.expect("ready").await;
+    let elsewhere =
+        HttpUser::of(&cluster.node((leader + 2) % 3))?.with("last-event-id", notes.last_id.expect("`ready` has an id"));
+    assert_eq!(elsewhere.get("watch/note").await.problem(), (410, "missed_changes"));
     for (user, id, keys) in [
         (HttpUser::of(&other)?, ready, &[3, 1][..]),
         (HttpUser::of(&cluster.client().await?)?, events.last_id.expect("a change has an id"), &[1]),

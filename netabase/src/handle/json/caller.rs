@@ -57,7 +57,8 @@ impl Caller {
         self.records.read_version(self.records.record_type(record_type)?)
     }
 
-    /// Makes later reads of this type include every write that was acknowledged before the call, if the nodes agree on it.
+    /// Makes later reads of this type include every write that was acknowledged before the call. Does nothing for an
+    /// eventually consistent type.
     pub(crate) async fn catch_up(&self, record_type: &str) -> Result<()> {
         let is_agreed = !self.records.record_type(record_type)?.vtable.eventual;
         match self.records.origin() {
@@ -117,7 +118,7 @@ impl Caller {
     }
 
     fn checked_view(&self, record_type: RecordType<'_>, plan: &Plan) -> Result<View> {
-        let view = self.records.origin()?.node("log_in")?.view_of(record_type.vtable)?;
+        let view = self.records.origin()?.node("with_client_rules")?.view_of(record_type.vtable)?;
         self.access.check_plan(&view, plan, record_type.vtable)?;
         Ok(view)
     }

@@ -142,7 +142,9 @@ impl JsonRecords {
     /// [`Error::InvalidCall`] if the schema has no such record type, or if the key has another type.
     pub async fn remove_record(&self, record_type: &str, key: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
-        self.submit(record_type, Write::Remove { record: record_type.id, key: record_type.key(key)?.into() }).await
+        let key = record_type.key(key)?;
+        check_size(self.origin()?, record_type.vtable.name, key.len())?;
+        self.submit(record_type, Write::Remove { record: record_type.id, key: key.into() }).await
     }
 
     /// Returns the key under which this record would be stored.

@@ -90,7 +90,7 @@ impl Declared<'_> {
                 json!({"type": "array", "items": self.schema(inner), "minItems": length, "maxItems": length})
             }
             Form::Tuple(forms) => tuple(forms.iter().map(|form| self.schema(form)).collect()),
-            Form::Map(key, value) if is_name(self.types, key) => {
+            Form::Map(key, value) if self.is_json || is_name(self.types, key) => {
                 json!({"type": "object", "additionalProperties": self.schema(value)})
             }
             Form::Map(key, value) => {
@@ -98,7 +98,10 @@ impl Declared<'_> {
             }
             Form::Type(id) => match merged_type(self.types, form) {
                 Some((merge::COUNTER, _)) => integer(true, 64),
-                Some((_, [value, ..])) => self.schema(&value.form),
+                // Also in a record that is stored as JSON, a merged field is stored in bincode.
+                Some((_, [value, ..])) => {
+                    Declared { is_json: false, names: self.names.clone(), ..*self }.schema(&value.form)
+                }
                 _ => self.names.get(id).map_or_else(|| json!({}), |name| Components::reference(name)),
             },
             Form::OneOf(_) | Form::Unseen => json!({}),

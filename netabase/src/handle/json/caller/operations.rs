@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A write is applied only if every record that a condition or a rule has seen is unchanged.
-//! - To a condition, a record that the caller may not read does not exist.
+//! - To a condition, a record that the caller may not read does not exist. But `If-None-Match: *` never replaces one.
 //! - The outcome under an idempotency key has a hash of the operations, so other operations never pass for a repetition.
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use super::{Caller, Condition, Tag};
 use crate::command::{Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::handle::Tx;
+use crate::handle::encode::check_size;
 use crate::handle::idempotent::transact_once;
 use crate::handle::json::write::AnySchema;
 use crate::handle::json::{RecordType, invalid};
@@ -45,7 +46,7 @@ pub(crate) enum OperationKind {
 #[derive(Debug)]
 pub(crate) struct Written {
     pub(crate) key: Value,
-    /// That of a stored record on which the nodes agree.
+    /// `None` after a check or a removal, and for eventually consistent records.
     pub(crate) tag: Option<Tag>,
 }
 
@@ -59,7 +60,7 @@ pub(crate) enum Rejection {
     #[error("the record has the key {0}, but the path has another one: make them equal")]
     OtherKey(Value),
     #[error("this `Idempotency-Key` was used for another request: use a new one, such as a UUID, for each")]
-    ReusedKey,
+    ReusedIdempotencyKey,
 }
 
 /// An operation with its encoded record.
@@ -67,8 +68,6 @@ struct Encoded<'o> {
     operation: &'o Operation,
     record_type: RecordType<'o>,
     key: Vec<u8>,
-    /// The record of a `Create` with its generated key.
-    generated: Option<Value>,
     write: Option<Write>,
 }
 
@@ -80,7 +79,7 @@ struct Outcome {
 }
 
 impl Caller {
-    /// With more, an outcome may be too large to store.
+    /// The outcome of more might exceed the 4 KiB that are stored for a repetition.
     pub(crate) const OPERATIONS_MAX: usize = 100;
 
     pub(crate) async fn run(&self, operations: &[Operation], idempotency_key: Option<&str>) -> Result<Vec<Written>> {
@@ -96,13 +95,15 @@ impl Caller {
         }
         let operations_hash = idempotency_key.map(|_| hash_of(operations));
         let outcome = match &encoded[..] {
-            [only] if only.operation.condition.is_empty() && idempotency_key.is_none() && only.write.is_some() => {
-                self.write_alone(only).await?
+            [only @ Encoded { write: Some(write), .. }]
+                if only.operation.condition.is_empty() && idempotency_key.is_none() =>
+            {
+                self.write_alone(only, write.clone()).await?
             }
             all => self.transact(all, idempotency_key, operations_hash).await?,
         };
         if outcome.operations_hash != operations_hash {
-            return Err(Error::abort(Rejection::ReusedKey));
+            return Err(Error::abort(Rejection::ReusedIdempotencyKey));
         }
         let results = encoded.iter().zip(outcome.results);
         let written = results.map(|(encoded, (generated, tag))| {
@@ -113,11 +114,15 @@ impl Caller {
 
     async fn encode<'o>(&'o self, operation: &'o Operation) -> Result<Encoded<'o>> {
         let record_type = self.records.record_type(&operation.record_type)?;
-        let (record, mut generated) = (record_type.id, None);
+        let record = record_type.id;
+        operation.condition.check()?;
         if !matches!(operation.kind, OperationKind::Check(_)) && !self.access.may_write_any(record) {
             return Err(self.not_allowed(record));
         }
         let (key, write) = match &operation.kind {
+            OperationKind::Check(_) if operation.condition.is_empty() => {
+                return Err(invalid("`check` needs `if_match` or `if_none_match`".to_owned()));
+            }
             OperationKind::Check(key) => (record_type.key(key)?, None),
             OperationKind::Remove(key) => {
                 let key = record_type.key(key)?;
@@ -128,15 +133,17 @@ impl Caller {
                 if expected.as_ref().map(|key| record_type.key(key)).transpose()?.is_some_and(|other| other != key) {
                     return Err(Error::abort(Rejection::OtherKey(record_type.key_to_json(&key)?)));
                 }
-                (key, Some(Write::Put { record, value }))
+                let is_new = operation.condition.if_none_match.as_deref() == Some("*");
+                (key, Some(if is_new { Write::Insert { record, value } } else { Write::Put { record, value } }))
             }
             OperationKind::Create(json) => {
-                generated = self.with_generated_key(&operation.record_type, json).await?;
+                let generated = self.with_generated_key(&operation.record_type, json).await?;
                 let (key, value) = self.checked(record_type, generated.as_ref().unwrap_or(json)).await?;
                 (key, Some(Write::Insert { record, value }))
             }
         };
-        Ok(Encoded { operation, record_type, key, generated, write })
+        check_size(self.records.origin()?, &operation.record_type, key.len())?;
+        Ok(Encoded { operation, record_type, key, write })
     }
 
     /// Returns `None` if the type does not generate its keys.
@@ -156,48 +163,47 @@ impl Caller {
         self.records.checked(record_type, record, None).await
     }
 
-    async fn write_alone(&self, encoded: &Encoded<'_>) -> Result<Outcome> {
+    async fn write_alone(&self, encoded: &Encoded<'_>, write: Write) -> Result<Outcome> {
         let only = std::slice::from_ref(encoded);
-        match &encoded.write {
-            _ if encoded.record_type.vtable.eventual => self.write_eventual(encoded).await?,
-            Some(write) if self.access.is_unlimited() => {
-                self.records.submit(encoded.record_type, write.clone()).await.map(drop)?
-            }
-            _ => return self.transact(only, None, None).await,
+        if encoded.record_type.vtable.eventual {
+            self.write_eventual(encoded, write).await?;
+        } else if self.access.is_unlimited() {
+            self.records.submit(encoded.record_type, write).await?;
+        } else {
+            return self.transact(only, None, None).await;
         }
         Ok(Outcome::of(only, None))
     }
 
     async fn write_eventual(
         &self,
-        Encoded { operation, record_type, key, generated, write }: &Encoded<'_>,
+        Encoded { operation, record_type, key, .. }: &Encoded<'_>,
+        mut write: Write,
     ) -> Result<()> {
-        let (name, records) = (&operation.record_type, &self.records);
-        if !self.access.is_unlimited() {
-            let before = records.stored(*record_type, key.clone()).await?;
-            let after = match &operation.kind {
-                // A merged field without a value keeps the one that it has.
-                OperationKind::Put { record, .. } => {
-                    let before = before.as_ref().map(|before| record_type.descriptor.to_json(before));
-                    Some(records.checked(*record_type, record, before.as_ref()).await?.1)
-                }
-                _ => write.as_ref().and_then(Write::value).map(Bytes::copy_from_slice),
-            };
-            if !self.access.may_write(record_type.id, before.as_deref(), after.as_deref()) {
+        loop {
+            let (before, mut replaced) = (self.records.stored(*record_type, key.clone()).await?, None);
+            if let (OperationKind::Put { record, .. }, Write::Put { value, .. }) = (&operation.kind, &mut write) {
+                // Merged fields change from their current values.
+                let current = before.as_ref().map(|before| record_type.descriptor.to_json(before));
+                (*value, replaced) =
+                    (self.records.checked(*record_type, record, current.as_ref()).await?.1, before.clone());
+            }
+            if !self.access.may_write(record_type.id, before.as_deref(), write.value()) {
                 return Err(self.not_allowed(record_type.id));
             }
-        }
-        match &operation.kind {
-            OperationKind::Check(_) => Ok(()),
-            OperationKind::Put { record, .. } => records.put_record(name, record).await.map(drop),
-            OperationKind::Create(new) => {
-                records.insert_record(name, generated.as_ref().unwrap_or(new)).await.map(drop)
+            // Nothing is written if the record has changed meanwhile.
+            if self.records.origin()?.write_eventual(None, replaced, write.clone()).await?.is_some() {
+                return Ok(());
             }
-            OperationKind::Remove(key) => records.remove_record(name, key).await.map(drop),
         }
     }
 
-    async fn transact(&self, all: &[Encoded<'_>], name: Option<&str>, hash: Option<[u8; 32]>) -> Result<Outcome> {
+    async fn transact(
+        &self,
+        all: &[Encoded<'_>],
+        idempotency_key: Option<&str>,
+        hash: Option<[u8; 32]>,
+    ) -> Result<Outcome> {
         if let Some(eventual) = all.iter().find(|encoded| encoded.record_type.vtable.eventual) {
             return Err(invalid(format!(
                 "`{}` is eventually consistent: write each record alone, without a condition or an `Idempotency-Key`",
@@ -207,10 +213,10 @@ impl Caller {
         let origin = self.records.origin()?;
         let closure = |tx| async move { self.apply(&tx, all).await.map(|()| Outcome::of(all, hash)) };
         let attempt = || async {
-            let (_, outcome) = match name {
-                Some(name) => transact_once(origin, request_id(name), None, closure).await?,
+            let (_, outcome) = match idempotency_key {
+                Some(key) => transact_once(origin, request_id(key), None, closure).await?,
                 None => {
-                    // A condition that fails is not checked again in the log.
+                    // Otherwise a node that lags could refuse the current tag.
                     origin.confirm_reads().await?;
                     transact(origin, None, None, closure).await?
                 }
@@ -218,7 +224,10 @@ impl Caller {
             Ok(outcome)
         };
         match all {
-            [Encoded { write: Some(Write::Remove { record, key }), .. }] if self.access.is_unlimited() => {
+            // Neither a condition nor a rule would hold for all steps of a large cascade.
+            [Encoded { write: Some(Write::Remove { record, key }), operation, .. }]
+                if self.access.is_unlimited() && operation.condition.is_empty() =>
+            {
                 with_cascade(origin, (*record, key.clone()), attempt).await
             }
             _ => attempt().await,
@@ -252,7 +261,9 @@ impl Outcome {
     fn of(all: &[Encoded<'_>], operations_hash: Option<[u8; 32]>) -> Outcome {
         let result = |encoded: &Encoded<'_>| {
             let value = encoded.write.as_ref().and_then(Write::value).filter(|_| !encoded.record_type.vtable.eventual);
-            (encoded.generated.as_ref().map(|_| encoded.key.clone()), value.map(Tag::of))
+            let is_generated =
+                encoded.record_type.vtable.generated && matches!(encoded.operation.kind, OperationKind::Create(_));
+            (is_generated.then(|| encoded.key.clone()), value.map(Tag::of))
         };
         Outcome { operations_hash, results: all.iter().map(result).collect() }
     }

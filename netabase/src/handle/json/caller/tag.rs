@@ -5,6 +5,9 @@ use std::fmt;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Result;
+use crate::handle::json::invalid;
+
 /// A hash of a stored value, so it is the same on every node.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Tag([u8; 12]);
@@ -24,7 +27,7 @@ impl fmt::Display for Tag {
     }
 }
 
-/// The headers of these names. Each is `*` or a list of tags.
+/// `If-Match` and `If-None-Match`. Each is `*` or a list of tags.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Condition {
     pub(crate) if_match: Option<String>,
@@ -34,6 +37,16 @@ pub(crate) struct Condition {
 impl Condition {
     pub(super) fn is_empty(&self) -> bool {
         *self == Condition::default()
+    }
+
+    /// Refuses what could never match, since that would turn `If-None-Match` off.
+    pub(super) fn check(&self) -> Result<()> {
+        let is_quoted = |tag: &str| tag.len() >= 2 && tag.starts_with('"') && tag.ends_with('"');
+        let is_valid = |list: &String| list == "*" || list.split(',').map(str::trim).all(is_quoted);
+        if self.if_match.iter().chain(&self.if_none_match).all(is_valid) {
+            return Ok(());
+        }
+        Err(invalid("a condition must be `*`, or an ETag with its quotes and without `W/`".to_owned()))
     }
 
     /// `current` is `None` if there is no record.
