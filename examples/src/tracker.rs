@@ -7,7 +7,7 @@ use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-struct Tenant {
+pub(crate) struct Tenant {
     #[netabase(key, generated)]
     id: u64,
     #[netabase(unique(lowercase))]
@@ -16,7 +16,7 @@ struct Tenant {
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(unique(name = "by_email", fields(tenant, lowercase(email))))]
-struct User {
+pub(crate) struct User {
     #[netabase(key, generated)]
     id: u64,
     #[netabase(references(Tenant, cascade))]
@@ -25,7 +25,7 @@ struct User {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-struct Project {
+pub(crate) struct Project {
     #[netabase(key, generated)]
     id: u64,
     #[netabase(references(Tenant, cascade))]
@@ -38,7 +38,7 @@ struct Project {
 #[netabase(index(name = "by_label", fields(project, labels)))]
 #[netabase(index(name = "by_title", fields(project, words(title))))]
 #[netabase(index(name = "by_open", with = Issue::open_key, key_type = (u64, u8)))]
-struct Issue {
+pub(crate) struct Issue {
     #[netabase(key, generated)]
     id: u64,
     #[netabase(references(Project, cascade))]
@@ -61,7 +61,7 @@ impl Issue {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-struct Comment {
+pub(crate) struct Comment {
     #[netabase(key, generated)]
     id: u64,
     #[netabase(references(Issue, cascade))]
@@ -70,7 +70,7 @@ struct Comment {
 }
 
 #[derive(NetabaseSchema)]
-enum Tracker {
+pub(crate) enum Tracker {
     Tenant(Tenant),
     User(User),
     Project(Project),

@@ -34,6 +34,7 @@ pages! {
     vite: "vite.md",
     tools: "tools.md",
     http: "http.md" needs "http",
+    console: "console.md" needs "console",
     operations: "operations.md",
     deployment: "deployment.md",
     recovery: "recovery.md",

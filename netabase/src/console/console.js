@@ -16,7 +16,7 @@ async function update() {
   for (const [part, shown] of parts) {
     const next = page.getElementById(part.id);
     const isSelected = !selection.isCollapsed && selection.containsNode(part, true);
-    if (next && next.innerHTML !== shown && !isSelected) {
+    if (next && next.innerHTML !== shown && !isSelected && !part.querySelector(":checked")) {
       parts.set(part, next.innerHTML);
       part.replaceChildren(...next.childNodes);
     }

@@ -1,4 +1,6 @@
-//! Creates, changes and removes records, if editing is on.
+//! Creates and changes records, if editing is on.
+
+use std::collections::BTreeMap;
 
 use axum::Form;
 use axum::extract::Query;
@@ -7,128 +9,166 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::layout::{Site, error_notice, status_of};
-use super::record::RecordName;
-use super::values::fields;
+use super::controls::Controls;
+use super::inputs::{Inputs, Slot, child};
+use super::layout::{Section, Site, error_notice, status_of};
+use super::model::Model;
+use super::refused;
+use super::values::json_lines;
 use crate::error::{Error, Result};
-use crate::handle::JsonType;
 
 #[derive(Deserialize)]
-pub(super) struct Draft {
+pub(super) struct Request {
     #[serde(rename = "type")]
     record_type: String,
-    /// `None` for a new record.
     key: Option<String>,
-    /// The hash of the record that the form began with.
+    /// `json` for one box with the whole record.
+    #[serde(rename = "as", default)]
+    format: String,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Submission {
+    #[serde(rename = "type")]
+    record_type: String,
+    key: Option<String>,
     #[serde(default)]
     before: String,
-    #[serde(default)]
-    json: String,
+    /// The path of a list to which the user adds an element, instead of saving.
+    add: Option<String>,
+    #[serde(flatten)]
+    inputs: BTreeMap<String, String>,
 }
 
-pub(super) async fn show(site: Site, Query(mut draft): Query<Draft>) -> Response {
-    let filled = fill(&site, &mut draft).await;
-    site.page(Some(&draft.record_type), filled.map(|()| form(&site, &draft, None)))
+struct Draft {
+    model: Model,
+    /// `None` for a new record.
+    key: Option<Value>,
+    /// The hash of the record that the form began with.
+    before: String,
+    inputs: Inputs,
 }
 
-pub(super) async fn save(site: Site, Form(draft): Form<Draft>) -> Response {
-    match store(&site, &draft).await {
-        Ok(key) => Redirect::to(&site.record_link("record", &draft.record_type, &key)).into_response(),
-        Err(error) => (status_of(&error), site.page(Some(&draft.record_type), Ok(form(&site, &draft, Some(&error)))))
-            .into_response(),
-    }
-}
-
-pub(super) async fn remove(site: Site, Query(RecordName { record_type, key }): Query<RecordName>) -> Response {
-    let removal = async {
-        check_editing(&site)?;
-        let key = site.records().parse_key(&record_type, None, &key)?;
-        site.records().remove_record(&record_type, &key).await.map(|_| key)
+pub(super) async fn show(site: Site, Query(request): Query<Request>) -> Response {
+    let form = async {
+        let mut draft = Draft::new(&site, &request.record_type, request.key.as_deref())?;
+        draft.fill(&site, request.format == "json").await?;
+        Ok(draft.form(&site, None, None))
     };
-    match removal.await {
-        Ok(key) => Redirect::to(&site.record_link("record", &record_type, &key)).into_response(),
-        Err(error) => site.page(Some(&record_type), Err(error)),
-    }
+    site.page(Section::Records(&request.record_type), form.await)
 }
 
-fn check_editing(site: &Site) -> Result<()> {
-    let reason = "this console is read-only: start it with `editing(true)` or `--edit`";
-    if site.console().editing { Ok(()) } else { Err(Error::NotAuthorized { reason: reason.into() }) }
+pub(super) async fn save(site: Site, Form(submission): Form<Submission>) -> Response {
+    let Submission { record_type, key, before, add, inputs } = submission;
+    let page = |content| site.page(Section::Records(&record_type), content);
+    let mut draft = match Draft::new(&site, &record_type, key.as_deref()) {
+        Ok(draft) => Draft { before, inputs: Inputs::received(inputs), ..draft },
+        Err(error) => return page(Err(error)),
+    };
+    if let Some(list) = add {
+        let added = draft.inputs.add_element(&list);
+        return page(Ok(draft.form(&site, None, Some(&added))));
+    }
+    match draft.store(&site).await {
+        Ok(key) => Redirect::to(&site.record_link("record", &record_type, &key)).into_response(),
+        Err(error) => (status_of(&error), page(Ok(draft.form(&site, Some(&error), None)))).into_response(),
+    }
 }
 
 impl Draft {
-    fn key(&self, site: &Site) -> Result<Option<Value>> {
-        self.key.as_ref().map(|key| site.records().parse_key(&self.record_type, None, key)).transpose()
+    fn new(site: &Site, record_type: &str, key: Option<&str>) -> Result<Draft> {
+        site.check_editing()?;
+        let key = key.map(|key| site.records().parse_key(record_type, None, key)).transpose()?;
+        Ok(Draft {
+            model: Model::of(site.records(), record_type)?,
+            key,
+            before: String::new(),
+            inputs: Inputs::default(),
+        })
     }
-}
 
-async fn fill(site: &Site, draft: &mut Draft) -> Result<()> {
-    check_editing(site)?;
-    let record_type = site.records().describe(&draft.record_type)?;
-    let record = match draft.key(site)? {
-        Some(key) => site.records().get_record(&record_type.name, &key).await?,
-        None => None,
-    };
-    draft.before = hash(record.as_ref());
-    let empty = || record_type.fields.iter().map(|field| (field.clone(), Value::Null)).collect();
-    draft.json = in_order(&record_type, &record.unwrap_or_else(empty));
-    Ok(())
-}
-
-/// Stores the record and returns its key. Refuses a form that has been open while the record changed. That is no transaction: a
-/// write in the milliseconds between the check and this one is replaced.
-async fn store(site: &Site, draft: &Draft) -> Result<Value> {
-    check_editing(site)?;
-    let refused = |reason: &str| Error::InvalidCall { call: "edit", reason: reason.into() };
-    let record =
-        serde_json::from_str(&draft.json).map_err(|error| refused(&format!("This is not valid JSON: {error}.")))?;
-    let key = site.records().key_of(&draft.record_type, &record).await?;
-    if !site.records().describe(&draft.record_type)?.eventual {
-        site.console().inspector.catch_up().await?;
+    async fn fill(&mut self, site: &Site, as_json: bool) -> Result<()> {
+        let Draft { model, inputs, .. } = self;
+        let record = match &self.key {
+            Some(key) => site.records().get_record(&model.name, key).await?,
+            None => None,
+        };
+        self.before = hash(record.as_ref());
+        let generated = model.generated.as_ref().filter(|_| self.key.is_none());
+        match (record, generated) {
+            (Some(record), _) if as_json => inputs.set(Slot::Json, "", json_lines(&model.record, &record)),
+            (Some(record), _) => {
+                inputs.fill(&model.record, "", &record);
+                for (name, of, value) in model.record.members(&record).into_iter().filter(|it| model.is_key(it.0)) {
+                    inputs.fix(of, &child("", name), value);
+                }
+            }
+            (None, _) if as_json => {
+                let mut blank = model.record.blank();
+                blank.as_object_mut().zip(generated).and_then(|(fields, name)| fields.remove(name));
+                inputs.set(Slot::Json, "", json_lines(&model.record, &blank));
+            }
+            (None, Some(name)) => inputs.set(Slot::Generated, &child("", name), "on"),
+            (None, None) => {}
+        }
+        Ok(())
     }
-    let is_unchanged = hash(site.records().get_record(&draft.record_type, &key).await?.as_ref()) == draft.before;
-    match draft.key(site)? {
-        Some(edited_key) if edited_key != key => {
-            Err(refused("The key cannot change: create a new record, and remove this one."))
+
+    /// Stores the record and returns its key. Refuses a form that has been open while the record changed. That is no transaction: a
+    /// write in the milliseconds between the check and this one is replaced.
+    async fn store(&self, site: &Site) -> Result<Value> {
+        let (records, name) = (site.records(), &self.model.name);
+        let mut record = self.inputs.read(&self.model.record, "")?;
+        if self.key.is_none() && self.model.generated.as_ref().is_some_and(|field| record[field].is_null()) {
+            record = records.with_new_key(name, record).await?;
         }
-        Some(_) if !is_unchanged => {
-            Err(refused("The record has changed since you opened it: cancel, and edit it again."))
+        let key = records.key_of(name, &record).await?;
+        if !self.model.is_eventual {
+            site.console().inspector.catch_up().await?;
         }
-        None if !is_unchanged => Err(refused("A record with this key exists: edit that one, or choose another key.")),
-        _ => site.records().put_record(&draft.record_type, &record).await.map(|_| key),
+        let is_unchanged = hash(records.get_record(name, &key).await?.as_ref()) == self.before;
+        match &self.key {
+            Some(edited_key) if *edited_key != key => {
+                Err(refused("The key cannot change: create a new record, and remove this one."))
+            }
+            Some(_) if !is_unchanged => {
+                Err(refused("The record has changed since you opened it: cancel, and edit it again."))
+            }
+            None if !is_unchanged => {
+                Err(refused("A record with this key exists: edit that one, or choose another key."))
+            }
+            _ => records.put_record(name, &record).await.map(|_| key),
+        }
+    }
+
+    fn form(&self, site: &Site, error: Option<&Error>, added: Option<&str>) -> Markup {
+        let Draft { model, key, inputs, .. } = self;
+        let link = |page, of_type| {
+            key.as_ref()
+                .map_or_else(|| site.type_link(of_type, &model.name), |key| site.record_link(page, &model.name, key))
+        };
+        html! {
+            header.editor {
+                div {
+                    a href=(site.type_link("records", &model.name)) { "← " (model.name) }
+                    h1 { @if let Some(key) = key { "Edit " (model.show_key(key)) } @else { "New record" } }
+                }
+                @if !inputs.has(Slot::Json, "") { a #as-json .button href={ (link("edit", "edit")) "&as=json" } { "Edit as JSON" } }
+            }
+            @if let Some(error) = error { div.editor { (error_notice(error)) } }
+            form.editor.stack method="post" action=(site.path("edit")) {
+                // Enter presses the first button, which must not be that of a list.
+                button hidden {}
+                input type="hidden" name="type" value=(model.name);
+                input type="hidden" name="before" value=(self.before);
+                @if let Some(key) = key { input type="hidden" name="key" value=(key.to_string()); }
+                div.card.controls { (Controls { site, model, inputs, added }.record()) }
+                div.actions { button #save .primary { "Save" } a.button href=(link("record", "records")) { "Cancel" } }
+            }
+        }
     }
 }
 
 fn hash(record: Option<&Value>) -> String {
     record.map(|record| blake3::hash(record.to_string().as_bytes()).to_string()).unwrap_or_default()
-}
-
-/// Returns indented JSON with the fields in the order of the type.
-fn in_order(record_type: &JsonType, record: &Value) -> String {
-    if !record.is_object() {
-        return format!("{record:#}");
-    }
-    let lines: Vec<_> = fields(record_type, record)
-        .into_iter()
-        .map(|(name, value)| format!("{}: {value:#}", Value::from(name)))
-        .collect();
-    format!("{{\n  {}\n}}", lines.join(",\n").replace('\n', "\n  "))
-}
-
-fn form(site: &Site, draft: &Draft, error: Option<&Error>) -> Markup {
-    let (title, back) = match draft.key(site) {
-        Ok(Some(key)) => ("Edit record", site.record_link("record", &draft.record_type, &key)),
-        _ => ("New record", site.type_link("records", &draft.record_type)),
-    };
-    html! {
-        header { div { a href=(site.type_link("records", &draft.record_type)) { "← " (draft.record_type) } h1 { (title) } } }
-        @if let Some(error) = error { (error_notice(error)) }
-        form.editor.stack method="post" action=(site.path("edit")) {
-            input type="hidden" name="type" value=(draft.record_type);
-            input type="hidden" name="before" value=(draft.before);
-            @if let Some(key) = &draft.key { input type="hidden" name="key" value=(key); }
-            textarea name="json" rows="16" spellcheck="false" aria-label="The record as JSON" autofocus { (draft.json) }
-            div.actions { button #save .primary { "Save" } a.button href=(back) { "Cancel" } }
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! The frame of every page, and the links between the pages.
 //!
-//! The script replaces the contents of each element with `data-live`. Such an element contains no input, so nothing that a user types is
-//! lost.
+//! The script replaces the contents of each element with `data-live`. Such an element contains no input except for checkboxes, and
+//! stays while one is checked. So nothing that a user enters is lost.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::monitor::{Monitor, State, Tone};
-use super::values::prose;
+use super::values::{escaped, prose};
 use super::{Console, Shared};
 use crate::error::{Error, Result};
 use crate::handle::{JsonRecords, JsonSource};
@@ -26,6 +26,14 @@ pub(super) struct Site {
     /// Without a slash at its end.
     base: String,
     home: String,
+}
+
+/// The entry of the navigation to which a page belongs.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Section<'s> {
+    Cluster,
+    Schema,
+    Records(&'s str),
 }
 
 impl FromRequestParts<Arc<Shared>> for Site {
@@ -53,6 +61,11 @@ impl Site {
 
     pub(super) fn is_directory(&self) -> bool {
         matches!(self.console().inspector.source, JsonSource::Stopped(_))
+    }
+
+    pub(super) fn check_editing(&self) -> Result<()> {
+        let reason = "this console is read-only: start it with `editing(true)` or `--edit`";
+        if self.console().editing { Ok(()) } else { Err(Error::NotAuthorized { reason: reason.into() }) }
     }
 
     pub(super) fn home(&self) -> &str {
@@ -90,10 +103,11 @@ impl Site {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
-                    title { (title) " · Netabase" }
+                    title { (escaped(title)) " · Netabase" }
                     link rel="icon" href=(self.path("logo.svg"));
                     link rel="stylesheet" href=(self.path("console.css"));
                     script src=(self.path("console.js")) defer {}
+                    script src=(self.path("forms.js")) defer {}
                 }
                 body { (body) }
             }
@@ -101,20 +115,20 @@ impl Site {
         Html(document.into_string())
     }
 
-    /// Returns a page about a record type, or without one about the cluster.
-    pub(super) fn page(&self, record_type: Option<&str>, content: Result<Markup>) -> Response {
+    pub(super) fn page(&self, section: Section<'_>, content: Result<Markup>) -> Response {
         let status = content.as_ref().err().map_or(StatusCode::OK, status_of);
         let (tone, health) = self.health(&self.monitor().state());
-        let current = |name: Option<&str>| (name == record_type).then_some("page");
+        let current = |entry: Section<'_>| (entry == section).then_some("page");
         let body = html! {
             aside {
                 (self.brand())
                 div #health data-live { a.badge.dot.(tone.class()) href=(self.home) { (health) } }
                 nav {
-                    a href=(self.home) aria-current=[current(None)] { "Cluster" }
+                    a href=(self.home) aria-current=[current(Section::Cluster)] { "Cluster" }
+                    a href=(self.path("schema")) aria-current=[current(Section::Schema)] { "Schema" }
                     h2 { "Records" }
                     @for known in self.records().types().unwrap_or_default() {
-                        a href=(self.type_link("records", &known.name)) aria-current=[current(Some(&known.name))] {
+                        a href=(self.type_link("records", &known.name)) aria-current=[current(Section::Records(&known.name))] {
                             (known.name)
                         }
                     }
@@ -126,7 +140,12 @@ impl Site {
                 (content.unwrap_or_else(|error| error_notice(&error)))
             }
         };
-        (status, self.document(record_type.unwrap_or("Cluster"), &body)).into_response()
+        let title = match section {
+            Section::Cluster => "Cluster",
+            Section::Schema => "Schema",
+            Section::Records(name) => name,
+        };
+        (status, self.document(title, &body)).into_response()
     }
 
     fn health(&self, state: &State) -> (Tone, String) {
@@ -143,14 +162,20 @@ impl Site {
 pub(super) fn status_of(error: &Error) -> StatusCode {
     match error {
         Error::InvalidCall { .. } | Error::Codec { .. } | Error::RecordTooLarge { .. } => StatusCode::BAD_REQUEST,
-        Error::UniqueViolation { .. } => StatusCode::CONFLICT,
+        Error::UniqueViolation { .. } | Error::MissingReference { .. } | Error::StillReferenced { .. } => {
+            StatusCode::CONFLICT
+        }
         Error::NotAuthorized { .. } => StatusCode::FORBIDDEN,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }
 
 pub(super) fn error_notice(error: &Error) -> Markup {
-    // The user has not made a call, so its name would not help.
-    let text = if let Error::InvalidCall { reason, .. } = error { reason.clone() } else { error.to_string() };
+    let text = match error {
+        // The user has not made a call, so its name would not help.
+        Error::InvalidCall { reason, .. } => reason.clone(),
+        Error::Codec { record, reason } => format!("The record does not fit the type `{record}`: {reason}"),
+        _ => error.to_string(),
+    };
     html! { p.notice.bad role="alert" { (prose(&text)) } }
 }

@@ -1,4 +1,4 @@
-//! Web pages that show a cluster and its records. Needs the cargo feature `console`. The [guide](crate::docs::tools) has pictures.
+//! Web pages that show a cluster and its records. Needs the cargo feature `console`. The [guide](crate::docs::console) has pictures.
 //!
 //! ```no_run
 //! # use netabase::prelude::*;
@@ -15,15 +15,28 @@
 //!
 //! The server renders all HTML. One script fetches the open page again every second, and replaces the parts that have changed.
 
+mod check;
+mod controls;
+mod download;
 mod edit;
+mod filter;
+mod filter_form;
 mod guard;
+mod inputs;
 mod layout;
+mod model;
 mod monitor;
 mod overview;
+mod plan;
 mod probes;
 mod record;
 mod records;
+mod references;
+mod remove;
 mod routes;
+mod schema;
+mod term;
+mod types;
 mod values;
 
 use std::fmt;
@@ -101,6 +114,11 @@ impl Console {
 
 fn invalid_token(reason: String) -> Error {
     Error::Configuration { option: "token", reason }
+}
+
+/// Returns the error for input that the console cannot use.
+fn refused(reason: impl Into<String>) -> Error {
+    Error::InvalidCall { call: "console", reason: reason.into() }
 }
 
 /// Omits the token.

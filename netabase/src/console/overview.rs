@@ -3,9 +3,9 @@
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::layout::Site;
+use super::layout::{Section, Site};
 use super::monitor::Tone;
-use super::values::{ago, bytes, number, prose};
+use super::values::{ago, bytes, counted, number, prose};
 use crate::cluster::Role;
 use crate::handle::JsonType;
 use crate::tools::{MemberOverview, Overview, short_id};
@@ -54,7 +54,7 @@ pub(super) async fn show(site: Site) -> Response {
             }
         }
     };
-    site.page(None, Ok(content))
+    site.page(Section::Cluster, Ok(content))
 }
 
 fn count(count: Option<u64>) -> String {
@@ -72,12 +72,7 @@ fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Mar
     };
     let state = member.state.as_ref();
     let figures = [
-        (
-            "Lag",
-            state.map(
-                |state| if state.lag == 1 { "1 round".to_owned() } else { format!("{} rounds", number(state.lag)) },
-            ),
-        ),
+        ("Lag", state.map(|state| counted(state.lag, "round"))),
         ("Free disk", state.and_then(|state| state.free_bytes).map(bytes)),
         ("Store", state.map(|state| bytes(state.store_bytes))),
         ("Log", state.map(|state| bytes(state.log_bytes))),

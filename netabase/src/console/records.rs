@@ -3,148 +3,197 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
 
-use super::layout::{Site, error_notice};
-use super::values::{key_text, number, short};
+use super::filter::Filter;
+use super::filter_form;
+use super::layout::{Section, Site, error_notice};
+use super::model::{Index, Model};
+use super::plan::{Found, Plan};
+use super::references::References;
+use super::types::{Kind, Type};
+use super::values::{SHORT_ELEMENTS_MAX, counted, prose, short, visible};
 use crate::error::Result;
-use crate::handle::{JsonEntry, JsonQuery, JsonRecords, JsonType, Page, PageToken, QueryPlan};
+use crate::handle::{JsonEntry, QueryPlan};
 
 const PAGE_RECORDS: usize = 25;
 /// The plan counts no more rows than this, since an open page repeats it.
 const COUNTED_MAX: usize = 50_000;
 
-/// The query string of the page. An empty value is not set.
-#[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Filter {
-    #[serde(rename = "type")]
-    record_type: String,
-    index: String,
-    operator: String,
-    value: String,
-    reverse: bool,
-    page: Option<PageToken>,
+#[derive(Deserialize)]
+pub(super) struct Outcome {
+    /// The number of records that the user has just removed.
+    removed: Option<u64>,
 }
 
-const OPERATORS: [(&str, &str); 4] =
-    [("equals", "is"), ("starts", "starts with"), ("from", "is at least"), ("below", "is below")];
-
-impl Filter {
-    fn query(&self, records: &JsonRecords) -> Result<JsonQuery> {
-        let index = Some(self.index.as_str()).filter(|index| !index.is_empty());
-        let query = index.map_or_else(JsonQuery::all, JsonQuery::index);
-        let query = if self.reverse { query.reverse() } else { query };
-        let value = records.parse_key(&self.record_type, index, &self.value)?;
-        Ok(match self.operator.as_str() {
-            _ if self.value.is_empty() => query,
-            "starts" => query.starts_with(&self.value),
-            "from" => query.from(value),
-            "below" => query.below(value),
-            _ => query.equals(value),
-        })
-    }
-
-    async fn read(&self, records: &JsonRecords) -> Result<(Page<JsonEntry>, QueryPlan)> {
-        let query = self.query(records)?;
-        let page = records.page(&self.record_type, &query.clone().limit(PAGE_RECORDS), self.page.as_ref()).await?;
-        Ok((page, records.explain(&self.record_type, &query.limit(COUNTED_MAX)).await?))
-    }
+/// One page of a result.
+struct List<'l> {
+    model: &'l Model,
+    filter: &'l Filter,
+    plan: Plan<'l>,
+    /// The rows before any condition.
+    rows: QueryPlan,
+    found: Found,
 }
 
-pub(super) async fn show(site: Site, Query(filter): Query<Filter>) -> Response {
-    site.page(Some(&filter.record_type), content(&site, &filter).await)
+pub(super) async fn show(site: Site, Query(filter): Query<Filter>, Query(outcome): Query<Outcome>) -> Response {
+    site.page(Section::Records(&filter.record_type), content(&site, &filter, outcome.removed).await)
 }
 
-async fn content(site: &Site, filter: &Filter) -> Result<Markup> {
-    let record_type = site.records().describe(&filter.record_type)?;
-    let result = filter.read(site.records()).await;
-    let link = |page| site.link("records", Filter { page, ..filter.clone() });
+async fn content(site: &Site, filter: &Filter, removed: Option<u64>) -> Result<Markup> {
+    let model = Model::of(site.records(), &filter.record_type)?;
+    let references = References::of(site, &model)?;
+    let list = List::read(site, &model, filter).await;
+    let question = references.confirmation("Remove the selected records?");
     Ok(html! {
         header {
-            div {
-                h1 { (record_type.name) }
-                p.muted {
-                    "Version " (record_type.version) " · "
-                    @if record_type.eventual { "eventually consistent" } @else { "written by consensus" }
+            div { h1 { (model.name) } p.muted { (model.summary()) } }
+            div.actions {
+                @if list.is_ok() {
+                    a #download .button href=(site.link("download", filter.first_page())) title="The whole result as JSON Lines" {
+                        "Download"
+                    }
                 }
+                @if site.console().editing { a #new .button href=(site.type_link("edit", &model.name)) { "New record" } }
             }
-            @if site.console().editing { a #new .button href=(site.type_link("edit", &record_type.name)) { "New record" } }
         }
-        (form(site, &record_type, filter))
-        section.card {
+        @if let Some(removed) = removed { p.notice.good role="status" { "Removed " (counted(removed, "record")) "." } }
+        (filter_form::show(site, &model, filter))
+        form.card.result method="post" action=(site.link("remove", filter)) data-confirm=(question) {
             div #plan .plan data-live {
-                @match &result {
-                    Ok((_, plan)) => (show_plan(plan)),
+                @match &list {
+                    Ok(list) => (list.summary()),
                     Err(error) => (error_notice(error)),
                 }
             }
-            div #records .scroll data-live { @if let Ok((page, _)) = &result { (table(site, &record_type, &page.records)) } }
+            div #records .scroll data-live { @if let Ok(list) = &list { (list.table(site, &references)) } }
             div #pager .pager data-live {
-                @if filter.page.is_some() { a.button href=(link(None)) { "First page" } }
-                @if let Ok((Page { next: Some(next), .. }, _)) = result { a.button rel="next" href=(link(Some(next))) { "Next page" } }
+                @if !filter.page.is_empty() { a.button href=(site.link("records", filter.first_page())) { "First page" } }
+                @if let Ok(list @ List { found: Found { next: Some(next), .. }, .. }) = &list {
+                    a.button rel="next" href=(site.link("records", Filter { page: next.to_string(), ..filter.clone() })) {
+                        @if list.has_paused() { "Continue the scan" } @else { "Next page" }
+                    }
+                }
             }
+            @if site.console().editing { div.selection { span { " selected" } button #remove .danger { "Remove" } } }
         }
     })
 }
 
-fn form(site: &Site, record_type: &JsonType, filter: &Filter) -> Markup {
-    html! {
-        form.filter action=(site.path("records")) {
-            input type="hidden" name="type" value=(record_type.name);
-            select name="index" aria-label="Key or index" {
-                option value="" { (record_type.key.join(", ")) " (key)" }
-                @for index in &record_type.indexes {
-                    option value=(index.name) selected[index.name == filter.index] { (index.fields.join(", ")) }
+impl<'l> List<'l> {
+    async fn read(site: &Site, model: &'l Model, filter: &'l Filter) -> Result<List<'l>> {
+        let plan = Plan::new(site, model, filter)?;
+        let after = (!filter.page.is_empty()).then(|| filter.page.parse()).transpose()?;
+        let found = plan.read(site.records(), after, PAGE_RECORDS).await?;
+        let rows = site.records().explain(&model.name, &plan.rows.clone().limit(COUNTED_MAX)).await?;
+        Ok(List { model, filter, plan, rows, found })
+    }
+
+    fn has_conditions(&self) -> bool {
+        !(self.rows.conditions.is_empty() && self.plan.at_node.is_empty() && self.plan.checks.is_empty())
+    }
+
+    /// Whether the limit of a request has ended the page before it was full.
+    fn has_paused(&self) -> bool {
+        self.has_conditions() && self.found.next.is_some() && self.found.entries.len() < PAGE_RECORDS
+    }
+
+    fn summary(&self) -> Markup {
+        let List { plan, rows, found, .. } = self;
+        let mut at_node: Vec<_> = plan.at_node.iter().map(|index| format!("`{}`", index.name)).collect();
+        at_node.dedup();
+        let scanned = plan.checks.iter().map(|check| match check.path.join(".") {
+            path if path.is_empty() => "all fields".to_owned(),
+            path => format!("`{path}`"),
+        });
+        let mut scanned: Vec<_> = scanned.collect();
+        scanned.dedup();
+        let sorted = self.model.index(&self.filter.index).filter(|index| !self.model.is_complete(index));
+        html! {
+            strong {
+                @if self.has_conditions() {
+                    (counted(found.entries.len() as u64, "record"))
+                    @if found.next.is_some() || !self.filter.page.is_empty() { " on this page" }
+                } @else {
+                    (counted(rows.rows, "record")) @if rows.rows >= COUNTED_MAX as u64 { " or more" }
                 }
             }
-            select name="operator" aria-label="Comparison" {
-                @for (name, label) in OPERATORS { option value=(name) selected[name == filter.operator] { (label) } }
+            span.muted {
+                "Plan: scan "
+                @if let Some(index) = rows.index { "the index " code { (index) } } @else { "the keys" }
+                " (" (visible(&rows.range)) ")"
+                @if rows.reverse { " from the end" }
+                @if rows.index.is_some() { ", then look up each record" }
+                @if !at_node.is_empty() { ", and check " (prose(&at_node.join(", "))) }
             }
-            input name="value" value=(filter.value) aria-label="Value" autocapitalize="off"
-                placeholder=r#"A value, or ["a", 1] for several fields"#;
-            select name="reverse" aria-label="Order" {
-                option value="false" { "Ascending" }
-                option value="true" selected[filter.reverse] { "Descending" }
+            @if !scanned.is_empty() {
+                p.hint { "This is a scan: the console reads each of these records to check " (prose(&scanned.join(", "))) "." }
             }
-            button.primary { "Filter" }
+            @if let Some(index) = sorted { p.hint { "Records without a value in the index " code { (index.name) } " are not listed." } }
+            @if self.has_paused() { p.notice.warning { "The scan has paused before the end. More records may match." } }
         }
     }
-}
 
-fn show_plan(plan: &QueryPlan) -> Markup {
-    html! {
-        strong {
-            (number(plan.rows))
-            @if plan.rows == 1 { " record" } @else { " records" }
-            @if plan.rows >= COUNTED_MAX as u64 { " or more" }
-        }
-        span.muted {
-            "Plan: scan "
-            @if let Some(index) = plan.index { "the index " code { (index) } } @else { "the keys" }
-            " (" (plan.range) ")"
-            @if plan.reverse { " from the end" }
-            @if plan.index.is_some() { ", then look up each record" }
+    /// Shows the title of a column. It is a link if an index can sort by it.
+    fn heading(&self, site: &Site, title: &str, index: Option<&Index>, is_number: bool) -> Markup {
+        let is_current = index.is_some_and(|index| index.name == self.plan.index);
+        let direction = if self.filter.reverse { "descending" } else { "ascending" };
+        html! {
+            th.number[is_number] aria-sort=[is_current.then_some(direction)] {
+                @if let Some(index) = index {
+                    @let reverse = is_current && !self.filter.reverse;
+                    a href=(site.link("records", Filter { index: index.name.clone(), reverse, ..self.filter.first_page() })) { (title) }
+                } @else {
+                    (title)
+                }
+            }
         }
     }
-}
 
-fn table(site: &Site, record_type: &JsonType, entries: &[JsonEntry]) -> Markup {
-    let Some(first) = entries.first() else { return html! { p.empty { "No record matches." } } };
-    let columns: Vec<_> = record_type.fields.iter().filter(|field| !record_type.key.contains(field)).collect();
-    let is_number = |field: &str| first.record.get(field).is_some_and(Value::is_number);
-    html! {
-        table {
-            thead { tr { th { (record_type.key.join(" / ")) } @for field in &columns { th.number[is_number(field)] { (field) } } } }
-            tbody {
-                @for JsonEntry { key, record, .. } in entries {
+    fn table(&self, site: &Site, references: &References<'_>) -> Markup {
+        let (model, editing) = (self.model, site.console().editing);
+        if self.found.entries.is_empty() {
+            return html! {
+                p.empty {
+                    @if self.has_paused() { "No record has matched so far." }
+                    @else if !self.filter.page.is_empty() { "There are no more records." }
+                    @else if self.filter.selects_all() { "There are no records yet." }
+                    @else { "No record matches." }
+                }
+            };
+        }
+        // A field of the key gets its own column only for its links.
+        let is_column = |name: &str| !model.is_key(name) || model.reference(name).is_some();
+        let columns: Vec<_> = model.record.fields().iter().filter(|(name, _)| is_column(name)).collect();
+        let is_number = |name: &str, of: &Type| {
+            matches!(of.required().kind, Kind::Integer | Kind::Float) && model.reference(name).is_none()
+        };
+        html! {
+            table {
+                thead {
                     tr {
-                        td { a href=(site.record_link("record", &record_type.name, key)) { (short(&key_text(record_type, key).into())) } }
-                        @if record_type.fields.iter().any(|field| record.get(field).is_some()) {
-                            @for field in &columns { td.number[is_number(field)] data-label=(field) { (short(&record[field])) } }
-                        } @else {
-                            td colspan=(columns.len().max(1)) { (short(record)) }
+                        @if editing { th.pick { input #all type="checkbox" aria-label="Select all records on this page"; } }
+                        (self.heading(site, &model.key().labels().replace(", ", " / "), Some(model.key()), false))
+                        @for (name, of) in &columns { (self.heading(site, name, model.sorted_by(name), is_number(name, of))) }
+                        @if model.record.fields().is_empty() { th { "value" } }
+                    }
+                }
+                tbody {
+                    @for JsonEntry { key, record, .. } in &self.found.entries {
+                        tr {
+                            @if editing { td.pick { input type="checkbox" name="key" value=(key.to_string()) aria-label="Select"; } }
+                            td.key { a href=(site.record_link("record", &model.name, key)) { (model.show_key(key)) } }
+                            @if model.record.fields().iter().any(|(name, _)| record.get(name).is_some()) {
+                                @for (name, of) in &columns {
+                                    td.number[is_number(name, of)] data-label=(name) {
+                                        @if let Some(value) = record.get(name) {
+                                            (references.links(name, value, SHORT_ELEMENTS_MAX).unwrap_or_else(|| short(of, value)))
+                                        }
+                                    }
+                                }
+                            } @else {
+                                td colspan=(columns.len().max(1)) { (short(&model.record, record)) }
+                            }
                         }
                     }
                 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use axum::extract::DefaultBodyLimit;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::{get, post};
 use axum::{Router, middleware};
@@ -10,7 +11,10 @@ use tokio::net::TcpListener;
 
 use super::monitor::Monitor;
 use super::probes::probes;
-use super::{Console, Shared, edit, guard, overview, record, records};
+use super::{Console, Shared, download, edit, guard, overview, record, records, remove, schema};
+
+/// The largest form of a record. A record has at most 16 MiB, and a browser sends three bytes for some of them.
+const FORM_BYTES_MAX: usize = 64 << 20;
 
 impl Console {
     /// Returns the routes, for `Router::nest` or as a whole site. Starts a task that follows the cluster until they are dropped.
@@ -24,11 +28,14 @@ impl Console {
             .route("/", get(overview::show))
             .route("/records", get(records::show))
             .route("/record", get(record::show))
-            .route("/edit", get(edit::show).post(edit::save))
-            .route("/remove", post(edit::remove))
+            .route("/edit", get(edit::show).post(edit::save).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
+            .route("/remove", post(remove::submit))
+            .route("/download", get(download::send))
+            .route("/schema", get(schema::show))
             .route_layer(middleware::from_fn_with_state(Arc::clone(&shared), guard::require_token))
             .route("/console.css", file("text/css; charset=utf-8", include_str!("console.css")))
             .route("/console.js", file("text/javascript; charset=utf-8", include_str!("console.js")))
+            .route("/forms.js", file("text/javascript; charset=utf-8", include_str!("forms.js")))
             .route("/logo.svg", file("image/svg+xml", include_str!("logo.svg")))
             .route_layer(middleware::from_fn_with_state(Arc::clone(&shared), guard::require_own_site))
             .with_state(shared)

@@ -1,48 +1,125 @@
-//! Shows values, numbers and messages as HTML. maud escapes all text.
+//! Shows values, numbers and messages as HTML.
+//!
+//! Invariant: data never changes how other text looks. maud escapes HTML, and [`visible`] escapes the characters that a browser
+//! hides or that reorder text.
 
 use std::time::Duration;
 
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::handle::JsonType;
+use super::types::{Kind, Type};
 
 /// A longer value is cut off in lists.
 const SHORT_CHARS_MAX: usize = 120;
+pub(super) const SHORT_ELEMENTS_MAX: usize = 8;
 
-/// Returns the fields of a record in the order of its type. Those of another version follow.
-pub(super) fn fields<'r>(record_type: &JsonType, record: &'r Value) -> Vec<(&'r str, &'r Value)> {
-    let Some(object) = record.as_object() else { return vec![("value", record)] };
-    let mut fields: Vec<_> = object.iter().map(|(name, value)| (name.as_str(), value)).collect();
-    fields.sort_by_key(|(name, _)| record_type.fields.iter().position(|field| field == name).unwrap_or(usize::MAX));
-    fields
+/// Whether this is a control character, a bidirectional one, or a space or line break without a width.
+pub(super) fn is_hidden(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
+        || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Returns the escape sequence of JSON. All hidden characters fit into four digits.
+fn escape(letter: char) -> String {
+    match letter {
+        '\n' => r"\n".to_owned(),
+        '\r' => r"\r".to_owned(),
+        '\t' => r"\t".to_owned(),
+        _ => format!(r"\u{:04x}", u32::from(letter)),
+    }
+}
+
+/// Splits a text into ordinary parts, each with the escape sequence of the character after it.
+fn parts<'t>(text: &'t str, kept: &'t str) -> impl Iterator<Item = (&'t str, Option<String>)> {
+    let is_escaped = move |letter: char| is_hidden(letter) && !kept.contains(letter);
+    text.split_inclusive(is_escaped).map(move |part| match part.strip_suffix(is_escaped) {
+        Some(ordinary) => (ordinary, part.chars().next_back().map(escape)),
+        None => (part, None),
+    })
+}
+
+fn escaped_except(text: &str, kept: &str) -> String {
+    parts(text, kept).map(|(ordinary, escape)| ordinary.to_owned() + &escape.unwrap_or_default()).collect()
+}
+
+/// Returns a text for a place that allows no markup.
+pub(super) fn escaped(text: &str) -> String {
+    escaped_except(text, "")
+}
+
+/// Marks each escape sequence, so that it differs from a text with a backslash.
+fn visible_except(text: &str, kept: &str) -> Markup {
+    html! { @for (ordinary, escape) in parts(text, kept) { (ordinary) @if let Some(escape) = escape { mark { (escape) } } } }
+}
+
+pub(super) fn visible(text: &str) -> Markup {
+    visible_except(text, "")
+}
+
+/// Returns JSON in one line, with the fields in their declared order and without hidden characters.
+pub(super) fn json_line(of: &Type, value: &Value) -> String {
+    escaped(&serde_json::to_string(&of.ordered(value)).expect("a JSON value always encodes"))
+}
+
+/// Like [`json_line`], but indented.
+pub(super) fn json_lines(of: &Type, value: &Value) -> String {
+    escaped_except(&serde_json::to_string_pretty(&of.ordered(value)).expect("a JSON value always encodes"), "\n")
 }
 
 /// Shows a value in one line.
-pub(super) fn short(value: &Value) -> Markup {
-    let text = plain(value);
+pub(super) fn short(of: &Type, value: &Value) -> Markup {
+    match (value, &of.required().kind) {
+        (Value::Null, _) => html! { span.none { "None" } },
+        (Value::String(text), _) if text.is_empty() => html! { span.none { "empty" } },
+        (Value::String(text), _) => cut(text),
+        (Value::Array(elements), Kind::List(element)) if !elements.is_empty() => {
+            list(elements, SHORT_ELEMENTS_MAX, |value| short(element, value))
+        }
+        _ => cut(&json_line(of, value)),
+    }
+}
+
+pub(super) fn list(elements: &[Value], shown_max: usize, show: impl Fn(&Value) -> Markup) -> Markup {
+    html! {
+        span.list {
+            @for element in elements.iter().take(shown_max) { span.tag { (show(element)) } " " }
+            @if elements.len() > shown_max { span.muted { "and " (elements.len() - shown_max) " more" } }
+        }
+    }
+}
+
+fn cut(text: &str) -> Markup {
     let end = text.char_indices().nth(SHORT_CHARS_MAX).map_or(text.len(), |(end, _)| end);
-    html! { span.value.muted[value.is_null() || value == ""] { (text[..end]) @if end < text.len() { "…" } } }
+    html! { bdi.value { (visible(&text[..end])) @if end < text.len() { "…" } } }
 }
 
-pub(super) fn whole(value: &Value) -> Markup {
-    html! { pre.value.muted[value.is_null()] { @if value.is_string() { (plain(value)) } @else { (format!("{value:#}")) } } }
+pub(super) fn whole(of: &Type, value: &Value) -> Markup {
+    match value {
+        Value::String(text) if !text.is_empty() => html! { div.value.lines { (visible_except(text, "\n\t")) } },
+        Value::Null | Value::String(_) => short(of, value),
+        _ => html! { div.value.lines { (json_lines(of, value)) } },
+    }
 }
 
-/// Shows each field of a key as the record does.
-pub(super) fn key_text(record_type: &JsonType, key: &Value) -> String {
-    let fields = key.as_array().filter(|_| record_type.key.len() > 1);
-    fields.map_or_else(|| plain(key), |fields| fields.iter().map(plain).collect::<Vec<_>>().join(" / "))
+/// Returns the text of a string, and any other value as JSON.
+pub(super) fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Leaves out the quotes of a string, unless it is empty.
-fn plain(value: &Value) -> String {
-    value.as_str().filter(|text| !text.is_empty()).map_or_else(|| value.to_string(), str::to_owned)
-}
-
-/// Shows a message, in which backticks mark code.
+/// Shows a message, in which backticks mark code. It may quote data.
 pub(super) fn prose(text: &str) -> Markup {
-    html! { @for (number, part) in text.split('`').enumerate() { @if number % 2 == 1 { code { (part) } } @else { (part) } } }
+    html! {
+        @for (number, part) in text.split('`').enumerate() {
+            @if number % 2 == 1 { code { (visible(part)) } } @else { (visible(part)) }
+        }
+    }
+}
+
+/// Returns "1 record" or "2 records".
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
 }
 
 pub(super) fn number(number: u64) -> String {

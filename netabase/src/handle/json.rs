@@ -102,7 +102,7 @@ use crate::storage::{RowsExt, View};
 #[derive(Clone, Debug)]
 pub struct JsonRecords {
     source: JsonSource,
-    catalog: Catalog,
+    pub(crate) catalog: Catalog,
     request: Option<RequestId>,
 }
 

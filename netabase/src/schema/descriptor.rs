@@ -99,6 +99,12 @@ impl IndexDescriptor {
         let KeyForm::Fields(fields) = &self.form else { return None };
         fields.first()?.0.split_once(REFERS_TO)?.1.split(' ').next()
     }
+
+    /// Whether the removal of that record also removes those that refer to it.
+    #[cfg(feature = "console")]
+    pub(crate) fn cascades(&self) -> bool {
+        matches!(&self.form, KeyForm::Fields(fields) if fields.iter().any(|(name, _)| name.ends_with(" cascade")))
+    }
 }
 
 impl VersionDescriptor {

@@ -20,7 +20,7 @@ mod declared;
 #[cfg(feature = "http")]
 mod json_schema;
 mod key;
-mod layout;
+pub(super) mod layout;
 mod read;
 #[cfg(test)]
 mod tests;

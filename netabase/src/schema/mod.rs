@@ -82,7 +82,7 @@ pub use self::selection::{
     IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, Then, leading, starts_with,
 };
 pub(crate) use self::selector::Selector;
-#[cfg(test)]
+#[cfg(any(test, feature = "console"))]
 pub(crate) use self::shape::{Form, Shape};
 pub(crate) use self::summary::Summary;
 #[cfg(test)]
@@ -91,6 +91,12 @@ pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
+#[cfg(feature = "console")]
+pub(crate) use self::{
+    json::layout::{Layout, is_name, is_nullable, merged_type},
+    key::{folded::lowercase, spelling::is_same_word, words::split as split_words},
+    shape::{Field, Kind},
+};
 
 #[cfg(test)]
 mod tests;

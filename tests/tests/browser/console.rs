@@ -1,5 +1,12 @@
 //! The console in Chromium, mounted under `/console` on a follower of three nodes.
 
+mod browsing;
+mod conditions;
+mod forms;
+#[allow(dead_code, reason = "only the schema is used")]
+#[path = "../../../examples/src/tracker.rs"]
+mod tracker;
+
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -8,6 +15,7 @@ use axum::routing::get;
 use netabase::console::Console;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
+use netabase::tools::Inspector;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -35,8 +43,6 @@ fn account(id: u64, city: &str) -> Account {
 struct Browser {
     chromium: Chromium,
     tab: Tab,
-    cluster: Cluster<Account>,
-    db: Netabase<Account>,
     url: String,
     _dir: TempDir,
 }
@@ -48,25 +54,39 @@ async fn serve(router: Router) -> Result<String> {
     Ok(url)
 }
 
+/// Opens the console of a follower with this token. `None` if the tests run without a browser.
+async fn open_accounts(token: &str) -> Result<Option<(Browser, Cluster<Account>, Netabase<Account>)>> {
+    if crate::page().is_none() {
+        return Ok(None);
+    }
+    // The start of Chromium must not cause an election.
+    let tuning = netabase::Tuning::default().heartbeat(Duration::from_millis(100), Duration::from_secs(3));
+    let cluster = Cluster::<Account>::start(3).over_sockets().tuning(tuning).await?;
+    let db = cluster.node((cluster.leader().await? + 1) % 3);
+    db.put_records((0..60).map(|id| account(id, if id % 2 == 0 { "Paris" } else { "Rome" }))).await?;
+    Ok(Some((Browser::open(db.inspector()?, token).await?, cluster, db)))
+}
+
+/// Opens the console of one node without records. `None` if the tests run without a browser.
+async fn open_empty<S: netabase::Schema>() -> Result<Option<(Browser, Netabase<S>, TempDir)>> {
+    if crate::page().is_none() {
+        return Ok(None);
+    }
+    let dir = tempfile::tempdir()?;
+    let db = Netabase::<S>::start().data_dir(dir.path()).await?;
+    Ok(Some((Browser::open(db.inspector()?, TOKEN).await?, db, dir)))
+}
+
 impl Browser {
-    /// Opens the console with this token. `None` if the tests run without a browser.
-    async fn open(token: &str) -> Result<Option<Self>> {
-        if crate::page().is_none() {
-            return Ok(None);
-        }
-        // The start of Chromium must not cause an election.
-        let tuning = netabase::Tuning::default().heartbeat(Duration::from_millis(100), Duration::from_secs(3));
-        let cluster = Cluster::<Account>::start(3).over_sockets().tuning(tuning).await?;
-        let db = cluster.node((cluster.leader().await? + 1) % 3);
-        db.put_records((0..60).map(|id| account(id, if id % 2 == 0 { "Paris" } else { "Rome" }))).await?;
-        let console = Console::new(db.inspector()?)?.with_token(TOKEN)?.editing(true);
+    async fn open(inspector: Inspector, token: &str) -> Result<Self> {
+        let console = Console::new(inspector)?.with_token(TOKEN)?.editing(true);
         let url = serve(Router::new().nest("/console", console.router())).await? + "/console";
         let dir = tempfile::tempdir()?;
         let mut chromium = Chromium::start(dir.path())?;
         let tab = chromium.open_tab(&format!("{url}?token={token}"))?;
-        let mut browser = Browser { chromium, tab, cluster, db, url, _dir: dir };
+        let mut browser = Browser { chromium, tab, url, _dir: dir };
         browser.sees(".brand", "Netabase").await?;
-        Ok(Some(browser))
+        Ok(browser)
     }
 
     fn run(&mut self, script: &str) -> Result<Value> {
@@ -106,7 +126,36 @@ impl Browser {
     }
 
     fn enter(&mut self, name: &str, value: &str) -> Result {
-        self.run(&format!("$('[name={name}]').value = {value:?}")).map(drop)
+        self.run(&format!("[...document.getElementsByName({name:?})].at(-1).value = {value:?}")).map(drop)
+    }
+
+    /// Clicks a checkbox or a radio button.
+    fn tick(&mut self, selector: &str) -> Result {
+        self.run(&format!("$({selector:?}).click()")).map(drop)
+    }
+
+    async fn add_condition(&mut self, field: &str, operator: &str, value: &str) -> Result {
+        self.enter("where", field)?;
+        self.enter("op", operator)?;
+        self.enter("val", value)?;
+        self.click("#next-condition button").await
+    }
+
+    /// Clicks a button, and returns the question that it asks.
+    async fn confirm(&mut self, selector: &str) -> Result<Value> {
+        self.run("window.confirm = (question) => sessionStorage.question = question; 0")?;
+        self.click(selector).await?;
+        self.run("sessionStorage.question")
+    }
+
+    fn texts(&mut self, selector: &str) -> Result<Vec<String>> {
+        let script = format!("[...document.querySelectorAll({selector:?})].map((element) => element.textContent)");
+        Ok(serde_json::from_value(self.run(&script)?)?)
+    }
+
+    /// Returns the body of a response of the console.
+    fn fetch(&mut self, url: &str) -> Result<String> {
+        Ok(serde_json::from_value(self.run(&format!("fetch({url}).then((response) => response.text())"))?)?)
     }
 
     async fn save(&mut self, record: Value) -> Result {
@@ -115,86 +164,95 @@ impl Browser {
     }
 
     fn listed_ids(&mut self) -> Result<Vec<u64>> {
-        Ok(serde_json::from_value(
-            self.run("[...document.querySelectorAll('td a')].map((link) => +link.textContent)")?,
-        )?)
+        self.texts("td.key")?.iter().map(|key| Ok(key.parse()?)).collect()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn list_filter_and_page() -> Result {
-    let Some(mut browser) = Browser::open(TOKEN).await? else { return Ok(()) };
+    let Some((mut browser, _cluster, _db)) = open_accounts(TOKEN).await? else { return Ok(()) };
     browser.sees("#types .count", "60").await?;
     browser.click("#types a").await?;
     assert_eq!(browser.listed_ids()?, Vec::from_iter(0..25));
-    browser.enter("index", "city")?;
-    browser.enter("value", "Rome")?;
-    browser.click(".filter button").await?;
+    browser.add_condition("city", "equals", "Rome").await?;
     assert_eq!(browser.listed_ids()?, Vec::from_iter((1..50).step_by(2)));
     browser.sees("#plan", "30 recordsPlan: scan the index city").await?;
     browser.click("[rel=next]").await?;
     assert_eq!(browser.listed_ids()?, [51, 53, 55, 57, 59]);
     assert_eq!(browser.run("!$('[rel=next]')")?, true);
-    browser.enter("index", "")?;
-    browser.click(".filter button").await?;
-    browser.sees("#plan", "expected an integer").await
+    browser.add_condition("id", "equals", "Rome").await?;
+    browser.sees("#plan", "id: expected an integer").await?;
+
+    // The links of the releases.
+    browser.visit("/records?type=account&index=city&operator=starts&value=Ro&reverse=true").await?;
+    assert_eq!(browser.listed_ids()?, Vec::from_iter((11..60).rev().step_by(2)));
+    browser.click("[rel=next]").await?;
+    assert_eq!(browser.listed_ids()?, [9, 7, 5, 3, 1]);
+    browser.visit("/records?type=account&index=&operator=from&value=59&reverse=false").await?;
+    browser.sees("#plan", "1 recordPlan: scan the keys").await?;
+    browser.click("#apply").await?;
+    assert_eq!(browser.listed_ids()?, [59]);
+
+    // Without an index of words, the search box finds the start of a text.
+    browser.visit("/records?type=account&search=Par").await?;
+    browser.sees("#plan", "30 recordsPlan: scan the index city").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn edit() -> Result {
-    let Some(mut browser) = Browser::open(TOKEN).await? else { return Ok(()) };
+    let Some((mut browser, _cluster, db)) = open_accounts(TOKEN).await? else { return Ok(()) };
     browser.visit("/record?type=account&key=0").await?;
     browser.click("#edit").await?;
+    browser.click("#as-json").await?;
     browser.save(json!({"id": 0, "city": 5})).await?;
     browser.sees("main", "city: expected a string").await?;
     browser.save(json!(account(1, "Oslo"))).await?;
     browser.sees("main", "The key cannot change").await?;
     browser.save(json!(account(0, "Oslo"))).await?;
     browser.sees("#history", "cityParisOslo").await?;
-    assert_eq!(browser.db.get_record::<Account>(0).await?, Some(account(0, "Oslo")));
+    assert_eq!(db.get_record::<Account>(0).await?, Some(account(0, "Oslo")));
 
     browser.click("#edit").await?;
-    browser.db.put_record(account(0, "Bern")).await?;
+    db.put_record(account(0, "Bern")).await?;
     browser.click("#save").await?;
     browser.sees("main", "has changed since you opened it").await?;
 
-    browser.visit("/edit?type=account").await?;
+    browser.visit("/edit?type=account&as=json").await?;
     browser.save(json!(account(1, "Oslo"))).await?;
     browser.sees("main", "A record with this key exists").await?;
     browser.save(json!(account(u64::MAX, "Oslo"))).await?;
-    assert_eq!(browser.db.count(Account::all()).await?, 61);
-    browser.run("window.confirm = () => true; 0")?;
-    browser.click("#remove").await?;
+    assert_eq!(db.count(Account::all()).await?, 61);
+    assert_eq!(browser.confirm("#remove").await?, "Remove this record?");
     browser.sees("#history", "Removed").await?;
-    assert_eq!(browser.db.count(Account::all()).await?, 60);
+    assert_eq!(db.count(Account::all()).await?, 60);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn live_update_and_failover() -> Result {
-    let Some(mut browser) = Browser::open(TOKEN).await? else { return Ok(()) };
+    let Some((mut browser, mut cluster, db)) = open_accounts(TOKEN).await? else { return Ok(()) };
     browser.visit("/records?type=account").await?;
-    browser.enter("value", "half typed")?;
-    browser.db.put_record(account(3, "<img src=x onerror=alert(1)>")).await?;
+    browser.enter("search", "half typed")?;
+    db.put_record(account(3, "<img src=x onerror=alert(1)>")).await?;
     browser.sees("#records", "<img src=x").await?;
-    assert_eq!(browser.run("$('[name=value]').value")?, "half typed");
+    assert_eq!(browser.run("$('[name=search]').value")?, "half typed");
 
     browser.visit("").await?;
-    let ids: Vec<String> = (0..3).map(|node| browser.cluster.peer_id(node).to_string().split_off(46)).collect();
-    let old = browser.cluster.leader().await?;
+    let ids: Vec<String> = (0..3).map(|node| cluster.peer_id(node).to_string().split_off(46)).collect();
+    let old = cluster.leader().await?;
     browser.sees("#leader", &ids[old]).await?;
-    browser.cluster.crash(old).await;
+    cluster.crash(old).await;
     browser.sees("#events", &format!("{} stopped answering", ids[old])).await?;
-    let new = browser.cluster.leader().await?;
+    let new = cluster.leader().await?;
     browser.sees(".member.leads", &ids[new]).await?;
     browser.sees("#health", "Missing member").await?;
-    browser.cluster.restart(old).await?;
+    cluster.restart(old).await?;
     browser.sees("#health", "Healthy").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_without_a_token_and_across_origins() -> Result {
-    let Some(mut browser) = Browser::open("wrong").await? else { return Ok(()) };
+    let Some((mut browser, _cluster, db)) = open_accounts("wrong").await? else { return Ok(()) };
     browser.sees("form", "This token is wrong").await?;
     browser.visit("/records?type=account").await?;
     assert_eq!(browser.run("/account|Paris/.test(document.documentElement.outerHTML)")?, false);
@@ -216,6 +274,6 @@ async fn refused_without_a_token_and_across_origins() -> Result {
     );
     browser.click("button").await?;
     browser.sees("body", "refuses requests from other sites").await?;
-    assert_eq!(browser.db.count(Account::all()).await?, 60);
+    assert_eq!(db.count(Account::all()).await?, 60);
     Ok(())
 }

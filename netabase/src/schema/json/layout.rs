@@ -10,7 +10,7 @@ pub(super) const DEPTH_MAX: u32 = 128;
 pub(super) const SAFE_INTEGER_MAX: u128 = (1 << 53) - 1;
 
 /// How a struct or a variant with these fields appears in JSON.
-pub(super) enum Layout {
+pub(crate) enum Layout {
     /// A single unnamed field: its value.
     Inner,
     Array,
@@ -18,7 +18,7 @@ pub(super) enum Layout {
 }
 
 impl Layout {
-    pub(super) fn of(fields: &[Field]) -> Layout {
+    pub(crate) fn of(fields: &[Field]) -> Layout {
         let is_unnamed = fields.iter().enumerate().all(|(position, field)| field.name == position.to_string());
         match fields {
             [] => Layout::Object,
@@ -30,7 +30,7 @@ impl Layout {
 }
 
 /// Whether a value of this form can be `null`.
-pub(super) fn is_nullable(types: &[TypeShape], form: &Form) -> bool {
+pub(crate) fn is_nullable(types: &[TypeShape], form: &Form) -> bool {
     let mut form = form;
     // Each newtype leads to another type, or to itself.
     for _ in 0..=types.len() {
@@ -48,7 +48,7 @@ pub(super) fn is_nullable(types: &[TypeShape], form: &Form) -> bool {
 }
 
 /// Whether a map with such keys is an object in JSON.
-pub(super) fn is_name(types: &[TypeShape], form: &Form) -> bool {
+pub(crate) fn is_name(types: &[TypeShape], form: &Form) -> bool {
     let mut form = form;
     for _ in 0..=types.len() {
         match form {
@@ -65,7 +65,7 @@ pub(super) fn is_name(types: &[TypeShape], form: &Form) -> bool {
 }
 
 /// Returns the name and the parts of a merged type.
-pub(super) fn merged_type<'t>(types: &'t [TypeShape], form: &Form) -> Option<(&'t str, &'t [Field])> {
+pub(crate) fn merged_type<'t>(types: &'t [TypeShape], form: &Form) -> Option<(&'t str, &'t [Field])> {
     let Form::Type(id) = form else { return None };
     match types.get(*id as usize)? {
         TypeShape { name, kind: Kind::Struct(parts) } if merge::TYPE_NAMES.contains(&&**name) => Some((name, parts)),

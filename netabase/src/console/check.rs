@@ -1,0 +1,148 @@
+//! The conditions that the console checks itself, on the JSON of each record, if no index or filter can decide them.
+//!
+//! Invariant: a check selects the same records as an index on its field would. So a list matches if one of its elements does,
+//! and `None` is neither below nor above any value.
+
+use std::cmp::Ordering;
+use std::mem::discriminant;
+
+use serde_json::Value;
+
+use super::filter::{Condition, Operator};
+use super::refused;
+use super::types::{Kind, Type};
+use super::values::plain;
+use crate::error::Result;
+use crate::schema::{lowercase, split_words};
+
+pub(super) struct Check<'m> {
+    /// The names that lead to the field. Empty for the whole record.
+    pub(super) path: Vec<&'m str>,
+    of: &'m Type,
+    test: Test,
+    is_negated: bool,
+}
+
+enum Test {
+    IsSome,
+    /// The result of the comparison with this value is one of these.
+    Compares(Comparable, &'static [Ordering]),
+    Contains(String),
+    Starts(String),
+    StartsInAnyCase(String),
+    Words(Vec<String>),
+}
+
+#[derive(PartialEq, PartialOrd)]
+enum Comparable {
+    /// Whether it is at least zero, and its bits. So `i128` and `u128` fit.
+    Integer(bool, u128),
+    Float(f64),
+    Position(usize),
+    Text(String),
+}
+
+impl<'m> Check<'m> {
+    pub(super) fn of(path: Vec<&'m str>, of: &'m Type, condition: &Condition) -> Result<Check<'m>> {
+        let (name, text, single) = (&condition.subject, condition.text(), of.single());
+        let compares = |results| {
+            let value = Comparable::parse(single, &text);
+            let value = value.map_err(|what| refused(format!("`{name}`: expected {what}, and not \"{text}\"")));
+            value.map(|value| Test::Compares(value, results))
+        };
+        let has_order = !matches!(single.kind, Kind::Object(_) | Kind::Tuple(_) | Kind::Map(_) | Kind::List(_));
+        let test = match condition.operator {
+            Operator::IsNone | Operator::IsSome => Test::IsSome,
+            Operator::Equals | Operator::Differs => compares(&[Ordering::Equal])?,
+            Operator::From | Operator::Below if !has_order => {
+                return Err(refused(format!("`{name}` has no order: compare one of its fields, or use `contains`")));
+            }
+            Operator::From => compares(&[Ordering::Equal, Ordering::Greater])?,
+            Operator::Below => compares(&[Ordering::Less])?,
+            Operator::Contains => Test::Contains(lowercase(&text)),
+            Operator::Starts => Test::Starts(text.clone()),
+        };
+        Ok(Check { path, of, test, is_negated: matches!(condition.operator, Operator::Differs | Operator::IsNone) })
+    }
+
+    /// Requires all words of the text, the last one as a prefix.
+    pub(super) fn words(path: Vec<&'m str>, of: &'m Type, text: &str) -> Check<'m> {
+        Check { path, of, test: Test::Words(split_words(text)), is_negated: false }
+    }
+
+    pub(super) fn prefix(path: Vec<&'m str>, of: &'m Type, text: &str, ignores_case: bool) -> Check<'m> {
+        let test = if ignores_case { Test::StartsInAnyCase(lowercase(text)) } else { Test::Starts(text.to_owned()) };
+        Check { path, of, test, is_negated: false }
+    }
+
+    pub(super) fn accepts(&self, record: &Value) -> bool {
+        let value = self.path.iter().fold(record, |value, name| &value[*name]);
+        let elements = value.as_array().filter(|_| matches!(self.of.required().kind, Kind::List(_)));
+        let mut values = elements.map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter(|it| !it.is_null());
+        let is_met = match &self.test {
+            Test::IsSome => !value.is_null(),
+            Test::Compares(wanted, results) => values.any(|value| {
+                let value =
+                    Comparable::of(self.of.single(), value).filter(|it| discriminant(it) == discriminant(wanted));
+                value.and_then(|value| value.partial_cmp(wanted)).is_some_and(|result| results.contains(&result))
+            }),
+            Test::Contains(text) => any_text(value, &mut |found| lowercase(found).contains(text)),
+            Test::Starts(text) => values.any(|value| plain(value).starts_with(text)),
+            Test::StartsInAnyCase(text) => values.any(|value| lowercase(&plain(value)).starts_with(text)),
+            Test::Words(wanted) => has_words(value, wanted),
+        };
+        is_met != self.is_negated
+    }
+}
+
+/// Visits the texts, numbers and booleans at any depth until one is wanted. The names of fields do not count.
+fn any_text(value: &Value, is_wanted: &mut dyn FnMut(&str) -> bool) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Array(elements) => elements.iter().any(|element| any_text(element, is_wanted)),
+        Value::Object(members) => members.values().any(|member| any_text(member, is_wanted)),
+        _ => is_wanted(&plain(value)),
+    }
+}
+
+fn has_words(value: &Value, wanted: &[String]) -> bool {
+    let Some((last, whole)) = wanted.split_last() else { return false };
+    let mut words = Vec::new();
+    any_text(value, &mut |text| {
+        words.extend(split_words(text));
+        whole.iter().all(|word| words.contains(word)) && words.iter().any(|word| word.starts_with(last))
+    })
+}
+
+impl Comparable {
+    fn of(of: &Type, value: &Value) -> Option<Comparable> {
+        // A variant with fields is an object with its name.
+        let variant = value.as_object().filter(|_| matches!(of.kind, Kind::Enum(_))).and_then(|it| it.keys().next());
+        Comparable::parse(of, &variant.cloned().unwrap_or_else(|| plain(value))).ok()
+    }
+
+    /// The error says what is expected.
+    fn parse(of: &Type, text: &str) -> Result<Comparable, String> {
+        let position = |names: Vec<&str>| {
+            let position = names.iter().position(|name| *name == text.trim());
+            position.map(Comparable::Position).ok_or_else(|| format!("one of {}", names.join(", ")))
+        };
+        let integer = || {
+            let signed = text.trim().parse::<i128>().map(|number| (number >= 0, number.cast_unsigned()));
+            let (sign, bits) = signed.or_else(|_| text.trim().parse().map(|number| (true, number))).ok()?;
+            Some(Comparable::Integer(sign, bits))
+        };
+        match &of.kind {
+            Kind::Bool => position(vec!["false", "true"]),
+            Kind::Enum(variants) => position(variants.iter().map(|(name, _)| name.as_str()).collect()),
+            Kind::Integer => integer().ok_or_else(|| "an integer".to_owned()),
+            Kind::Float => text.trim().parse().map(Comparable::Float).map_err(|_| "a number".to_owned()),
+            Kind::Text => Ok(Comparable::Text(text.to_owned())),
+            Kind::Hex => Ok(Comparable::Text(text.trim().replace('-', "").to_ascii_lowercase())),
+            _ => Ok(match serde_json::from_str::<Value>(text) {
+                Ok(json) => json.as_f64().map_or_else(|| Comparable::Text(json.to_string()), Comparable::Float),
+                Err(_) => Comparable::Text(text.to_owned()),
+            }),
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The conditions of the console: they select the same records with an index, with a filter and with a scan.
+
+use netabase::prelude::*;
+use netabase::tools::Inspector;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Browser, Result, TOKEN, open_empty};
+
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd, Serialize, Deserialize, NetabaseKey)]
+enum Size {
+    Small,
+    Medium,
+    Large,
+}
+
+/// The same values in record types with different indexes.
+macro_rules! items {
+    ($($name:ident: $(#[$words:meta] #[$other:meta])?;)*) => {$(
+        #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+        #[serde(rename_all = "camelCase")]
+        struct $name {
+            #[netabase(key)]
+            id: u64,
+            $(#[$other])?
+            net_weight: i64,
+            $(#[$other])?
+            owner: Option<String>,
+            $(#[$other])?
+            size: Size,
+            $(#[$other])?
+            tags: Vec<String>,
+            $(#[$words])?
+            title: String,
+        }
+
+        impl $name {
+            fn new(id: u64) -> Self {
+                let pick = |all: &[&str], step: u64| all[(id / step) as usize % all.len()].to_owned();
+                $name {
+                    id,
+                    net_weight: (id % 23) as i64 - 11,
+                    owner: (id % 5 > 0).then(|| pick(&["", "null", "ada", "adam"], 1)),
+                    size: [Size::Small, Size::Medium, Size::Large][id as usize % 3],
+                    tags: (1..=id % 4).map(|step| pick(&["a", "ab", "m", "x", "z"], step)).collect(),
+                    title: pick(&["Crème brûlée", "The creme is cold", "Cold bread", "--"], 7),
+                }
+            }
+        }
+    )*};
+}
+
+items! {
+    Indexed: #[netabase(index(words))] #[netabase(index)];
+    Filtered: #[netabase(filter(words))] #[netabase(filter)];
+    Plain: ;
+}
+
+#[derive(NetabaseSchema)]
+enum Items {
+    Indexed(Indexed),
+    Filtered(Filtered),
+    Plain(Plain),
+}
+
+const ITEMS: u64 = 600;
+
+type Case = (&'static str, fn(&Plain) -> bool);
+
+const CASES: [Case; 20] = [
+    ("where=netWeight&val=-3", |it| it.net_weight == -3),
+    ("where=netWeight&op=not&val=0", |it| it.net_weight != 0),
+    ("where=netWeight&op=from&val=-2&where=netWeight&op=below&val=10", |it| (-2..10).contains(&it.net_weight)),
+    ("where=netWeight&op=from&val=9&where=size&val=Large&index=(key)", |it| {
+        it.net_weight >= 9 && it.size == Size::Large
+    }),
+    ("where=size&op=below&val=Large&reverse=true", |it| it.size < Size::Large),
+    ("where=owner&op=none", |it| it.owner.is_none()),
+    ("where=owner&op=some", |it| it.owner.is_some()),
+    ("where=owner&val=", |it| it.owner.as_deref() == Some("")),
+    ("where=owner&val=null", |it| it.owner.as_deref() == Some("null")),
+    ("where=owner&op=not&val=ada", |it| it.owner.as_deref() != Some("ada")),
+    ("where=owner&op=starts&val=ada", |it| it.owner.as_ref().is_some_and(|owner| owner.starts_with("ada"))),
+    ("where=owner&op=below&val=b", |it| it.owner.as_deref().is_some_and(|owner| owner < "b")),
+    ("where=owner&op=contains&val=UL", |it| it.owner.as_deref() == Some("null")),
+    ("where=tags&val=a", |it| it.tags.iter().any(|tag| tag == "a")),
+    ("where=tags&op=not&val=a", |it| it.tags.iter().all(|tag| tag != "a")),
+    ("where=tags&op=from&val=y&where=tags&op=below&val=b", |it| {
+        it.tags.iter().any(|tag| tag == "z") && it.tags.iter().any(|tag| tag.starts_with('a'))
+    }),
+    ("search=CREME", |it| it.title.contains("me ")),
+    ("search=cold+cr", |it| it.title == "The creme is cold"),
+    ("search=br&where=id&op=below&val=100", |it| it.title.contains("br") && it.id < 100),
+    ("search=adam+cold&in=*", |it| it.owner.as_deref() == Some("adam") && it.title.contains("old")),
+];
+
+fn download(browser: &mut Browser, query: &str) -> Result<Vec<u64>> {
+    let text = browser.fetch(&format!("'{}/download?{query}'", browser.url))?;
+    let id = |line| serde_json::from_str::<Value>(line).ok().and_then(|record| record["id"].as_u64());
+    Ok(text.lines().map(id).collect::<Option<_>>().ok_or(format!("{query}: {text}"))?)
+}
+
+fn check_cases(browser: &mut Browser) -> Result {
+    for (query, selects) in CASES {
+        let expected: Vec<u64> = (0..ITEMS).filter(|id| selects(&Plain::new(*id))).collect();
+        assert!(!expected.is_empty(), "{query}");
+        for name in ["indexed", "filtered", "plain"] {
+            let mut found = download(browser, &format!("type={name}&{query}"))?;
+            found.sort_unstable();
+            assert_eq!(found, expected, "{name}: {query}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn indexes_filters_and_scans_agree_on_a_node_a_client_and_a_directory() -> Result {
+    if crate::page().is_none() {
+        return Ok(());
+    }
+    let dir = tempfile::tempdir()?;
+    let db = Netabase::<Items>::start().data_dir(dir.path()).listen("/ip4/127.0.0.1/tcp/0").await?;
+    db.put_records((0..ITEMS).map(Indexed::new)).await?;
+    db.put_records((0..ITEMS).map(Filtered::new)).await?;
+    db.put_records((0..ITEMS).map(Plain::new)).await?;
+    let mut browser = Browser::open(db.inspector()?, TOKEN).await?;
+    check_cases(&mut browser)?;
+    for (name, plan) in
+        [("indexed", "scan the index net_weight"), ("filtered", "and check net_weight"), ("plain", "This is a scan")]
+    {
+        browser.visit(&format!("/records?type={name}&where=netWeight&val=-3")).await?;
+        browser.sees("#plan", plan).await?;
+    }
+    let invite = db.shared_invite(Role::Reader, super::DEADLINE * 10).await?;
+    check_cases(&mut Browser::open(Inspector::connect(&invite, super::DEADLINE).await?, TOKEN).await?)?;
+    db.shutdown().await?;
+    check_cases(&mut Browser::open(Inspector::open(dir.path()).await?, TOKEN).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_pauses_and_continues_without_a_gap() -> Result {
+    let Some((mut browser, db, _dir)) = open_empty::<Plain>().await? else { return Ok(()) };
+    let wanted = Vec::from_iter((0..30).chain([10_999]));
+    let item = |id| Plain { title: if wanted.contains(&id) { "needle" } else { "hay" }.to_owned(), ..Plain::new(id) };
+    db.put_records((0..11_000).map(item).collect::<Vec<_>>()).await?;
+    browser.visit("/records?type=plain&where=title&val=needle").await?;
+    assert_eq!(browser.listed_ids()?, wanted[..25]);
+    browser.click("[rel=next]").await?;
+    assert_eq!(browser.listed_ids()?, wanted[25..30]);
+    browser.sees("#plan", "The scan has paused").await?;
+    browser.sees("[rel=next]", "Continue the scan").await?;
+    browser.click("[rel=next]").await?;
+    assert_eq!(browser.listed_ids()?, wanted[30..]);
+    assert_eq!(browser.run("!$('[rel=next]')")?, true);
+    assert_eq!(download(&mut browser, "type=plain&where=title&val=needle")?, wanted);
+
+    for (query, error) in [
+        ("where=size&val=Huge", "size: expected one of Small, Medium, Large"),
+        ("where=colour&val=red", "plain has no field or index colour"),
+        ("page=x", "the token is damaged"),
+    ] {
+        browser.visit(&format!("/records?type=plain&{query}")).await?;
+        browser.sees("#plan", error).await?;
+    }
+    Ok(())
+}
