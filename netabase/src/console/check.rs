@@ -110,8 +110,9 @@ fn has_words(value: &Value, wanted: &[String]) -> bool {
     let mut words = Vec::new();
     any_text(value, &mut |text| {
         words.extend(split_words(text));
-        whole.iter().all(|word| words.contains(word)) && words.iter().any(|word| word.starts_with(last))
-    })
+        false
+    });
+    whole.iter().all(|word| words.contains(word)) && words.iter().any(|word| word.starts_with(last))
 }
 
 impl Comparable {

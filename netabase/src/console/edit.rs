@@ -151,7 +151,7 @@ impl Draft {
             header.editor {
                 div {
                     a href=(site.type_link("records", &model.name)) { "← " (model.name) }
-                    h1 { @if let Some(key) = key { "Edit " (model.show_key(key)) } @else { "New record" } }
+                    h1 { @if let Some(key) = key { "Edit " (model.name) " " (model.show_key(key)) } @else { "New " (model.name) } }
                 }
                 @if !inputs.has(Slot::Json, "") { a #as-json .button href={ (link("edit", "edit")) "&as=json" } { "Edit as JSON" } }
             }

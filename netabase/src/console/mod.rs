@@ -13,7 +13,7 @@
 //! # }
 //! ```
 //!
-//! The server renders all HTML. One script fetches the open page again every second, and replaces the parts that have changed.
+//! The server renders all HTML. `console.js` fetches the open page again every second, and replaces the parts that have changed.
 
 mod check;
 mod controls;

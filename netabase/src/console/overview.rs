@@ -4,15 +4,16 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::layout::{Section, Site};
+use super::model::Model;
 use super::monitor::Tone;
+use super::schema::index_tags;
 use super::values::{ago, bytes, counted, number, prose};
 use crate::cluster::Role;
-use crate::handle::JsonType;
 use crate::tools::{MemberOverview, Overview, short_id};
 
 pub(super) async fn show(site: Site) -> Response {
     let mut types = Vec::new();
-    for record_type in site.records().types().unwrap_or_default() {
+    for record_type in Model::all(site.records()).unwrap_or_default() {
         types.push((site.monitor().count(site.records(), &record_type.name).await, record_type));
     }
     let state = site.monitor().state();
@@ -86,19 +87,12 @@ fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Mar
     }
 }
 
-fn type_row(site: &Site, record_type: &JsonType, records: Option<u64>) -> Markup {
+fn type_row(site: &Site, record_type: &Model, records: Option<u64>) -> Markup {
     html! {
         li {
             div {
                 a.name href=(site.type_link("records", &record_type.name)) { (record_type.name) }
-                div.tags {
-                    span.tag { small { "key" } (record_type.key.join(", ")) }
-                    @for index in &record_type.indexes {
-                        a.tag href=(site.link("records", [("type", &record_type.name), ("index", &index.name)])) {
-                            small { @if index.unique { "unique" } @else { "index" } } (index.fields.join(", "))
-                        }
-                    }
-                }
+                div.tags { (index_tags(site, record_type)) }
             }
             span.count { (count(records)) }
         }

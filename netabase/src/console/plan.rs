@@ -17,8 +17,8 @@ use crate::handle::{JsonEntry, JsonQuery, JsonRecords, PageToken};
 const STEP_RECORDS: usize = 256;
 /// One request reads no more steps than this.
 const STEPS_MAX: usize = 40;
-/// A step that the node ends after 4,096 rejected records counts as this many.
-const REJECTING_STEP: usize = 8;
+/// A step that the node ends early, after 1 MiB or 4,096 rejected records, counts as this many.
+const LONG_STEP: usize = 4;
 
 pub(super) struct Plan<'m> {
     model: &'m Model,
@@ -91,16 +91,14 @@ impl<'m> Plan<'m> {
             let missing = wanted - found.entries.len();
             let limit = if self.checks.is_empty() { missing } else { STEP_RECORDS };
             let mut step = self.step(records, found.next.as_ref(), limit).await?;
+            steps += if step.read < limit { LONG_STEP } else { 1 };
             if let Some((last, _)) = step.accepted.get(missing - 1).filter(|(last, _)| last + 1 < step.read) {
                 // Only the end of a step has a token.
                 step = self.step(records, found.next.as_ref(), last + 1).await?;
             }
-            steps += if step.read < limit && !self.at_node.is_empty() { REJECTING_STEP } else { 1 };
             found.entries.extend(step.accepted.into_iter().map(|(_, entry)| entry));
             found.next = step.next;
-            // The node has cut the step short. With large records, more steps would take much memory.
-            let is_large = self.checks.is_empty() && self.at_node.is_empty() && !found.entries.is_empty();
-            if found.next.is_none() || found.entries.len() >= wanted || steps >= STEPS_MAX || is_large {
+            if found.next.is_none() || found.entries.len() >= wanted || steps >= STEPS_MAX {
                 return Ok(found);
             }
         }

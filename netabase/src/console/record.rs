@@ -35,7 +35,7 @@ async fn content(site: &Site, name: &RecordName) -> Result<Markup> {
     let (referring, question) = (references.referring(&key).await, references.confirmation("Remove this record?"));
     Ok(html! {
         header {
-            div { a href=(site.type_link("records", type_name)) { "← " (type_name) } h1 { (model.show_key(&key)) } }
+            div { a href=(site.type_link("records", type_name)) { "← " (type_name) } h1 { (model.name) " " (model.show_key(&key)) } }
             div #actions .actions data-live {
                 @if site.console().editing && record.is_some() {
                     form method="post" action=(site.record_link("remove", type_name, &key)) data-confirm=(question) {
@@ -52,7 +52,8 @@ async fn content(site: &Site, name: &RecordName) -> Result<Markup> {
                     @if let Some(record) = &record {
                         dl.rows.fields {
                             @for (name, of, value) in model.record.members(record) {
-                                div { dt { (visible(name)) } dd { (references.links(name, value, usize::MAX).unwrap_or_else(|| whole(of, value))) } }
+                                @let links = references.links(name, value, usize::MAX);
+                                div { dt { (visible(name)) } dd { (links.unwrap_or_else(|| whole(of, value))) } }
                             }
                         }
                     } @else {

@@ -11,6 +11,7 @@ use super::layout::{Section, Site, error_notice};
 use super::model::{Index, Model};
 use super::plan::{Found, Plan};
 use super::references::References;
+use super::term::{ALL_FIELDS, advice, scope};
 use super::types::{Kind, Type};
 use super::values::{SHORT_ELEMENTS_MAX, counted, prose, short, visible};
 use crate::error::Result;
@@ -119,7 +120,7 @@ impl<'l> List<'l> {
                 }
             }
             span.muted {
-                "Plan: scan "
+                "Plan: read "
                 @if let Some(index) = rows.index { "the index " code { (index) } } @else { "the keys" }
                 " (" (visible(&rows.range)) ")"
                 @if rows.reverse { " from the end" }
@@ -129,6 +130,7 @@ impl<'l> List<'l> {
             @if !scanned.is_empty() {
                 p.hint { "This is a scan: the console reads each of these records to check " (prose(&scanned.join(", "))) "." }
             }
+            @if let Some(advice) = advice(self.model, self.filter) { p.hint { (prose(&advice)) } }
             @if let Some(index) = sorted { p.hint { "Records without a value in the index " code { (index.name) } " are not listed." } }
             @if self.has_paused() { p.notice.warning { "The scan has paused before the end. More records may match." } }
         }
@@ -159,6 +161,10 @@ impl<'l> List<'l> {
                     @else if !self.filter.page.is_empty() { "There are no more records." }
                     @else if self.filter.selects_all() { "There are no records yet." }
                     @else { "No record matches." }
+                    @if scope(model, self.filter).is_some() {
+                        @let everywhere = Filter { scope: ALL_FIELDS.to_owned(), ..self.filter.first_page() };
+                        " " a #everywhere href=(site.link("records", everywhere)) { "Search in all fields" }
+                    }
                 }
             };
         }

@@ -37,16 +37,21 @@ fn card(site: &Site, model: &Model) -> Markup {
                 }
                 @if model.record.fields().is_empty() { div { dt { "value" } dd { code { (model.record.name) } (contents(&model.record)) } } }
             }
-            div.tags.note {
-                @for index in &model.indexes {
-                    a.tag href=(site.link("records", Filter { index: index.name.clone(), ..Filter::of(&model.name) })) {
-                        @match index.role {
-                            Role::Key => { small { "key" } (index.labels()) }
-                            Role::Unique => { small { "unique" } (index.title()) }
-                            Role::Index => { small { "index" } (index.title()) }
-                            Role::Filter => { small { "filter" } (index.title()) }
-                        }
-                    }
+            div.tags.note { (index_tags(site, model)) }
+        }
+    }
+}
+
+/// Shows the key, the indexes and the filters, as links to the records in their order.
+pub(super) fn index_tags(site: &Site, model: &Model) -> Markup {
+    html! {
+        @for index in &model.indexes {
+            a.tag href=(site.link("records", Filter { index: index.name.clone(), ..Filter::of(&model.name) })) {
+                @match index.role {
+                    Role::Key => { small { "key" } (index.labels()) }
+                    Role::Unique => { small { "unique" } (index.title()) }
+                    Role::Index => { small { "index" } (index.title()) }
+                    Role::Filter => { small { "filter" } (index.title()) }
                 }
             }
         }

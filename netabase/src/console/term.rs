@@ -55,6 +55,29 @@ pub(super) fn scopes(model: &Model) -> Vec<(&str, &Index)> {
     scopes
 }
 
+/// Returns the field and the index of the search. `None` if there is no search, or if it is in all fields.
+pub(super) fn scope<'m>(model: &'m Model, filter: &Filter) -> Option<(&'m str, &'m Index)> {
+    let chosen = scopes(model).into_iter().find(|(field, _)| filter.scope.is_empty() || *field == filter.scope);
+    chosen.filter(|_| !filter.search.is_empty())
+}
+
+/// Returns the value that a condition requires in this field of an index.
+fn given(filter: &Filter, part: &Part) -> Option<Value> {
+    let is_on_part = |condition: &&Condition| condition.operator == Operator::Equals && part.is_of(&condition.subject);
+    operand(part, filter.conditions.iter().find(is_on_part)?).ok().filter(|_| part.folding == Folding::None)
+}
+
+/// An index of words helps only if conditions give the fields before the words. Names those that are missing.
+pub(super) fn advice(model: &Model, filter: &Filter) -> Option<String> {
+    let (_, index) = scope(model, filter)?;
+    let (_, leading) = index.parts.split_last().filter(|(last, _)| last.folding == Folding::Words)?;
+    let missing = leading.iter().filter(|part| given(filter, part).is_none());
+    let missing: Option<Vec<_>> =
+        missing.map(|part| part.field.as_deref().filter(|_| part.folding == Folding::None)).collect();
+    let fields = missing.filter(|missing| !missing.is_empty())?.join("` and `");
+    Some(format!("To search with the index `{}`, add the condition \"is\" for `{fields}`.", index.name))
+}
+
 fn is_text(part: &Part) -> bool {
     part.form == KeyForm::Text || part.folding == Folding::Lowercase
 }
@@ -62,8 +85,7 @@ fn is_text(part: &Part) -> bool {
 impl<'m> Term<'m> {
     pub(super) fn search(model: &'m Model, filter: &Filter) -> Result<Term<'m>> {
         let text = &filter.search;
-        let scope = scopes(model).into_iter().find(|(field, _)| filter.scope.is_empty() || *field == filter.scope);
-        let Some((field, index)) = scope else {
+        let Some((field, index)) = scope(model, filter) else {
             if !["", ALL_FIELDS].contains(&filter.scope.as_str()) {
                 return Err(refused(format!("`{}` has no index to search in: search in all fields", filter.scope)));
             }
@@ -72,12 +94,8 @@ impl<'m> Term<'m> {
         let of = model.record.member(field);
         let (range, check) = match &index.parts[..] {
             [leading @ .., last] if last.folding == Folding::Words => {
-                // The index helps only if conditions give the fields before the words.
-                let given = |part: &Part| {
-                    let is_on_part = |it: &&Condition| it.operator == Operator::Equals && part.is_of(&it.subject);
-                    filter.conditions.iter().find(is_on_part).and_then(|condition| operand(part, condition).ok())
-                };
-                let fields: Option<Vec<_>> = leading.iter().map(given).chain([Some(text.as_str().into())]).collect();
+                let fields = leading.iter().map(|part| given(filter, part)).chain([Some(text.as_str().into())]);
+                let fields: Option<Vec<_>> = fields.collect();
                 (fields.map(|fields| Range::Equals(index.value(fields))), Check::words(vec![field], of, text))
             }
             parts => {

@@ -210,7 +210,10 @@ impl Builder<'_> {
             }
         };
         self.parents.pop();
-        named(known.name.trim_start_matches("netabase::"), kind)
+        match (known.name.strip_prefix("netabase::"), &kind) {
+            (Some(merged), Kind::List(element)) => named(format!("{merged}<{}>", element.name), kind),
+            (merged, _) => named(merged.unwrap_or(&known.name), kind),
+        }
     }
 
     fn contents(&mut self, fields: &[Field]) -> Type {

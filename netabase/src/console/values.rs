@@ -96,10 +96,15 @@ fn cut(text: &str) -> Markup {
 }
 
 pub(super) fn whole(of: &Type, value: &Value) -> Markup {
+    let is_list = matches!(of.required().kind, Kind::List(_));
+    let is_scalar = |value: &Value| !value.is_array() && !value.is_object();
     match value {
-        Value::String(text) if !text.is_empty() => html! { div.value.lines { (visible_except(text, "\n\t")) } },
+        Value::String(text) if !text.is_empty() => html! { bdi.value.lines { (visible_except(text, "\n\t")) } },
         Value::Null | Value::String(_) => short(of, value),
-        _ => html! { div.value.lines { (json_lines(of, value)) } },
+        Value::Array(elements) if is_list && !elements.is_empty() && elements.iter().all(is_scalar) => {
+            list(elements, usize::MAX, |element| whole(of.single(), element))
+        }
+        _ => html! { span.value.lines { (json_lines(of, value)) } },
     }
 }
 

@@ -233,12 +233,19 @@ async fn the_console_checks_the_token_the_host_and_the_origin_and_only_reads() -
         (&[host, cookie, "origin: null"], 403),
         (&[host, cookie, "sec-fetch-site: same-site", "sec-fetch-dest: iframe"], 403),
     ] {
-        for page in ["GET /", "GET /records?type=item", "GET /record?type=item&key=1"] {
+        for page in
+            ["GET /", "GET /records?type=item", "GET /record?type=item&key=1", "GET /schema", "GET /download?type=item"]
+        {
             assert_eq!(request(address, page, headers, "")?.0, expected, "{page} {headers:?}");
         }
     }
     let headers = [host, cookie, "origin: http://localhost:1", "content-type: application/x-www-form-urlencoded"];
-    for (write, body) in [("POST /remove?type=item&key=1", ""), ("POST /edit", r#"type=item&json={"id":2}"#)] {
+    for (write, body) in [
+        ("POST /remove?type=item&key=1", ""),
+        ("POST /remove?type=item", "key=1"),
+        ("POST /edit", r#"type=item&json={"id":2}"#),
+        ("POST /edit", "type=item&value/id=2"),
+    ] {
         assert!(request(address, write, &headers, body)?.1.contains("this console is read-only"));
         assert!(request(address, write, &headers[..2], "")?.1.contains("from other sites"));
         assert_eq!(db.count(Item::all()).await?, 1);

@@ -176,7 +176,7 @@ async fn list_filter_and_page() -> Result {
     assert_eq!(browser.listed_ids()?, Vec::from_iter(0..25));
     browser.add_condition("city", "equals", "Rome").await?;
     assert_eq!(browser.listed_ids()?, Vec::from_iter((1..50).step_by(2)));
-    browser.sees("#plan", "30 recordsPlan: scan the index city").await?;
+    browser.sees("#plan", "30 recordsPlan: read the index city").await?;
     browser.click("[rel=next]").await?;
     assert_eq!(browser.listed_ids()?, [51, 53, 55, 57, 59]);
     assert_eq!(browser.run("!$('[rel=next]')")?, true);
@@ -189,13 +189,13 @@ async fn list_filter_and_page() -> Result {
     browser.click("[rel=next]").await?;
     assert_eq!(browser.listed_ids()?, [9, 7, 5, 3, 1]);
     browser.visit("/records?type=account&index=&operator=from&value=59&reverse=false").await?;
-    browser.sees("#plan", "1 recordPlan: scan the keys").await?;
+    browser.sees("#plan", "1 recordPlan: read the keys").await?;
     browser.click("#apply").await?;
     assert_eq!(browser.listed_ids()?, [59]);
 
     // Without an index of words, the search box finds the start of a text.
     browser.visit("/records?type=account&search=Par").await?;
-    browser.sees("#plan", "30 recordsPlan: scan the index city").await
+    browser.sees("#plan", "30 recordsPlan: read the index city").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

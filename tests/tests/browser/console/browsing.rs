@@ -36,11 +36,11 @@ async fn find_an_issue_edit_it_and_follow_references() -> Result {
     browser.enter("search", "CAFE")?;
     browser.click("#apply").await?;
     assert_eq!(browser.listed_ids()?, [2, 3]);
-    // The index of the words begins with the project.
     browser.sees("#plan", "This is a scan").await?;
+    browser.sees("#plan", "add the condition \"is\" for project").await?;
     browser.add_condition("project", "equals", "1").await?;
     assert_eq!(browser.listed_ids()?, [2]);
-    browser.sees("#plan", "1 recordPlan: scan the index title").await?;
+    browser.sees("#plan", "1 recordPlan: read the index title").await?;
     assert_eq!(browser.run("!$('.hint')")?, true);
 
     browser.click("td.key a").await?;

@@ -63,7 +63,8 @@ enum Items {
     Plain(Plain),
 }
 
-const ITEMS: u64 = 600;
+/// More than a node returns at once.
+const ITEMS: u64 = 300;
 
 type Case = (&'static str, fn(&Plain) -> bool);
 
@@ -126,7 +127,7 @@ async fn indexes_filters_and_scans_agree_on_a_node_a_client_and_a_directory() ->
     let mut browser = Browser::open(db.inspector()?, TOKEN).await?;
     check_cases(&mut browser)?;
     for (name, plan) in
-        [("indexed", "scan the index net_weight"), ("filtered", "and check net_weight"), ("plain", "This is a scan")]
+        [("indexed", "read the index net_weight"), ("filtered", "and check net_weight"), ("plain", "This is a scan")]
     {
         browser.visit(&format!("/records?type={name}&where=netWeight&val=-3")).await?;
         browser.sees("#plan", plan).await?;
@@ -163,4 +164,74 @@ async fn a_scan_pauses_and_continues_without_a_gap() -> Result {
         browser.sees("#plan", error).await?;
     }
     Ok(())
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Place {
+    city: String,
+    height: f32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+struct Shelf {
+    #[netabase(key)]
+    room: String,
+    #[netabase(key)]
+    number: u8,
+    #[netabase(index(lowercase))]
+    label: String,
+    place: Option<Place>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+struct Tour {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(references(Shelf))]
+    stops: Vec<(String, u8)>,
+}
+
+#[derive(NetabaseSchema)]
+enum Library {
+    Shelf(Shelf),
+    Tour(Tour),
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_with_several_fields_nested_fields_and_lists_of_references() -> Result {
+    let Some((mut browser, db, _dir)) = open_empty::<Library>().await? else { return Ok(()) };
+    let shelves = [("east", 1, "Maps", None), ("east", 2, "MAPS", Some(9.5)), ("eastern", 1, "Music", Some(10.1))];
+    db.put_records(shelves.map(|(room, number, label, height)| {
+        let place = height.map(|height| Place { city: "Oslo".into(), height });
+        Shelf { room: room.into(), number, label: label.into(), place }
+    }))
+    .await?;
+    db.put_record(Tour { id: 1, stops: vec![("east".into(), 1), ("eastern".into(), 1)] }).await?;
+    db.put_record(Tour { id: 2, stops: vec![("east".into(), 2)] }).await?;
+    for (query, keys, plan) in [
+        ("search=eastern", &["eastern / 1"][..], "the keys (beginning with"),
+        ("search=ma&in=label", &["east / 1", "east / 2"], "the index label"),
+        ("where=room&val=east&reverse=true", &["east / 2", "east / 1"], "2 recordsPlan"),
+        ("where=label&val=MAPS", &["east / 2"], "the index label"),
+        ("where=number&val=1", &["east / 1", "eastern / 1"], "This is a scan"),
+        ("where=place.height&op=from&val=10.1", &["eastern / 1"], "place.height"),
+        ("where=index:(key)&op=from&val=[%22east%22,2]", &["east / 2", "eastern / 1"], "the keys"),
+        ("where=place&op=below&val=1", &[], "place has no order"),
+        ("search=music", &[], "0 records"),
+    ] {
+        browser.visit(&format!("/records?type=shelf&{query}")).await?;
+        assert_eq!(browser.texts("td.key")?, keys, "{query}");
+        browser.sees("#plan", plan).await?;
+    }
+    browser.click("#everywhere").await?;
+    browser.click("td.key a").await?;
+    browser.sees("h1", "shelf eastern / 1").await?;
+    browser.click("#referring a").await?;
+    assert_eq!(browser.listed_ids()?, [1]);
+    browser.click("td .reference").await?;
+    browser.sees("h1", "shelf east / 1").await?;
+    browser.click("#edit").await?;
+    browser.enter("value/label", "Atlases")?;
+    browser.click("#save").await?;
+    browser.sees("#history", "labelMapsAtlases").await
 }
