@@ -1,13 +1,14 @@
 //! Backups.
 
+use std::io::{Read, Write};
 use std::path::Path;
 
 use super::Netabase;
 #[cfg(any(doc, test))]
 use crate::error::Error;
 use crate::error::Result;
-use crate::node::backup::{self, BackupParts};
-use crate::node::restore;
+use crate::node::backup::{self, BackupParts, BackupSource};
+use crate::node::{RestoreSource, restore};
 use crate::schema::{Catalog, Schema};
 use crate::tasks;
 
@@ -18,7 +19,7 @@ pub struct Backup {
     /// The round of the backup: of the records on which the cluster agrees, it contains all writes up to this round, and
     /// no later ones. 0 in a private network, which has no rounds.
     pub round: u64,
-    /// The size of the file in bytes.
+    /// The size of the file or the stream in bytes.
     pub bytes: u64,
 }
 
@@ -59,6 +60,49 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::NotAuthorized`] on a client.
     /// - [`Error::ShutDown`], or the reason why the node has stopped.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<Backup> {
+        let path = path.as_ref().to_owned();
+        let (round, bytes) =
+            self.write_backup(move |parts, should_continue| backup::write(parts, &path, should_continue)).await?;
+        Ok(Backup { round, bytes })
+    }
+
+    /// Streams a backup to a writer, such as the input of an uploader or a compressor, and needs no space on the disk. Flushes the
+    /// writer and returns it. Otherwise the same as [`backup`](Self::backup).
+    ///
+    /// The writer is called on a thread that may block. While it blocks, a shutdown of the node waits.
+    ///
+    /// ```
+    /// use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64, balance: i64 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// let db = Netabase::<Account>::start().data_dir(directory.path().join("a")).await?;
+    /// let (backup, bytes) = db.backup_to(Vec::new()).await?;
+    /// assert_eq!(backup.bytes, bytes.len() as u64);
+    /// Netabase::<Account>::restore_from(std::io::Cursor::new(bytes), directory.path().join("b")).await?;
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// Dropping the future stops the backup. A restore refuses the part that was written.
+    ///
+    /// # Errors
+    /// Those of [`backup`](Self::backup), and [`Error::Storage`] if the writer fails. Discard the part that was written.
+    pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W) -> Result<(Backup, W)> {
+        let (round, (writer, bytes)) =
+            self.write_backup(|parts, should_continue| backup::write_to(parts, writer, should_continue)).await?;
+        Ok((Backup { round, bytes }, writer))
+    }
+
+    /// Passes the records to `write`, on a thread that may block. Returns their round and its result.
+    async fn write_backup<T: Send + 'static>(
+        &self,
+        write: impl FnOnce(&BackupParts<BackupSource>, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
+    ) -> Result<(u64, T)> {
         self.origin.check_node("backup")?;
         let (origin, member) = (self.origin.clone(), self.origin.node("backup").ok());
         let parts = match &member {
@@ -69,14 +113,13 @@ impl<S: Schema> Netabase<S> {
             }
         };
         let round = parts.round();
-        let path = path.as_ref().to_owned();
         let (_caller, is_awaited) = tasks::caller();
         let written = tasks::spawn_blocking(move || {
             let is_open =
                 || member.as_ref().map_or_else(|| origin.exchanged("backup").is_ok(), |member| member.is_open());
-            backup::write(&parts, &path, &|| is_awaited() && is_open())
+            write(&parts, &|| is_awaited() && is_open())
         });
-        Ok(Backup { round, bytes: written.await?? })
+        Ok((round, written.await??))
     }
 
     /// Creates a new data directory from a backup. [`Netabase::start`] then starts it as a new cluster of one.
@@ -124,7 +167,23 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::SchemaMismatch`] if the backup was written with an incompatible schema.
     /// - [`Error::Storage`] if the backup is damaged, or a file cannot be read or written.
     pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
-        restore(backup.as_ref(), data_dir.as_ref(), Catalog::of::<S>()?).await
+        let catalog = Catalog::of::<S>()?;
+        restore(RestoreSource::File(backup.as_ref().to_owned()), data_dir.as_ref(), |_| Ok(catalog)).await
+    }
+
+    /// Like [`restore`](Self::restore), but reads the backup from a reader, on a thread that may block. Both calls accept the
+    /// backups of [`backup`](Self::backup) and of [`backup_to`](Self::backup_to).
+    ///
+    /// The directory has a copy of the backup until the restore ends, so its disk needs that much more space.
+    ///
+    /// # Cancel safety
+    /// As for [`restore`](Self::restore). A reader that blocks delays the end.
+    ///
+    /// # Errors
+    /// Those of [`restore`](Self::restore), and [`Error::Storage`] if the reader fails or ends early.
+    pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
+        let catalog = Catalog::of::<S>()?;
+        restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), |_| Ok(catalog)).await
     }
 }
 

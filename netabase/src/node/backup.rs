@@ -1,4 +1,4 @@
-//! Writes a backup: the records of this node in one file, while the node runs. `parts` has the format.
+//! Writes a backup: the records of this node in one file or stream, while the node runs. `parts` has the format.
 //!
 //! Invariants:
 //! - A file under the requested name is complete, and both the file and its name are durable.
@@ -6,31 +6,49 @@
 //! - No file is left behind under another name.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) use self::parts::{BackupParts, BackupSource};
+pub(crate) use self::stream::{BackupStream, stream_failed};
 use crate::error::{Error, Result};
 use crate::storage::archive::{ArchiveError, RandomAccessFile};
 use crate::storage::{StoreError, file_backend};
 use crate::system::sync_entry;
 
 mod parts;
+mod stream;
 
 /// Writes a backup to a new file, and returns its length. Calls `should_continue` from time to time, and stops if it
 /// returns `false`.
 pub(crate) fn write(parts: &BackupParts<BackupSource>, path: &Path, should_continue: &dyn Fn() -> bool) -> Result<u64> {
     let unfinished = PartialBackup::create(path)?;
     let file = unfinished.open(path)?;
-    let bytes = parts.write(&file, should_continue).map_err(|error| match error {
-        ArchiveError::Stopped => Error::ShutDown,
-        ArchiveError::Disk(error) => failed(path, error),
-        ArchiveError::Store(error) => error.into_error(),
-        error => Error::Storage { reason: format!("the backup cannot be written: {error}"), source: None },
-    })?;
+    let bytes = parts.write(&file, should_continue).map_err(|error| unwritten(error, |error| failed(path, error)))?;
     unfinished.finish(path)?;
     Ok(bytes)
+}
+
+/// The same for a stream. Also returns the writer.
+pub(crate) fn write_to<W: Write + Send + 'static>(
+    parts: &BackupParts<BackupSource>,
+    writer: W,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<(W, u64)> {
+    let stream = Arc::new(BackupStream::new(writer));
+    let file: RandomAccessFile = stream.clone();
+    parts.write(&file, should_continue).map_err(|error| unwritten(error, stream_failed))?;
+    stream.finish()
+}
+
+fn unwritten(error: ArchiveError, failed: impl FnOnce(io::Error) -> Error) -> Error {
+    match error {
+        ArchiveError::Stopped => Error::ShutDown,
+        ArchiveError::Disk(error) => failed(error),
+        ArchiveError::Store(error) => error.into_error(),
+        error => Error::Storage { reason: format!("the backup cannot be written: {error}"), source: None },
+    }
 }
 
 /// The file under its temporary name, locked. Removed unless it is completed.
@@ -92,7 +110,7 @@ fn refused(path: &Path, why: &str) -> Error {
     Error::InvalidCall { call: "backup", reason: format!("`{}`: {why}", path.display()) }
 }
 
-pub(crate) fn failed(path: &Path, error: std::io::Error) -> Error {
+pub(crate) fn failed(path: &Path, error: io::Error) -> Error {
     Error::storage(
         format!(
             "the backup `{}` cannot be written: check the disk, its free space and the permissions",

@@ -69,7 +69,7 @@ pub(crate) use self::{
     assemble::NodeParts,
     join::apply_invite,
     recover_alone::{leave_cluster, read_used_metadata},
-    restore::{check_restored, restore},
+    restore::{RestoreSource, check_restored, restore},
     thread::Node,
     volume::Volume,
 };

@@ -9,7 +9,8 @@
 //!   each other's files.
 
 use std::ffi::OsStr;
-use std::path::Path;
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::backup::BackupParts;
@@ -25,7 +26,7 @@ use crate::eventual::EventualRecords;
 use crate::machine::{Machine, Roster, RoundSource};
 use crate::network::Identity;
 use crate::schema::{Catalog, Descriptor, codec};
-use crate::storage::archive::{ArchiveError, ArchiveReader, FilePart};
+use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
 use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend, layout};
 use crate::tasks;
 
@@ -35,25 +36,46 @@ const KIND: StoreKind = StoreKind::Redb;
 /// The rows that a new cluster does not take over: sessions, which no client can continue, and the roster.
 const LEFT_OUT: &[u8] = &[layout::SPACE_SESSION, layout::SPACE_ROSTER];
 
-/// Creates the directory of a cluster of one that holds the records of the backup.
-pub(crate) async fn restore(backup: &Path, directory: &Path, catalog: Catalog) -> Result<()> {
-    let (backup, directory, (_caller, is_awaited)) = (backup.to_owned(), directory.to_owned(), tasks::caller());
+/// The copy of a backup that comes from a reader. Its hashes and its header are at its end, so it is stored before it is used.
+const RECEIVED: &str = "received.backup";
+
+/// The place from which a backup is read.
+pub(crate) enum RestoreSource {
+    File(PathBuf),
+    Reader(Box<dyn Read + Send>),
+}
+
+/// Creates the directory of a cluster of one that holds the records of the backup. `catalog` gets the file of the backup.
+pub(crate) async fn restore(
+    source: RestoreSource,
+    directory: &Path,
+    catalog: impl FnOnce(&Path) -> Result<Catalog> + Send + 'static,
+) -> Result<()> {
+    let (directory, (_caller, is_awaited)) = (directory.to_owned(), tasks::caller());
     // In a task, so that the directory is also removed if the caller is cancelled.
     let restored =
-        tasks::spawn(async move { restore_or_clear(&backup, &directory, catalog, Box::new(is_awaited)).await });
+        tasks::spawn(
+            async move { restore_or_clear(source, &directory, Box::new(catalog), Arc::new(is_awaited)).await },
+        );
     restored.await.unwrap_or(Err(Error::ShutDown))
 }
 
 /// Returns whether the caller still waits for the restore.
-type IsAwaited = Box<dyn Fn() -> bool + Send>;
+type IsAwaited = Arc<dyn Fn() -> bool + Send + Sync>;
+type CatalogOf = Box<dyn FnOnce(&Path) -> Result<Catalog> + Send>;
 
-async fn restore_or_clear(backup: &Path, directory: &Path, catalog: Catalog, is_awaited: IsAwaited) -> Result<()> {
+async fn restore_or_clear(
+    source: RestoreSource,
+    directory: &Path,
+    catalog: CatalogOf,
+    is_awaited: IsAwaited,
+) -> Result<()> {
     check_new(directory)?;
     let volume: Arc<dyn Volume> = Arc::new(Directory::open(directory, CACHE_BYTES)?);
     // Again, now that no other restore and no node can use the directory.
     check_new(directory)?;
     clear(directory);
-    let made = make(backup, directory, &volume, catalog, is_awaited).await;
+    let made = make(source, directory, &volume, catalog, is_awaited).await;
     if made.is_err() {
         clear(directory);
         let _ = std::fs::remove_file(directory.join(LOCK));
@@ -63,28 +85,55 @@ async fn restore_or_clear(backup: &Path, directory: &Path, catalog: Catalog, is_
 }
 
 async fn make(
-    backup: &Path,
+    source: RestoreSource,
     directory: &Path,
     volume: &Arc<dyn Volume>,
-    catalog: Catalog,
+    catalog: CatalogOf,
     is_awaited: IsAwaited,
 ) -> Result<()> {
     // Mark the directory first, so that a start refuses a partial restore.
     volume.write_metadata(&StoredMetadata::Restoring.encode()?)?;
+    let (copy, may_go_on) = (directory.join(RECEIVED), Arc::clone(&is_awaited));
+    let opened = tasks::spawn_blocking(move || {
+        let backup = match source {
+            RestoreSource::File(path) => path,
+            RestoreSource::Reader(reader) => receive(reader, &copy, &may_go_on).map(|()| copy)?,
+        };
+        catalog(&backup).map(|catalog| (backup, catalog))
+    });
+    let (backup, catalog) = opened.await??;
     let identity = Identity::load_or_create(directory)?;
     let founder = Founder { peer: identity.peer_id(), incarnation: Incarnation::new(&identity) };
     let incarnation = founder.incarnation;
     let genesis = Genesis::new(vec![founder], &catalog);
     let metadata = NodeMetadata::new(genesis, incarnation, identity.peer_id(), Vec::new());
     let owner = LogOwner { cluster: metadata.cluster(), incarnation };
-    let (source, files) = (backup.to_owned(), Arc::clone(volume));
-    let filled = tasks::spawn_blocking(move || fill(&source, &*files, catalog, &is_awaited));
+    let (files, copy) = (Arc::clone(volume), directory.join(RECEIVED));
+    let filled = tasks::spawn_blocking(move || {
+        // A copy that remains does no harm.
+        fill(&backup, &*files, catalog, &is_awaited).inspect(|_| drop(std::fs::remove_file(copy)))
+    });
     let Some(round) = filled.await?? else {
         return volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?);
     };
     let failure = "the consensus log of the new directory cannot be written: check the disk";
     create_log(&**volume, owner, round, failure).await?;
     metadata.write(&**volume)
+}
+
+fn receive(mut reader: Box<dyn Read + Send>, copy: &Path, is_awaited: &IsAwaited) -> Result<()> {
+    let unwritten = |error| Error::storage(format!("`{}` cannot be written ({error})", copy.display()), error);
+    let (mut file, mut chunk) = (std::fs::File::create_new(copy).map_err(unwritten)?, Vec::new());
+    while is_awaited() {
+        chunk.clear();
+        let read = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
+        let read = read.map_err(|error| Error::storage(format!("the backup cannot be read ({error})"), error))?;
+        file.write_all(&chunk).map_err(unwritten)?;
+        if read < CHUNK_BYTES {
+            return Ok(());
+        }
+    }
+    Err(Error::ShutDown)
 }
 
 /// Creates the stores. Returns the round of the replicated records, if the backup has any.
@@ -97,7 +146,7 @@ fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog, is_awaited: &IsAwa
     if let Some(archive) = eventual {
         let rows = begin(&archive, backup, &catalog)?;
         let engine = volume.open_eventual_store()?;
-        rows.into_engine(&*engine, RoundSource::Eventual.name().as_bytes(), is_awaited).map_err(unusable)?;
+        rows.into_engine(&*engine, RoundSource::Eventual.name().as_bytes(), &**is_awaited).map_err(unusable)?;
     }
     let store =
         replicated.map(|archive| fill_replicated(&archive, backup, volume, &catalog, is_awaited)).transpose()?;
@@ -121,7 +170,7 @@ fn fill_replicated(
     let unusable = |error: ArchiveError| unusable(backup, error);
     let rows = begin(archive, backup, catalog)?.skipping_spaces(LEFT_OUT);
     let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
-    let header = rows.into_engine(&*engine, RoundSource::Node.name().as_bytes(), is_awaited).map_err(unusable)?;
+    let header = rows.into_engine(&*engine, RoundSource::Node.name().as_bytes(), &**is_awaited).map_err(unusable)?;
     drop(engine);
     volume.install_new_store(KIND, header.round, ReplacedStore::Gone)?;
     Store::open(volume.open_store(KIND)?)

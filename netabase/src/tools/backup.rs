@@ -1,6 +1,7 @@
 //! Backups and restores without the record types. The files are those of `Netabase::backup`.
 
 use std::fs::File;
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use crate::client::Shared;
 use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
 use crate::error::{Error, Result};
 use crate::handle::{Backup, JsonSource};
-use crate::node::backup::{self, BackupParts, PartialBackup};
-use crate::node::{self, unusable_backup};
+use crate::node::backup::{self, BackupParts, BackupStream, PartialBackup};
+use crate::node::{self, RestoreSource, unusable_backup};
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::storage::{StoreError, file_backend};
@@ -41,6 +42,39 @@ impl Inspector {
         let client = self.client()?;
         let unfinished = PartialBackup::create(&path)?;
         let file = unfinished.open(&path)?;
+        let backup = self.receive(client, Arc::clone(&file), |error| backup::failed(&path, error), progress).await?;
+        tasks::spawn_blocking(move || check(file, &path).and_then(|_| unfinished.finish(&path))).await??;
+        Ok(backup)
+    }
+
+    /// Streams a backup to a writer, as [`Netabase::backup_to`](crate::Netabase::backup_to) does. Otherwise the same as
+    /// [`backup`](Self::backup). A member ends the backup if the writer blocks for 30 seconds.
+    ///
+    /// # Cancel safety
+    /// Dropping the future stops the backup. A restore refuses the part that was written.
+    ///
+    /// # Errors
+    /// Those of these calls.
+    pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W, progress: impl Fn(u64)) -> Result<(Backup, W)> {
+        let (round, (writer, bytes)) = if let JsonSource::Stopped(node) = &self.source {
+            let (round, node, (_caller, is_awaited)) = (node.applied(), Arc::clone(node), tasks::caller());
+            (round, tasks::spawn_blocking(move || backup::write_to(&node.backup_parts(), writer, &is_awaited)).await??)
+        } else {
+            let stream = Arc::new(BackupStream::new(writer));
+            let received = self.receive(self.client()?, stream.clone(), backup::stream_failed, progress).await?;
+            (received.round, tasks::spawn_blocking(move || stream.finish()).await??)
+        };
+        Ok((Backup { round, bytes }, writer))
+    }
+
+    /// Lets the member with the newest records write a backup to this file.
+    async fn receive(
+        &self,
+        client: &Shared,
+        file: RandomAccessFile,
+        failed: impl Fn(io::Error) -> Error,
+        progress: impl Fn(u64),
+    ) -> Result<Backup> {
         let member = Survey::of_client(client, self.connect_by).await?.best_member(None)?;
         let _running = RunningBackup { client, member };
         let round = client.ask_as_admin(member, AdminRequest::BeginBackup).await?;
@@ -48,12 +82,9 @@ impl Inspector {
         while let Some::<(u64, Bytes)>((at, chunk)) = client.ask_as_admin(member, AdminRequest::BackupChunk).await? {
             bytes += chunk.len() as u64;
             let file = Arc::clone(&file);
-            tasks::spawn_blocking(move || file.write(at, &chunk))
-                .await?
-                .map_err(|error| backup::failed(&path, error))?;
+            tasks::spawn_blocking(move || file.write(at, &chunk)).await?.map_err(&failed)?;
             progress(bytes);
         }
-        tasks::spawn_blocking(move || check(file, &path).and_then(|_| unfinished.finish(&path))).await??;
         Ok(Backup { round, bytes })
     }
 }
@@ -80,11 +111,27 @@ impl Drop for RunningBackup<'_> {
 /// # Errors
 /// Those of that call.
 pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
+    // A wrong file must not cost the directory, which may exist already with its permissions.
     let path = backup.as_ref().to_owned();
+    let catalog = tasks::spawn_blocking(move || catalog_of(&path)).await??;
+    node::restore(RestoreSource::File(backup.as_ref().to_owned()), data_dir.as_ref(), |_| Ok(catalog)).await
+}
+
+/// The same from a reader, as [`Netabase::restore_from`](crate::Netabase::restore_from) does it.
+///
+/// # Cancel safety
+/// As for [`restore`]. A reader that blocks delays the end.
+///
+/// # Errors
+/// Those of that call.
+pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
+    node::restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), catalog_of).await
+}
+
+fn catalog_of(path: &Path) -> Result<Catalog> {
     let failed = |error| Error::storage(format!("the backup `{}` cannot be opened ({error})", path.display()), error);
-    let file = file_backend(File::open(&path).map_err(failed)?).map_err(StoreError::into_error)?;
-    let catalog = tasks::spawn_blocking(move || check(Arc::new(file), &path)).await??;
-    node::restore(backup.as_ref(), data_dir.as_ref(), catalog).await
+    let file = file_backend(File::open(path).map_err(failed)?).map_err(StoreError::into_error)?;
+    check(Arc::new(file), path)
 }
 
 /// Reads the whole backup, and returns its schema if it is valid.

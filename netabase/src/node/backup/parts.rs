@@ -5,6 +5,8 @@
 //! the replicated records              missing in a backup of a private network
 //! the eventually consistent records   missing if the schema has none
 //! ```
+//! A stream cannot return to its beginning when the lengths are known. So it begins with [`STREAM_HEAD`], and ends with the header.
+//!
 //! Invariant: a damaged or shortened file is refused. The lengths in the header must add up to that of the file, and each
 //! archive ends with a hash.
 
@@ -19,6 +21,8 @@ const MAGIC: &[u8; 8] = b"netaback";
 /// Must be raised with every change of the format above.
 const FORMAT: u32 = 1;
 const HEADER_BYTES: u64 = 8 + 4 + 8 + 8;
+/// Stands in the place of the header in a stream.
+pub(super) const STREAM_HEAD: &[u8; HEADER_BYTES as usize] = b"netabase backup, header last";
 
 /// The two kinds of records in a backup.
 #[derive(Debug)]
@@ -68,24 +72,28 @@ impl BackupParts<FilePart> {
             return Err(ArchiveError::Damaged("it ends early"));
         }
         let part = |range: Range<u64>| (!range.is_empty()).then(|| FilePart::new(Arc::clone(&file), range));
-        let magic: [u8; 8] = read(&file, 0)?;
-        if magic == *archive::MAGIC {
+        if read(&file, 0)? == *archive::MAGIC {
             // Before backups contained eventually consistent records, they had the format of a snapshot file.
             return Ok(BackupParts { replicated: part(0..bytes), eventual: None });
         }
-        if magic != *MAGIC {
+        let is_stream = read(&file, 0)? == *STREAM_HEAD;
+        let (header, end) = if is_stream { (bytes - HEADER_BYTES, bytes - HEADER_BYTES) } else { (0, bytes) };
+        if read(&file, header)? != *MAGIC {
+            if is_stream {
+                return Err(ArchiveError::Damaged("it ends early"));
+            }
             return Err(ArchiveError::Foreign("it is not a backup of Netabase".into()));
         }
-        let format = u32::from_be_bytes(read(&file, 8)?);
+        let format = u32::from_be_bytes(read(&file, header + 8)?);
         if format != FORMAT {
             return Err(ArchiveError::Foreign(format!("its format is {format}, this version reads {FORMAT}")));
         }
-        let [replicated, eventual] = [read(&file, 12)?, read(&file, 20)?].map(u64::from_be_bytes);
+        let [replicated, eventual] = [read(&file, header + 12)?, read(&file, header + 20)?].map(u64::from_be_bytes);
         let middle = HEADER_BYTES.checked_add(replicated);
-        let Some(middle) = middle.filter(|middle| middle.checked_add(eventual) == Some(bytes)) else {
+        let Some(middle) = middle.filter(|middle| middle.checked_add(eventual) == Some(end)) else {
             return Err(ArchiveError::Damaged("its length is wrong"));
         };
-        Ok(BackupParts { replicated: part(HEADER_BYTES..middle), eventual: part(middle..bytes) })
+        Ok(BackupParts { replicated: part(HEADER_BYTES..middle), eventual: part(middle..end) })
     }
 }
 
