@@ -86,6 +86,8 @@ pub use self::content_hash::ContentHash;
 pub use self::events::Events;
 pub use self::explain::QueryPlan;
 #[cfg(feature = "tools")]
+pub use self::json::CheckedRecord;
+#[cfg(feature = "tools")]
 pub(crate) use self::json::JsonSource;
 #[cfg(feature = "http")]
 pub(crate) use self::json::{Caller, CallerChanges, Condition, Operation, OperationKind, Rejection, Written};

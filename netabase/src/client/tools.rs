@@ -29,6 +29,15 @@ impl Shared {
             .await
     }
 
+    /// Whether the member completes drafts, and makes up examples.
+    pub(crate) fn completes_drafts(&self) -> bool {
+        self.check_member_level().is_ok()
+    }
+
+    pub(crate) async fn example(&self, record: RecordId, version: u8) -> Result<Option<Bytes>> {
+        self.read(|| Request::Tool(ToolRequest::Example { record, version })).await
+    }
+
     /// Lets a member decode these values. Returns the answer for each, or why it is invalid.
     pub(crate) async fn ask_type(
         &self,

@@ -40,6 +40,9 @@ impl ClientRequestHandler {
             ToolRequest::Complete { record, values } => {
                 send(reply, self.answers(client, record, Question::Complete, &values))
             }
+            ToolRequest::Example { record, version } => {
+                send(reply, record_vtable(&self.parts.catalog, record).map(|vtable| vtable.example(version)))
+            }
             ToolRequest::Health => send(reply, self.health()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client.peer, &*node, request, reply).await,

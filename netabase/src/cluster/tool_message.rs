@@ -25,8 +25,10 @@ pub(crate) enum ToolRequest {
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
-    /// Like `Keys`, but the stored value for each draft in JSON. Every member with such a record type knows this request.
+    /// Like `Keys`, but the stored value for each draft. From protocol level 2 on.
     Complete { record: RecordId, values: Vec<Bytes> },
+    /// A made-up value that this version accepts: `Option<Bytes>`. From protocol level 2 on.
+    Example { record: RecordId, version: u8 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

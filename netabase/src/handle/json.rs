@@ -18,6 +18,8 @@ pub(crate) use self::caller::{Caller, CallerChanges, Condition, Operation, Opera
 pub use self::changes::{JsonChange, JsonChanges};
 pub use self::live::JsonLive;
 pub use self::query::JsonQuery;
+#[cfg(feature = "tools")]
+pub use self::write::CheckedRecord;
 use super::Netabase;
 use super::origin::{Origin, RecordsOrigin};
 use crate::command::RequestId;

@@ -9,6 +9,7 @@ mod bounded;
 mod gaps;
 
 use bincode::config::{Configuration, standard};
+use bincode::error::DecodeError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -22,10 +23,18 @@ const CONFIGURATION: Configuration = standard();
 pub(crate) enum CodecError {
     #[error("{0}")]
     Encode(#[from] bincode::error::EncodeError),
-    #[error("{0}")]
-    Decode(#[from] bincode::error::DecodeError),
+    #[error("{}", decode_message(.0))]
+    Decode(#[from] DecodeError),
     #[error("{0} bytes are left over at the end")]
     Trailing(usize),
+    /// A draft omits a field without a default: the names of its type and of the field.
+    #[error("the field `{0}::{1}` is missing")]
+    Missing(String, String),
+}
+
+/// bincode would show the message of a `Deserialize` in the syntax of `Debug`.
+fn decode_message(error: &DecodeError) -> String {
+    if let DecodeError::OtherString(message) = error { message.clone() } else { error.to_string() }
 }
 
 /// Encodes a value.
@@ -54,9 +63,15 @@ pub(super) fn decode_with_gaps<T: DeserializeOwned>(bytes: &[u8], gaps: &[Gap]) 
     loop {
         match bounded::decode(bytes, Some(&gaps)) {
             Err(_) if gaps.try_zeros() => {}
-            decoded => return decoded,
+            decoded => return decoded.map_err(|error| missing_field(&gaps, &error).unwrap_or(error)),
         }
     }
+}
+
+fn missing_field(gaps: &Gaps<'_>, error: &CodecError) -> Option<CodecError> {
+    // This is how serde's derive answers if it gets nothing for a field without a default.
+    let gap = gaps.last_omitted().filter(|_| error.to_string().starts_with("invalid length"))?;
+    Some(CodecError::Missing(gap.owner.clone(), gap.name.clone()))
 }
 
 /// Decodes a value from the front of `input`, and advances it.

@@ -21,11 +21,14 @@ mod declared;
 mod json_schema;
 mod key;
 pub(super) mod layout;
+mod omissions;
 mod read;
 #[cfg(test)]
 mod tests;
 mod text;
 mod typescript;
+#[cfg(feature = "tools")]
+mod value_type;
 mod write;
 
 use std::borrow::Cow;
@@ -38,8 +41,11 @@ use serde_json::{Map, Value};
 pub(crate) use self::json_schema::{Components, RecordSchemas};
 pub(crate) use self::key::{key_from_json, key_from_text, key_to_json, text_prefix};
 use self::layout::{Layout, merged_type};
+use self::omissions::Omissions;
 use self::read::Reader;
 pub(crate) use self::typescript::typescript;
+#[cfg(feature = "tools")]
+pub use self::value_type::ValueType;
 use self::write::Writer;
 use super::codec::Encoding;
 use super::descriptor::{RecordDescriptor, VersionDescriptor};
@@ -68,18 +74,17 @@ pub(crate) fn unreadable_value(json: &Value) -> Option<Vec<u8>> {
     write::from_hex(object.get("bytes")?).ok()
 }
 
+/// Returns the message for a field whose value the Rust type has refused.
+pub(crate) fn refused_field(name: &str, value: &Value, example: &Value, reason: &str) -> String {
+    format!("{} ({reason})", write::expected(&format!("a value such as {example}"), value).within(name))
+}
+
 impl VersionDescriptor {
     fn to_json(&self, value: &[u8]) -> Result<Value, String> {
         let merged = self.merged_fields();
         let (plain, encoded) =
             if merged.is_empty() { (value, Vec::new()) } else { merge::split_fields(value).ok_or("it is damaged")? };
-        let plain = if self.for_tools.has_computed_keys { computed::split(plain)?.0 } else { plain };
-        let mut json = match self.encoding {
-            Encoding::Bincode => {
-                Reader::new(&self.shape.types, plain.get(1..).unwrap_or_default()).read_all(&self.shape.root)?
-            }
-            Encoding::Json => text::read(&self.shape, stored::split(plain)?.1)?,
-        };
+        let mut json = self.plain_to_json(plain)?;
         if let Value::Object(object) = &mut json {
             for (field, bytes) in merged.into_iter().zip(&encoded) {
                 object.insert(field.name.clone(), Reader::new(&self.shape.types, bytes).read_all(&field.form)?);
@@ -88,16 +93,47 @@ impl VersionDescriptor {
         Ok(json)
     }
 
+    /// Returns the JSON of a stored value that lacks its merged fields. They are empty.
+    pub(crate) fn plain_to_json(&self, plain: &[u8]) -> Result<Value, String> {
+        let plain = if self.for_tools.has_computed_keys { computed::split(plain)?.0 } else { plain };
+        match self.encoding {
+            Encoding::Bincode => {
+                Reader::new(&self.shape.types, plain.get(1..).unwrap_or_default()).read_all(&self.shape.root)
+            }
+            Encoding::Json => text::read(&self.shape, stored::split(plain)?.1),
+        }
+    }
+
     /// Returns the stored value of a record in JSON. The merged fields change from `before` to the new ones: an added element of
     /// a `Set`, for example, is an insertion. This may be only a draft: see [`writes_drafts`](Self::writes_drafts).
     ///
     /// # Errors
     /// The path of the wrong field, and what is expected there.
     pub(crate) fn to_value(&self, json: &Value, before: Option<&Value>) -> Result<Vec<u8>, String> {
+        self.write(json, before, None)
+    }
+
+    /// Like [`to_value`](Self::to_value), but leaves missing fields to the Rust type. If that has refused the draft because such a
+    /// field has no default, pass its `refusal`: the error then has the path of the field.
+    pub(crate) fn to_draft(
+        &self,
+        json: &Value,
+        before: Option<&Value>,
+        refusal: Option<&str>,
+    ) -> Result<Vec<u8>, String> {
+        self.write(json, before, Some(Omissions::new(refusal)))
+    }
+
+    fn write<'s>(
+        &'s self,
+        json: &Value,
+        before: Option<&Value>,
+        omissions: Option<Omissions<'s>>,
+    ) -> Result<Vec<u8>, String> {
         let merged = self.merged_fields();
         let mut plain = match self.encoding {
             Encoding::Bincode => {
-                let mut writer = Writer::new(&self.shape.types, vec![self.version]);
+                let mut writer = Writer::new(&self.shape.types, vec![self.version]).with_omissions(omissions);
                 writer.write(&self.shape.root, json)?;
                 writer.finish()
             }

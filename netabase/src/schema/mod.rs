@@ -53,8 +53,12 @@ pub(crate) use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, RefersTo, VecKey, combinations};
 #[cfg(feature = "http")]
 pub(crate) use self::json::{Components, RecordSchemas};
+#[cfg(feature = "tools")]
+pub use self::json::ValueType;
 #[cfg(feature = "json")]
-pub(crate) use self::json::{key_from_json, key_from_text, key_to_json, text_prefix, typescript, unreadable_value};
+pub(crate) use self::json::{
+    key_from_json, key_from_text, key_to_json, refused_field, text_prefix, typescript, unreadable_value,
+};
 pub use self::key::{
     DebugPart, FieldForm, IntoField, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants,
     Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, deserialize_variant, fields_form,

@@ -3,22 +3,58 @@
 use bytes::Bytes;
 
 use super::record::{RecordVtable, unknown_version};
+use super::value::draft;
+
+/// A `HashSet` of two elements has the same order this often in a row once in 16 million cases.
+const ORDER_PROBES: usize = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
     Key,
-    /// The stored value for a draft in JSON, which lacks its keys and may spell its values in any way.
+    /// The stored value for a draft, which may lack its keys, omit fields with defaults, and spell its values in any way.
     Complete,
 }
 
 impl RecordVtable {
     pub(crate) fn answer(&self, question: Question, value: &[u8]) -> Result<Bytes, String> {
-        let answer = match (question, value.first()) {
-            (Question::Complete, Some(&version)) => {
-                (self.at(version).ok_or_else(|| unknown_version(version))?.convert)(value)?
-            }
-            _ => (self.rows)(value)?.key,
+        match question {
+            Question::Key => (self.rows)(value).map(|rows| rows.key.into()),
+            Question::Complete => self.complete(value).map(Bytes::from),
+        }
+    }
+
+    /// Returns a made-up value that this version accepts, without its merged fields.
+    pub(crate) fn example(&self, version: u8) -> Option<Bytes> {
+        (self.at(version)?.format)().ok()?.sample.clone().map(Bytes::from)
+    }
+
+    fn complete(&self, draft: &[u8]) -> Result<Vec<u8>, String> {
+        let (omitted, value) = draft::split(draft)?;
+        let version = *value.first().ok_or("the stored value is empty")?;
+        let vtable = self.at(version).ok_or_else(|| unknown_version(version))?;
+        let value = if omitted.is_empty() {
+            value.to_vec()
+        } else {
+            (vtable.format)()?.fill(value, vtable.plain(value), omitted)?
         };
-        Ok(answer.into())
+        match (vtable.convert)(&value) {
+            Ok(converted) if !vtable.shuffles(&value, &converted) => Ok(converted),
+            // A value that the type reads, but does not write, stays as it is.
+            Err(reason) if (vtable.rows)(&value).is_err() => Err(reason),
+            _ => Ok(value),
+        }
+    }
+
+    /// Whether converting a value only puts its bytes into a random order, as a `HashSet` does. The given order must then remain,
+    /// or an imported record would differ from the exported one.
+    fn shuffles(&self, value: &[u8], converted: &[u8]) -> bool {
+        let byte_counts = |bytes: &[u8]| {
+            let mut counts = [0_usize; 256];
+            bytes.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+            counts
+        };
+        value != converted
+            && byte_counts(value) == byte_counts(converted)
+            && (0..ORDER_PROBES).any(|_| (self.convert)(value).is_ok_and(|again| again != converted))
     }
 }

@@ -33,7 +33,7 @@ impl RecordVtable {
 
     /// Returns a made-up value of this version.
     pub(crate) fn sample(&self) -> Option<Bytes> {
-        (self.format)().ok().filter(|_| self.merged.is_none())?.sample.clone().map(Bytes::from)
+        self.example(self.version).filter(|_| self.merged.is_none())
     }
 
     /// Fails if this program does not read everything that a stored value of this version contains.

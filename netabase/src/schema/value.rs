@@ -12,6 +12,7 @@
 
 mod adjust;
 pub(super) mod computed;
+pub(super) mod draft;
 mod fits;
 mod format;
 pub(super) mod json;
@@ -55,7 +56,7 @@ pub fn decode<R: Record>(value: &[u8]) -> Result<R, Error> {
     let read = || {
         let format = R::__format()?;
         let (keys, payload) = format.split(value)?;
-        let record = (R::__reader().read)(format, payload)?;
+        let record = (R::__reader().read)(format.encoding, &format.gaps, payload)?;
         if keys.is_some_and(|keys| keys != record.rows()) {
             return Err(OTHER_KEYS.to_owned());
         }

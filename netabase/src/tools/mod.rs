@@ -53,9 +53,11 @@ use crate::client::{Client, ClientParts, ClientTarget, Shared};
 use crate::cluster::tool_message::AdminRequest;
 use crate::cluster::{Invite, NetworkSource, Role};
 use crate::error::{Error, Result};
+pub use crate::handle::CheckedRecord;
 use crate::handle::{JsonRecords, JsonSource, Netabase, Origin};
 use crate::network::Sockets;
 use crate::node::{LockedDirectory, StoppedNode};
+pub use crate::schema::ValueType;
 use crate::schema::{Catalog, Schema};
 use crate::tasks::{self, time::Instant};
 

@@ -1,10 +1,16 @@
 //! Writes of records in JSON.
 
+mod check;
+#[cfg(feature = "tools")]
+mod import;
+
 use std::any::Any;
 
 use bytes::Bytes;
 use serde_json::Value;
 
+#[cfg(feature = "tools")]
+pub use self::import::CheckedRecord;
 use super::{JsonQuery, JsonRecords, RecordType, invalid};
 use crate::command::Write;
 use crate::error::Result;
@@ -14,7 +20,7 @@ use crate::handle::encode::check_size;
 use crate::handle::pipeline::run_all;
 use crate::handle::removal::remove_all;
 use crate::handle::write::submit;
-use crate::schema::{Generator, Question, RecordVtable, Schema, merge};
+use crate::schema::{Generator, RecordVtable, Schema};
 #[cfg(doc)]
 use crate::{Error, Netabase};
 
@@ -34,7 +40,9 @@ impl JsonRecords {
     /// Stores a record, as [`Netabase::put_record`] does.
     ///
     /// A field with `merge` changes from its current value here to the given one. So a number that is one greater adds one.
-    /// Without a value, it stays as it is.
+    /// Without a value, it stays as it is. Any other missing field gets its `#[serde(default)]`, or `None`.
+    ///
+    /// The record is stored as its Rust type writes it: a `DateTime<Utc>` that is given with an offset, for example, in UTC.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.
@@ -102,16 +110,11 @@ impl JsonRecords {
     /// [`Error::Batch`] with the position of the first record that failed. Nothing was written after any other error.
     pub async fn put_records(&self, record_type: &str, records: Vec<Value>) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
-        let mut values = Vec::with_capacity(records.len());
-        let encoded = records
-            .iter()
-            .try_for_each(|record| self.encode(record_type, record, None).map(|value| values.push(value)));
-        let checked = self.check_all(record_type, values).await?;
+        let checked = self.check_all(record_type, &records, None).await?;
         let mut writes = Vec::with_capacity(checked.len());
         for (record, checked) in records.into_iter().zip(checked) {
             writes.push(checked.map(|(key, value)| (key.clone(), value.len(), (record, key, value))));
         }
-        writes.extend(encoded.err().map(Err));
         let put = |(record, key, value)| {
             let (records, name) = (JsonRecords { request: None, ..self.clone() }, record_type.vtable.name);
             async move { records.put(records.record_type(name)?, &record, key, value).await }
@@ -178,65 +181,4 @@ impl JsonRecords {
     pub(super) async fn submit(&self, record_type: RecordType<'_>, write: Write) -> Result<Receipt> {
         submit::<AnySchema>(self.origin()?.clone(), *record_type.vtable, self.request, write).await
     }
-
-    fn encode(&self, record_type: RecordType<'_>, record: &Value, before: Option<&Value>) -> Result<Bytes> {
-        let value = record_type.encode(self.written_version(record_type)?, record, before)?;
-        self.within_limit(record_type, value)
-    }
-
-    fn within_limit(&self, record_type: RecordType<'_>, value: Bytes) -> Result<Bytes> {
-        // The changes to merged fields have a limit of their own.
-        let limited = record_type.newest()?.has_merged_fields().then(|| merge::plain(&value)).flatten();
-        check_size(self.origin()?, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;
-        Ok(value)
-    }
-
-    pub(super) async fn checked(
-        &self,
-        record_type: RecordType<'_>,
-        record: &Value,
-        before: Option<&Value>,
-    ) -> Result<Checked> {
-        let values = vec![self.encode(record_type, record, before)?];
-        self.check_all(record_type, values).await?.pop().expect("each value has a result")
-    }
-
-    /// Decodes the values with their Rust type, which may have rules of its own, and which completes drafts.
-    async fn check_all(&self, record_type: RecordType<'_>, mut values: Vec<Bytes>) -> Result<Vec<Result<Checked>>> {
-        let mut refusals = vec![None; values.len()];
-        if values.iter().any(|value| record_type.is_draft(value)) {
-            let completed = self.ask(record_type, Question::Complete, &values).await?;
-            for ((value, refusal), completed) in values.iter_mut().zip(&mut refusals).zip(completed) {
-                match completed {
-                    Ok(completed) => *value = completed,
-                    Err(reason) => *refusal = Some(reason),
-                }
-            }
-        }
-        let keys = self.ask(record_type, Question::Key, &values).await?;
-        let checked = keys.into_iter().zip(values).zip(refusals).map(|((key, value), refusal)| {
-            let key = refusal.map_or(key, Err).map_err(|reason| record_type.codec_error(reason))?;
-            Ok((key.into(), self.within_limit(record_type, value)?))
-        });
-        Ok(checked.collect())
-    }
-
-    /// Asks the Rust type about each value. A tool has to ask a member.
-    async fn ask(
-        &self,
-        record_type: RecordType<'_>,
-        question: Question,
-        values: &[Bytes],
-    ) -> Result<Vec<Result<Bytes, String>>> {
-        match self.origin()? {
-            #[cfg(feature = "client")]
-            super::Origin::Client { client, .. } if !self.catalog.has_types() => {
-                client.shared.ask_type(record_type.id, question, values).await
-            }
-            _ => Ok(values.iter().map(|value| record_type.vtable.answer(question, value)).collect()),
-        }
-    }
 }
-
-/// The key and the stored value of a record.
-type Checked = (Vec<u8>, Bytes);

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::layout::{DEPTH_MAX, Layout, is_nullable, merged_type};
+use super::omissions::{Omissions, Owner};
 use crate::schema::codec;
 use crate::schema::merge::{self, Counter, Text};
 use crate::schema::shape::{Field, Form, Kind, TypeShape, Variant};
@@ -27,7 +28,7 @@ impl WrongValue {
 
     /// Returns the error of the value that contains this one.
     pub(super) fn within(mut self, part: impl Display) -> Self {
-        self.path.push(part.to_string());
+        self.path.push(shortened(&part.to_string()));
         self
     }
 }
@@ -55,16 +56,26 @@ pub(super) struct Writer<'w> {
     out: Vec<u8>,
     /// How many more levels may be nested.
     depth: u32,
+    /// `None` if no field may be left to its default.
+    omissions: Option<Omissions<'w>>,
 }
 
 impl<'w> Writer<'w> {
     /// Appends to `out`.
     pub(super) fn new(types: &'w [TypeShape], out: Vec<u8>) -> Self {
-        Writer { types, out, depth: DEPTH_MAX }
+        Writer { types, out, depth: DEPTH_MAX, omissions: None }
+    }
+
+    /// Lets the value omit the fields that its JSON lacks.
+    pub(super) fn with_omissions(self, omissions: Option<Omissions<'w>>) -> Self {
+        Writer { omissions, ..self }
     }
 
     pub(super) fn finish(self) -> Vec<u8> {
-        self.out
+        match self.omissions {
+            Some(omissions) => omissions.draft(self.out),
+            None => self.out,
+        }
     }
 
     pub(super) fn write(&mut self, form: &Form, json: &Value) -> Result {
@@ -119,9 +130,9 @@ impl<'w> Writer<'w> {
                     // Merged fields are stored elsewhere. Here, each has its default value, whose parts are all zero or empty.
                     return parts.iter().try_for_each(|_| self.encode(&0_u8));
                 }
-                match self.types.get(*id as usize).map(|known| &known.kind) {
-                    Some(Kind::Struct(fields)) => self.fields(fields, json),
-                    Some(Kind::Enum(variants)) => self.variant(variants, json),
+                match self.types.get(*id as usize) {
+                    Some(TypeShape { name, kind: Kind::Struct(fields) }) => self.fields((name, None), fields, json),
+                    Some(TypeShape { name, kind: Kind::Enum(variants) }) => self.variant(name, variants, json),
                     None => Err(WrongValue::new("the description of the record lacks a type")),
                 }
             }
@@ -157,7 +168,7 @@ impl<'w> Writer<'w> {
         }
     }
 
-    fn variant(&mut self, variants: &[Variant], json: &Value) -> Result {
+    fn variant(&mut self, owner: &'w str, variants: &'w [Variant], json: &Value) -> Result {
         let (name, fields) = match json {
             Value::String(name) => (name, &Value::Null),
             Value::Object(entries) if entries.len() == 1 => entries.iter().next().expect("there is one"),
@@ -170,11 +181,13 @@ impl<'w> Writer<'w> {
         self.encode(&(index as u32))?;
         match &variants[index].fields[..] {
             [] => Ok(()),
-            known => self.fields(known, fields).map_err(|error| error.within(name)),
+            known => {
+                self.fields((owner, Some(&variants[index].name)), known, fields).map_err(|error| error.within(name))
+            }
         }
     }
 
-    fn fields(&mut self, fields: &[Field], json: &Value) -> Result {
+    fn fields(&mut self, owner: Owner<'w>, fields: &'w [Field], json: &Value) -> Result {
         match (Layout::of(fields), fields) {
             (Layout::Inner, [field, ..]) => self.write(&field.form, json),
             (Layout::Array, _) => {
@@ -192,9 +205,11 @@ impl<'w> Writer<'w> {
                 }
                 for field in fields {
                     let value = entries.get(&field.name);
-                    let is_optional =
-                        matches!(field.form, Form::Option(_)) || merged_type(self.types, &field.form).is_some();
-                    if value.is_none() && !is_optional {
+                    let is_absent = value.is_none() && merged_type(self.types, &field.form).is_none();
+                    if self.omissions.as_mut().is_some_and(|omissions| omissions.omits(owner, field, is_absent)) {
+                        continue;
+                    }
+                    if is_absent && !matches!(field.form, Form::Option(_)) {
                         return Err(WrongValue::new("this field is missing").within(&field.name));
                     }
                     self.write(&field.form, value.unwrap_or(&Value::Null))
@@ -333,9 +348,10 @@ pub(super) fn from_hex(json: &Value) -> Result<Vec<u8>> {
 }
 
 pub(super) fn expected(what: &str, json: &Value) -> WrongValue {
+    WrongValue::new(format!("expected {what}, and not {}", shortened(&json.to_string())))
+}
+
+fn shortened(text: &str) -> String {
     const SHOWN_MAX: usize = 60;
-    let text = json.to_string();
-    let shown: String = text.chars().take(SHOWN_MAX).collect();
-    let more = if shown.len() < text.len() { "…" } else { "" };
-    WrongValue::new(format!("expected {what}, and not {shown}{more}"))
+    text.char_indices().nth(SHOWN_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }

@@ -31,6 +31,7 @@ impl Shape {
                 position: position as u32,
                 is_field: form.is_some(),
                 has_zero: form.is_some_and(has_zero),
+                occurrences: None,
             };
             Added { variant: variant.map(|(_, variant)| variant.name.clone()), gap }
         };

@@ -46,10 +46,10 @@ pub struct ValueFormat {
     pub(super) added: Vec<Added>,
     pub(super) gaps: Vec<Gap>,
     pub(super) field_aliases: Vec<&'static [&'static str]>,
-    read: Read,
+    pub(super) read: Read,
 }
 
-type Read = fn(&ValueFormat, &[u8]) -> Result<Box<dyn AnyRecord>, String>;
+pub(super) type Read<R = Box<dyn AnyRecord>> = fn(Encoding, &[Gap], &[u8]) -> Result<R, String>;
 
 /// The user's `Deserialize` and `Serialize` of one record type.
 #[derive(Clone, Copy)]
@@ -123,7 +123,8 @@ impl ValueFormat {
     fn skips(&self, shape: &Shape) -> bool {
         shape.skips_fields(&|payload| {
             let mut written = Vec::new();
-            attempt(|| (self.read)(self, payload).ok()?.bincode(&mut written).ok()).map(|()| written)
+            attempt(|| (self.read)(self.encoding, &self.gaps, payload).ok()?.bincode(&mut written).ok())
+                .map(|()| written)
         })
     }
 
@@ -154,7 +155,8 @@ impl ValueFormat {
 
     /// Decodes an encoded record, and returns its outline and its keys.
     pub(in crate::schema) fn outline_of(&self, payload: &[u8]) -> Result<(Outline, RecordRows), String> {
-        let value = attempt(|| Some((self.read)(self, payload))).ok_or("decoding the value panicked")??;
+        let value = attempt(|| Some((self.read)(self.encoding, &self.gaps, payload)))
+            .ok_or("decoding the value panicked")??;
         Ok((value.outline(self.encoding)?, value.rows()))
     }
 }

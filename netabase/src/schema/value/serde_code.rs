@@ -11,10 +11,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::fits::fits;
-use super::format::Serde;
+use super::format::{Read, Serde};
 use super::{AnyRecord, Declared, RecordRows, ValueFormat, json};
 use crate::schema::codec::Encoding;
-use crate::schema::codec::{self, CodecError};
+use crate::schema::codec::{self, CodecError, Gap};
 use crate::schema::outline::Outline;
 use crate::schema::record::Record;
 use crate::schema::shape::{Shape, Tracer};
@@ -30,13 +30,13 @@ pub struct Writer<R> {
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Reader<R> {
-    pub(super) read: fn(&ValueFormat, &[u8]) -> Result<R, String>,
+    pub(super) read: Read<R>,
     pub(super) sample: fn(Tracer<'_, '_>) -> Option<R>,
 }
 
-fn read<T: DeserializeOwned>(format: &ValueFormat, payload: &[u8]) -> Result<T, String> {
-    match format.encoding {
-        Encoding::Bincode => codec::decode_with_gaps(payload, &format.gaps).map_err(|error| error.to_string()),
+fn read<T: DeserializeOwned>(encoding: Encoding, gaps: &[Gap], payload: &[u8]) -> Result<T, String> {
+    match encoding {
+        Encoding::Bincode => codec::decode_with_gaps(payload, gaps).map_err(|error| error.to_string()),
         Encoding::Json => serde_json::from_slice(payload).map_err(|error| json::reason(payload, &error)),
     }
 }
@@ -111,7 +111,7 @@ pub trait Mirror: Sized {
 
     fn __reader() -> Reader<Self> {
         Reader {
-            read: |format, payload| read(format, payload).map(|Mirrored(record)| record),
+            read: |encoding, gaps, payload| read(encoding, gaps, payload).map(|Mirrored(record)| record),
             sample: |tracer| Self::__deserialize(tracer).ok(),
         }
     }
@@ -137,7 +137,7 @@ impl Serde {
             id: TypeId::of::<R>(),
             has_computed_keys: R::__VTABLE.indexes.iter().any(|index| index.is_computed),
             sample: |tracer| Some(Box::new((R::__reader().sample)(tracer)?)),
-            read: |format, payload| Ok(Box::new((R::__reader().read)(format, payload)?)),
+            read: |encoding, gaps, payload| Ok(Box::new((R::__reader().read)(encoding, gaps, payload)?)),
         }
     }
 }

@@ -1,0 +1,110 @@
+//! The calls with which a tool imports records: each record has its own outcome.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::error::{Error, Result};
+use crate::handle::Receipt;
+use crate::handle::json::JsonRecords;
+use crate::handle::pipeline::run_all;
+use crate::schema::ValueType;
+use crate::sync::lock;
+
+/// A record that its Rust type accepts. Returned by [`JsonRecords::check_records`].
+#[derive(Clone, Debug)]
+pub struct CheckedRecord {
+    record_type: &'static str,
+    key: Vec<u8>,
+    json_key: Value,
+    value: Bytes,
+    /// Only merged fields are encoded again, when their current values are known. Without any, this is `null`.
+    record: Value,
+}
+
+impl CheckedRecord {
+    /// Returns the key under which the record would be stored.
+    #[must_use]
+    pub fn key(&self) -> &Value {
+        &self.json_key
+    }
+}
+
+impl JsonRecords {
+    /// Returns what the records of this type are in JSON. Needs the cargo feature `tools`.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the schema has no such record type.
+    pub fn value_type(&self, record_type: &str) -> Result<ValueType> {
+        Ok(self.read_version(self.record_type(record_type)?)?.value_type())
+    }
+
+    /// Returns a made-up record that the Rust type accepts. It shows the form of values that are text in JSON: a date is
+    /// `2000-01-01`, for example. `None` if the type accepts none of the candidates, or the member runs the release ad177f5b.
+    /// Needs the cargo feature `tools`.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the schema has no such record type, and [`Error::NoQuorum`].
+    pub async fn example(&self, record_type: &str) -> Result<Option<Value>> {
+        let record_type = self.record_type(record_type)?;
+        self.example_of(record_type, self.read_version(record_type)?).await
+    }
+
+    /// Lets the Rust type check each record, and stores nothing. Unique indexes and references are only checked by a write. Needs
+    /// the cargo feature `tools`.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// For each record, [`Error::Codec`] or [`Error::RecordTooLarge`]. For the call, those of [`example`](Self::example).
+    pub async fn check_records(&self, record_type: &str, records: &[Value]) -> Result<Vec<Result<CheckedRecord>>> {
+        let record_type = self.record_type(record_type)?;
+        let is_merged = record_type.newest()?.has_merged_fields();
+        let checked =
+            self.check_all(record_type, records, None).await?.into_iter().zip(records).map(|(checked, record)| {
+                let ((key, value), record) = (checked?, if is_merged { record.clone() } else { Value::Null });
+                let json_key = record_type.key_to_json(&key)?;
+                Ok(CheckedRecord { record_type: record_type.vtable.name, key, json_key, value, record })
+            });
+        Ok(checked.collect())
+    }
+
+    /// Stores records as [`put_records`](Self::put_records) does, and returns the outcome of each. It sends no further record after
+    /// an error for which `may_continue` is `false`, and the list is then shorter. Needs the cargo feature `tools`.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, no further record is sent. Any of the others may be stored.
+    ///
+    /// # Errors
+    /// For each record, those of [`put_record`](Self::put_record). The call itself fails in the directory of a stopped node.
+    pub async fn put_checked(
+        &self,
+        records: Vec<CheckedRecord>,
+        may_continue: fn(&Error) -> bool,
+    ) -> Result<Vec<Result<Receipt>>> {
+        let (outcomes, has_ended) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
+        let writes = records.into_iter().enumerate().take_while(|_| !has_ended.load(Ordering::Relaxed));
+        let writes =
+            writes.map(|(position, checked)| Ok((checked.key.clone(), checked.value.len(), (position, checked))));
+        let put = |(position, CheckedRecord { record_type, key, value, record, .. })| {
+            let (records, outcomes) = (JsonRecords { request: None, ..self.clone() }, Arc::clone(&outcomes));
+            let has_ended = Arc::clone(&has_ended);
+            async move {
+                let outcome = records.put(records.record_type(record_type)?, &record, key, value).await;
+                has_ended.fetch_or(outcome.as_ref().is_err_and(|error| !may_continue(error)), Ordering::Relaxed);
+                lock(&outcomes).push((position, outcome));
+                Ok(Receipt::nothing())
+            }
+        };
+        run_all(self.origin()?, writes, put).await?;
+        let mut outcomes = std::mem::take(&mut *lock(&outcomes));
+        outcomes.sort_unstable_by_key(|(position, _): &(usize, _)| *position);
+        Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+    }
+}

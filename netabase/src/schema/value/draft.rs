@@ -1,0 +1,65 @@
+//! Drafts in bincode that omit fields, for which the Rust type may have a `#[serde(default)]`.
+//!
+//! ```text
+//! [0][codec(the omitted fields)][the value without their bytes]
+//! ```
+//! No version has the number 0, so such a draft is never taken for a stored value.
+
+use serde::{Deserialize, Serialize};
+
+use super::ValueFormat;
+use super::format::attempt;
+use crate::schema::codec::{self, Encoding, Gap};
+
+const MARK: u8 = 0;
+
+/// A field that a draft omits.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::schema) struct Omitted {
+    /// `Address::zip`, or `Payment::Card::code` in a variant.
+    pub(in crate::schema) path: String,
+    pub(in crate::schema) is_option: bool,
+    /// The occurrences of the field in the value that are omitted, counted from 0, in ascending order.
+    pub(in crate::schema) occurrences: Vec<u32>,
+}
+
+#[cfg(feature = "json")]
+pub(in crate::schema) fn join(omitted: &[Omitted], value: Vec<u8>) -> Vec<u8> {
+    if omitted.is_empty() {
+        return value;
+    }
+    [codec::encode(&(MARK, omitted)).expect("plain data always encodes"), value].concat()
+}
+
+pub(in crate::schema) fn split(draft: &[u8]) -> Result<(Vec<Omitted>, &[u8]), String> {
+    let Some(mut value) = draft.strip_prefix(&[MARK]) else { return Ok((Vec::new(), draft)) };
+    let omitted = codec::decode_from(&mut value).map_err(|_| "its list of omitted fields is damaged")?;
+    Ok((omitted, value))
+}
+
+impl ValueFormat {
+    /// Returns the value with the default of each omitted field. `plain` is its beginning, without the merged fields.
+    pub(in crate::schema) fn fill(&self, value: &[u8], plain: &[u8], omitted: Vec<Omitted>) -> Result<Vec<u8>, String> {
+        // Each gap can cost one more attempt to decode the value.
+        let fields: usize = self.shape.types.iter().map(|known| known.kind.forms().len()).sum();
+        if self.encoding != Encoding::Bincode || omitted.len() > fields {
+            return Err("it cannot omit these fields".to_owned());
+        }
+        let mut gaps = self.gaps.clone();
+        for Omitted { path, is_option, occurrences } in omitted {
+            let members = self.shape_of_types.members_at(&path);
+            if members.is_empty() {
+                return Err("it omits a field that its type does not have".to_owned());
+            }
+            let gap = |gap| Gap { has_zero: is_option, occurrences: Some(occurrences.clone()), ..gap };
+            gaps.extend(members.into_iter().map(|member| gap(member.gap)));
+        }
+        let (_, payload) = self.split(plain)?;
+        let filled =
+            attempt(|| Some((self.read)(self.encoding, &gaps, payload).and_then(|record| self.write(&*record))));
+        let mut filled = filled.ok_or("decoding the value panicked")??;
+        // The computed keys and the merged fields follow the version and the payload.
+        filled.extend_from_slice(&value[1 + payload.len()..]);
+        Ok(filled)
+    }
+}
