@@ -35,6 +35,7 @@ pages! {
     tools: "tools.md",
     http: "http.md" needs "http",
     console: "console.md" needs "console",
+    import: "import.md",
     operations: "operations.md",
     deployment: "deployment.md",
     recovery: "recovery.md",

@@ -81,7 +81,7 @@ pub enum Error {
     },
 
     /// `insert_record` found a record with this key. Nothing was written.
-    #[error("a `{record}` with this key already exists: use `put_record` to overwrite it")]
+    #[error("the `{record}` with this key already exists: use `put_record` to overwrite it")]
     AlreadyExists {
         /// The stored name of the record type.
         record: String,
@@ -158,7 +158,9 @@ pub enum Error {
     /// `put_records` failed at a record. All earlier records were written. Some of the later ones may have been
     /// written, too.
     #[error(
-        "record {index} of the batch failed, and {applied} records were written{}: {source}",
+        "record {index} of the batch failed, and {} {} written{}: {source}",
+        counted(*applied, "record"),
+        if *applied == 1 { "was" } else { "were" },
         shown_unknown(*unknown)
     )]
     Batch {
@@ -208,7 +210,7 @@ pub enum Error {
     },
 
     /// A stored value cannot be decoded, or a new one cannot be encoded. Nothing was written.
-    #[error("a `{record}` cannot be encoded or decoded: {reason}")]
+    #[error("the `{record}` cannot be encoded or decoded: {reason}")]
     Codec {
         /// The stored name of the record type.
         record: String,
@@ -486,6 +488,11 @@ pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// Returns a number with its noun: `1 row`, `2 rows`.
+pub(crate) fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 fn shown_unknown(unknown: u64) -> String {
     if unknown == 0 { String::new() } else { format!(" ({unknown} more may have been written)") }
 }
@@ -494,7 +501,7 @@ fn shown_missed(missed: u64) -> String {
     if missed == 0 {
         return "the client now uses another member, so the watch may have missed changes".to_owned();
     }
-    format!("the watch was read too slowly, and the changes of {missed} rounds were discarded")
+    format!("the watch was read too slowly, and the changes of {} were discarded", counted(missed, "round"))
 }
 
 fn shown_version(active: Option<u8>) -> String {

@@ -1,11 +1,14 @@
 //! The arguments. The comments in this file are the text of `--help`.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
+use encoding_rs::Encoding;
 use netabase::{Cursor, Role};
+
+use crate::import::parse_offset;
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -65,6 +68,15 @@ fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
     humantime::parse_duration(text).map(|duration| duration.min(Duration::from_secs(100 * 365 * 86_400)))
 }
 
+fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {
+    Encoding::for_label_no_replacement(label.as_bytes()).ok_or("use a name such as windows-1252, shift_jis or gbk")
+}
+
+/// Whether a file name stands for standard input or output.
+pub(crate) fn is_standard_stream(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
 #[derive(Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
@@ -73,7 +85,7 @@ pub(crate) enum Command {
     Doctor,
     /// Create a new data directory from a backup
     Restore {
-        /// The file that `backup` wrote
+        /// The file that `backup` wrote, or - for standard input
         backup: PathBuf,
         /// A directory that is empty or does not exist
         new_dir: PathBuf,
@@ -87,7 +99,10 @@ pub(crate) enum Command {
         founders: Vec<String>,
     },
     /// Print the completion script for a shell
-    Completions { shell: clap_complete::Shell },
+    Completions {
+        /// The shell that runs the script
+        shell: clap_complete::Shell,
+    },
 }
 
 // The commands that open a cluster or a directory.
@@ -137,8 +152,10 @@ pub(crate) enum Inspect {
     },
     /// Show the last writes to a record or to a record type, the newest first
     History {
+        /// The record type, as `status` prints it
         #[arg(value_name = "TYPE")]
         record_type: String,
+        /// The key of one record [default: all records of the type]
         key: Option<String>,
         /// The maximum number of writes
         #[arg(long, default_value_t = 20)]
@@ -146,6 +163,7 @@ pub(crate) enum Inspect {
     },
     /// Store a record
     Put {
+        /// The record type, as `status` prints it
         #[arg(value_name = "TYPE")]
         record_type: String,
         /// The record as JSON [default: standard input]
@@ -173,19 +191,19 @@ pub(crate) enum Inspect {
     Export {
         /// Only these record types
         types: Vec<String>,
+        /// Print one record type as CSV, for a spreadsheet
+        #[arg(long, conflicts_with = "json")]
+        csv: bool,
     },
-    /// Store the records that `export` printed
-    Import {
-        /// The file with the records [default: standard input]
-        file: Option<PathBuf>,
-        /// Each line is a plain record of this type
-        #[arg(long = "type", value_name = "TYPE")]
-        record_type: Option<String>,
-    },
+    /// Store the records of a file: an export, JSON, CSV or TSV
+    Import(Import),
     /// Check the store of every node, and print a hash of all records
     Verify,
-    /// Write a backup to a new file on this machine
-    Backup { file: PathBuf },
+    /// Write a backup to a new file on this machine, or to a pipe
+    Backup {
+        /// A file that does not exist, or - for standard output
+        file: PathBuf,
+    },
     /// Create an invite for one new node or client, valid for an hour
     Invite {
         /// voter, learner, client, reader or admin
@@ -210,6 +228,54 @@ pub(crate) enum Inspect {
 }
 
 #[derive(Args)]
+pub(crate) struct Import {
+    /// An export, JSON, CSV or TSV [default: standard input]
+    pub(crate) file: Option<PathBuf>,
+    /// The type of the records. Only an export does not need it
+    #[arg(long = "type", value_name = "TYPE")]
+    pub(crate) record_type: Option<String>,
+    /// Report each row that does not fit its type, and store nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Skip the rows that are refused, and write them to this new file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) bad_rows: Option<PathBuf>,
+    /// The encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16]
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub(crate) encoding: Option<&'static Encoding>,
+    #[command(flatten)]
+    pub(crate) spellings: Spellings,
+}
+
+#[derive(Args)]
+pub(crate) struct Spellings {
+    /// Leave out the fields and columns that the record type does not have
+    #[arg(long)]
+    pub(crate) ignore_unknown: bool,
+    /// The decimal mark, for numbers such as 1,234
+    #[arg(long, value_name = "MARK")]
+    pub(crate) decimal: Option<DecimalMark>,
+    /// The order of day and month, for dates such as 03/04/2026
+    #[arg(long, value_name = "ORDER")]
+    pub(crate) date_order: Option<DateOrder>,
+    /// The zone of times that have none: UTC, or an offset such as +01:00
+    #[arg(long, value_name = "OFFSET", value_parser = parse_offset, allow_hyphen_values = true)]
+    pub(crate) utc_offset: Option<i32>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum DecimalMark {
+    Point,
+    Comma,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum DateOrder {
+    Dmy,
+    Mdy,
+}
+
+#[derive(Args)]
 pub(crate) struct RecordName {
     /// The record type, as `status` prints it
     #[arg(value_name = "TYPE")]
@@ -225,7 +291,7 @@ pub(crate) struct Selection {
     /// The record type, as `status` prints it
     #[arg(value_name = "TYPE")]
     pub(crate) record_type: String,
-    /// Select and sort by this index instead of the key
+    /// Select and sort by this index instead of the key: city, or by_city as in Rust
     #[arg(long)]
     pub(crate) index: Option<String>,
     /// Only this value, or these first fields of several

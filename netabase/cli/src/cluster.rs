@@ -1,5 +1,6 @@
 //! The commands about the cluster as a whole.
 
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use indicatif::{HumanBytes, HumanCount};
@@ -9,9 +10,9 @@ use netabase::tools::{self, Finding};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::arguments::{Options, Serve};
+use crate::arguments::{Options, Serve, is_standard_stream};
 use crate::failure::{Failure, Result};
-use crate::output::{print_json, print_text, progress, table};
+use crate::output::{note, print_json, print_text, progress, table};
 use crate::{Session, cluster_invite};
 
 /// The doctor and the console show this many characters of an id.
@@ -84,7 +85,7 @@ impl Session<'_> {
 
     pub(crate) async fn verify(&self) -> Result {
         self.catch_up().await?;
-        let progress = progress("verifying: {human_pos} records");
+        let progress = progress("verifying: {human_pos}");
         let result = self.inspector.verify(|records| progress.set_position(records)).await?;
         drop(progress);
         self.options.print(&result, || {
@@ -101,9 +102,19 @@ impl Session<'_> {
     }
 
     pub(crate) async fn backup(&self, file: &Path) -> Result {
+        if is_standard_stream(file) && io::stdout().is_terminal() {
+            return Err(Failure::Usage("a backup is binary: pipe it into another program, or name a file".into()));
+        }
         self.catch_up().await?;
         let progress =
             progress(if self.options.dir.is_some() { "backing up" } else { "backing up: {bytes}, {bytes_per_sec}" });
+        if is_standard_stream(file) {
+            let (backup, _) = self.inspector.backup_to(io::stdout(), |bytes| progress.set_position(bytes)).await?;
+            drop(progress);
+            let text = format!("Wrote round {}: {}.", backup.round, HumanBytes(backup.bytes));
+            note(&if self.options.json { json!(backup).to_string() } else { text });
+            return Ok(());
+        }
         let backup = self.inspector.backup(file, |bytes| progress.set_position(bytes)).await?;
         drop(progress);
         self.options.print(&backup, || {

@@ -20,12 +20,9 @@ pub(crate) enum Failure {
     Output(io::Error),
     #[error("there is no `{record_type}` with the key {key}")]
     NotFound { record_type: String, key: serde_json::Value },
-    #[error(
-        "line {line}: {source}\nAll earlier lines are stored, and some later ones may be. You can import the same lines again."
-    )]
-    Import { line: u64, source: Box<Failure> },
-    #[error("the export ends early. Its {0} records so far are stored: run the export and the import again")]
-    IncompleteExport(u64),
+    /// `summary` says what the import has stored, and `counts` has its numbers for `--json`.
+    #[error("{cause}\n{summary}")]
+    Import { cause: Box<Failure>, summary: String, counts: serde_json::Value },
     #[error("faults found: {0}")]
     Faults(usize),
     #[error("interrupted")]
@@ -53,9 +50,9 @@ impl Failure {
                 _ => 1,
             },
             Failure::Io { .. } | Failure::Output(_) => 1,
-            Failure::Usage(_) | Failure::IncompleteExport(_) => 2,
+            Failure::Usage(_) => 2,
             Failure::NotFound { .. } => 3,
-            Failure::Import { source, .. } => source.exit_code(),
+            Failure::Import { cause, .. } => cause.exit_code(),
             Failure::Faults(_) => 6,
             Failure::Interrupted => 130,
         }

@@ -1,12 +1,14 @@
 //! The command line `netabase`. It parses arguments and prints results; `netabase::tools` does the work.
 
 mod arguments;
+mod cell;
 mod cluster;
+mod export;
 mod failure;
+mod import;
 mod output;
 mod records;
 mod selection;
-mod transfer;
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
@@ -16,7 +18,7 @@ use netabase::Invite;
 use netabase::tools::{self, Inspector};
 use serde_json::json;
 
-use crate::arguments::{Arguments, Command, Inspect, Options};
+use crate::arguments::{Arguments, Command, Inspect, Options, is_standard_stream};
 use crate::failure::{Failure, Result};
 
 /// The open cluster or directory, and the options of all commands.
@@ -33,13 +35,16 @@ async fn main() -> ExitCode {
         // The reader has all that it needs, as in `netabase export | head`.
         Err(Failure::Output(error)) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(failure) => {
-            match failure {
+            match &failure {
                 // The command has printed them.
                 Failure::Faults(_) => {}
                 _ if options.json => {
-                    eprintln!("{}", json!({"error": failure.to_string(), "code": failure.exit_code()}))
+                    let mut error =
+                        if let Failure::Import { counts, .. } = &failure { counts.clone() } else { json!({}) };
+                    (error["error"], error["code"]) = (failure.to_string().into(), failure.exit_code().into());
+                    output::note(&error.to_string());
                 }
-                _ => eprintln!("error: {}", output::printable(&failure.to_string())),
+                _ => output::note(&format!("error: {failure}")),
             }
             failure.exit_code().into()
         }
@@ -55,7 +60,8 @@ async fn run(command: Command, options: &Options) -> Result {
                 (None, None) => return Err(no_source()),
             };
             // An interrupt must not leave a partial backup or the copy of a store behind. Both are removed when they are dropped.
-            let has_temporary_files = options.dir.is_some() || matches!(command, Inspect::Backup { .. });
+            let has_temporary_files =
+                options.dir.is_some() || matches!(&command, Inspect::Backup { file } if !is_standard_stream(file));
             let session = Session { inspector: &inspector, options };
             let result = tokio::select! {
                 result = session.run(command) => result,
@@ -68,7 +74,11 @@ async fn run(command: Command, options: &Options) -> Result {
         Command::Doctor => cluster::doctor(options).await,
         Command::Restore { backup, new_dir } => {
             let progress = output::progress("restoring");
-            tools::restore(backup, &new_dir).await?;
+            if is_standard_stream(&backup) {
+                tools::restore_from(std::io::stdin(), &new_dir).await?;
+            } else {
+                tools::restore(backup, &new_dir).await?;
+            }
             drop(progress);
             let dir = new_dir.display().to_string();
             options.print(&json!({"dir": dir}), || format!("Restored. Start your program with `data_dir({dir:?})`."))
@@ -107,8 +117,8 @@ impl Session<'_> {
             Inspect::Create { record_type, record } => self.create(&record_type, record).await,
             Inspect::Rm(name) => self.remove_record(name).await,
             Inspect::RmAll { selection, yes } => self.remove_records(&selection, yes).await,
-            Inspect::Export { types } => self.export(types).await,
-            Inspect::Import { file, record_type } => self.import(file, record_type).await,
+            Inspect::Export { types, csv } => self.export(types, csv).await,
+            Inspect::Import(import) => self.import(&import).await,
             Inspect::Verify => self.verify().await,
             Inspect::Backup { file } => self.backup(&file).await,
             Inspect::Invite { role, shared } => {

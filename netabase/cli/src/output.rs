@@ -1,17 +1,19 @@
 //! Prints results for people or as JSON. Results go to standard output; progress, hints and errors go to standard error.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use comfy_table::{Table, presets};
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use serde::Serialize;
+use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle};
+use netabase::tools::ValueType;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use crate::arguments::Options;
 use crate::failure::{Failure, Result};
 
-/// A longer value is cut off in tables.
+/// A longer value is cut off in tables and messages.
 const CELL_CHARS_MAX: usize = 60;
 
 impl Options {
@@ -32,16 +34,34 @@ pub(crate) fn print_json(values: impl IntoIterator<Item = impl Serialize>) -> Re
         serde_json::to_writer(&mut lines, &value).map_err(|error| Failure::Output(error.into()))?;
         lines.push(b'\n');
     }
-    write(&lines)
+    write(printable(&String::from_utf8_lossy(&lines)).as_bytes())
+}
+
+/// Prints a line to standard error.
+pub(crate) fn note(text: &str) {
+    // If that fails, there is no place to report it.
+    let _ = writeln!(io::stderr(), "{}", printable(text));
 }
 
 pub(crate) fn write(bytes: &[u8]) -> Result {
     io::stdout().write_all(bytes).map_err(Failure::Output)
 }
 
-/// Replaces the control characters, with which a record could send commands to the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    text.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}")
+/// Escapes the characters with which a record could send commands to the terminal, or reorder the text around it. JSON stays valid,
+/// and keeps its meaning.
+pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+    let is_escaped = |letter| letter != '\n' && is_invisible(letter);
+    if !text.contains(is_escaped) {
+        return text.into();
+    }
+    let shown = |letter| if is_escaped(letter) { format!("\\u{:04x}", u32::from(letter)) } else { letter.to_string() };
+    text.chars().map(shown).collect()
+}
+
+/// Whether this is a control character, a separator of lines, or a mark for bidirectional text.
+fn is_invisible(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 pub(crate) fn table(header: &[impl ToString], rows: impl IntoIterator<Item = Vec<String>>) -> String {
@@ -53,13 +73,48 @@ pub(crate) fn table(header: &[impl ToString], rows: impl IntoIterator<Item = Vec
     table.trim_fmt()
 }
 
-/// Returns a value in one short line.
+/// Returns a value in one short line. A string only has quotes if it would be misread without them.
 pub(crate) fn cell(value: &Value) -> String {
-    let text =
-        value.as_str().filter(|text| !text.contains(char::is_control)).map_or_else(|| value.to_string(), str::to_owned);
-    match text.char_indices().nth(CELL_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
+    let is_clear = |text: &&str| {
+        !["", "null"].contains(text) && text.trim() == *text && !text.starts_with('"') && !text.contains(is_invisible)
+    };
+    printable(&shortened(&value.as_str().filter(is_clear).map_or_else(|| value.to_string(), str::to_owned))).into()
+}
+
+pub(crate) fn shortened(text: &str) -> String {
+    text.char_indices().nth(CELL_CHARS_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// Returns a number with its noun: `1 row`, `2,000 rows`.
+pub(crate) fn counted(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", HumanCount(number), if number == 1 { "" } else { "s" })
+}
+
+/// Returns a record as indented JSON, with the fields in their order in Rust.
+pub(crate) fn record_text(record: &Value, record_type: &ValueType) -> String {
+    serde_json::to_string_pretty(&Ordered(record, record_type)).expect("JSON always encodes")
+}
+
+struct Ordered<'o>(&'o Value, &'o ValueType);
+
+impl Serialize for Ordered<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match *self {
+            Ordered(value, ValueType::Option(inner)) => Ordered(value, inner).serialize(serializer),
+            Ordered(Value::Array(all), ValueType::List(element)) => {
+                serializer.collect_seq(all.iter().map(|it| Ordered(it, element)))
+            }
+            Ordered(Value::Object(all), ValueType::Map(entry)) => {
+                serializer.collect_map(all.iter().map(|(name, it)| (name, Ordered(it, entry))))
+            }
+            Ordered(Value::Object(all), ValueType::Struct(fields)) => {
+                let known = fields.iter().filter_map(|(name, field)| Some((name, Ordered(all.get(name)?, field))));
+                // A record in another version has other fields.
+                let others = all.iter().filter(|(name, _)| fields.iter().all(|(known, _)| known != *name));
+                serializer.collect_map(known.chain(others.map(|(name, it)| (name, Ordered(it, &ValueType::Other)))))
+            }
+            Ordered(value, _) => value.serialize(serializer),
+        }
     }
 }
 

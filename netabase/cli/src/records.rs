@@ -1,12 +1,15 @@
 //! The commands that read and write records of one type.
 
+use std::io::{self, Read};
+
 use netabase::{Cursor, JsonEntry, JsonQuery, JsonRecords};
 use serde_json::{Value, json};
 
 use crate::Session;
 use crate::arguments::{Order, RecordName, Selection};
 use crate::failure::{Failure, Result};
-use crate::output::{cell, print_json, print_text, table};
+use crate::import::{self, Text};
+use crate::output::{cell, print_json, print_text, record_text, table};
 
 /// The default number of records in a table.
 const TABLE_RECORDS: usize = 100;
@@ -24,8 +27,9 @@ impl Session<'_> {
     pub(crate) async fn get(&self, RecordName { record_type, key }: RecordName) -> Result {
         let records = self.latest(&record_type).await?;
         let key = records.parse_key(&record_type, None, &key)?;
+        let value_type = records.value_type(&record_type)?;
         let record = records.get_record(&record_type, &key).await?.ok_or(Failure::NotFound { record_type, key })?;
-        self.options.print(&record, || format!("{record:#}"))
+        self.options.print(&record, || record_text(&record, &value_type))
     }
 
     pub(crate) async fn query(&self, selection: &Selection, order: &Order) -> Result {
@@ -126,8 +130,9 @@ impl Session<'_> {
     pub(crate) async fn create(&self, record_type: &str, record: Option<String>) -> Result {
         let records = self.inspector.records();
         let record = records.with_new_key(record_type, read_record(record)?).await?;
+        let value_type = records.value_type(record_type)?;
         records.insert_record(record_type, &record).await?;
-        self.options.print(&record, || format!("{record:#}"))
+        self.options.print(&record, || record_text(&record, &value_type))
     }
 
     pub(crate) async fn remove_records(&self, selection: &Selection, is_confirmed: bool) -> Result {
@@ -154,9 +159,11 @@ impl Session<'_> {
 }
 
 fn read_record(argument: Option<String>) -> Result<Value> {
-    let record =
-        argument.map_or_else(|| serde_json::from_reader(std::io::stdin().lock()), |text| serde_json::from_str(&text));
-    record.map_err(|error| Failure::Usage(format!("the record is not valid JSON: {error}")))
+    let input: Box<dyn Read> = match argument {
+        Some(text) => Box::new(io::Cursor::new(text)),
+        None => Box::new(io::stdin().lock()),
+    };
+    import::read_record(Text::new(input, None)?)
 }
 
 fn row(fields: &[String], record: &Value) -> Vec<String> {

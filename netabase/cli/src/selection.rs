@@ -8,9 +8,10 @@ use crate::failure::{Failure, Result};
 
 impl Selection {
     pub(crate) fn query(&self, records: &JsonRecords, reverse: bool) -> Result<JsonQuery> {
-        let first = |text| records.parse_key(&self.record_type, self.index.as_deref(), text);
+        let index = self.index.as_deref().map(|name| self.stored_name(records, name)).transpose()?;
+        let first = |text| records.parse_key(&self.record_type, index, text);
         let value = |text| if self.leading.is_some() { Ok(later_field(text)) } else { first(text) };
-        let mut query = self.index.as_ref().map_or_else(JsonQuery::all, JsonQuery::index);
+        let mut query = index.map_or_else(JsonQuery::all, JsonQuery::index);
         if let Some(text) = &self.leading {
             query = query.leading(first(text)?);
         }
@@ -32,12 +33,19 @@ impl Selection {
         Ok(if reverse { query.reverse() } else { query })
     }
 
+    /// Returns the name of an index or a filter without the `by_` of its function in Rust.
+    fn stored_name<'n>(&self, records: &JsonRecords, name: &'n str) -> Result<&'n str> {
+        let known = records.describe(&self.record_type)?;
+        let exists = |name: &str| known.indexes.iter().chain(&known.filters).any(|index| index.name == name);
+        Ok(name.strip_prefix("by_").filter(|stored| exists(stored) && !exists(name)).unwrap_or(name))
+    }
+
     fn with_condition(&self, records: &JsonRecords, query: JsonQuery, condition: &str) -> Result<JsonQuery> {
         if let Some(name) = condition.strip_prefix('!') {
-            return Ok(query.and_not(JsonQuery::index(name)));
+            return Ok(query.and_not(JsonQuery::index(self.stored_name(records, name)?)));
         }
         let (name, comparison) = condition.split_at(condition.find(['=', '!', '<', '>']).unwrap_or(condition.len()));
-        let (name, signs) = (name.trim(), ["=", "!=", ">=", "<=", "<", ""]);
+        let (name, signs) = (self.stored_name(records, name.trim())?, ["=", "!=", ">=", "<=", "<", ""]);
         let (other, value) = (JsonQuery::index(name), |text| records.parse_key(&self.record_type, Some(name), text));
         Ok(match signs.into_iter().find_map(|sign| Some((sign, comparison.strip_prefix(sign)?.trim()))) {
             Some(("", "")) => query.and(other),

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::Bound;
 
 use super::{Answer, Netabase};
+use crate::error::counted;
 use crate::schema::{Bounds, Condition, KeyForm, Plan, Query, RecordOf, RecordVtable, Schema, shown, successor};
 
 /// Which rows a query reads. Returned by [`Netabase::explain`].
@@ -45,9 +46,9 @@ impl fmt::Display for QueryPlan {
         if let Some(limit) = self.limit {
             write!(f, ", at most {limit}")?;
         }
-        write!(f, ": {} rows", self.rows)?;
+        write!(f, ": {}", counted(self.rows, "row"))?;
         if self.index.is_some() {
-            write!(f, " of the index, and {} lookups of records", self.lookups)?;
+            write!(f, " of the index, and {} of records", counted(self.lookups, "lookup"))?;
         }
         if !self.conditions.is_empty() {
             write!(f, ", each checked against `{}`", self.conditions.join("`, `"))?;
@@ -78,7 +79,7 @@ impl<S: Schema> Netabase<S> {
     /// assert_eq!((explain.rows, explain.lookups), (1, 1));
     /// assert_eq!(
     ///     explain.to_string(),
-    ///     "`account` by index `city`, exactly \"Paris\", at most 10: 1 rows of the index, and 1 lookups of records"
+    ///     "`account` by index `city`, exactly \"Paris\", at most 10: 1 row of the index, and 1 lookup of records"
     /// );
     /// # db.shutdown().await
     /// # }

@@ -70,7 +70,7 @@ fn records(
 ) -> Result<SortedMap<IndexId, u64>, Error> {
     let mut expected = SortedMap::new();
     let (clock_ms, is_retired) = (rows.clock_ms()?, vtable.retired);
-    let wrong = |what: String| damaged(format!("a `{}` {what}", vtable.name));
+    let wrong = |what: String| damaged(format!("one `{}` {what}", vtable.name));
     for row in rows.scan_prefix(&layout::record_prefix(record))?.take_while(|_| is_wanted()) {
         let (row_key, row_value) = row?;
         let key = layout::split_record_key(&row_key).ok_or_else(|| wrong("has a truncated key".into()))?;

@@ -1,7 +1,9 @@
 //! Runs the command line against real nodes, which have Rust types that it does not have.
 
 mod addresses;
+mod backups;
 mod doctor;
+mod import;
 mod keys;
 mod manage;
 mod modelling;

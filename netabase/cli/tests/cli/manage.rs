@@ -115,3 +115,24 @@ async fn help_and_completions_need_no_cluster() -> Result {
     assert!(Cli::default().text("completions bash").await?.contains("--starts-with"));
     Cli::default().fails("status", 2, "NETABASE_INVITE").await
 }
+
+#[tokio::test]
+async fn every_argument_has_help() -> Result {
+    let overview = Cli::default().text("--help").await?;
+    let commands = overview.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let commands: Vec<&str> =
+        commands.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help").collect();
+    assert!(commands.contains(&"import"), "{overview}");
+    for command in commands {
+        let help = Cli::default().text(&format!("{command} -h")).await?;
+        let lines: Vec<&str> = help.lines().collect();
+        let is_argument = |line: &str| ["  <", "  [", "  -", "      -"].iter().any(|start| line.starts_with(start));
+        for (at, line) in lines.iter().enumerate().filter(|(_, line)| is_argument(line)) {
+            // The help follows after two spaces, or in the next line.
+            let below = || lines.get(at + 1).copied().filter(|next| !is_argument(next));
+            let text = line.trim().split_once("  ").map(|(_, text)| text).or_else(below).unwrap_or_default();
+            assert!(text.trim_start().starts_with(char::is_alphabetic), "`{command}` has no help for `{line}`");
+        }
+    }
+    Ok(())
+}

@@ -51,6 +51,7 @@ async fn a_tracker_is_used_without_its_types() -> Result {
         ("--index label --equals 1", "2"),
         ("--index label --leading 1 --equals 7", "1"),
         ("--where priority>=3", "1"),
+        ("--where by_priority=3", "1"),
         ("--where !priority --where title=crash", "1"),
         ("--where priority!=3 --where priority", "0"),
     ] {

@@ -17,6 +17,7 @@ async fn check_reads(cli: &Cli) -> Result {
     assert_eq!(ids("--from 0").await?, Vec::from_iter(0..600), "several pages");
     assert_eq!(ids("--index city --equals Rome --reverse --limit 2").await?, [599, 596]);
     assert_eq!(ids(r#"--index place --equals ["Parma",-5]"#).await?, [7]);
+    assert_eq!(ids(r#"--index by_place --equals ["Parma",-5]"#).await?, [7]);
     assert_eq!(ids("--index city --starts-with Par").await?.len(), 400);
     assert_eq!(cli.text("count account --from 9 --below 3").await?, "0");
     assert_eq!(cli.text("count post --equals 7").await?, "1");
@@ -112,8 +113,8 @@ async fn an_import_can_be_repeated_and_names_a_wrong_line() -> Result {
     cli.text(&format!("put post {POST}")).await?;
     let export = cli.text("export").await?;
     cli.text(r#"rm post ["7",-1]"#).await?;
-    for _ in 0..2 {
-        assert_eq!(cli.run("import", &export).await?.output, "Imported 3 records.\n");
+    for counts in ["1 new, 2 replaced", "0 new, 3 replaced"] {
+        assert_eq!(cli.run("import", &export).await?.output, format!("Stored 3 records: {counts}.\n"));
         assert_eq!(cli.text("export").await?, export, "merged fields must not count twice");
     }
     cli.run("import", export.rsplit_once('\n').ok_or("one line")?.0).await?.assert_failure(2, "ends early");
@@ -122,7 +123,7 @@ async fn an_import_can_be_repeated_and_names_a_wrong_line() -> Result {
 
     let taken = json!(Account { id: 99, ..account(0) }).to_string();
     for (id, (wrong, message)) in
-        (2..).zip([("{", "this is not valid JSON"), ("{}", "a `account` cannot be"), (&taken, "another")])
+        (2..).zip([("{", "this is not valid JSON"), ("{}", "`id`: this field is missing"), (&taken, "`email` is")])
     {
         let last = Account { balance: 11, ..account(id) };
         let lines = format!("{}\n\n{}\n{wrong}\n", json!(account(id)), json!(last));

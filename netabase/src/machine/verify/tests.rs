@@ -78,21 +78,21 @@ fn damage_is_named() {
     let value = layout::index_value(&[1, 0]);
     let person = |id: u8| layout::record_key(person_id(), &[id]);
     let cases: [(&str, String); 7] = [
-        ("a `person` is not in its index `by_email`", complaint(|rows| rows.remove(row("by_email", 3)))),
+        ("one `person` is not in its index `by_email`", complaint(|rows| rows.remove(row("by_email", 3)))),
         (
             "the index `by_city` of `person` has 5 rows for 4 records",
             complaint(|rows| rows.put(row("by_city", 3), value.clone())),
         ),
         ("the index `by_email` of `person` has 9 rows for 8 records", complaint(|rows| rows.remove(person(3)))),
         (
-            "a `person` cannot be decoded: not a person",
+            "one `person` cannot be decoded: not a person",
             complaint(|rows| rows.put(person(3), layout::record_value(1, b"P?"))),
         ),
         (
-            "a `person` has another key than its row",
+            "one `person` has another key than its row",
             complaint(|rows| rows.put(person(3), layout::record_value(1, &Person::new(4, 13).encode()))),
         ),
-        ("a `person` has a truncated row", complaint(|rows| rows.put(person(3), b"short".as_slice().into()))),
+        ("one `person` has a truncated row", complaint(|rows| rows.put(person(3), b"short".as_slice().into()))),
         (
             "is unique, but contains a value twice",
             complaint(|rows| {

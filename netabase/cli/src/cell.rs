@@ -1,0 +1,20 @@
+//! Keeps text in the cells of CSV from becoming a formula: an export puts an apostrophe before it, and an import removes that.
+//!
+//! The apostrophe also marks an empty text where an empty cell would mean `None`.
+
+const MARK: char = '\'';
+
+/// Whether a cell with this text needs the mark: a spreadsheet would calculate it, or an import would remove a mark from it.
+fn needs_mark(text: &str) -> bool {
+    let rest = text.trim_start_matches(MARK);
+    rest.is_empty() || rest.starts_with(['\t', '\r']) || rest.trim_start().starts_with(['=', '+', '-', '@'])
+}
+
+pub(crate) fn marked(text: &str) -> String {
+    if needs_mark(text) { format!("{MARK}{text}") } else { text.to_owned() }
+}
+
+/// Returns the text of a cell that has the mark.
+pub(crate) fn unmarked(cell: &str) -> Option<&str> {
+    cell.strip_prefix(MARK).filter(|text| needs_mark(text))
+}

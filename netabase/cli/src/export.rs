@@ -1,0 +1,153 @@
+//! Exports records page by page, as CSV or as lines of JSON:
+//!
+//! ```text
+//! {"type":"account","version":1,"record":{"id":7}}
+//! {"end":true}
+//! ```
+//!
+//! The last line shows that the export is complete. Without it, an import could not tell a failed export from a short one.
+
+use std::io::{self, IsTerminal};
+
+use csv::{QuoteStyle, WriterBuilder};
+use indicatif::ProgressBar;
+use netabase::tools::ValueType;
+use netabase::{JsonEntry, JsonQuery, JsonRecords, JsonType};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Session;
+use crate::cell::marked;
+use crate::failure::{Failure, Result};
+use crate::import::with_decimals;
+use crate::output::{print_json, print_text, printable, progress, write};
+use crate::records::read_pages;
+
+/// The last line of an export.
+pub(crate) const END: &str = r#"{"end":true}"#;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Line {
+    #[serde(rename = "type")]
+    pub(crate) record_type: String,
+    /// `None` stands for the version that the cluster writes.
+    pub(crate) version: Option<u8>,
+    pub(crate) record: Value,
+}
+
+impl Session<'_> {
+    pub(crate) async fn export(&self, mut types: Vec<String>, as_csv: bool) -> Result {
+        let (records, all) = (self.inspector.records(), JsonQuery::all());
+        if types.is_empty() {
+            types = targets_first(records.types()?);
+        }
+        let progress = if io::stdout().is_terminal() {
+            ProgressBar::hidden()
+        } else {
+            progress("exporting {bar:30} {human_pos} of {human_len}")
+        };
+        progress.set_length(0);
+        for name in &types {
+            self.latest(name).await?;
+            if !progress.is_hidden() {
+                progress.inc_length(records.count(name, &all).await?);
+            }
+        }
+        if as_csv {
+            return export_csv(records, &types, &progress).await;
+        }
+        for name in &types {
+            let print = |page: Vec<JsonEntry>| {
+                progress.inc(page.len() as u64);
+                print_json(page.into_iter().map(|entry| Line {
+                    record_type: name.clone(),
+                    version: Some(entry.version),
+                    record: entry.record,
+                }))
+            };
+            read_pages(records, name, &all, None, print).await?;
+        }
+        print_text(END)
+    }
+}
+
+/// Returns the names of the record types, each after those to which it refers, so that an import finds them.
+fn targets_first(mut types: Vec<JsonType>) -> Vec<String> {
+    let mut names = Vec::new();
+    while !types.is_empty() {
+        let waits = |known: &JsonType| {
+            let mut targets = known.indexes.iter().filter_map(|index| index.references.as_ref());
+            targets.any(|target| *target != known.name && types.iter().any(|other| other.name == *target))
+        };
+        // In a cycle, no order is right.
+        let next = types.iter().position(|known| !waits(known)).unwrap_or(0);
+        names.push(types.remove(next).name);
+    }
+    names
+}
+
+async fn export_csv(records: &JsonRecords, types: &[String], progress: &ProgressBar) -> Result {
+    let [name] = types else {
+        return Err(Failure::Usage(format!("CSV holds one record type: name one of {}", types.join(", "))));
+    };
+    // A directory has no example.
+    let example = records.example(name).await.ok().flatten().unwrap_or_default();
+    let version = records.describe(name)?.version;
+    let ValueType::Struct(fields) = with_decimals(records.value_type(name)?, &example) else {
+        return Err(Failure::Usage("CSV needs a struct with field names and without `flatten`: omit `--csv`".into()));
+    };
+    if !io::stdout().is_terminal() {
+        // Without the byte order mark, Excel does not read UTF-8.
+        write("\u{feff}".as_bytes())?;
+    }
+    print_csv([fields.iter().map(|(name, _)| marked(name)).collect()])?;
+    let row = |JsonEntry { key, version: stored, record, .. }: &JsonEntry| {
+        let has_column = |name: &String| fields.iter().any(|(known, _)| known == name);
+        if *stored != version || !record.as_object().is_some_and(|record| record.keys().all(has_column)) {
+            return Err(Failure::Usage(format!(
+                "the record {key} is unreadable or has another version, so the export is incomplete: omit `--csv`"
+            )));
+        }
+        let mut cells: Vec<_> = fields
+            .iter()
+            .map(|(name, kind)| record.get(name).map_or(String::new(), |value| cell(value, kind)))
+            .collect();
+        // An import skips empty rows.
+        if cells.iter().all(String::is_empty)
+            && let Some(text) = fields.iter().position(|(_, kind)| *kind == ValueType::Text)
+        {
+            cells[text] = marked("");
+        }
+        Ok(cells)
+    };
+    let print = |page: Vec<JsonEntry>| {
+        progress.inc(page.len() as u64);
+        print_csv(page.iter().map(row).collect::<Result<Vec<_>>>()?)
+    };
+    read_pages(records, name, &JsonQuery::all(), None, print).await.map(drop)
+}
+
+fn cell(value: &Value, value_type: &ValueType) -> String {
+    match (value_type, value) {
+        (ValueType::Option(_), Value::Null) => String::new(),
+        (ValueType::Text, Value::String(text)) if text.is_empty() => String::new(),
+        (ValueType::Option(inner), Value::String(text)) if **inner == ValueType::Text => marked(text),
+        (ValueType::Option(inner), _) => cell(value, inner),
+        // In such a field, `7` is a number.
+        (ValueType::Other, Value::String(text)) if serde_json::from_str::<Value>(text).is_ok() => value.to_string(),
+        (_, Value::String(text)) => marked(text),
+        _ => value.to_string(),
+    }
+}
+
+fn print_csv(rows: impl IntoIterator<Item = Vec<String>>) -> Result {
+    // The quotes keep the spaces around a text.
+    let mut writer = WriterBuilder::new().quote_style(QuoteStyle::NonNumeric).from_writer(Vec::new());
+    rows.into_iter().try_for_each(|row| writer.write_record(row)).map_err(|error| Failure::Output(error.into()))?;
+    let bytes = writer.into_inner().map_err(|error| Failure::Output(error.into_error()))?;
+    if io::stdout().is_terminal() {
+        write(printable(&String::from_utf8_lossy(&bytes)).as_bytes())
+    } else {
+        write(&bytes)
+    }
+}

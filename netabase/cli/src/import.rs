@@ -1,0 +1,258 @@
+//! Imports the records of a file, in batches.
+//!
+//! ```text
+//! text ─▶ json or table ─▶ spelling ─▶ the member checks ─▶ the cluster stores ─▶ report
+//! └───────────── source ─────────────┘        ▲                    │ refers to a missing record
+//!                                             └───── waiting ◀─────┘
+//! ```
+//! Invariant: each row that was read is counted as stored or refused, or comes after the row that has ended the import.
+
+mod json;
+mod report;
+mod source;
+mod spelling;
+mod table;
+mod text;
+mod waiting;
+
+use std::fmt;
+use std::mem::take;
+
+use futures::future::try_join_all;
+use netabase::tools::CheckedRecord;
+use netabase::{Error, JsonRecords, JsonType};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub(crate) use self::json::read_record;
+use self::report::Report;
+use self::source::Source;
+use self::spelling::is_same_name;
+pub(crate) use self::spelling::{parse_offset, with_decimals};
+pub(crate) use self::text::Text;
+use self::waiting::Waiting;
+use crate::Session;
+use crate::arguments::Import;
+use crate::failure::{Failure, Result};
+use crate::output::shortened;
+
+/// A batch ends with the row that reaches one of these limits.
+const BATCH_BYTES: usize = 1 << 20;
+const BATCH_ROWS: usize = 4_096;
+/// A dry run looks up this many keys at a time.
+const LOOKUPS_MAX: usize = 256;
+
+/// Where a row begins.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+struct Place {
+    line: u64,
+    /// Its number in the array around all records, which can have a single line.
+    element: Option<u64>,
+    /// The number of bytes before it, which tells the rows of one line apart.
+    offset: u64,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}", self.line)?;
+        self.element.map_or(Ok(()), |element| write!(f, ", record {element} of the array"))
+    }
+}
+
+struct Row {
+    place: Place,
+    /// As it is written in the input.
+    text: String,
+    /// The record, or why the row is refused.
+    record: Result<Value, String>,
+}
+
+/// Consecutive rows of one record type.
+#[derive(Default)]
+struct Batch {
+    record_type: String,
+    rows: Vec<Row>,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Pass {
+    /// The rows come from the input.
+    First,
+    /// They have waited.
+    Again,
+    /// The previous pass has stored none of them.
+    Last,
+}
+
+struct Importer<'i> {
+    records: &'i JsonRecords,
+    import: &'i Import,
+    report: Report<'i>,
+    waiting: Waiting,
+}
+
+impl Session<'_> {
+    pub(crate) async fn import(&self, import: &Import) -> Result {
+        let records = self.inspector.records();
+        if import.dry_run {
+            self.catch_up().await?;
+        }
+        let mut source = Source::open(import, records).await?;
+        let report = Report::new(import, self.options, source.frame())?;
+        source.notices().iter().for_each(|notice| report.notice(notice));
+        let mut importer = Importer { records, import, report, waiting: Waiting::default() };
+        let result = importer.run(&mut source).await;
+        importer.report.finish(result)
+    }
+}
+
+impl Importer<'_> {
+    async fn run(&mut self, source: &mut Source<'_>) -> Result {
+        let mut batch = Batch::default();
+        let read = loop {
+            let (record_type, row) = match source.next() {
+                Ok(Some(next)) => next,
+                end => break end.map(drop),
+            };
+            if batch.bytes >= BATCH_BYTES || batch.rows.len() >= BATCH_ROWS || record_type != batch.record_type {
+                self.store(take(&mut batch), Pass::First).await?;
+            }
+            if self.report.has_stopped() {
+                break Ok(());
+            }
+            (batch.record_type, batch.bytes) = (record_type, batch.bytes + row.text.len());
+            batch.rows.push(row);
+        };
+        self.store(batch, Pass::First).await?;
+
+        let mut pass = Pass::Again;
+        while self.waiting.rows() > 0 {
+            let (before, mut saved) = (self.waiting.rows(), self.waiting.take());
+            while let Some(batch) = saved.pop()? {
+                self.store(batch, pass).await?;
+            }
+            if self.waiting.rows() == before {
+                if pass == Pass::Last {
+                    return Err(Failure::Usage(
+                        "the keys of some records change each time they are read: write them out".into(),
+                    ));
+                }
+                pass = Pass::Last;
+            }
+        }
+        read
+    }
+
+    async fn store(&mut self, Batch { record_type, rows, .. }: Batch, pass: Pass) -> Result {
+        let (rows, checked) = self.check(&record_type, rows, pass).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        if self.import.dry_run {
+            return self.look_up(&record_type, &checked).await;
+        }
+        let (known, keys): (_, Vec<Value>) =
+            (self.records.describe(&record_type)?, checked.iter().map(|it| it.key().clone()).collect());
+        let outcomes = self.records.put_checked(checked, is_refusal).await?;
+        let (mut failure, mut waiting) = (None, Vec::new());
+        for (((place, text, record), key), outcome) in rows.into_iter().zip(keys).zip(outcomes) {
+            let waits = pass != Pass::Last && outcome.as_ref().is_err_and(|error| self.may_come_later(&known, error));
+            if outcome.is_ok() || waits || pass != Pass::First {
+                // An earlier row with this key must not be stored after this one.
+                if self.waiting.set(&record_type, &key, waits.then_some(place)).is_some_and(|earlier| earlier != place)
+                {
+                    self.report.count_stored(true);
+                }
+            }
+            match outcome {
+                Ok(receipt) => self.report.count_stored(receipt.existed()),
+                Err(_) if waits => waiting.push((place, text, record)),
+                Err(error) if is_refusal(&error) => {
+                    self.report.refuse(place, &text, &reason(error, &known, &record))?
+                }
+                Err(error) if error.may_have_happened() => {
+                    self.report.count_unknown();
+                    failure = Some(error);
+                }
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        failure.map_or_else(|| self.waiting.save(&record_type, waiting), |error| Err(error.into()))
+    }
+
+    /// Reports the rows that their type refuses. Returns the others, as far as they are to be stored.
+    async fn check(
+        &mut self,
+        record_type: &str,
+        rows: Vec<Row>,
+        pass: Pass,
+    ) -> Result<(Vec<(Place, String, Value)>, Vec<CheckedRecord>)> {
+        let (mut records, mut places) = (Vec::new(), Vec::new());
+        for Row { place, text, record } in rows {
+            places.push((place, text, record.map(|record| records.push(record))));
+        }
+        let checked =
+            if records.is_empty() { Vec::new() } else { self.records.check_records(record_type, &records).await? };
+        let (mut checked, mut accepted) = (checked.into_iter().zip(records), (Vec::new(), Vec::new()));
+        for (place, text, parsed) in places {
+            let reason = match parsed.map(|()| checked.next().expect("each record has a result")) {
+                Ok((Ok(checked), record)) => {
+                    if pass == Pass::First || self.waiting.has(record_type, checked.key(), place) {
+                        accepted.0.push((place, text, record));
+                        accepted.1.push(checked);
+                    }
+                    continue;
+                }
+                Ok((Err(Error::Codec { reason, .. }), _)) | Err(reason) => reason,
+                Ok((Err(error), _)) => error.to_string(),
+            };
+            self.report.refuse(place, &text, &reason)?;
+            if self.report.is_strict() {
+                break;
+            }
+        }
+        Ok(accepted)
+    }
+
+    /// Counts the records of a dry run.
+    async fn look_up(&mut self, record_type: &str, checked: &[CheckedRecord]) -> Result {
+        for some in checked.chunks(LOOKUPS_MAX) {
+            let stored =
+                try_join_all(some.iter().map(|checked| self.records.get_record(record_type, checked.key()))).await?;
+            stored.iter().for_each(|stored| self.report.count_stored(stored.is_some()));
+        }
+        Ok(())
+    }
+
+    /// Whether the error is about a missing record of a type that this input can contain.
+    fn may_come_later(&self, known: &JsonType, error: &Error) -> bool {
+        let Error::MissingReference { index, .. } = error else { return false };
+        let refers_to_own_type =
+            known.indexes.iter().any(|it| it.name == *index && it.references.as_ref() == Some(&known.name));
+        refers_to_own_type || self.import.record_type.is_none()
+    }
+}
+
+/// Whether the error is caused by its record, so that others can be stored.
+fn is_refusal(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::UniqueViolation { .. }
+            | Error::MissingReference { .. }
+            | Error::Codec { .. }
+            | Error::RecordTooLarge { .. }
+    )
+}
+
+/// Returns the message of a refused write, with the values that have caused it.
+fn reason(error: Error, known: &JsonType, record: &Value) -> String {
+    let (Error::UniqueViolation { index, .. } | Error::MissingReference { index, .. }) = &error else {
+        return error.to_string();
+    };
+    let indexed = known.indexes.iter().filter(|it| it.name == *index).flat_map(|it| &it.fields);
+    let fields = indexed.filter_map(|field| record.as_object()?.iter().find(|(name, _)| is_same_name(name, field)));
+    let values: String =
+        fields.map(|(name, value)| format!("`{name}` is {}: ", shortened(&value.to_string()))).collect();
+    format!("{values}{error}")
+}

@@ -1,0 +1,179 @@
+//! Finds out what an input is, and reads its rows as records of their types.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+
+use netabase::JsonRecords;
+use netabase::tools::ValueType;
+use serde_json::Value;
+
+use super::Row;
+use super::json::JsonRows;
+use super::spelling::{Speller, with_decimals};
+use super::table::Table;
+use super::text::Text;
+use crate::arguments::{DecimalMark, Import, is_standard_stream};
+use crate::export::{END, Line};
+use crate::failure::{Failure, Result};
+use crate::output::shortened;
+
+pub(super) struct Source<'s> {
+    rows: Rows,
+    /// `None` for an export, in which each row names its type.
+    record_type: Option<&'s str>,
+    types: BTreeMap<String, Known>,
+    speller: Speller<'s>,
+    /// Whether the last row so far is the end of an export.
+    has_end: bool,
+}
+
+enum Rows {
+    Json(JsonRows),
+    Table(Box<Table>),
+}
+
+struct Known {
+    version: u8,
+    value_type: ValueType,
+    example: Value,
+}
+
+impl<'s> Source<'s> {
+    pub(super) async fn open(import: &'s Import, records: &JsonRecords) -> Result<Source<'s>> {
+        let (record_type, mut types) = (import.record_type.as_deref(), BTreeMap::new());
+        for known in record_type.map_or_else(|| records.types(), |name| Ok(vec![records.describe(name)?]))? {
+            let example = if record_type.is_some() { records.example(&known.name).await? } else { None };
+            let example = example.unwrap_or_default();
+            let value_type = with_decimals(records.value_type(&known.name)?, &example);
+            types.insert(known.name, Known { version: known.version, value_type, example });
+        }
+        let rows = Rows::open(import, record_type.map(|name| &types[name].value_type))?;
+        let has_semicolons = matches!(&rows, Rows::Table(table) if table.separator == b';');
+        let usual_mark = if has_semicolons { DecimalMark::Comma } else { DecimalMark::Point };
+        Ok(Source {
+            rows,
+            record_type,
+            types,
+            speller: Speller { options: &import.spellings, usual_mark },
+            has_end: false,
+        })
+    }
+
+    /// Returns the text before and after some of these rows that makes them an input of the same kind.
+    pub(super) fn frame(&self) -> (String, String) {
+        match &self.rows {
+            Rows::Table(table) => (table.header.clone(), String::new()),
+            Rows::Json(_) if self.record_type.is_none() => (String::new(), format!("{END}\n")),
+            Rows::Json(_) => Default::default(),
+        }
+    }
+
+    pub(super) fn notices(&self) -> &[String] {
+        if let Rows::Table(table) = &self.rows { &table.notices } else { &[] }
+    }
+
+    /// Returns the next row with the name of its record type, which is empty if a refused row has none.
+    pub(super) fn next(&mut self) -> Result<Option<(String, Row)>> {
+        loop {
+            let row = match &mut self.rows {
+                Rows::Json(rows) => rows.next()?,
+                Rows::Table(table) => table.next()?,
+            };
+            let Some(Row { place, text, record }) = row else {
+                let ends_early = "the export ends early: run the export and the import again";
+                return if self.has_end || self.record_type.is_some() {
+                    Ok(None)
+                } else {
+                    Err(Failure::Usage(ends_early.into()))
+                };
+            };
+            let usage = |advice: &str| Err(Failure::Usage(format!("{place}: {advice}")));
+            let is_exported = |line: &Value| line["type"].is_string() && line.get("record").is_some();
+            self.has_end = false;
+            let (name, record) = match (self.record_type, record) {
+                (None, Ok(line)) if line["end"] == true => {
+                    self.has_end = true;
+                    continue;
+                }
+                (None, Ok(line)) if !is_exported(&line) => {
+                    return usage("for plain records, name their type with `--type`");
+                }
+                (None, line) => match line.and_then(|line| self.exported(line)) {
+                    Ok(line) => (line.record_type, Ok(line.record)),
+                    Err(reason) => (String::new(), Err(reason)),
+                },
+                (Some(name), Ok(line)) if is_exported(&line) && self.types[name].lacks_field("record") => {
+                    return usage("this is an export: omit `--type`");
+                }
+                (Some(name), record) => (name.to_owned(), record),
+            };
+            // The values of an export are spelled as their types write them.
+            let is_exact = self.record_type.is_none() && !self.speller.options.ignore_unknown;
+            let record = record.and_then(|mut record| match &self.types[&name] {
+                _ if is_exact => Ok(record),
+                known => self.speller.respell(&mut record, &known.value_type, &known.example).map(|()| record),
+            });
+            return Ok(Some((name, Row { place, text, record })));
+        }
+    }
+
+    /// Refuses a record in another version: only the program can convert it, and equal fields may have another meaning there.
+    fn exported(&self, line: Value) -> Result<Line, String> {
+        let line: Line = serde_json::from_value(line).map_err(|_| "its `version` is no number from 1 to 255")?;
+        match (self.types.get(&line.record_type).map(|known| known.version), line.version) {
+            (None, _) => {
+                let names: Vec<&str> = self.types.keys().map(String::as_str).collect();
+                Err(format!(
+                    "the schema has no record type `{}`: it has {}",
+                    shortened(&line.record_type),
+                    names.join(", ")
+                ))
+            }
+            (Some(written), Some(own)) if own != written => Err(format!(
+                "the record has version {own}, but this cluster writes version {written}: upgrade the older cluster first, or convert the record and change its `version`"
+            )),
+            _ => Ok(line),
+        }
+    }
+}
+
+impl Known {
+    fn lacks_field(&self, field: &str) -> bool {
+        matches!(&self.value_type, ValueType::Struct(fields) if fields.iter().all(|(name, _)| name != field))
+    }
+}
+
+impl Rows {
+    fn open(import: &Import, value_type: Option<&ValueType>) -> Result<Rows> {
+        let file = import.file.as_deref().filter(|path| !is_standard_stream(path));
+        let input: Box<dyn Read> = match file {
+            Some(path) => Box::new(File::open(path).map_err(Failure::io(path.display().to_string()))?),
+            None => Box::new(io::stdin().lock()),
+        };
+        let mut text = Text::new(input, import.encoding)?;
+        let first = text.head(1)?.trim_ascii_start().first().copied();
+        let ending = file.and_then(|path| path.extension()?.to_str()).map(str::to_ascii_lowercase);
+        let is_table = match (ending.as_deref(), first) {
+            (Some("json" | "jsonl" | "ndjson"), _) | (_, None | Some(b'{')) => false,
+            (Some("csv" | "tsv" | "tab"), _) => true,
+            // Records without field names, such as numbers, are JSON as well.
+            (_, Some(first)) => first != b'[' && matches!(value_type, None | Some(ValueType::Struct(_))),
+        };
+        match value_type {
+            _ if !is_table => {
+                let are_arrays = matches!(value_type, Some(ValueType::List(_) | ValueType::Tuple(_)));
+                Ok(Rows::Json(JsonRows::new(text, !are_arrays)))
+            }
+            Some(ValueType::Struct(fields)) => {
+                Table::new(text, fields, import.spellings.ignore_unknown).map(|table| Rows::Table(table.into()))
+            }
+            Some(_) => {
+                Err(Failure::Usage("a table needs a struct with field names and without `flatten`: use JSON".into()))
+            }
+            None => Err(Failure::Usage(
+                "this is not an export: for a table, name the type of its records with `--type`".into(),
+            )),
+        }
+    }
+}

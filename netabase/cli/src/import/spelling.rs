@@ -1,0 +1,168 @@
+//! Rewrites the values of a record from their usual spellings into those of its type.
+//!
+//! Invariants:
+//! - A value in the spelling of its type keeps its meaning.
+//! - A value that is not recognised stays as it is. The check of the record then refuses it, with a valid form.
+//! - A value with two meanings is refused, with the option that decides.
+
+mod date;
+mod number;
+
+use netabase::tools::ValueType;
+use serde_json::Value;
+
+use self::date::DateKind;
+pub(crate) use self::date::parse_offset;
+use self::number::Number;
+use crate::arguments::{DecimalMark, Spellings};
+use crate::output::shortened;
+
+/// The words for a missing number, boolean or date.
+const NO_VALUE: [&str; 5] = ["", "null", "na", "n/a", "\\n"];
+
+/// The largest integer up to which a float has all integers.
+const EXACT_FLOAT_MAX: f64 = ((1_u64 << 53) - 1) as f64;
+
+pub(super) struct Speller<'s> {
+    pub(super) options: &'s Spellings,
+    /// The decimal mark that is usual in this kind of file.
+    pub(super) usual_mark: DecimalMark,
+}
+
+/// The path of a value, and why it is refused.
+type Refusal = (Vec<String>, String);
+
+impl Speller<'_> {
+    /// `example` is a valid record, which shows the dates and decimal numbers among its strings.
+    pub(super) fn respell(&self, record: &mut Value, record_type: &ValueType, example: &Value) -> Result<(), String> {
+        let is_unreadable = record.get("unreadable").is_some() && record.get("bytes").is_some();
+        let respelled = if is_unreadable { Ok(()) } else { self.value(record, record_type, example) };
+        respelled
+            .map_err(|(path, reason)| if path.is_empty() { reason } else { format!("`{}`: {reason}", path.join(".")) })
+    }
+
+    fn value(&self, value: &mut Value, value_type: &ValueType, example: &Value) -> Result<(), Refusal> {
+        match (value_type, &mut *value) {
+            (ValueType::Option(inner), Value::String(text)) if means_none(text, inner, example) => *value = Value::Null,
+            (ValueType::Option(inner), _) => self.value(value, inner, example)?,
+            (ValueType::List(element), Value::Array(elements)) => {
+                for (position, value) in elements.iter_mut().enumerate() {
+                    self.value(value, element, &example[0]).map_err(|refusal| within(position, refusal))?;
+                }
+            }
+            (ValueType::Tuple(types), Value::Array(elements)) => {
+                for (position, (value, element)) in elements.iter_mut().zip(types).enumerate() {
+                    self.value(value, element, &example[position]).map_err(|refusal| within(position, refusal))?;
+                }
+            }
+            (ValueType::Map(entry), Value::Object(entries)) => {
+                let example = example.as_object().and_then(|entries| entries.values().next()).unwrap_or(&Value::Null);
+                for (name, value) in entries {
+                    self.value(value, entry, example).map_err(|refusal| within(name, refusal))?;
+                }
+            }
+            (ValueType::Struct(fields), Value::Object(entries)) => {
+                let field = |name: &str| fields.iter().find(|(known, _)| known == name);
+                entries.retain(|name, value| match field(name) {
+                    // An empty date or number leaves the field to its default.
+                    Some((_, known)) => {
+                        *value != "" || !(is_decimal(&example[name]) || DateKind::of(known, &example[name]).is_some())
+                    }
+                    None => !self.options.ignore_unknown,
+                });
+                for (name, value) in entries {
+                    let unknown =
+                        || format!("there is no such field: use {}, or add `--ignore-unknown`", field_list(fields));
+                    let (_, field_type) = field(name).ok_or_else(|| within(name, (Vec::new(), unknown())))?;
+                    self.value(value, field_type, &example[name]).map_err(|refusal| within(name, refusal))?;
+                }
+            }
+            _ => {
+                let ambiguous = |reason| (Vec::new(), format!("{} {reason}", shortened(&value.to_string())));
+                if let Some(respelled) = self.single(value, value_type, example).map_err(ambiguous)? {
+                    *value = respelled;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the new spelling of a value that contains no others, if it needs one.
+    fn single(&self, value: &Value, value_type: &ValueType, example: &Value) -> Result<Option<Value>, String> {
+        let number = |text, is_integer| Number::parse(text, self.options.decimal, self.usual_mark, is_integer);
+        Ok(match (value_type, value) {
+            (ValueType::Bool, Value::String(text)) => boolean(text),
+            (ValueType::Bool, Value::Number(number)) => boolean(&number.to_string()),
+            (ValueType::Integer, Value::String(text)) => {
+                number(text, true)?.map(Number::integer).transpose()?.flatten()
+            }
+            (ValueType::Integer, Value::Number(number)) if number.is_f64() => {
+                let whole = number.as_f64().filter(|number| number.fract() == 0.0 && number.abs() <= EXACT_FLOAT_MAX);
+                whole.map(|whole| (whole as i64).into())
+            }
+            (ValueType::Float, Value::String(text)) => number(text, false)?.and_then(|number| number.float()),
+            (ValueType::Text, Value::Number(number)) if is_decimal(example) => Some(number.to_string().into()),
+            (ValueType::Text, Value::String(text)) if is_decimal(example) && text.contains([',', '.', '"']) => {
+                // An export from a directory has no example, and writes the number as a string of JSON.
+                number(text.trim_matches('"'), false)?.map(|number| number.to_string().into())
+            }
+            (_, Value::String(text)) => match DateKind::of(value_type, example) {
+                Some(kind) => kind.respell(text, self.options)?,
+                None => None,
+            },
+            _ => None,
+        })
+    }
+}
+
+fn within(part: impl ToString, (mut path, reason): Refusal) -> Refusal {
+    path.insert(0, shortened(&part.to_string()));
+    (path, reason)
+}
+
+/// Whether a type that is text in JSON accepts only numbers, as `Decimal` does.
+fn is_decimal(example: &Value) -> bool {
+    example == "0" || example == "1"
+}
+
+/// Turns the fields with decimal numbers into text. Their types let the format choose, but only text keeps all of their digits.
+pub(crate) fn with_decimals(value_type: ValueType, example: &Value) -> ValueType {
+    match value_type {
+        ValueType::Other if is_decimal(example) => ValueType::Text,
+        ValueType::Option(inner) => ValueType::Option(with_decimals(*inner, example).into()),
+        ValueType::Struct(fields) => {
+            let field = |(name, field): (String, _)| {
+                let field = with_decimals(field, &example[&name]);
+                (name, field)
+            };
+            ValueType::Struct(fields.into_iter().map(field).collect())
+        }
+        other => other,
+    }
+}
+
+fn means_none(text: &str, value_type: &ValueType, example: &Value) -> bool {
+    let is_no_text = matches!(value_type, ValueType::Bool | ValueType::Integer | ValueType::Float)
+        || DateKind::of(value_type, example).is_some();
+    is_no_text && NO_VALUE.iter().any(|word| text.trim().eq_ignore_ascii_case(word))
+}
+
+fn boolean(text: &str) -> Option<Value> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true.into()),
+        "false" | "f" | "no" | "n" | "off" | "0" => Some(false.into()),
+        _ => None,
+    }
+}
+
+/// Whether two names differ only in their case, and in what stands between their words.
+pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = char> {
+        name.chars().filter(|letter| !letter.is_whitespace() && !"_-".contains(*letter)).flat_map(char::to_lowercase)
+    }
+    letters(one).eq(letters(other))
+}
+
+pub(super) fn field_list(fields: &[(String, ValueType)]) -> String {
+    fields.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
+}

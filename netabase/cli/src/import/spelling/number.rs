@@ -1,0 +1,114 @@
+//! Reads numbers with a decimal comma, with marks between their thousands, or with an exponent. No digit is rounded.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use crate::arguments::DecimalMark;
+
+/// These only stand between thousands: spaces of three widths, and the apostrophes of Switzerland.
+const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
+/// Spreadsheets round integers with so many digits, and write them with an exponent.
+const ROUNDED_DIGITS: usize = 12;
+
+pub(super) struct Number<'t> {
+    sign: &'static str,
+    whole: String,
+    fraction: &'t str,
+    exponent: i16,
+}
+
+impl<'t> Number<'t> {
+    /// `chosen` is the decimal mark that the user has named. Returns `None` if this is no number.
+    pub(super) fn parse(
+        text: &'t str,
+        chosen: Option<DecimalMark>,
+        usual: DecimalMark,
+        is_integer: bool,
+    ) -> Result<Option<Self>, String> {
+        let text = text.trim();
+        let (sign, text) = match text.strip_prefix(['-', '−']) {
+            Some(rest) => ("-", rest),
+            None => ("", text.strip_prefix('+').unwrap_or(text)),
+        };
+        let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let mark = match chosen {
+            Some(chosen) => chosen.character(),
+            None => decimal_mark(digits, usual.character(), is_integer)?,
+        };
+        let (whole, fraction) = digits.split_once(mark).unwrap_or((digits, ""));
+        let groups: Vec<&str> = whole.split(|sign| sign == other(mark) || GROUP_MARKS.contains(&sign)).collect();
+        let is_grouped = may_lead(groups[0]) && groups[1..].iter().all(|group| group.len() == 3);
+        let whole = groups.concat();
+        let is_number = (groups.len() == 1 || is_grouped)
+            && whole.bytes().chain(fraction.bytes()).all(|digit| digit.is_ascii_digit())
+            && whole.len() + fraction.len() > 0;
+        Ok(exponent.parse().ok().filter(|_| is_number).map(|exponent| Number { sign, whole, fraction, exponent }))
+    }
+
+    /// Returns `None` if the number has a fraction.
+    pub(super) fn integer(self) -> Result<Option<Value>, String> {
+        let (mut digits, zeros) = (self.whole + self.fraction, i64::from(self.exponent) - self.fraction.len() as i64);
+        match usize::try_from(zeros) {
+            Ok(zeros @ 1..) if digits.len() + zeros >= ROUNDED_DIGITS => {
+                return Err("may be rounded: write all of its digits".to_owned());
+            }
+            Ok(zeros) => digits.push_str(&"0".repeat(zeros)),
+            Err(_) => {
+                let fraction = digits.split_off(digits.len().saturating_sub(zeros.unsigned_abs() as usize));
+                if fraction.bytes().any(|digit| digit != b'0') {
+                    return Ok(None);
+                }
+            }
+        }
+        let text = format!("{}{digits:0>1}", self.sign);
+        Ok(Some(text.parse::<i64>().map_or_else(|_| text.into(), Value::from)))
+    }
+
+    pub(super) fn float(&self) -> Option<Value> {
+        serde_json::Number::from_f64(self.to_string().parse().ok()?).map(Value::Number)
+    }
+}
+
+impl fmt::Display for Number<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{:0>1}", self.sign, self.whole)?;
+        if !self.fraction.is_empty() {
+            write!(f, ".{}", self.fraction)?;
+        }
+        if self.exponent == 0 { Ok(()) } else { write!(f, "e{}", self.exponent) }
+    }
+}
+
+/// Returns the character that stands before the fraction of this number, if it has one.
+fn decimal_mark(digits: &str, usual: char, is_integer: bool) -> Result<char, String> {
+    let Some((at, last)) = digits.char_indices().rfind(|(_, sign)| ",.".contains(*sign)) else { return Ok(usual) };
+    let (before, after) = (&digits[..at], &digits[at + 1..]);
+    if before.contains(last) {
+        return Ok(other(last));
+    }
+    match (may_lead(before) && after.len() == 3, is_integer) {
+        (false, _) => Ok(last),
+        (true, false) if last == usual => Ok(usual),
+        (true, true) if last != usual => Ok(usual),
+        (true, _) => Err("can have a fraction or thousands: add `--decimal point` or `--decimal comma`".to_owned()),
+    }
+}
+
+/// Whether thousands can follow these digits.
+fn may_lead(digits: &str) -> bool {
+    (1..=3).contains(&digits.len()) && !digits.starts_with('0')
+}
+
+fn other(mark: char) -> char {
+    if mark == '.' { ',' } else { '.' }
+}
+
+impl DecimalMark {
+    fn character(self) -> char {
+        match self {
+            DecimalMark::Point => '.',
+            DecimalMark::Comma => ',',
+        }
+    }
+}
