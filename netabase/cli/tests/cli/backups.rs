@@ -34,6 +34,8 @@ async fn a_backup_goes_through_pipes() -> Result {
     for (name, backup) in [("running", &running), ("own", &own), ("stopped", &stopped)] {
         assert_eq!(restored_hash(&cluster, backup, name).await?, hash, "{name}");
     }
+    Netabase::<Bank>::restore_from(std::io::Cursor::new(own), cluster.path("typed")).await?;
+    assert_eq!(start::<Bank>(&cluster.path("typed")).await?.count(Account::all()).await?, 14);
     let cut = restore(&cluster, &running[..running.len() - 1], "cut").await?;
     assert!(String::from_utf8(cut.stderr)?.contains("it ends early") && !cluster.path("cut").exists());
     Ok(())

@@ -236,6 +236,7 @@ async fn a_refusal_names_the_line_the_value_and_the_remedy() -> Result {
             "has no time zone: write \"2026-03-04T10:00:00Z\" if it is in UTC, or add `--utc-offset`",
         ),
         (table("weight", "\"1,234\""), "line 3: `weight`: \"1,234\" can have a fraction or thousands: add `--decimal"),
+        (table("due", "Wed. 03/04/2026"), "`--date-order"),
         (table("pieces", "1.000"), "can have a fraction or thousands"),
         (table("pieces", "1.5"), "`pieces`: expected an integer from -2147483648 to 2147483647, and not \"1.5\""),
         (table("pieces", "1.23457E+15"), "may be rounded"),

@@ -105,7 +105,7 @@ fn date(text: &str, order: Option<DateOrder>) -> Result<Option<String>, String> 
         [first, second, year] if year.len() == 4 => match (number(first), number(second), order) {
             (day, month, Some(DateOrder::Dmy)) | (month, day, Some(DateOrder::Mdy)) => (year, month, day),
             // Dates with points begin with the day everywhere.
-            (day, month, None) if text.contains('.') || day == month => (year, month, day),
+            (day, month, None) if text.contains(&format!("{first}.")) || day == month => (year, month, day),
             (day @ Some(13..), month, None) | (month, day @ Some(13..), None) => (year, month, day),
             (Some(_), Some(_), None) => {
                 return Err(
