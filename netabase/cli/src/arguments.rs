@@ -223,7 +223,7 @@ pub(crate) enum Inspect {
         /// Its id. For a node, the last six characters are enough
         member: String,
     },
-    /// Serve the console for a browser
+    /// Serve the console for a browser, and the HTTP API
     Serve(Serve),
 }
 
@@ -332,6 +332,9 @@ pub(crate) struct Serve {
     /// Let users create, change and remove records
     #[arg(long, conflicts_with = "dir")]
     pub(crate) edit: bool,
+    /// Also serve the HTTP API under /api. Requests send the token as `Authorization: Bearer TOKEN`
+    #[arg(long, conflicts_with = "dir")]
+    pub(crate) api: bool,
     /// Also answer under this host name, for example behind a proxy
     #[arg(long, value_name = "HOST")]
     pub(crate) allow_host: Vec<String>,

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use indicatif::{HumanBytes, HumanCount};
 use netabase::JsonIndex;
-use netabase::console::Console;
+use netabase::console::{Console, probes};
+use netabase::http::Api;
 use netabase::tools::{self, Finding};
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -122,7 +123,7 @@ impl Session<'_> {
         })
     }
 
-    pub(crate) async fn serve(&self, Serve { listen, edit, allow_host, token }: Serve) -> Result {
+    pub(crate) async fn serve(&self, Serve { listen, edit, api, allow_host, token }: Serve) -> Result {
         if !listen.ip().is_loopback() && allow_host.is_empty() {
             return Err(Failure::Usage(format!(
                 "other machines can reach {listen}, and the console has no TLS: use an SSH tunnel, or a proxy and `--allow-host` with its name"
@@ -134,6 +135,11 @@ impl Session<'_> {
             Some(token) => (String::new(), console.with_token(token)?),
             None => (format!("?token={}", console.token()), console),
         };
+        let mut app = probes(self.inspector.clone());
+        if api {
+            let api = Api::new(self.inspector.records().clone()).with_token(console.token())?.writing(edit);
+            app = app.nest("/api", api.router()?);
+        }
         let failed =
             || Failure::io(format!("the console cannot use {listen} (choose another address with `--listen`)"));
         let listener = TcpListener::bind(listen).await.map_err(failed())?;
@@ -141,7 +147,7 @@ impl Session<'_> {
         let host = allow_host.first().map_or(address.to_string(), |host| format!("{host}:{}", address.port()));
         let url = format!("http://{host}/{query}");
         self.options.print(&json!({"url": url}), || format!("Open {url}"))?;
-        console.serve(listener).await.map_err(failed())
+        axum::serve(listener, app.merge(console.router())).await.map_err(failed())
     }
 }
 

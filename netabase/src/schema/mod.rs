@@ -51,10 +51,10 @@ pub(crate) use self::generated::with_key;
 pub use self::generated::{Generated, Generator};
 pub(crate) use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, RefersTo, VecKey, combinations};
-#[cfg(feature = "http")]
-pub(crate) use self::json::{Components, RecordSchemas};
 #[cfg(feature = "tools")]
 pub use self::json::ValueType;
+#[cfg(feature = "http")]
+pub(crate) use self::json::{Components, RecordSchemas};
 #[cfg(feature = "json")]
 pub(crate) use self::json::{
     key_from_json, key_from_text, key_to_json, refused_field, text_prefix, typescript, unreadable_value,

@@ -92,21 +92,48 @@ async fn a_backup_of_a_cluster_or_a_directory_becomes_a_new_cluster() -> Result 
 async fn serve_prints_a_link_that_works() -> Result {
     let cluster = Cluster::start(1, 1).await?;
     cluster.cli.fails("serve --listen 192.0.2.1:0", 2, "no TLS").await?;
-    let mut server = cluster.cli.command("serve --listen 127.0.0.1:0").spawn()?;
+    let (_server, address, query) = serve(&cluster.cli, "").await?;
+    let login = send(&address, &format!("GET /{query}"), "accept: */*", "").await?;
+    let cookie = login.lines().find_map(|line| line.strip_prefix("set-cookie: ")).ok_or("no cookie")?;
+    assert!(
+        send(&address, "GET /records?type=account", &format!("cookie: {cookie}"), "")
+            .await?
+            .contains("user-0@example.org")
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn serve_has_the_api_on_request_and_writes_with_edit() -> Result {
+    let cluster = Cluster::start(1, 1).await?;
+    let record = cluster.cli.json("get account 0").await?[0].to_string().replace("user-0", "changed");
+    for (flags, read, written) in [("", 404, 404), ("--api", 200, 403), ("--api --edit", 200, 200)] {
+        assert!(!cluster.cli.text("get account 0").await?.contains("changed"));
+        let (_server, address, query) = serve(&cluster.cli, flags).await?;
+        let token = query.replace("?token=", "authorization: Bearer ");
+        for (method, body, status) in [("GET", "", read), ("PUT", &record, written)] {
+            let answer = send(&address, &format!("{method} /api/records/account/0"), &token, body).await?;
+            assert!(answer.starts_with(&format!("HTTP/1.0 {status}")), "{flags}: {answer}");
+        }
+    }
+    assert!(cluster.cli.text("get account 0").await?.contains("changed"));
+    Ok(())
+}
+
+/// Returns the process, and the address and the query of its link.
+async fn serve(cli: &Cli, flags: &str) -> Result<(tokio::process::Child, String, String)> {
+    let mut server = cli.command(format!("serve --listen 127.0.0.1:0 {flags}").trim_end()).spawn()?;
     let line = BufReader::new(server.stdout.take().ok_or("no output")?).lines().next_line().await?.ok_or("it ended")?;
     let (address, query) = line.trim_start_matches("Open http://").split_once('/').ok_or("no link")?;
-    let get = async |path: &str, cookie: &str| -> Result<String> {
-        let (mut stream, mut answer) = (tokio::net::TcpStream::connect(address).await?, String::new());
-        stream
-            .write_all(format!("GET /{path} HTTP/1.0\r\nhost: {address}\r\ncookie: {cookie}\r\n\r\n").as_bytes())
-            .await?;
-        stream.read_to_string(&mut answer).await?;
-        Ok(answer)
-    };
-    let login = get(query, "").await?;
-    let cookie = login.lines().find_map(|line| line.strip_prefix("set-cookie: ")).ok_or("no cookie")?;
-    assert!(get("records?type=account", cookie).await?.contains("user-0@example.org"));
-    Ok(())
+    Ok((server, address.to_owned(), query.to_owned()))
+}
+
+async fn send(address: &str, request: &str, header: &str, body: &str) -> Result<String> {
+    let (mut stream, mut answer) = (tokio::net::TcpStream::connect(address).await?, String::new());
+    let head = format!("{request} HTTP/1.0\r\nhost: {address}\r\n{header}\r\ncontent-length: {}", body.len());
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await?;
+    stream.read_to_string(&mut answer).await?;
+    Ok(answer)
 }
 
 #[tokio::test]
