@@ -54,6 +54,11 @@ async fn serve(router: Router) -> Result<String> {
     Ok(url)
 }
 
+async fn serve_console(inspector: Inspector) -> Result<String> {
+    let console = Console::new(inspector)?.with_token(TOKEN)?.editing(true);
+    Ok(serve(Router::new().nest("/console", console.router())).await? + "/console")
+}
+
 /// Opens the console of a follower with this token. `None` if the tests run without a browser.
 async fn open_accounts(token: &str) -> Result<Option<(Browser, Cluster<Account>, Netabase<Account>)>> {
     if crate::page().is_none() {
@@ -79,8 +84,7 @@ async fn open_empty<S: netabase::Schema>() -> Result<Option<(Browser, Netabase<S
 
 impl Browser {
     async fn open(inspector: Inspector, token: &str) -> Result<Self> {
-        let console = Console::new(inspector)?.with_token(TOKEN)?.editing(true);
-        let url = serve(Router::new().nest("/console", console.router())).await? + "/console";
+        let url = serve_console(inspector).await?;
         let dir = tempfile::tempdir()?;
         let mut chromium = Chromium::start(dir.path())?;
         let tab = chromium.open_tab(&format!("{url}?token={token}"))?;
@@ -237,9 +241,11 @@ async fn live_update_and_failover() -> Result {
     browser.sees("#records", "<img src=x").await?;
     assert_eq!(browser.run("$('[name=search]').value")?, "half typed");
 
+    // The leader of a young cluster may have changed, and the node of the console must survive.
+    let old = cluster.leader().await?;
+    browser.url = serve_console(cluster.node((old + 1) % 3).inspector()?).await?;
     browser.visit("").await?;
     let ids: Vec<String> = (0..3).map(|node| cluster.peer_id(node).to_string().split_off(46)).collect();
-    let old = cluster.leader().await?;
     browser.sees("#leader", &ids[old]).await?;
     cluster.crash(old).await;
     browser.sees("#events", &format!("{} stopped answering", ids[old])).await?;
