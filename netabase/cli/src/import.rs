@@ -158,6 +158,13 @@ impl Importer<'_> {
         let (mut failure, mut waiting) = (None, Vec::new());
         for (((place, text, record), key), outcome) in rows.into_iter().zip(keys).zip(outcomes) {
             let waits = pass != Pass::Last && outcome.as_ref().is_err_and(|error| self.may_come_later(&known, error));
+            if waits && self.waiting.place(&record_type, &key).is_some_and(|earlier| earlier != place) {
+                // Until the end, it is not known which of the two can be stored.
+                let reason =
+                    "an earlier row has the same key, and both refer to records that are not stored yet: remove one";
+                self.report.refuse(place, &text, reason)?;
+                continue;
+            }
             if outcome.is_ok() || waits || pass != Pass::First {
                 // An earlier row with this key must not be stored after this one.
                 if self.waiting.set(&record_type, &key, waits.then_some(place)).is_some_and(|earlier| earlier != place)
@@ -198,7 +205,7 @@ impl Importer<'_> {
         for (place, text, parsed) in places {
             let reason = match parsed.map(|()| checked.next().expect("each record has a result")) {
                 Ok((Ok(checked), record)) => {
-                    if pass == Pass::First || self.waiting.has(record_type, checked.key(), place) {
+                    if pass == Pass::First || self.waiting.place(record_type, checked.key()) == Some(place) {
                         accepted.0.push((place, text, record));
                         accepted.1.push(checked);
                     }

@@ -86,29 +86,41 @@ impl<'m> Check<'m> {
                     Comparable::of(self.of.single(), value).filter(|it| discriminant(it) == discriminant(wanted));
                 value.and_then(|value| value.partial_cmp(wanted)).is_some_and(|result| results.contains(&result))
             }),
-            Test::Contains(text) => any_text(value, &mut |found| lowercase(found).contains(text)),
-            Test::Starts(text) => values.any(|value| plain(value).starts_with(text)),
+            Test::Contains(text) => any_text(self.of, value, &mut |found| lowercase(found).contains(text)),
+            Test::Starts(text) => values.any(|value| text_of(self.of.single(), value).starts_with(text)),
             Test::StartsInAnyCase(text) => values.any(|value| lowercase(&plain(value)).starts_with(text)),
-            Test::Words(wanted) => has_words(value, wanted),
+            Test::Words(wanted) => has_words(self.of, value, wanted),
         };
         is_met != self.is_negated
     }
 }
 
-/// Visits the texts, numbers and booleans at any depth until one is wanted. The names of fields do not count.
-fn any_text(value: &Value, is_wanted: &mut dyn FnMut(&str) -> bool) -> bool {
+/// Visits the texts, numbers and booleans at any depth until one is wanted. The names of variants and the keys of maps count, and
+/// those of fields do not.
+fn any_text(of: &Type, value: &Value, is_wanted: &mut dyn FnMut(&str) -> bool) -> bool {
+    let has_names = matches!(of.required().kind, Kind::Enum(_) | Kind::Map(_));
     match value {
         Value::Null => false,
-        Value::Array(elements) => elements.iter().any(|element| any_text(element, is_wanted)),
-        Value::Object(members) => members.values().any(|member| any_text(member, is_wanted)),
+        Value::Array(elements) => {
+            elements.iter().enumerate().any(|(at, element)| any_text(of.element(at), element, is_wanted))
+        }
+        Value::Object(members) => members
+            .iter()
+            .any(|(name, member)| (has_names && is_wanted(name)) || any_text(of.member(name), member, is_wanted)),
         _ => is_wanted(&plain(value)),
     }
 }
 
-fn has_words(value: &Value, wanted: &[String]) -> bool {
+/// A variant with fields is an object with its name.
+fn text_of(of: &Type, value: &Value) -> String {
+    let variant = value.as_object().filter(|_| matches!(of.kind, Kind::Enum(_))).and_then(|it| it.keys().next());
+    variant.cloned().unwrap_or_else(|| plain(value))
+}
+
+fn has_words(of: &Type, value: &Value, wanted: &[String]) -> bool {
     let Some((last, whole)) = wanted.split_last() else { return false };
     let mut words = Vec::new();
-    any_text(value, &mut |text| {
+    any_text(of, value, &mut |text| {
         words.extend(split_words(text));
         false
     });
@@ -117,9 +129,7 @@ fn has_words(value: &Value, wanted: &[String]) -> bool {
 
 impl Comparable {
     fn of(of: &Type, value: &Value) -> Option<Comparable> {
-        // A variant with fields is an object with its name.
-        let variant = value.as_object().filter(|_| matches!(of.kind, Kind::Enum(_))).and_then(|it| it.keys().next());
-        Comparable::parse(of, &variant.cloned().unwrap_or_else(|| plain(value))).ok()
+        Comparable::parse(of, &text_of(of, value)).ok()
     }
 
     /// The error says what is expected.

@@ -62,7 +62,7 @@ impl Controls<'_> {
                     label {
                         input type="checkbox" name=(Slot::Some.at(path)) checked[inputs.has(Slot::Some, path)];
                         "Has a value"
-                        span.none { @if is_optional { "None" } @else { "default" } }
+                        span.none { @if inputs.has(Slot::Omitted, path) { "default" } @else { "None" } }
                     }
                     div { (self.required(of.required(), path)) }
                 }

@@ -16,6 +16,7 @@ use super::model::Model;
 use super::refused;
 use super::values::json_lines;
 use crate::error::{Error, Result};
+use crate::handle::JsonQuery;
 
 #[derive(Deserialize)]
 pub(super) struct Request {
@@ -90,9 +91,21 @@ impl Draft {
     async fn fill(&mut self, site: &Site, as_json: bool) -> Result<()> {
         let Draft { model, inputs, .. } = self;
         let record = match &self.key {
-            Some(key) => site.records().get_record(&model.name, key).await?,
+            Some(key) => {
+                // Unlike a page, this refuses a part of a key.
+                site.records().get_record(&model.name, key).await?;
+                let query = JsonQuery::all().equals(key.clone()).limit(1);
+                site.records().page(&model.name, &query, None).await?.records.pop()
+            }
             None => None,
         };
+        if let Some(entry) = record.as_ref().filter(|entry| entry.version != model.version) {
+            return Err(refused(format!(
+                "This record has version {}, and only your program can convert it to version {}: wait for that, or replace it with `netabase put`.",
+                entry.version, model.version
+            )));
+        }
+        let record = record.map(|entry| entry.record);
         self.before = hash(record.as_ref());
         let generated = model.generated.as_ref().filter(|_| self.key.is_none());
         match (record, generated) {
@@ -122,7 +135,9 @@ impl Draft {
         if self.key.is_none() && self.model.generated.as_ref().is_some_and(|field| record[field].is_null()) {
             record = records.with_new_key(name, record).await?;
         }
-        let key = records.key_of(name, &record).await?;
+        // Checked once, since a default may differ each time.
+        let checked = records.check_records(name, &[record]).await?.pop().expect("each record has a result")?;
+        let key = checked.key().clone();
         if !self.model.is_eventual {
             site.console().inspector.catch_up().await?;
         }
@@ -137,7 +152,12 @@ impl Draft {
             None if !is_unchanged => {
                 Err(refused("A record with this key exists: edit that one, or choose another key."))
             }
-            _ => records.put_record(name, &record).await.map(|_| key),
+            _ => records
+                .put_checked(vec![checked], |_| false)
+                .await?
+                .into_iter()
+                .try_for_each(|put| put.map(drop))
+                .map(|()| key),
         }
     }
 
@@ -156,7 +176,7 @@ impl Draft {
                 @if !inputs.has(Slot::Json, "") { a #as-json .button href={ (link("edit", "edit")) "&as=json" } { "Edit as JSON" } }
             }
             @if let Some(error) = error { div.editor { (error_notice(error)) } }
-            form.editor.stack method="post" action=(site.path("edit")) {
+            form.editor.stack autocomplete="off" method="post" action=(site.path("edit")) {
                 // Enter presses the first button, which must not be that of a list.
                 button hidden {}
                 input type="hidden" name="type" value=(model.name);

@@ -16,7 +16,7 @@ use super::values::{is_hidden, json_line};
 const INDEX_PREFIX: &str = "index:";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(from = "Parameters", into = "Parameters")]
+#[serde(try_from = "Parameters", into = "Parameters")]
 pub(super) struct Filter {
     pub(super) record_type: String,
     pub(super) search: String,
@@ -29,6 +29,9 @@ pub(super) struct Filter {
     /// A page token, or empty.
     pub(super) page: String,
 }
+
+/// The form has a link for each condition, which repeats all others.
+const CONDITIONS_MAX: usize = 32;
 
 type Parameters = Vec<(String, String)>;
 
@@ -109,8 +112,10 @@ impl Filter {
     }
 }
 
-impl From<Parameters> for Filter {
-    fn from(parameters: Parameters) -> Filter {
+impl TryFrom<Parameters> for Filter {
+    type Error = String;
+
+    fn try_from(parameters: Parameters) -> Result<Filter, String> {
         let blank = |subject| Condition { subject, operator: Operator::Equals, value: String::new() };
         let (mut filter, mut on_index) = (Filter::default(), blank(String::new()));
         for (name, value) in parameters {
@@ -135,7 +140,10 @@ impl From<Parameters> for Filter {
             let subject = Condition::subject_of(if filter.index.is_empty() { KEY } else { &filter.index });
             filter.conditions.insert(0, Condition { subject, ..on_index });
         }
-        filter
+        if filter.conditions.len() > CONDITIONS_MAX {
+            return Err(format!("a list has at most {CONDITIONS_MAX} conditions: remove some"));
+        }
+        Ok(filter)
     }
 }
 

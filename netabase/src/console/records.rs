@@ -60,7 +60,8 @@ async fn content(site: &Site, filter: &Filter, removed: Option<u64>) -> Result<M
         }
         @if let Some(removed) = removed { p.notice.good role="status" { "Removed " (counted(removed, "record")) "." } }
         (filter_form::show(site, &model, filter))
-        form.card.result method="post" action=(site.link("remove", filter)) data-confirm=(question) {
+        // After "Back", a browser would tick the rows that now have the positions of the removed ones.
+        form.card.result autocomplete="off" method="post" action=(site.link("remove", filter)) data-confirm=(question) {
             div #plan .plan data-live {
                 @match &list {
                     Ok(list) => (list.summary()),

@@ -42,11 +42,12 @@ fn card(site: &Site, model: &Model) -> Markup {
     }
 }
 
-/// Shows the key, the indexes and the filters, as links to the records in their order.
+/// Shows the key, the indexes and the filters. Those that give an order are links to the records.
 pub(super) fn index_tags(site: &Site, model: &Model) -> Markup {
     html! {
         @for index in &model.indexes {
-            a.tag href=(site.link("records", Filter { index: index.name.clone(), ..Filter::of(&model.name) })) {
+            @let link = site.link("records", Filter { index: index.name.clone(), ..Filter::of(&model.name) });
+            a.tag href=[(!matches!(index.role, Role::Filter)).then_some(link)] {
                 @match index.role {
                     Role::Key => { small { "key" } (index.labels()) }
                     Role::Unique => { small { "unique" } (index.title()) }

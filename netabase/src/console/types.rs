@@ -7,6 +7,8 @@ use crate::schema::{self, Encoding, Field, Form, Layout, Shape, VersionDescripto
 
 /// Structs and enums below this depth count as any JSON.
 const DEPTH_MAX: usize = 8;
+/// A struct or an enum is unfolded wherever it is used. After this many, the others count as any JSON.
+const DECLARED_MAX: usize = 500;
 /// A longer array counts as any JSON.
 const ARRAY_ELEMENTS_MAX: u64 = 16;
 
@@ -40,7 +42,7 @@ pub(super) static UNKNOWN: Type = Type { name: String::new(), kind: Kind::Json }
 impl Type {
     pub(super) fn of_record(version: &VersionDescriptor) -> Type {
         let is_json = version.encoding == Encoding::Json;
-        Builder { shape: &version.shape, is_json, parents: Vec::new() }.build(&version.shape.root)
+        Builder { shape: &version.shape, is_json, parents: Vec::new(), left: DECLARED_MAX }.build(&version.shape.root)
     }
 
     /// Returns the type inside an `Option`, or else this one.
@@ -67,7 +69,7 @@ impl Type {
         found.unwrap_or(&UNKNOWN)
     }
 
-    fn element(&self, position: usize) -> &Type {
+    pub(super) fn element(&self, position: usize) -> &Type {
         match &self.required().kind {
             Kind::List(element) => element,
             Kind::Tuple(elements) => elements.get(position).unwrap_or(&UNKNOWN),
@@ -131,6 +133,7 @@ struct Builder<'s> {
     is_json: bool,
     /// The structs and enums that contain the current value.
     parents: Vec<u32>,
+    left: usize,
 }
 
 fn named(name: impl Into<String>, kind: Kind) -> Type {
@@ -193,9 +196,10 @@ impl Builder<'_> {
     fn declared(&mut self, id: u32, form: &Form) -> Type {
         let types = &self.shape.types;
         let Some(known) = types.get(id as usize) else { return named("JSON", Kind::Json) };
-        if self.parents.contains(&id) || self.parents.len() == DEPTH_MAX {
+        if self.parents.contains(&id) || self.parents.len() == DEPTH_MAX || self.left == 0 {
             return named(&known.name, Kind::Json);
         }
+        self.left -= 1;
         self.parents.push(id);
         let kind = match (merged_type(types, form), &known.kind) {
             // The other parts are the changes, which JSON does not show.

@@ -71,6 +71,8 @@ async fn restore_or_clear(
     is_awaited: IsAwaited,
 ) -> Result<()> {
     check_new(directory)?;
+    // An operator may have given it an owner and a mode.
+    let has_existed = directory.exists();
     let volume: Arc<dyn Volume> = Arc::new(Directory::open(directory, CACHE_BYTES)?);
     // Again, now that no other restore and no node can use the directory.
     check_new(directory)?;
@@ -79,7 +81,9 @@ async fn restore_or_clear(
     if made.is_err() {
         clear(directory);
         let _ = std::fs::remove_file(directory.join(LOCK));
-        let _ = std::fs::remove_dir(directory);
+        if !has_existed {
+            let _ = std::fs::remove_dir(directory);
+        }
     }
     made
 }

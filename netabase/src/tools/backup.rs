@@ -54,7 +54,7 @@ impl Inspector {
     /// Dropping the future stops the backup. A restore refuses the part that was written.
     ///
     /// # Errors
-    /// Those of these calls.
+    /// Those of [`backup`](Self::backup) and of [`Netabase::backup_to`](crate::Netabase::backup_to).
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W, progress: impl Fn(u64)) -> Result<(Backup, W)> {
         let (round, (writer, bytes)) = if let JsonSource::Stopped(node) = &self.source {
             let (round, node, (_caller, is_awaited)) = (node.applied(), Arc::clone(node), tasks::caller());

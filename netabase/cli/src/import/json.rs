@@ -84,7 +84,7 @@ pub(crate) fn read_record(text: Text) -> Result<Value> {
 
 /// Parses the JSON in a cell of a table. `None` if it is not JSON.
 pub(super) fn parse_cell(cell: &str) -> Result<Option<Value>, String> {
-    Scanner::default().scan(cell.as_bytes())?;
+    Scanner::default().scan(cell.as_bytes().trim_ascii_start())?;
     Ok(serde_json::from_str(cell).ok())
 }
 

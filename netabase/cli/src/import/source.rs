@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::Row;
 use super::json::JsonRows;
-use super::spelling::{Speller, with_decimals};
+use super::spelling::{Marks, Speller, with_decimals};
 use super::table::Table;
 use super::text::Text;
 use crate::arguments::{DecimalMark, Import, is_standard_stream};
@@ -55,7 +55,7 @@ impl<'s> Source<'s> {
             rows,
             record_type,
             types,
-            speller: Speller { options: &import.spellings, usual_mark },
+            speller: Speller { options: &import.spellings, marks: Marks::new(import.spellings.decimal, usual_mark) },
             has_end: false,
         })
     }

@@ -13,8 +13,9 @@ use serde_json::Value;
 
 use self::date::DateKind;
 pub(crate) use self::date::parse_offset;
+pub(super) use self::number::Marks;
 use self::number::Number;
-use crate::arguments::{DecimalMark, Spellings};
+use crate::arguments::Spellings;
 use crate::output::shortened;
 
 /// The words for a missing number, boolean or date.
@@ -25,8 +26,7 @@ const EXACT_FLOAT_MAX: f64 = ((1_u64 << 53) - 1) as f64;
 
 pub(super) struct Speller<'s> {
     pub(super) options: &'s Spellings,
-    /// The decimal mark that is usual in this kind of file.
-    pub(super) usual_mark: DecimalMark,
+    pub(super) marks: Marks,
 }
 
 /// The path of a value, and why it is refused.
@@ -89,7 +89,7 @@ impl Speller<'_> {
 
     /// Returns the new spelling of a value that contains no others, if it needs one.
     fn single(&self, value: &Value, value_type: &ValueType, example: &Value) -> Result<Option<Value>, String> {
-        let number = |text, is_integer| Number::parse(text, self.options.decimal, self.usual_mark, is_integer);
+        let number = |text, is_integer| Number::parse(text, &self.marks, is_integer);
         Ok(match (value_type, value) {
             (ValueType::Bool, Value::String(text)) => boolean(text),
             (ValueType::Bool, Value::Number(number)) => boolean(&number.to_string()),
@@ -101,8 +101,16 @@ impl Speller<'_> {
                 whole.map(|whole| (whole as i64).into())
             }
             (ValueType::Float, Value::String(text)) => number(text, false)?.and_then(|number| number.float()),
-            (ValueType::Text, Value::Number(number)) if is_decimal(example) => Some(number.to_string().into()),
-            (ValueType::Text, Value::String(text)) if is_decimal(example) && text.contains([',', '.', '"']) => {
+            (ValueType::Text, Value::Number(number)) if is_decimal(example) => {
+                let digits = |float: f64| {
+                    format!("{float:e}").bytes().take_while(|sign| *sign != b'e').filter(u8::is_ascii_digit).count()
+                };
+                if number.is_f64() && number.as_f64().map(digits) > Some(f64::DIGITS as usize) {
+                    return Err("may be rounded: write it in quotes".to_owned());
+                }
+                Some(number.to_string().into())
+            }
+            (ValueType::Text, Value::String(text)) if is_decimal(example) => {
                 // An export from a directory has no example, and writes the number as a string of JSON.
                 number(text.trim_matches('"'), false)?.map(|number| number.to_string().into())
             }

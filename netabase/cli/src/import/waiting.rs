@@ -16,7 +16,7 @@ type SavedRow = (Place, String, String);
 
 #[derive(Default)]
 pub(super) struct Waiting {
-    /// For each record type and key, the row that waits. A later row with that key replaces it.
+    /// For each record type and key, the row that waits. A later row with that key that is stored replaces it.
     places: HashMap<(String, String), Place>,
     saved: Saved,
 }
@@ -43,8 +43,8 @@ impl Waiting {
         }
     }
 
-    pub(super) fn has(&self, record_type: &str, key: &Value, place: Place) -> bool {
-        self.places.get(&(record_type.to_owned(), key.to_string())) == Some(&place)
+    pub(super) fn place(&self, record_type: &str, key: &Value) -> Option<Place> {
+        self.places.get(&(record_type.to_owned(), key.to_string())).copied()
     }
 
     pub(super) fn save(&mut self, record_type: &str, rows: Vec<(Place, String, Value)>) -> Result {

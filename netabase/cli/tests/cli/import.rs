@@ -85,6 +85,28 @@ struct Post {
     likes: Counter,
 }
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+struct Trip {
+    #[netabase(key)]
+    id: u64,
+    from: Origin,
+    to: Destination,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename = "Address")]
+struct Origin {
+    zip: Option<String>,
+    city: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename = "Address")]
+struct Destination {
+    city: Option<String>,
+    zip: Option<String>,
+}
+
 #[derive(NetabaseSchema)]
 enum Shop {
     Order(Order),
@@ -93,6 +115,7 @@ enum Shop {
     Pair(Pair),
     Price(Price),
     Post(Post),
+    Trip(Trip),
 }
 
 struct Site {
@@ -214,6 +237,8 @@ ID ; Title;Pieces;Is Paid;WEIGHT;Due;Placed;Sent;Parts;
     let price = Price { id: 1, amount: "-1019.90".parse()?, pieces: 1, since: expected[0].due };
     assert_eq!(site.db.get_record::<Price>(1).await?, Some(price));
     assert!(site.cli.text("export price --csv").await?.ends_with(r#"1,"'-1019.90",1,"2026-03-25""#));
+    let rounded = site.cli.run("import --type price", r#"{"id": 2, "amount": 1.123456789012345678}"#).await?;
+    rounded.assert_failure(2, "write it in quotes");
     site.cli.run("import --type post", "id,likes\n1,3").await?;
     assert_eq!(site.cli.json("get post 1").await?, [json!({"id": 1, "rank": 1, "likes": 3})]);
     assert_eq!(site.cli.run("import --type pair", "[1, \"a\"]\n[2, \"b\"]\n").await?.output, "Stored 2 records.\n");
@@ -237,6 +262,9 @@ async fn a_refusal_names_the_line_the_value_and_the_remedy() -> Result {
         ),
         (table("weight", "\"1,234\""), "line 3: `weight`: \"1,234\" can have a fraction or thousands: add `--decimal"),
         (table("due", "Wed. 03/04/2026"), "`--date-order"),
+        (table("placed", "2026-03-04-05:00"), "expected a value such as"),
+        (table("weight,pieces", "\"1,5\",\"1,000\""), "add `--decimal"),
+        (table("parts", &format!("\" {}\"", "[".repeat(200))), "nested too deeply"),
         (table("pieces", "1.000"), "can have a fraction or thousands"),
         (table("pieces", "1.5"), "`pieces`: expected an integer from -2147483648 to 2147483647, and not \"1.5\""),
         (table("pieces", "1.23457E+15"), "may be rounded"),
@@ -368,6 +396,21 @@ async fn a_record_can_refer_to_a_later_one() -> Result {
     outcome.assert_failure(2, "`next` is 41: the `next` of this `step` refers to a record that does not exist");
     outcome.assert_failure(2, "Stored 3 records: 2 new, 1 replaced. Refused 2 rows.");
     assert_eq!(new.db.query(Step::range(30..)).await?, [Step { id: 30, next: Some(0) }, Step { id: 31, next: None }]);
+
+    // The second row must not cost the first one.
+    let outcome = new.cli.run("import --type step", "id,next\n50,51\n50,99\n51,").await?;
+    outcome.assert_failure(2, "line 3: an earlier row has the same key");
+    assert_eq!(new.db.query(Step::range(50..)).await?, [Step { id: 50, next: Some(51) }, Step { id: 51, next: None }]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn types_with_one_name_keep_their_fields() -> Result {
+    let site = Site::start().await?;
+    let mut trip = json!({"id": 1, "from": {"zip": "1", "city": "X"}, "to": {"city": "Y"}});
+    site.cli.text(&format!("put trip {trip}")).await?;
+    trip["to"]["zip"] = Value::Null;
+    assert_eq!(site.cli.json("get trip 1").await?, [trip]);
     Ok(())
 }
 

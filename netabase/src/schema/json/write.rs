@@ -206,7 +206,9 @@ impl<'w> Writer<'w> {
                 for field in fields {
                     let value = entries.get(&field.name);
                     let is_absent = value.is_none() && merged_type(self.types, &field.form).is_none();
-                    if self.omissions.as_mut().is_some_and(|omissions| omissions.omits(owner, field, is_absent)) {
+                    if self.omissions.as_mut().is_some_and(|omissions| {
+                        omissions.omits(owner, field, is_absent && !is_ambiguous(self.types, owner.0))
+                    }) {
                         continue;
                     }
                     if is_absent && !matches!(field.form, Form::Option(_)) {
@@ -354,4 +356,12 @@ pub(super) fn expected(what: &str, json: &Value) -> WrongValue {
 fn shortened(text: &str) -> String {
     const SHOWN_MAX: usize = 60;
     text.char_indices().nth(SHOWN_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// Whether types with different members have this name. A draft could not say which of them omits a field.
+fn is_ambiguous(types: &[TypeShape], name: &str) -> bool {
+    let namesakes = types.iter().filter(|known| known.name == name);
+    let mut members =
+        namesakes.map(|known| known.kind.fields().into_iter().map(|(variant, field)| (variant, &field.name)));
+    members.next().is_some_and(|first| members.any(|other| !other.eq(first.clone())))
 }

@@ -132,6 +132,8 @@ async fn indexes_filters_and_scans_agree_on_a_node_a_client_and_a_directory() ->
         browser.visit(&format!("/records?type={name}&where=netWeight&val=-3")).await?;
         browser.sees("#plan", plan).await?;
     }
+    let too_many = browser.fetch(&format!("'{}/records?type=plain{}'", browser.url, "&where=id".repeat(33)))?;
+    assert!(too_many.contains("at most 32 conditions"), "{too_many}");
     let invite = db.shared_invite(Role::Reader, super::DEADLINE * 10).await?;
     check_cases(&mut Browser::open(Inspector::connect(&invite, super::DEADLINE).await?, TOKEN).await?)?;
     db.shutdown().await?;

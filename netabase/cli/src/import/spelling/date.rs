@@ -57,7 +57,8 @@ impl DateKind {
         // The hour stands before the first colon.
         let hour = text.find(':').map(|colon| text[..colon].trim_end_matches(|sign: char| sign.is_ascii_digit()).len());
         let (day, clock) = text.split_at(hour.unwrap_or(text.len()));
-        let Some((time, offset)) = time_of_day(clock) else { return Ok(None) };
+        // After a date, `-05:00` is an offset.
+        let Some((time, offset)) = time_of_day(clock).filter(|_| !day.ends_with(['-', '+'])) else { return Ok(None) };
         let Some(date) = date(day.strip_suffix('t').unwrap_or(day), options.date_order)? else { return Ok(None) };
         let local = format!("{date}T{time}");
         Ok(match (self, offset, offset.or(options.utc_offset)) {

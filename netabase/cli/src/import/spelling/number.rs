@@ -1,5 +1,6 @@
 //! Reads numbers with a decimal comma, with marks between their thousands, or with an exponent. No digit is rounded.
 
+use std::cell::Cell;
 use std::fmt;
 
 use serde_json::Value;
@@ -10,6 +11,50 @@ use crate::arguments::DecimalMark;
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 /// Spreadsheets round integers with so many digits, and write them with an exponent.
 const ROUNDED_DIGITS: usize = 12;
+const ADD_OPTION: &str = "add `--decimal point` or `--decimal comma`";
+/// No type has a use for a longer number.
+const BYTES_MAX: usize = 2_000;
+
+/// What is known about the decimal mark of one file.
+pub(in crate::import) struct Marks {
+    /// The one that the user has named.
+    chosen: Option<char>,
+    /// The one that is usual in this kind of file.
+    usual: char,
+    /// Whether a number with two meanings was read with the usual mark.
+    is_assumed: Cell<bool>,
+    /// Whether a number can only be read with the other mark.
+    has_other: Cell<bool>,
+}
+
+impl Marks {
+    pub(in crate::import) fn new(chosen: Option<DecimalMark>, usual: DecimalMark) -> Marks {
+        let (chosen, usual) = (chosen.map(DecimalMark::character), usual.character());
+        Marks { chosen, usual, is_assumed: Cell::default(), has_other: Cell::default() }
+    }
+
+    /// Returns the character that stands before the fraction of this number, if it has one.
+    fn of(&self, digits: &str, is_integer: bool) -> Result<char, String> {
+        let last = digits.char_indices().rfind(|(_, sign)| ",.".contains(*sign));
+        let (None, Some((at, last))) = (self.chosen, last) else { return Ok(self.chosen.unwrap_or(self.usual)) };
+        let (before, after) = (&digits[..at], &digits[at + 1..]);
+        if may_lead(before) && after.len() == 3 {
+            if self.has_other.get() || (last == self.usual) == is_integer {
+                return Err(format!("can have a fraction or thousands: {ADD_OPTION}"));
+            }
+            self.is_assumed.set(true);
+            return Ok(self.usual);
+        }
+        let mark = if before.contains(last) { other(last) } else { last };
+        self.has_other.set(self.has_other.get() || mark != self.usual);
+        if mark != self.usual && self.is_assumed.get() {
+            return Err(format!(
+                "has another decimal mark than earlier numbers, which may be misread: {ADD_OPTION}, and import again"
+            ));
+        }
+        Ok(mark)
+    }
+}
 
 pub(super) struct Number<'t> {
     sign: &'static str,
@@ -19,23 +64,18 @@ pub(super) struct Number<'t> {
 }
 
 impl<'t> Number<'t> {
-    /// `chosen` is the decimal mark that the user has named. Returns `None` if this is no number.
-    pub(super) fn parse(
-        text: &'t str,
-        chosen: Option<DecimalMark>,
-        usual: DecimalMark,
-        is_integer: bool,
-    ) -> Result<Option<Self>, String> {
+    /// Returns `None` if this is no number.
+    pub(super) fn parse(text: &'t str, marks: &Marks, is_integer: bool) -> Result<Option<Self>, String> {
+        if text.len() > BYTES_MAX {
+            return Ok(None);
+        }
         let text = text.trim();
         let (sign, text) = match text.strip_prefix(['-', '−']) {
             Some(rest) => ("-", rest),
             None => ("", text.strip_prefix('+').unwrap_or(text)),
         };
         let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let mark = match chosen {
-            Some(chosen) => chosen.character(),
-            None => decimal_mark(digits, usual.character(), is_integer)?,
-        };
+        let mark = marks.of(digits, is_integer)?;
         let (whole, fraction) = digits.split_once(mark).unwrap_or((digits, ""));
         let groups: Vec<&str> = whole.split(|sign| sign == other(mark) || GROUP_MARKS.contains(&sign)).collect();
         let is_grouped = may_lead(groups[0]) && groups[1..].iter().all(|group| group.len() == 3);
@@ -77,21 +117,6 @@ impl fmt::Display for Number<'_> {
             write!(f, ".{}", self.fraction)?;
         }
         if self.exponent == 0 { Ok(()) } else { write!(f, "e{}", self.exponent) }
-    }
-}
-
-/// Returns the character that stands before the fraction of this number, if it has one.
-fn decimal_mark(digits: &str, usual: char, is_integer: bool) -> Result<char, String> {
-    let Some((at, last)) = digits.char_indices().rfind(|(_, sign)| ",.".contains(*sign)) else { return Ok(usual) };
-    let (before, after) = (&digits[..at], &digits[at + 1..]);
-    if before.contains(last) {
-        return Ok(other(last));
-    }
-    match (may_lead(before) && after.len() == 3, is_integer) {
-        (false, _) => Ok(last),
-        (true, false) if last == usual => Ok(usual),
-        (true, true) if last != usual => Ok(usual),
-        (true, _) => Err("can have a fraction or thousands: add `--decimal point` or `--decimal comma`".to_owned()),
     }
 }
 

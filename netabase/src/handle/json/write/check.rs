@@ -15,6 +15,9 @@ use crate::handle::encode::check_size;
 use crate::handle::json::{JsonRecords, RecordType};
 use crate::schema::{Question, VersionDescriptor, merge, refused_field, unreadable_value};
 
+/// The search for the field that a type refuses takes a tool one round trip for each field.
+const FIELD_SEARCHES_MAX: usize = 32;
+
 /// The key and the stored value of a record.
 type Checked = (Vec<u8>, Bytes);
 
@@ -45,17 +48,17 @@ impl JsonRecords {
         };
         let drafts: Vec<Result<Bytes>> = records.iter().map(draft).collect();
         let mut values: Vec<_> = drafts.iter().flatten().cloned().map(Ok).collect();
-        if completes {
+        if completes || version.writes_drafts() {
             values = self.ask_again(record_type, Question::Complete, &values).await?;
         }
         let mut answers = self.ask_again(record_type, Question::Key, &values).await?.into_iter().zip(values);
 
-        let mut checked = Vec::with_capacity(records.len());
+        let (mut checked, mut searches) = (Vec::with_capacity(records.len()), 0..FIELD_SEARCHES_MAX);
         for (record, draft) in records.iter().zip(drafts) {
             checked.push(match draft.map(|_| answers.next().expect("each draft has an answer")) {
                 Ok((Ok(key), Ok(value))) => self.within_limit(record_type, value).map(|value| (key.into(), value)),
                 Ok((Err(reason), _) | (_, Err(reason))) => {
-                    Err(self.refusal(record_type, version, record, reason).await?)
+                    Err(self.refusal(record_type, version, record, reason, searches.next().is_some()).await?)
                 }
                 Err(error) => Err(error),
             });
@@ -70,6 +73,7 @@ impl JsonRecords {
         version: &VersionDescriptor,
         record: &Value,
         reason: String,
+        may_ask: bool,
     ) -> Result<Error> {
         if unreadable_value(record).is_some() {
             return Ok(record_type.codec_error(reason));
@@ -77,7 +81,8 @@ impl JsonRecords {
         if let Err(missing) = version.to_draft(record, None, Some(&reason)) {
             return Ok(record_type.codec_error(missing));
         }
-        let Some(example @ Value::Object(_)) = self.example_of(record_type, version).await? else {
+        let example = if may_ask { self.example_of(record_type, version).await? } else { None };
+        let Some(example @ Value::Object(_)) = example else {
             return Ok(record_type.codec_error(reason));
         };
         // The fields of the record replace those of the example one by one, until the type gives the same reason.
