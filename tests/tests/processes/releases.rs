@@ -52,8 +52,10 @@ fn upgrade_cluster(dir: &Path, old: &str, old_level: u8, new: &Program, new_leve
     load.replace(0, new)?;
     let announced = format!("Some({new_level})");
     load.wait_for_levels(0, |levels| levels.contains(&announced))?;
-    // Until the last node is upgraded, each one can return to the old program.
-    load.replace(0, &Program::at(old))?;
+    // Until the last node is upgraded, each one can return to the old program. But ad177f5b cannot read the journal.
+    if old == THIS_RELEASE {
+        load.replace(0, &Program::at(old))?;
+    }
     for node in 0..NODES {
         if node > 0 {
             assert_eq!(active_level(&load.processes.ask(0, "level")?), Some(old_level), "before node {node}");
