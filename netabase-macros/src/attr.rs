@@ -83,6 +83,7 @@ pub(crate) struct Field {
     pub(crate) filter: Option<FieldIndex>,
     pub(crate) reference: Option<Reference>,
     pub(crate) generated: Option<Ident>,
+    pub(crate) scope: Option<Ident>,
     pub(crate) merge: Option<Ident>,
     pub(crate) since: Option<VersionNumber>,
     pub(crate) retired: Option<VersionNumber>,
@@ -152,6 +153,10 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             keyword::GENERATED => {
                 bare(&item, mistakes);
                 once(&mut field.generated, Some(item.word.clone()), &item, mistakes);
+            }
+            keyword::SCOPE => {
+                bare(&item, mistakes);
+                once(&mut field.scope, Some(item.word.clone()), &item, mistakes);
             }
             keyword::SINCE => once(&mut field.since, version::number(&item, mistakes), &item, mistakes),
             keyword::RETIRED => once(&mut field.retired, version::number(&item, mistakes), &item, mistakes),

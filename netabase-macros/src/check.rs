@@ -7,6 +7,7 @@ mod merge;
 mod names;
 mod own_key;
 mod part;
+mod scope;
 mod serde;
 mod ttl;
 mod types;
@@ -89,7 +90,7 @@ pub(crate) fn record(
     let parameters = parameters(&input.generics);
     let context = part::Context { runtime: &runtime, record: &input.ident, parameters: &parameters };
     let (mut key, mut generated) = (Vec::new(), Vec::new());
-    let mut indexes = Vec::new();
+    let (mut indexes, mut is_scoped) = (Vec::new(), false);
     let merges_fields = merge::merges_fields(&attributes, mistakes);
     let (mut merged, mut maybe_merged, mut separate) = (Vec::new(), Vec::new(), Vec::new());
     let (mut key_words, mut index_words) = (Vec::new(), Vec::new());
@@ -124,6 +125,7 @@ pub(crate) fn record(
             }
             indexes.extend(index);
         }
+        is_scoped |= scope::is_scope(&written, key.is_empty(), &attributes, mistakes);
         index_words.push((field.member.clone(), written.index, written.unique));
         generated.extend(written.generated.map(|word| (word, field.clone())));
         if let Some(word) = written.key {
@@ -195,6 +197,7 @@ pub(crate) fn record(
         key,
         key_type,
         has_generated_key,
+        is_scoped,
         indexes,
         later_versions: vec![],
         stored,
@@ -270,6 +273,7 @@ fn unusable(input: &DeriveInput, attributes: attr::Container, mut indexes: Vec<I
         key: Key::Missing,
         key_type: key_type(&input.ident),
         has_generated_key: false,
+        is_scoped: false,
         indexes,
         later_versions: vec![],
         stored: vec![],

@@ -26,6 +26,7 @@ pub(crate) const REFERENCES: &str = "references";
 pub(crate) const RENAMED: &str = "renamed";
 pub(crate) const RESTRICT: &str = "restrict";
 pub(crate) const RETIRED: &str = "retired";
+pub(crate) const SCOPE: &str = "scope";
 pub(crate) const SINCE: &str = "since";
 pub(crate) const STORE: &str = "store";
 pub(crate) const TTL: &str = "ttl";
@@ -83,7 +84,7 @@ impl Position {
                 SINCE,
             ],
             Position::Field => {
-                &[KEY, GENERATED, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, RENAMED, STORE]
+                &[KEY, GENERATED, SCOPE, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, RENAMED, STORE]
             }
             Position::Schema | Position::OwnKey => &[CRATE],
             Position::Variant => &[NAME, RETIRED],

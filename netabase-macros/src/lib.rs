@@ -38,6 +38,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `index(each)` | a collection | an index on its elements; a `Vec`, `VecDeque` or set needs no `each` |
 /// | `filter` | a field, the struct | like `index`, but without rows: a condition for `query.and(…)` |
 /// | `generated` | the key field | `create_record` assigns the key: a `u64` or a `Uuid` |
+/// | `scope` | the first key field | a device can store only the records with some values of it; only with `consistency = "eventual"` |
 /// | `references(Project)` | a field | it holds keys of existing records, which cannot be removed meanwhile |
 /// | `references(Project, cascade)` | a field | the same, but removing that record also removes this one |
 /// | `merge` | a `Counter`, `Set` or `Text` field | the changes of all nodes count; only with `consistency = "eventual"` |

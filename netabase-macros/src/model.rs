@@ -26,6 +26,8 @@ pub(crate) struct Record {
     /// The name of the generated key type.
     pub(crate) key_type: Ident,
     pub(crate) has_generated_key: bool,
+    /// Whether the first field of the key is the scope.
+    pub(crate) is_scoped: bool,
     /// The indexes and the filters.
     pub(crate) indexes: Vec<Index>,
     /// The structs of the later versions, if the derive has generated this one.

@@ -29,6 +29,7 @@ pages! {
     merged_fields: "merged-fields.md",
     merging: "merging.md",
     clients: "clients.md",
+    scopes: "scopes.md" needs "testing",
     testing: "testing.md" needs "testing",
     web_pages: "web-pages.md",
     vite: "vite.md",

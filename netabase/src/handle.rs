@@ -39,6 +39,8 @@ mod own_error;
 #[cfg(feature = "client")]
 mod renewable;
 #[cfg(feature = "client")]
+mod scopes;
+#[cfg(feature = "client")]
 mod transaction;
 #[cfg(feature = "client")]
 mod tx;
@@ -106,9 +108,19 @@ pub use self::status::{MemberStatus, PeerStatus, RecordStatus, Status};
 pub use self::stream::Records;
 pub use self::watch::{Changes, Watch};
 #[cfg(feature = "paxos")]
-pub use self::{backup::Backup, client_rules::ClientRules, state_hash::StateHash};
+pub use self::{
+    backup::Backup,
+    client_rules::{AgreedRecords, ClientRules},
+    state_hash::StateHash,
+};
 #[cfg(feature = "client")]
-pub use self::{connect::Connect, idempotent::Idempotent, linearizable::Linearizable, tx::Tx};
+pub use self::{
+    connect::Connect,
+    idempotent::Idempotent,
+    linearizable::Linearizable,
+    scopes::{RefusedWrite, ScopeStatus},
+    tx::Tx,
+};
 #[cfg(feature = "native")]
 pub use self::{node_network::NodeNetwork, start::Start};
 #[cfg(feature = "client")]

@@ -263,13 +263,13 @@ pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
 pub use schema::merge::Text;
 pub use schema::{
-    Agreed, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoSelection, Key, KeyError, Leading, LogEntry,
-    Lowercase, Query, Record, RecordOf, Schema, Set, StartsWith, Then, Words, leading, starts_with,
+    Agreed, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoScope, IntoSelection, Key, KeyError, Leading,
+    LogEntry, Lowercase, Query, Record, RecordOf, Schema, Set, StartsWith, Then, Words, leading, starts_with,
 };
 
 #[cfg(feature = "handle")]
 pub use crate::{
-    cluster::{Event, Role},
+    cluster::{Event, Role, WriteRefusal},
     eventual::SyncProgress,
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, Page, PageToken,
@@ -281,7 +281,8 @@ pub use crate::{
 #[cfg(feature = "client")]
 pub use crate::{
     cluster::Invite,
-    handle::{Connect, Idempotent, Linearizable, Tx},
+    eventual::ScopeState,
+    handle::{Connect, Idempotent, Linearizable, RefusedWrite, ScopeStatus, Tx},
 };
 
 #[cfg(feature = "native")]
@@ -298,13 +299,15 @@ pub use crate::handle::{
 };
 #[cfg(feature = "discovery")]
 pub use crate::network::Discovery;
-#[cfg(feature = "dht")]
-pub use crate::{handle::PublishedRecords, network::PublisherId};
 #[cfg(feature = "paxos")]
 pub use crate::{
-    handle::{Backup, ClientRules, StateHash},
+    client_server::ScopeLimits,
+    eventual::ScopeAccess,
+    handle::{AgreedRecords, Backup, ClientRules, StateHash},
     node::Recovery,
 };
+#[cfg(feature = "dht")]
+pub use crate::{handle::PublishedRecords, network::PublisherId};
 
 #[cfg(feature = "handle")]
 #[allow(deprecated)]

@@ -33,5 +33,6 @@ pub use crate::schema::{
     RecordSendSyncFor, RecordSerialize, RecordVtable, RefersTo, SameKeyAs, Schema, SchemaKey, Text, TextFor, Texts,
     UpgradeFrom, ValueFormat, VecKey, Words, Writer, cast, combinations, decode, decode_merged, describe,
     deserialize_variant, encode, encode_merged, encode_without_loss, eventual, expiry_form, fields_form, filters,
-    generated, is_unused_name, is_version, merged, named, published, retired, separate, serialize_variant, vtable,
+    generated, is_unused_name, is_version, merged, named, published, retired, scoped, separate, serialize_variant,
+    vtable,
 };

@@ -1,6 +1,7 @@
 //! The test harness: node processes that can be killed, hosts with a simulated network, and the records that tests
 //! store.
 
+pub mod boards;
 mod error;
 mod host;
 pub mod machine;

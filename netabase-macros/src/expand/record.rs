@@ -46,6 +46,10 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let vtable = merge::vtable(record, vtable);
     let vtable = if record.is_published { quote!(#private::published(#vtable)) } else { vtable };
     let vtable = if record.has_generated_key { quote!(#private::generated(#vtable)) } else { vtable };
+    let vtable = match record.key.fields().first().filter(|_| record.is_scoped) {
+        Some(Field { ty, .. }) => quote!(#private::scoped::<Self, #ty>(#vtable)),
+        None => vtable,
+    };
     let filters = record.known(true).next().map(|_| index::vtables(record, true));
     let vtable = filters.map_or(vtable.clone(), |filters| quote!(#private::filters::<Self>(#vtable, #filters)));
     let (merged_fields, swap_field) = (merge::fields(record), merge::swap_field(record));

@@ -94,7 +94,17 @@ impl Shared {
         if self.copy.get().is_none() {
             return self.ask_peer(peer, &self.hello(), silence_max).await;
         }
-        let payload = codec::encode(&self.hello()).map_err(|_| RequestFailure::NotSent)?;
+        self.ask_until_silent(peer, &self.hello(), silence_max).await
+    }
+
+    /// Sends a request that may take long on a slow link.
+    pub(super) async fn ask_until_silent<T: DeserializeOwned>(
+        &self,
+        peer: libp2p::PeerId,
+        request: &Request,
+        silence_max: Duration,
+    ) -> Result<T, RequestFailure> {
+        let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
         decode(self.network.request_until_silent(peer, Channel::Client, payload.into(), silence_max).await)
     }
 

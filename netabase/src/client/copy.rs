@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! handle ─▶ EventualStore ─▶ eventual.redb ◀── exchange, as between nodes ──▶ all connected members
+//!                                          ◀── with scopes: through `DeviceLink` ──▶ the current member
 //! ```
 //! Invariants:
 //! - The file also has the last known members. So a later start needs neither a connection nor a valid invite.
@@ -13,23 +14,25 @@ use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
-use super::ClientTarget;
+use super::device_link::DeviceLink;
+use super::{ClientTarget, Shared};
+use crate::cluster::Invite;
 use crate::cluster::client_message::Welcome;
-use crate::cluster::{Event, Invite};
 use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
 #[cfg(feature = "native")]
 use crate::directory::{Directory, Disk, wait_until_unlocked};
 use crate::error::{Error, Result};
-use crate::event::EventBus;
 use crate::eventual::{EventualParts, EventualStore, Peers};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
-use crate::network::{ClusterId, Identity, Network};
+use crate::network::{ClusterId, Identity};
 use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::{Engine, Store, layout};
 
 /// The name of the meta row with [`KnownCluster`].
 const META_CLUSTER: &str = "cluster";
+/// The name of the meta row that marks the copy of a device.
+const META_SCOPED: &str = "scoped";
 
 /// The storage of a copy.
 #[derive(Debug)]
@@ -38,6 +41,8 @@ pub(crate) struct CopyFiles {
     engine: Arc<dyn Engine>,
     /// The cluster as of the last start. `None` at the first one.
     known: Option<KnownCluster>,
+    /// Whether the copy stores only the scopes to which it subscribes.
+    pub(super) is_scoped: bool,
     #[cfg(feature = "native")]
     disk: Arc<dyn Disk>,
 }
@@ -69,7 +74,7 @@ impl CopyFiles {
     pub(crate) fn on_disk(disk: Arc<dyn Disk>, identity: Identity) -> Result<Self> {
         let engine = disk.open_eventual_store()?;
         let known = KnownCluster::load(&engine)?;
-        Ok(CopyFiles { identity, engine, known, disk })
+        Ok(CopyFiles { identity, engine, known, is_scoped: false, disk })
     }
 
     /// Opens the file with this name, or creates it.
@@ -80,7 +85,25 @@ impl CopyFiles {
         let opened = crate::tasks::spawn(async move { crate::storage::opfs::open(&name).await });
         let engine: Arc<dyn Engine> = Arc::new(opened.await.ok_or(Error::ShutDown)??);
         let (identity, known) = (load_or_create_identity(&engine)?, KnownCluster::load(&engine)?);
-        Ok(CopyFiles { identity, engine, known })
+        Ok(CopyFiles { identity, engine, known, is_scoped: false })
+    }
+
+    /// Chooses whether the copy has scopes. Fails if an earlier start has chosen otherwise.
+    pub(crate) fn with_scopes(self, is_scoped: bool) -> Result<Self> {
+        let mut store = Store::open(Arc::clone(&self.engine))?;
+        let was_scoped = store.meta(META_SCOPED)?.is_some_and(|row| row[..] == [1]);
+        if was_scoped != is_scoped {
+            if self.known.is_some() {
+                let reason = if was_scoped {
+                    "it has a copy with scopes: call `scoped`, or use another directory"
+                } else {
+                    "it has a copy of all records: let it send its writes without `scoped`, then use another directory"
+                };
+                return Err(Error::DataDirectory { reason: reason.into() });
+            }
+            store.set_meta(META_SCOPED, vec![is_scoped.into()].into())?;
+        }
+        Ok(CopyFiles { is_scoped, ..self })
     }
 
     /// Returns the members to connect to, if the client was admitted at an earlier start.
@@ -125,29 +148,35 @@ impl CopyFiles {
     }
 
     /// Opens the records, and starts to exchange them with the members.
-    pub(super) fn open_records(
-        self,
-        catalog: &Catalog,
-        cluster: ClusterId,
-        network: &Network,
-        event_bus: &Arc<EventBus<Event>>,
-    ) -> Result<Arc<EventualStore>> {
-        let catalog = catalog.only_eventual()?.ok_or_else(|| Error::Configuration {
+    pub(super) fn open_records(self, client: &Arc<Shared>) -> Result<Arc<EventualStore>> {
+        let mut catalog = client.catalog.only_eventual()?.ok_or_else(|| Error::Configuration {
             option: "data_dir",
             reason: "the schema has no record with `consistency = \"eventual\"`, so a client has nothing to store: remove it"
                 .into(),
         })?;
-        EventualStore::open(EventualParts {
-            cluster,
+        if self.is_scoped {
+            catalog = catalog.only(|vtable| vtable.scope.is_some()).ok_or_else(|| Error::Configuration {
+                option: "scoped",
+                reason: "no record of the schema has a scope: write `#[netabase(key, scope)]` on its first key field"
+                    .into(),
+            })?;
+        }
+        let parts = EventualParts {
+            cluster: client.target.cluster,
             catalog,
             record_bytes_max: RECORD_BYTES_CEILING,
             engine: self.engine,
             #[cfg(feature = "native")]
             disk: self.disk,
-            network: network.clone(),
+            network: client.network.clone(),
             peers: Peers::all(),
-            event_bus: Arc::clone(event_bus),
-        })
+            event_bus: Arc::clone(&client.event_bus),
+        };
+        if self.is_scoped {
+            EventualStore::open_device(parts, DeviceLink(Arc::clone(client)))
+        } else {
+            EventualStore::open(parts)
+        }
     }
 }
 

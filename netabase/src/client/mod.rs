@@ -20,6 +20,7 @@
 mod ask;
 mod command_sender;
 mod copy;
+mod device_link;
 mod failure;
 mod get_sender;
 #[cfg(feature = "tools")]

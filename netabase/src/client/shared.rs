@@ -122,6 +122,11 @@ impl Shared {
         self.seen.fetch_max(round, Ordering::AcqRel);
     }
 
+    /// Returns whether this client has a copy of the records of a type.
+    pub(crate) fn stores(&self, record: RecordId) -> bool {
+        self.copy.get().zip(self.catalog.record(record)).is_some_and(|(copy, vtable)| copy.stores(vtable))
+    }
+
     /// Returns the size of the largest record that the cluster accepts.
     pub(crate) fn record_bytes_max(&self) -> usize {
         self.record_bytes_max.load(Ordering::Relaxed)

@@ -77,23 +77,15 @@ impl Client {
             None => {
                 self.wait_until_accepted(deadline).await?;
                 let welcome = self.shared.greet().await?;
-                if !welcome.may_copy {
-                    return Err(Error::NotAuthorized {
-                        reason:
-                            "this client may not keep a copy, since the cluster has rules for clients: connect without \
-                                 `data_dir`"
-                                .into(),
-                    });
+                if !welcome.may_copy && !files.is_scoped {
+                    let reason = "this client may not keep a copy of all records, since the cluster has rules for clients: \
+                                  connect with `scoped`, or without `data_dir`";
+                    return Err(Error::NotAuthorized { reason: reason.into() });
                 }
                 files.remember(KnownCluster::of(self.shared.target.cluster, &welcome))?;
             }
         }
-        let copy = files.open_records(
-            &self.shared.catalog,
-            self.shared.target.cluster,
-            &self.shared.network,
-            &self.shared.event_bus,
-        )?;
+        let copy = files.open_records(&self.shared)?;
         // This is the only call.
         let _ = self.shared.copy.set(copy);
         Ok(())

@@ -18,10 +18,15 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+use super::scope_limits::{ScopeLimits, TokenHash};
+use super::scope_rule::ScopeRule;
 use crate::cluster::client_message::{Permission, ServerError};
 use crate::collections::HashMap;
+use crate::error::Error;
+use crate::eventual::ScopeAccess;
 use crate::level::Level;
-use crate::schema::RecordId;
+use crate::schema::{RecordId, RecordVtable};
+use crate::storage::{View, Views};
 use crate::tasks::time::Instant;
 
 /// How long a client stays logged in after its last greeting. Clients greet their member every half second.
@@ -39,9 +44,17 @@ pub(crate) struct Rules {
     pub(crate) log_in: LogIn,
     pub(crate) reads: HashMap<RecordId, ReadRule>,
     pub(crate) writes: HashMap<RecordId, WriteRule>,
+    pub(crate) scopes: Option<ScopeRule>,
+    pub(crate) scope_limits: ScopeLimits,
 }
 
 impl Rules {
+    /// Fails if the rules contradict each other or the schema.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let checked = self.scopes.as_ref().map_or(Ok(()), |rule| rule.check(|record| self.reads.contains_key(&record)));
+        checked.map_err(|reason| Error::Configuration { option: "client_rules", reason })
+    }
+
     pub(crate) fn user(&self, token: &str) -> Option<User> {
         catch_unwind(AssertUnwindSafe(|| (self.log_in)(token))).unwrap_or_else(|_| {
             tracing::error!("the login function for clients panicked, so the login is refused");
@@ -57,11 +70,20 @@ impl fmt::Debug for Rules {
 }
 
 /// The rights of one client.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum Access {
     /// The cluster has no rules, or the client is an admin.
     Unlimited,
-    User(Arc<Rules>, User),
+    User(Arc<Rules>, User, AgreedView),
+}
+
+/// Returns the newest view of the agreed records, which the rule for scopes reads.
+pub(crate) type AgreedView = Arc<dyn Fn() -> Result<View, Error> + Send + Sync>;
+
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.is_unlimited() { "Unlimited" } else { "User" })
+    }
 }
 
 impl Access {
@@ -72,23 +94,49 @@ impl Access {
     pub(crate) fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
         match self {
             Access::Unlimited => true,
-            Access::User(rules, user) => {
-                rules.reads.get(&record).is_some_and(|rule| allows(record, || rule(user, value)))
-            }
+            Access::User(rules, user, _) => match self.scoped_type(record) {
+                Some(vtable) => {
+                    vtable.stored_rows(value).is_ok_and(|(_, rows)| self.has(ScopeAccess::Read, vtable, &rows.key))
+                }
+                None => rules.reads.get(&record).is_some_and(|rule| allows(record, || rule(user, value))),
+            },
         }
+    }
+
+    /// Returns the rights in a scope, or why they are unknown.
+    pub(super) fn in_scope(&self, scope: &[u8]) -> Result<ScopeAccess, String> {
+        let Access::User(rules, user, view) = self else { return Ok(ScopeAccess::Write) };
+        let rule =
+            rules.scopes.as_ref().ok_or("the nodes have no rule for scopes: call `ClientRules::allow_scopes`")?;
+        rule.access(user, scope, view)
+    }
+
+    /// Returns whether the scope of a key allows writes. It does if no rule for scopes limits this record type.
+    pub(crate) fn may_write_in_scope(&self, record: RecordId, key: &[u8]) -> bool {
+        self.scoped_type(record).is_none_or(|vtable| self.has(ScopeAccess::Write, vtable, key))
+    }
+
+    /// Returns a record type if the rule for scopes decides about it.
+    fn scoped_type(&self, record: RecordId) -> Option<&'static RecordVtable> {
+        let Access::User(rules, ..) = self else { return None };
+        rules.scopes.as_ref()?.records.get(&record).copied()
+    }
+
+    fn has(&self, needed: ScopeAccess, vtable: &RecordVtable, key: &[u8]) -> bool {
+        vtable.scope_of(key).is_some_and(|scope| self.in_scope(scope).is_ok_and(|access| access >= needed))
     }
 
     pub(crate) fn may_write_any(&self, record: RecordId) -> bool {
         match self {
             Access::Unlimited => true,
-            Access::User(rules, _) => rules.writes.contains_key(&record),
+            Access::User(rules, ..) => rules.writes.contains_key(&record),
         }
     }
 
     pub(crate) fn may_write(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
         match self {
             Access::Unlimited => true,
-            Access::User(rules, user) => {
+            Access::User(rules, user, _) => {
                 rules.writes.get(&record).is_some_and(|rule| allows(record, || rule(user, before, after)))
             }
         }
@@ -122,15 +170,15 @@ pub(super) fn derived_id(shared: PeerId, number: u64) -> PeerId {
 }
 
 /// The clients that are logged in.
-#[derive(Debug)]
 pub(super) struct Logins {
     rules: Option<Arc<Rules>>,
-    users: HashMap<PeerId, (User, Instant)>,
+    agreed: AgreedView,
+    users: HashMap<PeerId, (User, TokenHash, Instant)>,
 }
 
 impl Logins {
-    pub(super) fn new(rules: Option<Arc<Rules>>) -> Self {
-        Logins { rules, users: HashMap::default() }
+    pub(super) fn new(rules: Option<Arc<Rules>>, views: Views) -> Self {
+        Logins { rules, agreed: Arc::new(move || Ok(views.view())), users: HashMap::default() }
     }
 
     pub(super) fn has_rules(&self) -> bool {
@@ -146,7 +194,7 @@ impl Logins {
                 reason: "the login was refused: connect with a valid `token`, or renew it with `set_token`".into(),
             });
         };
-        self.users.insert(client, (user, now + LOGIN_DURATION));
+        self.users.insert(client, (user, *blake3::hash(token.as_bytes()).as_bytes(), now + LOGIN_DURATION));
         Ok(())
     }
 
@@ -154,12 +202,19 @@ impl Logins {
         match (&self.rules, self.users.get(&client)) {
             (None, _) => Ok(Access::Unlimited),
             _ if permission == Permission::Admin => Ok(Access::Unlimited),
-            (Some(rules), Some((user, until))) if *until > now => Ok(Access::User(Arc::clone(rules), Arc::clone(user))),
+            (Some(rules), Some((user, _, until))) if *until > now => {
+                Ok(Access::User(Arc::clone(rules), Arc::clone(user), Arc::clone(&self.agreed)))
+            }
             _ => Err(ServerError::Elsewhere { reason: "this client is not logged in".into() }),
         }
     }
 
+    /// Returns what identifies the user of a client for limits. `None` if it has not logged in, and so is not limited.
+    pub(super) fn token(&self, client: PeerId) -> Option<TokenHash> {
+        self.users.get(&client).map(|(_, token, _)| *token)
+    }
+
     pub(super) fn expire(&mut self, now: Instant) {
-        self.users.retain(|_, (_, until)| *until > now);
+        self.users.retain(|_, (.., until)| *until > now);
     }
 }

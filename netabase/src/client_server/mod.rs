@@ -25,6 +25,9 @@ mod limited;
 mod managed_node;
 mod read;
 mod recent_writes;
+mod scope_limits;
+mod scope_rule;
+mod scopes;
 mod serve;
 mod submit;
 #[cfg(test)]
@@ -38,6 +41,8 @@ mod write;
 
 pub(crate) use self::access::{Rules, User};
 pub(crate) use self::managed_node::{ManagedNode, NodeSlot, WriteBackup};
+pub use self::scope_limits::ScopeLimits;
+pub(crate) use self::scope_rule::ScopeRule;
 pub(crate) use self::serve::{ClientServer, ClientServerParts};
 #[cfg(feature = "http")]
 pub(crate) use self::{

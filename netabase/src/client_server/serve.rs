@@ -16,6 +16,7 @@ use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
 use super::managed_node::NodeSlot;
 use super::recent_writes::RecentWrites;
+use super::scope_limits::ScopeUsage;
 use super::transaction_run::Writes;
 use crate::cluster::client_message::{
     COMMANDS_IN_PROGRESS_MAX, Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Read, Request,
@@ -103,6 +104,7 @@ async fn serve(
                 handler.leases.borrow_mut().expire(Instant::now());
                 handler.backup.expire(Instant::now());
                 handler.logins.borrow_mut().expire(Instant::now());
+                handler.scope_usage.borrow_mut().expire(Instant::now());
             }
             request = requests.recv() => match request {
                 Some(NetworkEvent::Request(request)) => handler.begin(request),
@@ -118,7 +120,8 @@ pub(super) struct ClientRequestHandler {
     pub(super) parts: ClientServerParts,
     pub(super) write_rules: WriteRules,
     pub(super) backup: BackupSender,
-    logins: RefCell<Logins>,
+    pub(super) logins: RefCell<Logins>,
+    pub(super) scope_usage: RefCell<ScopeUsage>,
     pub(super) leases: RefCell<Leases>,
     cancellable: CancellableRequests,
     pub(super) recent_writes: RefCell<RecentWrites>,
@@ -141,7 +144,10 @@ impl ClientRequestHandler {
         ClientRequestHandler {
             write_rules: WriteRules::new(&parts.catalog),
             backup: BackupSender::default(),
-            logins: RefCell::new(Logins::new(parts.rules.clone())),
+            logins: RefCell::new(Logins::new(parts.rules.clone(), parts.views.clone())),
+            scope_usage: RefCell::new(ScopeUsage::new(
+                parts.rules.as_ref().map(|it| it.scope_limits).unwrap_or_default(),
+            )),
             leases: RefCell::default(),
             cancellable: CancellableRequests::default(),
             recent_writes: RefCell::default(),
@@ -267,6 +273,7 @@ impl ClientRequestHandler {
             }
             Request::Release { .. } => send(reply, Ok(())),
             Request::Write { id, replaces, write } => send(reply, self.write(client, id, replaces, write).await),
+            Request::Scopes { request, .. } => send(reply, self.scopes(client, &request).await),
             Request::Close => {
                 self.close_sessions(client);
                 send(reply, Ok(()));
@@ -275,7 +282,7 @@ impl ClientRequestHandler {
     }
 
     /// Fails if the client has lost its access while its request waited. Its next greeting is refused with the cause.
-    fn check_still_admitted(&self, client: &Client) -> Result<(), ServerError> {
+    pub(super) fn check_still_admitted(&self, client: &Client) -> Result<(), ServerError> {
         let roster = self.parts.replica.roster();
         let is_admitted = match client.shared.as_ref().and_then(invite_of) {
             Some(invite) => roster.shared_invite(&invite).is_some_and(|(_, at_ms)| !Invite::has_expired(at_ms)),
@@ -336,7 +343,7 @@ impl ClientRequestHandler {
         })
     }
 
-    async fn confirm(&self) -> Result<Confirmed, ServerError> {
+    pub(super) async fn confirm(&self) -> Result<Confirmed, ServerError> {
         self.parts.reads.wait().await.ok_or_else(stopping_error)??;
         Ok(Confirmed { applied: self.parts.views.view().applied() })
     }

@@ -81,7 +81,9 @@ impl ClientRequestHandler {
         }
         if !access.is_unlimited() {
             let before = self.current_value(records, &write)?;
-            if !access.may_write(write.record(), before.as_deref(), write.value()) {
+            let is_in_scope =
+                self.write_rules.key(&write).is_some_and(|key| access.may_write_in_scope(write.record(), &key));
+            if !is_in_scope || !access.may_write(write.record(), before.as_deref(), write.value()) {
                 let refusal = Refusal::NotAllowed { record: write.record() };
                 return Err(refusal.into_error(&self.parts.catalog).into());
             }
@@ -103,7 +105,7 @@ impl ClientRequestHandler {
     }
 }
 
-fn write_error(error: Error) -> ServerError {
+pub(super) fn write_error(error: Error) -> ServerError {
     if error.may_have_happened() {
         return ServerError::OutcomeUnknown;
     }

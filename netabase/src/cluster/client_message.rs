@@ -70,6 +70,9 @@ pub(crate) enum Request {
     /// An encoded request that [may take long](Request::may_take_long), with an id by which `Release` ends it. The answer is
     /// that of the inner request. From protocol level 2 on.
     Cancellable { id: u64, request: Bytes },
+    /// An encoded request of a device about its scopes (`eventual::scopes`): the encoded answer, as `Bytes`. From protocol
+    /// level 2 on.
+    Scopes { waits: bool, request: Bytes },
 }
 
 impl Request {
@@ -79,6 +82,7 @@ impl Request {
             self,
             Request::Watch { wait_ms: 1.., .. }
                 | Request::Confirm
+                | Request::Scopes { waits: true, .. }
                 | Request::Read {
                     read: Read::Count { .. } | Read::Groups { .. } | Read::Hash | Read::Page { .. },
                     view: None,

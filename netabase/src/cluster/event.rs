@@ -2,6 +2,8 @@
 
 use libp2p::PeerId;
 
+use super::WriteRefusal;
+
 /// Something that happened to this node or to its cluster, as this node sees it.
 ///
 /// Read events with `db.events()`. The current state is in `db.status()`.
@@ -131,5 +133,14 @@ pub enum Event {
     Lags {
         /// The number of missing rounds, as far as this node knows.
         rounds: u64,
+    },
+    /// The state of a scope of this device may have changed, or its number of unsent writes: read `db.scopes()`.
+    ScopesChanged,
+    /// This device has undone a write. `db.refused_writes()` has it, also after a restart.
+    WriteRefused {
+        /// The name of the record type.
+        record: String,
+        /// The cause.
+        reason: WriteRefusal,
     },
 }

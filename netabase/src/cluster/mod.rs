@@ -13,6 +13,7 @@
 mod event;
 mod network_source;
 mod role;
+mod write_refusal;
 
 #[cfg(feature = "client")]
 mod batch_delay;
@@ -40,7 +41,7 @@ pub(crate) mod tool_message;
 mod turns;
 
 pub(crate) use self::network_source::NetworkSource;
-pub use self::{event::Event, role::Role};
+pub use self::{event::Event, role::Role, write_refusal::WriteRefusal};
 
 #[cfg(feature = "client")]
 pub use self::invite::Invite;

@@ -17,9 +17,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
-use super::local_copy::{Batch, LocalCopy, Received, RefusedRow, load_unread, tombstones_kept};
+use super::local_copy::{Batch, CopyRole, LocalCopy, Received, RefusedRow, load_unread, tombstones_kept};
 use super::message::Page;
 use super::row::{Row, Vector};
+use super::scopes::Waiters;
 use crate::command::{Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
@@ -54,48 +55,28 @@ pub(crate) struct EventualRecords {
     requests: mpsc::Sender<Request>,
     /// Without the rows that a power cut could undo.
     durable: Views,
+    durable_rounds: watch::Receiver<u64>,
+    /// The requests of devices that wait for durable writes.
+    pub(super) waiters: Arc<Waiters>,
     /// The durations of the writes of this node and of its clients.
     pub(crate) writes: Arc<Histogram>,
 }
 
 /// Returns why no write may be stored at the moment, if there is a reason.
-pub(crate) type WriteRefusal = Box<dyn Fn() -> Option<String> + Send>;
+pub(crate) type DiskRefusal = Box<dyn Fn() -> Option<String> + Send>;
 
 /// A request to the thread.
-enum Request {
-    Write {
-        request: Option<RequestId>,
-        replaced: Option<Bytes>,
-        write: Write,
-        done: oneshot::Sender<Result<Option<Outcome>>>,
-    },
-    Push {
-        rows: Vec<Row>,
-        done: oneshot::Sender<PushResult>,
-    },
-    PutMeta {
-        name: &'static str,
-        value: Bytes,
-        done: oneshot::Sender<Result<()>>,
-    },
-    BeginFetch {
-        done: oneshot::Sender<Result<(Vector, Vector)>>,
-    },
-    Receive {
-        page: Page,
-        checkpoints: Option<Bytes>,
-        can_wait: bool,
-        done: oneshot::Sender<Result<Received>>,
-    },
-    EndFetch {
-        done: oneshot::Sender<Result<()>>,
-    },
-    Repair {
-        rows: Vec<Row>,
-        theirs: Vector,
-        done: oneshot::Sender<Result<Option<u64>>>,
-    },
+struct Request {
+    /// Whether it may be answered before its changes are durable: a later page makes them durable.
+    can_wait: bool,
+    apply: Apply,
 }
+
+/// Makes a change in a batch, or gets the reason why there is no batch. An error means that the rows cannot be read.
+type Apply = Box<dyn FnOnce(Result<&mut Batch<'_>>) -> Result<Answer> + Send>;
+
+/// Sends the result of an applied request. The argument is the error if the batch did not become durable.
+type Answer = Box<dyn FnOnce(Option<&Error>)>;
 
 /// Whether all rows were stored. `false` if the sender must be asked for a page.
 pub(super) type PushResult = Result<Result<bool, RefusedRow>>;
@@ -129,39 +110,65 @@ impl EventualRecords {
         write: Write,
     ) -> Result<Option<Outcome>> {
         let _timer = self.writes.start();
-        self.request(|done| Request::Write { request, replaced, write, done }).await
+        let make = move |batch: &mut Batch<'_>| {
+            if let Some(error) = batch.scope_error(&write)? {
+                return Ok(Err(error));
+            }
+            let apply = |batch: &mut Batch<'_>| match &replaced {
+                Some(value) => batch.replace(value, &write),
+                None => batch.write(&write).map(Some),
+            };
+            if let Some(request) = request { batch.once(request, apply) } else { apply(batch) }.map(Ok)
+        };
+        self.change(make).await?
     }
 
     /// Stores a meta row.
     #[cfg(feature = "client")]
     pub(crate) async fn put_meta(&self, name: &'static str, value: Bytes) -> Result<()> {
-        self.request(|done| Request::PutMeta { name, value, done }).await
+        let put = move |batch: &mut Batch<'_>| {
+            batch.put_meta(name, value);
+            Ok(())
+        };
+        self.change(put).await
     }
 
     /// Queues the new writes of another node. The receiver gets the result of [`Batch::push`].
     pub(super) async fn push(&self, rows: Vec<Row>) -> Result<oneshot::Receiver<PushResult>> {
-        self.queue(|done| Request::Push { rows, done }).await
+        self.queue(false, move |batch| batch.push(&rows)).await
     }
 
     /// Starts to receive pages. Returns the vector of this node, and that of its dropped tombstones.
     pub(super) async fn begin_fetch(&self) -> Result<(Vector, Vector)> {
-        self.request(|done| Request::BeginFetch { done }).await
+        let reason = "the last session is not finished: retry later".to_owned();
+        self.change(|batch| Ok(batch.begin_fetch())).await?.ok_or(Error::Storage { reason, source: None })
     }
 
     /// Stores a page of another node, and with the last one its vector. Stores the row `checkpoints` unless a row is
     /// refused. With `can_wait`, returns before the page is durable.
     pub(super) async fn receive(&self, page: Page, checkpoints: Option<Bytes>, can_wait: bool) -> Result<Received> {
-        self.request(|done| Request::Receive { page, checkpoints, can_wait, done }).await
+        let receive = move |batch: &mut Batch<'_>| {
+            let received = batch.receive(&page)?;
+            if let Some(row) = checkpoints.filter(|_| received.refused.is_none()) {
+                batch.put_meta(META_CHECKPOINTS, row);
+            }
+            Ok(received)
+        };
+        self.result(self.queue(can_wait, receive).await?).await
     }
 
     /// Ends a fetch, whether or not all pages have arrived.
     pub(super) async fn end_fetch(&self) -> Result<()> {
-        self.request(|done| Request::EndFetch { done }).await
+        let end = |batch: &mut Batch<'_>| {
+            batch.end_fetch();
+            Ok(())
+        };
+        self.change(end).await
     }
 
     /// Stores rows again that this node has lost: see [`Batch::repair`].
     pub(super) async fn repair(&self, rows: Vec<Row>, theirs: Vector) -> Result<Option<u64>> {
-        self.request(|done| Request::Repair { rows, theirs, done }).await
+        self.change(move |batch| batch.repair(&rows, &theirs)).await
     }
 
     /// Returns how many records need another program.
@@ -191,16 +198,43 @@ impl EventualRecords {
         self.durable.view()
     }
 
-    async fn request<T>(&self, request: impl FnOnce(oneshot::Sender<Result<T>>) -> Request) -> Result<T> {
-        let result = self.queue(request).await?;
+    /// Returns the round of the newest durable view. Its sender is dropped when the thread ends.
+    pub(super) fn durable_rounds(&self) -> watch::Receiver<u64> {
+        self.durable_rounds.clone()
+    }
+
+    /// Makes a change in the next batch, and returns its result when that is durable. An error of `change` ends the thread.
+    pub(super) async fn change<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Batch<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.result(self.queue(false, change).await?).await
+    }
+
+    async fn result<T>(&self, result: oneshot::Receiver<Result<T>>) -> Result<T> {
         tasks::answer(&self.requests, result).await.ok_or(Error::ConnectionLost)?
     }
 
-    async fn queue<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Result<oneshot::Receiver<T>> {
+    async fn queue<T: Send + 'static>(
+        &self,
+        can_wait: bool,
+        change: impl FnOnce(&mut Batch<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<oneshot::Receiver<Result<T>>> {
         let (done, result) = oneshot::channel();
+        let apply: Apply = Box::new(move |batch| {
+            let changed = match batch {
+                Ok(batch) => Ok(change(batch)?),
+                Err(refusal) => Err(refusal),
+            };
+            let not_durable = |source: &Error| Error::NotDurable {
+                source: Box::new(Error::Storage { reason: source.to_string(), source: None }),
+            };
+            // The caller may have stopped waiting.
+            Ok(Box::new(move |failure| _ = done.send(failure.map_or(changed, |source| Err(not_durable(source))))))
+        });
         // An error means that the thread has ended: the node stops, or its disk has failed.
-        self.requests.send(request(done)).await.map_err(|_| self.hub.failure().unwrap_or(Error::ShutDown))?;
-        Ok(result)
+        let sent = self.requests.send(Request { can_wait, apply }).await;
+        sent.map(|()| result).map_err(|_| self.hub.failure().unwrap_or(Error::ShutDown))
     }
 }
 
@@ -222,19 +256,29 @@ impl Committer {
     /// Opens the copy and starts the thread. The receiver gets the writes of this copy, once they are durable.
     pub(super) fn open(
         engine: Arc<dyn Engine>,
-        refusal: WriteRefusal,
+        refusal: DiskRefusal,
         catalog: Catalog,
         record_bytes_max: usize,
+        role: CopyRole,
     ) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
-        let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?;
+        let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role);
         let (views, id) = (copy.views(), copy.id());
         let durable = Views::new(copy.durable_view());
-        let (durable_round, follow) = watch::channel(durable.view().applied());
+        let (durable_round, durable_rounds) = watch::channel(durable.view().applied());
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
         let (unsent, own_rows) = mpsc::channel(UNSENT_MAX);
         let (open, closed) = oneshot::channel();
-        let hub = Hub::new(durable.clone(), follow);
-        let thread = CommitterThread { copy, refusal, durable: durable.clone(), durable_round, unsent, flushing: None };
+        let hub = Hub::new(durable.clone(), durable_rounds.clone());
+        let waiters = Arc::<Waiters>::default();
+        let thread = CommitterThread {
+            copy,
+            refusal,
+            durable: durable.clone(),
+            durable_round,
+            waiters: Arc::clone(&waiters),
+            unsent,
+            flushing: None,
+        };
         let hub_to_close = Arc::clone(&hub);
         let thread = tasks::spawn_thread("netabase-commits", async move || {
             let failure = thread.run(queue, closed).await.err();
@@ -243,7 +287,17 @@ impl Committer {
             }
             hub_to_close.close(failure.as_ref());
         })?;
-        let records = EventualRecords { copy: id, catalog, views, hub, requests, durable, writes: Arc::default() };
+        let records = EventualRecords {
+            copy: id,
+            catalog,
+            views,
+            hub,
+            requests,
+            durable,
+            durable_rounds,
+            waiters,
+            writes: Arc::default(),
+        };
         Ok((Committer { records, _open: open, thread }, own_rows))
     }
 
@@ -262,9 +316,10 @@ impl Committer {
 
 struct CommitterThread {
     copy: LocalCopy,
-    refusal: WriteRefusal,
+    refusal: DiskRefusal,
     durable: Views,
     durable_round: watch::Sender<u64>,
+    waiters: Arc<Waiters>,
     unsent: mpsc::Sender<Vec<Row>>,
     /// The flush that runs in the background.
     flushing: Option<BoxFuture<'static, Result<FlushDone>>>,
@@ -287,13 +342,14 @@ impl CommitterThread {
         let mut next_fold = Instant::now();
         loop {
             let fold_due = next_fold.max(Instant::now() + FOLD_DELAY);
+            let has_steps = self.copy.is_finishing() || self.copy.is_clearing();
             tokio::select! {
                 // First, since there may always be more requests.
                 biased;
                 _ = &mut closed => break,
                 received = queue.recv_many(&mut requests, QUEUE_MAX) => if received == 0 { break },
                 // An empty batch makes the next step. Between two steps, a web page handles its events.
-                () = time::sleep(Duration::ZERO), if self.copy.is_finishing() && (self.refusal)().is_none() => {}
+                () = time::sleep(Duration::ZERO), if has_steps && (self.refusal)().is_none() => {}
                 () = time::sleep_until(pass.due) => {
                     self.clean_up(&mut pass).await?;
                     continue;
@@ -306,7 +362,7 @@ impl CommitterThread {
             }
             if let Some(reason) = (self.refusal)() {
                 for request in requests.drain(..) {
-                    request.refuse(Error::Storage { reason: reason.clone(), source: None });
+                    (request.apply)(Err(Error::Storage { reason: reason.clone(), source: None }))?(None);
                 }
                 continue;
             }
@@ -326,12 +382,13 @@ impl CommitterThread {
     }
 
     async fn commit(&mut self, requests: &mut Vec<Request>) -> Result<()> {
-        let can_wait = !requests.is_empty() && requests.iter().all(Request::can_wait);
+        let can_wait = !requests.is_empty() && requests.iter().all(|request| request.can_wait);
         let mut batch = self.copy.begin();
         batch.finish_step()?;
+        batch.clear_step()?;
         let mut answers = Vec::with_capacity(requests.len());
         for request in requests.drain(..) {
-            answers.push(request.apply(&mut batch)?);
+            answers.push((request.apply)(Ok(&mut batch))?);
         }
         let own_rows = batch.install()?;
         let flushed =
@@ -376,11 +433,12 @@ impl CommitterThread {
     }
 
     /// Shows the durable rows to watchers and other nodes.
-    fn publish(&self) {
+    fn publish(&mut self) {
         let view = self.copy.durable_view();
         let round = view.applied();
         self.durable.replace(view);
         self.durable_round.send_replace(round);
+        self.copy.take_changed_scopes().into_iter().for_each(|scope| self.waiters.wake(scope));
     }
 
     /// Makes the next step of a pass over all rows.
@@ -391,8 +449,8 @@ impl CommitterThread {
         }
         let mut batch = self.copy.begin();
         pass.next = batch.drop_old(pass.next.take())?;
-        batch.install()?;
-        self.flush(Vec::new()).await?;
+        let own_rows = batch.install()?;
+        self.flush(own_rows).await?;
         if pass.next.is_none() {
             // Once a day if they are kept for a month.
             pass.due = Instant::now() + tombstones_kept() / 30;
@@ -406,73 +464,4 @@ struct CleanupPass {
     /// The row after which the next step starts. `None` at the start of a pass.
     next: Option<Bytes>,
     due: Instant,
-}
-
-/// Sends the result of an applied request. The argument is the error if the batch did not become durable.
-type Answer = Box<dyn FnOnce(Option<&Error>)>;
-
-impl Request {
-    /// Returns whether the request may be answered before its changes are durable: a later page makes them durable.
-    fn can_wait(&self) -> bool {
-        matches!(self, Request::Receive { can_wait: true, .. })
-    }
-
-    /// Applies the request. An error means that the rows cannot be read.
-    fn apply(self, batch: &mut Batch<'_>) -> Result<Answer> {
-        Ok(match self {
-            Request::Write { request, replaced, write, done } => {
-                let apply = |batch: &mut Batch<'_>| match &replaced {
-                    Some(value) => batch.replace(value, &write),
-                    None => batch.write(&write).map(Some),
-                };
-                answer(done, if let Some(request) = request { batch.once(request, apply)? } else { apply(batch)? })
-            }
-            Request::PutMeta { name, value, done } => {
-                batch.put_meta(name, value);
-                answer(done, ())
-            }
-            Request::Push { rows, done } => answer(done, batch.push(&rows)?),
-            Request::BeginFetch { done } => match batch.begin_fetch() {
-                Some(vectors) => answer(done, vectors),
-                None => Box::new(|_| {
-                    let reason = "the last session is not finished: retry later".to_owned();
-                    // The caller may have stopped waiting.
-                    let _ = done.send(Err(Error::Storage { reason, source: None }));
-                }),
-            },
-            Request::Receive { page, checkpoints, done, .. } => {
-                let received = batch.receive(&page)?;
-                if let Some(row) = checkpoints.filter(|_| received.refused.is_none()) {
-                    batch.put_meta(META_CHECKPOINTS, row);
-                }
-                answer(done, received)
-            }
-            Request::EndFetch { done } => {
-                batch.end_fetch();
-                answer(done, ())
-            }
-            Request::Repair { rows, theirs, done } => answer(done, batch.repair(&rows, &theirs)?),
-        })
-    }
-
-    fn refuse(self, error: Error) {
-        match self {
-            Request::Write { done, .. } => drop(done.send(Err(error))),
-            Request::PutMeta { done, .. } | Request::EndFetch { done } => drop(done.send(Err(error))),
-            Request::Push { done, .. } => drop(done.send(Err(error))),
-            Request::BeginFetch { done } => drop(done.send(Err(error))),
-            Request::Receive { done, .. } => drop(done.send(Err(error))),
-            Request::Repair { done, .. } => drop(done.send(Err(error))),
-        }
-    }
-}
-
-fn answer<T: 'static>(done: oneshot::Sender<Result<T>>, value: T) -> Answer {
-    Box::new(move |failure| {
-        let not_durable = |source: &Error| Error::NotDurable {
-            source: Box::new(Error::Storage { reason: source.to_string(), source: None }),
-        };
-        // The caller may have stopped waiting.
-        let _ = done.send(failure.map_or(Ok(value), |source| Err(not_durable(source))));
-    })
 }

@@ -34,6 +34,7 @@ use super::pushed::Pushed;
 use super::pushing::Pushing;
 use super::row::{Row, Vector, VectorHash};
 use super::schemas::Pushers;
+use super::scopes::{MemberLink, States, follow, report};
 use super::session::Session;
 use crate::cluster::Event;
 use crate::collections::HashMap;
@@ -59,6 +60,8 @@ const PUSHES_MAX: usize = 64;
 const AUDIT_REQUESTS_MAX: usize = 64;
 /// How long the end of the thread waits for an audit that is reading.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const THREAD_NAME: &str = "netabase-exchange";
 
 /// The parts that the exchange uses.
 pub(super) struct ExchangeParts {
@@ -91,10 +94,28 @@ impl Exchange {
     ) -> Result<Exchange> {
         let (open, closed) = oneshot::channel();
         let requests = parts.network.serve(Channel::Records);
-        let thread = tasks::spawn_thread("netabase-exchange", async move || {
+        let thread = tasks::spawn_thread(THREAD_NAME, async move || {
             run(&parts, requests, own_rows, audits, closed).await;
             // An audit may still read from a view.
             let _ = time::timeout(CLOSE_TIMEOUT, parts.reads.write()).await;
+        })?;
+        Ok(Exchange { _open: open, thread })
+    }
+
+    /// Starts the thread of a device, which exchanges only its scopes, with one member at a time.
+    pub(super) fn open_device(
+        link: impl MemberLink + Send + 'static,
+        records: EventualRecords,
+        states: Arc<States>,
+    ) -> Result<Exchange> {
+        let (open, closed) = oneshot::channel();
+        let thread = tasks::spawn_thread(THREAD_NAME, async move || {
+            tokio::select! {
+                biased;
+                _ = closed => {}
+                Err(error) = report(&records, &states) => tracing::error!(%error, "this device no longer syncs"),
+                () = follow(&link, &records, &states) => {}
+            }
         })?;
         Ok(Exchange { _open: open, thread })
     }
@@ -146,7 +167,7 @@ impl ExchangeParts {
                 _ = interval.tick() => {
                     sessions.retain(|peer, session| {
                         let is_busy = self.network.has_moved_within(*peer, SESSION_TIMEOUT);
-                        session.used_at.elapsed() < if is_busy { SESSION_TIME_MAX } else { SESSION_TIMEOUT }
+                        session.pace.used_at.elapsed() < if is_busy { SESSION_TIME_MAX } else { SESSION_TIMEOUT }
                     });
                     continue;
                 }

@@ -42,6 +42,12 @@ impl FieldTimes {
         self.changed.values().copied().fold(self.rest, Ord::max)
     }
 
+    /// Replaces each later time by this one.
+    pub(super) fn limit(&mut self, last: HybridTime) {
+        self.rest = self.rest.min(last);
+        self.changed = self.changed.iter().map(|(field, time)| (*field, last.min(*time))).collect();
+    }
+
     /// Returns the later time of each field.
     pub(super) fn join(&self, other: &FieldTimes) -> FieldTimes {
         let rest = self.rest.max(other.rest);

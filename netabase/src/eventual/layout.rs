@@ -18,14 +18,20 @@
 //! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           only with `merge_fields`
 //! revived      [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
 //! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
+//! relay        [0x17][RecordId BE4][key][author BE8] -> [writer BE8][sequence BE8]  the write of a relayed contribution
+//! author       [0x18][writer BE8][sequence BE8]      -> [author BE8]                the reverse
+//! subscription [0x19][ScopeId 16]                    -> codec(Subscription)         only on a device
+//! refused      [0x1a][id BE8]                        -> codec(Refused)              only on a device
 //!
+//! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
 //! ```
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::message::{KeyRange, RowKey};
-use super::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp, WriterId};
+use super::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp, WritePosition, WriterId};
+use super::scopes::ScopeId;
 use crate::command::{Applied, RequestId};
 use crate::schema::{Catalog, RecordId};
 use crate::storage::layout::SPACE_RECORD;
@@ -43,6 +49,10 @@ const SPACE_REQUEST: u8 = 0x13;
 const SPACE_FIELD_TIMES: u8 = 0x14;
 const SPACE_REVIVED: u8 = 0x15;
 const SPACE_FOLD: u8 = 0x16;
+const SPACE_RELAY: u8 = 0x17;
+const SPACE_AUTHOR: u8 = 0x18;
+const SPACE_SUBSCRIPTION: u8 = 0x19;
+const SPACE_REFUSED: u8 = 0x1a;
 
 pub(super) fn timestamp_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_TIMESTAMP, record, &[key])
@@ -76,7 +86,7 @@ pub(super) fn timestamp_value(write: &CurrentWrite) -> Bytes {
 pub(super) fn split_timestamp_value(row: &Bytes) -> Option<CurrentWrite> {
     let (timestamp, rest) = split_timestamp(row)?;
     let (sequence, rest) = split_number(rest)?;
-    let write = CurrentWrite { timestamp, sequence, generation: None, original: None };
+    let write = CurrentWrite { timestamp, sequence, generation: None, original: None, author: None };
     if rest.is_empty() {
         return Some(write);
     }
@@ -266,10 +276,49 @@ pub(super) fn split_contribution_row(row_key: &[u8], row: &Bytes) -> Option<(Wri
     Some((WriterId(writer), sequence, Contribution { generation, changes: row.slice_ref(changes) }))
 }
 
+pub(super) fn relay_key(record: RecordId, key: &[u8], author: WriterId) -> Bytes {
+    row_key(SPACE_RELAY, record, &[key, &author.0.to_be_bytes()])
+}
+
+pub(super) fn relay_value((writer, sequence): WritePosition) -> Bytes {
+    [writer.0.to_be_bytes(), sequence.to_be_bytes()].concat().into()
+}
+
+pub(super) fn split_relay_value(row: &[u8]) -> Option<WritePosition> {
+    let (writer, rest) = split_number(row)?;
+    Some((WriterId(writer), split_number_value(rest)?))
+}
+
+pub(super) fn author_key((writer, sequence): WritePosition) -> Bytes {
+    position_key(SPACE_AUTHOR, writer, sequence)
+}
+
+/// The key of the write with which a writer declares its scope.
+pub(super) fn declaration_key(scope: ScopeId, writer: WriterId) -> Bytes {
+    [&scope.0[..], &writer.0.to_be_bytes()].concat().into()
+}
+
+pub(super) fn split_declaration_key(key: &[u8]) -> Option<(ScopeId, WriterId)> {
+    let (scope, writer) = key.split_first_chunk()?;
+    Some((ScopeId(*scope), WriterId(split_number_value(writer)?)))
+}
+
+pub(super) fn subscription_prefix() -> [u8; 1] {
+    [SPACE_SUBSCRIPTION]
+}
+
+pub(super) fn subscription_key(scope: ScopeId) -> Bytes {
+    [&[SPACE_SUBSCRIPTION][..], &scope.0].concat().into()
+}
+
+pub(super) fn refused_key(id: u64) -> Bytes {
+    [&[SPACE_REFUSED][..], &id.to_be_bytes()].concat().into()
+}
+
 /// Returns the key of the timestamp row or of the contribution that this write has, without its first byte.
 pub(super) fn key_of(row: &Row) -> RowKey {
     let row_key = match row.content {
-        Content::Contribution(_) => contribution_key(row.record, &row.key, row.timestamp.writer),
+        Content::Contribution(_) => contribution_key(row.record, &row.key, row.author().0),
         _ => timestamp_key(row.record, &row.key),
     };
     row_key.slice(1..)

@@ -9,10 +9,11 @@
 //!   the tombstone was dropped. Otherwise the disk has lost the row, and an audit restores it (`local_copy/repair.rs`).
 //! - A write of this node has a greater timestamp than the write that it replaces, whatever the clocks say. So no row is
 //!   refused here for its time.
-//! - A writer has one contribution to a record, that of its greatest sequence.
+//! - An author has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
 mod convert;
+mod device;
 mod effect;
 mod fetch;
 mod fetch_state;
@@ -32,9 +33,13 @@ mod received;
 mod recent_joins;
 mod repair;
 mod requests;
+mod scope_pages;
+mod scope_sizes;
+mod scope_writers;
 mod stored;
 mod tombstones;
 mod unread;
+mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -42,6 +47,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub(super) use self::device::{Subscription, refused_after, subscriptions};
 use self::effect::Effect;
 pub(super) use self::fetch::Received;
 use self::fetch_state::{Fetch, Finish};
@@ -55,13 +61,19 @@ pub(crate) use self::merged::MERGED_BYTES_MAX;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 pub(super) use self::range_sums::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
 use self::recent_joins::RecentJoins;
-use self::stored::{damaged, stored_value};
+pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
+use self::scope_sizes::ScopeSizes;
+pub(crate) use self::scope_writers::CopyRole;
+use self::scope_writers::ScopeWriters;
+use self::stored::{contribution_by, current_write, damaged, stored_value};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
 pub(super) use self::unread::load_unread;
+pub(crate) use self::uploads::UploadRules;
 use super::layout;
 use super::row::{Content, CurrentWrite, DroppedTombstones, HybridTime, Row, Timestamp, Vector, WriterId};
+use super::scopes::ScopeId;
 use crate::command::{Outcome, Write};
 use crate::error::Result;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema};
@@ -108,6 +120,10 @@ pub(super) struct LocalCopy {
     fold_key: Option<FoldKey>,
     /// Whether the copy may have rows with field times.
     has_field_times: bool,
+    scopes: ScopeWriters,
+    scope_sizes: ScopeSizes,
+    /// Whether this device may have rows of a scope that it no longer stores.
+    is_clearing: bool,
 }
 
 /// Why a row of another node was refused. Nothing of it was stored.
@@ -163,11 +179,20 @@ impl LocalCopy {
             recent_joins: RecentJoins::default(),
             fold_key: FoldKey::load(&store)?,
             has_field_times: view.scan_prefix(&layout::field_times_prefix())?.next().is_some(),
+            scopes: ScopeWriters::load(&view)?,
+            scope_sizes: ScopeSizes::default(),
+            is_clearing: subscriptions(&view)?.iter().any(Subscription::is_clearing),
             store,
         };
         copy.convert(&stored_versions)?;
         copy.finish = Finish::load(&copy.store.view())?;
         Ok(copy)
+    }
+
+    /// Sets what this copy does for scopes. Without this call, it is a [`CopyRole::Peer`].
+    pub(super) fn with_role(mut self, role: CopyRole) -> Self {
+        self.scopes.set_role(role);
+        self
     }
 
     /// Returns the random id of this copy.
@@ -194,6 +219,17 @@ impl LocalCopy {
         self.finish.is_some()
     }
 
+    /// Returns whether the next batches must remove the rows of a scope, see [`Batch::clear_step`].
+    pub(super) fn is_clearing(&self) -> bool {
+        self.is_clearing
+    }
+
+    /// Returns the scopes that may have new durable writes since the last call.
+    pub(super) fn take_changed_scopes(&mut self) -> BTreeSet<ScopeId> {
+        let is_durable = self.is_durable();
+        self.scopes.take_changed(is_durable)
+    }
+
     /// Returns whether [`Batch::store_folds`] would store one.
     pub(super) fn has_new_folds(&self) -> bool {
         self.recent_joins.has_new_folds()
@@ -216,6 +252,9 @@ impl LocalCopy {
             recent_joins: &mut self.recent_joins,
             fold_key: &mut self.fold_key,
             has_field_times: &mut self.has_field_times,
+            scopes: &mut self.scopes,
+            scope_sizes: &mut self.scope_sizes,
+            is_clearing: &mut self.is_clearing,
             catalog: &self.catalog,
             write_rules: &self.write_rules,
             versions: &self.versions,
@@ -272,6 +311,9 @@ pub(super) struct Batch<'c> {
     recent_joins: &'c mut RecentJoins,
     fold_key: &'c mut Option<FoldKey>,
     has_field_times: &'c mut bool,
+    scopes: &'c mut ScopeWriters,
+    scope_sizes: &'c mut ScopeSizes,
+    is_clearing: &'c mut bool,
     catalog: &'c Catalog,
     write_rules: &'c WriteRules,
     versions: &'c Versions,
@@ -317,21 +359,22 @@ impl Batch<'_> {
         let content = value.cloned().map_or(Content::Removal, Content::Record);
         let time = self.next_time(write.record(), replaced.as_ref());
         let field_times = self.times_after(replaced.as_ref(), changes.change.as_ref(), time)?;
-        let row = Row { field_times, ..self.next_row(write.record(), key, time, content) };
+        let row = Row { field_times, ..self.next_row(write.record(), key, time, content)? };
         self.store_own(row, Effect::new(changes, value))?;
         Ok(outcome)
     }
 
     /// Returns the next write of this node.
-    fn next_row(&self, record: RecordId, key: Bytes, time: HybridTime, content: Content) -> Row {
-        Row::new(record, key, Timestamp { time, writer: self.writer }, self.next_sequence(), content)
+    fn next_row(&mut self, record: RecordId, key: Bytes, time: HybridTime, content: Content) -> Result<Row> {
+        let (writer, sequence) = self.next_position(record, &key)?;
+        Ok(Row::new(record, key, Timestamp { time, writer }, sequence, content))
     }
 
     /// Stores the next write of this node, with the changes that it causes.
     fn store_own(&mut self, row: Row, effect: Effect) -> Result<()> {
         let replaced = self.replaced_by(&row)?;
         self.store(&row, replaced, effect);
-        self.raise(self.writer, row.sequence);
+        self.count_own(row.position());
         self.own_rows.push(row);
         Ok(())
     }
@@ -339,10 +382,6 @@ impl Batch<'_> {
     /// Returns the round in which this batch will be installed.
     fn next_round(&self) -> u64 {
         *self.round + 1
-    }
-
-    fn next_sequence(&self) -> u64 {
-        self.vector.get(self.writer) + 1
     }
 
     /// Returns the time of a write of this node: that of the clock, but later than the write that it replaces, and than
@@ -368,9 +407,12 @@ impl Batch<'_> {
     }
 
     pub(super) fn put_meta(&mut self, name: &str, value: Bytes) {
-        let mut changes = WriteSet::default();
-        changes.put(store_layout::meta_key(name), value);
-        self.draft.write(changes);
+        self.set_row(store_layout::meta_key(name), Some(value));
+    }
+
+    /// Stores or removes a single row.
+    fn set_row(&mut self, row_key: Bytes, row: Option<Bytes>) {
+        self.draft.write(WriteSet { rows: vec![(row_key, row)], ..WriteSet::default() });
         self.is_changed = true;
     }
 
@@ -389,20 +431,23 @@ impl Batch<'_> {
 
     /// Returns the current write to a key, which may have removed the record.
     fn current(&self, record: RecordId, key: &[u8]) -> Result<Option<CurrentWrite>> {
-        let stored = self.draft.get(&layout::timestamp_key(record, key))?;
-        stored.map(|stored| layout::split_timestamp_value(&stored).ok_or_else(damaged)).transpose()
+        current_write(&self.draft, record, key)
     }
 
-    /// Returns the write that this one replaces if it is later: a contribution replaces that of the same writer.
+    /// Returns the write that this one replaces if it is later: a contribution replaces that of the same author.
     fn replaced_by(&mut self, row: &Row) -> Result<Option<CurrentWrite>> {
         let Content::Contribution(_) = row.content else {
             let stored = self.gap.get(&self.draft, &layout::timestamp_key(row.record, &row.key))?;
             return stored.map(|stored| layout::split_timestamp_value(&stored).ok_or_else(damaged)).transpose();
         };
-        let sequence = self.contribution_sequence(row.record, &row.key, row.timestamp.writer)?;
-        // Contributions have no time: the greater sequence wins.
-        let timestamp = row.timestamp;
-        Ok(sequence.map(|sequence| CurrentWrite { timestamp, sequence, generation: None, original: None }))
+        let stored = contribution_by(&self.draft, row.record, &row.key, row.author().0)?;
+        Ok(stored.map(|Row { timestamp, sequence, author, .. }| CurrentWrite {
+            timestamp,
+            sequence,
+            generation: None,
+            original: None,
+            author,
+        }))
     }
 
     /// Adds the rows of a write to the changes that it causes, and makes them.
@@ -412,13 +457,27 @@ impl Batch<'_> {
         let Row { record, key, timestamp, sequence, content, .. } = row;
         let (record, sequence, writer) = (*record, *sequence, timestamp.writer);
         if let Content::Contribution(contribution) = content {
-            let row_key = layout::contribution_key(record, key, writer);
-            changes.put(row_key, layout::contribution_value(sequence, contribution));
+            let (author, made) = row.author();
+            changes.put(layout::contribution_key(record, key, author), layout::contribution_value(made, contribution));
+            if let Some(relayed) = replaced.as_ref().filter(|write| write.author.is_some()) {
+                changes.remove(layout::relay_key(record, key, author));
+                changes.remove(layout::author_key(relayed.position()));
+            }
+            if row.author.is_some() {
+                changes.put(layout::relay_key(record, key, author), layout::relay_value(row.position()));
+                changes.put(layout::author_key(row.position()), layout::number_value(author.0));
+            }
             if self.fold_key.is_some() {
                 changes.remove(layout::fold_key(record, key));
             }
         } else {
-            let write = CurrentWrite { timestamp: *timestamp, sequence, generation: content.generation(), original };
+            let write = CurrentWrite {
+                timestamp: *timestamp,
+                sequence,
+                generation: content.generation(),
+                original,
+                author: None,
+            };
             let row_key = layout::timestamp_key(record, key);
             self.gap.fill(&row_key);
             changes.put(row_key, layout::timestamp_value(&write));
@@ -429,15 +488,16 @@ impl Batch<'_> {
         changes.put(layout::write_key(writer, sequence), layout::write_value(record, key));
         self.draft.write(changes);
         self.is_changed = true;
+        if let Some(scope) = self.scopes.note_stored(row) {
+            self.scope_sizes.note_stored(scope, row.bytes());
+        }
     }
 
     fn raise(&mut self, writer: WriterId, sequence: u64) -> bool {
         let is_raised = self.vector.raise(writer, sequence);
         if is_raised {
-            let mut changes = WriteSet::default();
-            changes.put(layout::vector_key(writer), layout::vector_value(sequence));
-            self.draft.write(changes);
-            self.is_changed = true;
+            self.set_row(layout::vector_key(writer), Some(layout::vector_value(sequence)));
+            self.scopes.note_raised(writer);
         }
         is_raised
     }

@@ -1,12 +1,16 @@
 //! The messages with which nodes exchange eventually consistent records, on `Channel::Records`.
 
+use std::ops::Bound;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub(super) use super::row::WritePosition;
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
 use crate::network::{ClusterId, Reply};
 use crate::schema::{Summary, codec};
 use crate::storage::Patch;
+use crate::storage::layout::successor;
 
 /// A request, with the cluster or the private network of its sender. A restored cluster has another id.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,9 +50,6 @@ pub(super) struct Checkpoint {
     pub(super) vector: Vector,
     pub(super) next: WritePosition,
 }
-
-/// The number of a write: its writer and its sequence.
-pub(super) type WritePosition = (WriterId, u64);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
@@ -184,6 +185,12 @@ pub(super) struct KeyRange {
 }
 
 impl KeyRange {
+    /// Returns the range of the keys that begin with these bytes.
+    pub(super) fn with_prefix(start: RowKey) -> KeyRange {
+        let end = if let Bound::Excluded(end) = successor(&start) { Some(end) } else { None };
+        KeyRange { start, end }
+    }
+
     /// Splits the range where its first part ends. Returns that part and the rest, or `None` if the end is not in the
     /// range.
     pub(super) fn split(self, end: Option<RowKey>) -> Option<(KeyRange, Option<KeyRange>)> {

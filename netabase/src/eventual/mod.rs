@@ -13,6 +13,8 @@
 //!
 //! If a disk loses a row, the vector still covers it. An *audit* compares the rows of two nodes, and restores it (`audit.rs`).
 //!
+//! A *device* stores only some scopes of the records, and the members check its writes (`scopes.rs`).
+//!
 //! Invariants:
 //! - A write is on disk before its call returns, and before another node sees it.
 //! - The write with the greatest timestamp of a key wins on every node, in whatever order they arrive.
@@ -45,6 +47,7 @@ mod pushes;
 mod pushing;
 mod row;
 mod schemas;
+mod scopes;
 mod session;
 mod store;
 #[cfg(test)]
@@ -54,6 +57,7 @@ pub use self::audit::Audit;
 pub(crate) use self::committer::EventualRecords;
 #[cfg(feature = "client")]
 pub(crate) use self::local_copy::MERGED_BYTES_MAX;
+pub(crate) use self::local_copy::UploadRules;
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::keep_tombstones;
 #[cfg(any(test, feature = "testing"))]
@@ -62,4 +66,6 @@ pub(crate) use self::local_copy::lose_records;
 pub(crate) use self::peers::ClusterNodes;
 pub(crate) use self::peers::Peers;
 pub use self::progress::SyncProgress;
+pub(crate) use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeId, serve_device};
+pub use self::scopes::{ScopeAccess, ScopeState};
 pub(crate) use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};

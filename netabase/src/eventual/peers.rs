@@ -49,6 +49,11 @@ impl Peers {
         Peers { cluster: None, clients_may_copy: false, clients: Mutex::default(), received: Mutex::default() }
     }
 
+    /// Whether this node is a member of a cluster.
+    pub(super) fn is_cluster(&self) -> bool {
+        self.cluster.is_some()
+    }
+
     /// Whether this peer may exchange records with this node.
     pub(super) fn contains(&self, peer: PeerId) -> bool {
         self.is_node(peer) || self.is_client(peer)

@@ -81,9 +81,10 @@ impl Pushed {
         Some(restored)
     }
 
-    /// Keeps the contribution in a row, and returns the previous one.
+    /// Keeps the contribution in a row, and returns the previous one. A relayed one is sent whole: a device may have given
+    /// two members different contributions with one sequence.
     fn keep(&mut self, row: &Row) -> Option<(u64, Bytes)> {
-        let Content::Contribution(contribution) = &row.content else { return None };
+        let (Content::Contribution(contribution), None) = (&row.content, row.author) else { return None };
         let row_key = row_key(row);
         let previous = self.contributions.remove(&row_key);
         self.bytes -= previous.as_ref().map_or(0, |(_, previous)| row_key.len() + previous.len());

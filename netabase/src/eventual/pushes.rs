@@ -82,10 +82,11 @@ impl ExchangeParts {
         requests.filter_map(|request| self.encode(request).ok()).collect()
     }
 
-    /// Protocol level 1 has no patches and no field times. Rows with field times are left for a fetch, and not sent without
+    /// Protocol level 1 has no patches, field times or authors. Rows with them are left for a fetch, and not sent without
     /// them: on a new connection, the peer may turn out to have a higher level.
     fn encode_first_level_pushes(&self, messages: &[Vec<Row>]) -> Vec<Bytes> {
-        let plain = |rows: &Vec<Row>| rows.iter().filter(|row| row.field_times.is_none()).cloned().collect();
+        let is_plain = |row: &&Row| row.field_times.is_none() && row.author.is_none();
+        let plain = |rows: &Vec<Row>| rows.iter().filter(is_plain).cloned().collect();
         let messages = messages.iter().map(plain).filter(|rows: &Vec<Row>| !rows.is_empty());
         messages.filter_map(|rows| self.encode(Request::Push { rows }).ok()).collect()
     }

@@ -20,6 +20,17 @@ impl WriterId {
     }
 }
 
+/// The number of a write: its writer and its sequence.
+pub(super) type WritePosition = (WriterId, u64);
+
+/// Orders the writes that can replace each other: the greatest one wins. See [`Row::rank`].
+pub(super) type Rank = (HybridTime, WritePosition, Option<WritePosition>);
+
+fn rank(timestamp: Timestamp, sequence: u64, author: Option<WritePosition>) -> Rank {
+    let position = (timestamp.writer, sequence);
+    (timestamp.time, author.unwrap_or(position), author.map(|_| position))
+}
+
 /// When a record was written. Of two writes to a key, the one with the greater timestamp wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Timestamp {
@@ -68,6 +79,8 @@ pub(super) struct Row {
     pub(super) content: Content,
     /// Only for a record with `merge_fields`. Audits and peers with protocol level 1 do not get them.
     pub(super) field_times: Option<FieldTimes>,
+    /// Only for a contribution that a member has *relayed* as a write of its own: the write that made it.
+    pub(super) author: Option<WritePosition>,
 }
 
 /// The content of a write. A write to a record with merged fields becomes two: one for its plain fields, if they were
@@ -111,7 +124,33 @@ impl Content {
 impl Row {
     /// Returns a write without field times.
     pub(super) fn new(record: RecordId, key: Bytes, timestamp: Timestamp, sequence: u64, content: Content) -> Self {
-        Row { record, key, timestamp, sequence, content, field_times: None }
+        Row { record, key, timestamp, sequence, content, field_times: None, author: None }
+    }
+
+    pub(super) fn position(&self) -> WritePosition {
+        (self.timestamp.writer, self.sequence)
+    }
+
+    /// Returns the write that made this row. A record has one contribution of each such writer.
+    pub(super) fn author(&self) -> WritePosition {
+        self.author.unwrap_or(self.position())
+    }
+
+    /// The later time wins. Contributions have no time: the greater sequence of the author wins, and then a relayed one.
+    pub(super) fn rank(&self) -> Rank {
+        rank(self.timestamp, self.sequence, self.author)
+    }
+
+    /// Returns this write of a device as the write of the member that has accepted it.
+    pub(super) fn accepted_as(&self, (writer, sequence): WritePosition) -> Row {
+        let author = matches!(self.content, Content::Contribution(_)).then(|| self.position());
+        Row { timestamp: Timestamp { writer, ..self.timestamp }, sequence, author, ..self.clone() }
+    }
+
+    /// Removes what a peer with protocol level 1 cannot read. It stores a relayed contribution as the write of its author.
+    pub(super) fn lower_to_first_level(&mut self) {
+        (self.timestamp.writer, self.sequence) = self.author();
+        (self.field_times, self.author) = (None, None);
     }
 
     /// The approximate size in a message.
@@ -126,7 +165,7 @@ impl Row {
     }
 }
 
-/// A row in a message. Without field times, it has the bytes of protocol level 1.
+/// A row in a message. Without field times and an author, it has the bytes of protocol level 1.
 #[derive(Serialize, Deserialize)]
 struct SentRow(RecordId, Bytes, Timestamp, u64, SentContent);
 
@@ -137,16 +176,20 @@ enum SentContent {
     PlainFields(Generation, Bytes),
     Contribution(Contribution),
     WithFieldTimes(Content, FieldTimes),
+    Relayed(Contribution, WritePosition),
 }
 
 impl From<Row> for SentRow {
-    fn from(Row { record, key, timestamp, sequence, content, field_times }: Row) -> Self {
+    fn from(Row { record, key, timestamp, sequence, content, field_times, author }: Row) -> Self {
         let content = match (content, field_times) {
             (content, Some(times)) => SentContent::WithFieldTimes(content, times),
             (Content::Removal, None) => SentContent::Removal,
             (Content::Record(value), None) => SentContent::Record(value),
             (Content::PlainFields { generation, value }, None) => SentContent::PlainFields(generation, value),
-            (Content::Contribution(contribution), None) => SentContent::Contribution(contribution),
+            (Content::Contribution(contribution), None) => match author {
+                Some(author) => SentContent::Relayed(contribution, author),
+                None => SentContent::Contribution(contribution),
+            },
         };
         SentRow(record, key, timestamp, sequence, content)
     }
@@ -154,14 +197,17 @@ impl From<Row> for SentRow {
 
 impl From<SentRow> for Row {
     fn from(SentRow(record, key, timestamp, sequence, content): SentRow) -> Self {
+        let author = if let SentContent::Relayed(_, author) = content { Some(author) } else { None };
         let (content, field_times) = match content {
             SentContent::WithFieldTimes(content, times) => (content, Some(times)),
             SentContent::Removal => (Content::Removal, None),
             SentContent::Record(value) => (Content::Record(value), None),
             SentContent::PlainFields(generation, value) => (Content::PlainFields { generation, value }, None),
-            SentContent::Contribution(contribution) => (Content::Contribution(contribution), None),
+            SentContent::Contribution(contribution) | SentContent::Relayed(contribution, _) => {
+                (Content::Contribution(contribution), None)
+            }
         };
-        Row { record, key, timestamp, sequence, content, field_times }
+        Row { record, key, timestamp, sequence, content, field_times, author }
     }
 }
 
@@ -174,9 +220,19 @@ pub(super) struct CurrentWrite {
     pub(super) generation: Option<Generation>,
     /// The value as its writer stored it. `None` if the record has the same value, and for a removal.
     pub(super) original: Option<Bytes>,
+    /// See [`Row::author`].
+    pub(super) author: Option<WritePosition>,
 }
 
 impl CurrentWrite {
+    pub(super) fn position(&self) -> WritePosition {
+        (self.timestamp.writer, self.sequence)
+    }
+
+    pub(super) fn rank(&self) -> Rank {
+        rank(self.timestamp, self.sequence, self.author)
+    }
+
     /// Returns the generation of the next write. A removal has no generation, and begins the next one.
     pub(super) fn next_generation(&self) -> Generation {
         self.generation.unwrap_or(self.timestamp)
@@ -222,6 +278,12 @@ impl Vector {
             self.0.insert(writer, sequence);
         }
         raised
+    }
+
+    /// Sets the sequence of a writer, also to a lower one.
+    pub(super) fn set(&mut self, writer: WriterId, sequence: u64) {
+        self.0.remove(&writer);
+        self.raise(writer, sequence);
     }
 
     /// Returns how many writes the vector covers.

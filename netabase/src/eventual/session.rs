@@ -16,7 +16,7 @@ use crate::tasks::time::Instant;
 
 /// The sizes of a page. The last row may exceed them.
 const PAGE_BYTES_MIN: usize = 4 << 10;
-const PAGE_BYTES_MAX: usize = 256 << 10;
+pub(super) const PAGE_BYTES_MAX: usize = 256 << 10;
 /// A page may always take the first time, and never the second one.
 const PAGE_TIME_MIN: Duration = Duration::from_millis(50);
 const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
@@ -30,10 +30,30 @@ pub(super) struct Session {
     skipped: Vector,
     is_complete: bool,
     is_first_level: bool,
+    pub(super) pace: Pace,
+}
+
+/// The sizes of the pages on one link.
+pub(super) struct Pace {
     /// When the last page was sent, its size, and the size of all pages.
     pub(super) used_at: Instant,
     last_bytes: usize,
     sent_bytes: usize,
+}
+
+impl Pace {
+    pub(super) fn new() -> Self {
+        Pace { used_at: Instant::now(), last_bytes: 0, sent_bytes: 0 }
+    }
+
+    pub(super) fn next_bytes(&self) -> usize {
+        page_bytes(self.last_bytes, self.used_at.elapsed(), self.sent_bytes)
+    }
+
+    /// Records that a page of this size is sent now.
+    pub(super) fn on_page(&mut self, bytes: usize) {
+        *self = Pace { used_at: Instant::now(), last_bytes: bytes, sent_bytes: self.sent_bytes.saturating_add(bytes) };
+    }
 }
 
 impl Session {
@@ -47,9 +67,8 @@ impl Session {
     ) -> Result<(Answer, Option<Session>)> {
         let (vector, has_rest) = load_vector_and_rest(&view)?;
         let (skipped, is_complete) = (skipped(above, checkpoints.unwrap_or_default(), &vector), start.is_complete);
-        let (is_first_level, used_at) = (level < Level::SECOND, Instant::now());
-        let mut session =
-            Session { id, view, skipped, is_complete, is_first_level, used_at, last_bytes: 0, sent_bytes: 0 };
+        let is_first_level = level < Level::SECOND;
+        let mut session = Session { id, view, skipped, is_complete, is_first_level, pace: Pace::new() };
         let page = Page { start: Some(start), ..session.page((WriterId(0), 0))? };
         Ok(match (&page.then, checkpoints) {
             (Then::Adopt(_), _) => (Answer::Page(page), None),
@@ -60,14 +79,12 @@ impl Session {
 
     /// Reads the page that starts at this write.
     pub(super) fn page(&mut self, from: WritePosition) -> Result<Page> {
-        let bytes_max = page_bytes(self.last_bytes, self.used_at.elapsed(), self.sent_bytes);
+        let bytes_max = self.pace.next_bytes();
         let mut page = page(&self.view, &self.skipped, self.is_complete, from, bytes_max)?;
         if self.is_first_level {
-            page.rows.iter_mut().for_each(|row| row.field_times = None);
+            page.rows.iter_mut().for_each(Row::lower_to_first_level);
         }
-        self.last_bytes = page.rows.iter().map(Row::bytes).sum::<usize>().max(bytes_max);
-        self.sent_bytes = self.sent_bytes.saturating_add(self.last_bytes);
-        self.used_at = Instant::now();
+        self.pace.on_page(page.rows.iter().map(Row::bytes).sum::<usize>().max(bytes_max));
         Ok(page)
     }
 }

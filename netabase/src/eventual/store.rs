@@ -13,9 +13,11 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use super::audit::{Audit, AuditQueue, AuditedRevivals};
 use super::committer::{Committer, EventualRecords};
 use super::exchange::{Exchange, ExchangeParts};
-use super::local_copy::{load_vector, revived_records};
+use super::local_copy::{CopyRole, load_vector, revived_records};
 use super::peers::Peers;
 use super::progress::{Progress, SyncProgress};
+use super::row::Row;
+use super::scopes::{Device, MemberLink, States};
 use crate::cluster::Event;
 use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
@@ -24,7 +26,7 @@ use crate::directory::{Disk, wait_until_closed, write_refusal};
 use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
 use crate::network::{ClusterId, Network};
-use crate::schema::Catalog;
+use crate::schema::{Catalog, RecordVtable};
 #[cfg(feature = "native")]
 use crate::storage::DiskFullPolicy;
 use crate::storage::{Engine, View};
@@ -55,6 +57,7 @@ pub(crate) struct EventualParts {
 pub(crate) struct EventualStore {
     /// The id of the log that numbers the changes.
     id: ClusterId,
+    role: CopyRole,
     hub: Arc<Hub>,
     /// `None` after `release`.
     records: RwLock<Option<ExchangedRecords>>,
@@ -91,6 +94,8 @@ pub(crate) struct ExchangedRecords {
     audits: AuditQueue,
     audited_revivals: Arc<AuditedRevivals>,
     progress: Arc<Progress>,
+    /// Only on a device.
+    device_states: Option<Arc<States>>,
 }
 
 impl ExchangedRecords {
@@ -108,8 +113,18 @@ impl ExchangedRecords {
         self.progress.get()
     }
 
+    /// Returns `None` if this copy has all records.
+    pub(crate) fn device(self) -> Option<Device> {
+        Some(Device { records: self.records, states: self.device_states? })
+    }
+
     /// Compares the records with those of all connected nodes, one after the other.
     pub(crate) async fn audit(&self) -> Result<Audit> {
+        if self.device_states.is_some() {
+            let reason =
+                "a copy with scopes is not audited: to download a scope again, unsubscribe and subscribe".into();
+            return Err(Error::InvalidCall { call: "audit", reason });
+        }
         let (done, result) = oneshot::channel();
         self.audits.send(done).await.map_err(|_| Error::ShutDown)?;
         tasks::answer(&self.audits, result).await.ok_or(Error::ShutDown)
@@ -117,9 +132,47 @@ impl ExchangedRecords {
 }
 
 impl EventualStore {
-    /// Opens the records and starts the threads.
+    /// Opens the records, and starts to exchange all of them with the peers.
     pub(crate) fn open(parts: EventualParts) -> Result<Arc<Self>> {
-        let EventualParts { cluster, catalog, record_bytes_max, engine, network, peers, event_bus, .. } = parts;
+        let role = if parts.peers.is_cluster() { CopyRole::Member } else { CopyRole::Peer };
+        let (cluster, network, event_bus) = (parts.cluster, parts.network.clone(), Arc::clone(&parts.event_bus));
+        Self::start(parts, role, |exchanged, own_rows, audit_requests| {
+            let exchange_parts = ExchangeParts {
+                cluster,
+                network,
+                peers: Arc::clone(&exchanged.peers),
+                records: exchanged.records.clone(),
+                pushers: Default::default(),
+                pushing: Default::default(),
+                audited_revivals: Arc::clone(&exchanged.audited_revivals),
+                reads: Arc::default(),
+                progress: Arc::clone(&exchanged.progress),
+                event_bus,
+            };
+            Exchange::open(exchange_parts, own_rows, audit_requests)
+        })
+    }
+
+    /// Opens the records of a device, and starts to exchange its scopes through `link`.
+    pub(crate) fn open_device(parts: EventualParts, link: impl MemberLink + Send + 'static) -> Result<Arc<Self>> {
+        let states = Arc::new(States::new(Arc::clone(&parts.event_bus)));
+        Self::start(parts, CopyRole::Device, |exchanged, _, _| {
+            exchanged.device_states = Some(Arc::clone(&states));
+            Exchange::open_device(link, exchanged.records.clone(), states)
+        })
+    }
+
+    /// `exchange` gets the durable writes of this copy, and the requests for audits.
+    fn start(
+        parts: EventualParts,
+        role: CopyRole,
+        exchange: impl FnOnce(
+            &mut ExchangedRecords,
+            mpsc::Receiver<Vec<Row>>,
+            mpsc::Receiver<oneshot::Sender<Audit>>,
+        ) -> Result<Exchange>,
+    ) -> Result<Arc<Self>> {
+        let EventualParts { catalog, record_bytes_max, engine, peers, .. } = parts;
         #[cfg(feature = "native")]
         let disk_full_policy = parts.disk.disk_full_policy();
         #[cfg(feature = "native")]
@@ -128,35 +181,30 @@ impl EventualStore {
         let refusal = Box::new(|| None);
         // The next request waits until the running audit ends.
         let (audits, audit_requests) = mpsc::channel(1);
-        let (committer, own_rows) = Committer::open(engine, refusal, catalog, record_bytes_max)?;
-        let exchanged = ExchangedRecords {
+        let (committer, own_rows) = Committer::open(engine, refusal, catalog, record_bytes_max, role)?;
+        let mut exchanged = ExchangedRecords {
             records: committer.records().clone(),
             peers: Arc::new(peers),
             audits,
             audited_revivals: Arc::default(),
             progress: Arc::default(),
+            device_states: None,
         };
-        let exchange_parts = ExchangeParts {
-            cluster,
-            network,
-            peers: Arc::clone(&exchanged.peers),
-            records: exchanged.records.clone(),
-            pushers: Default::default(),
-            pushing: Default::default(),
-            audited_revivals: Arc::clone(&exchanged.audited_revivals),
-            reads: Arc::default(),
-            progress: Arc::clone(&exchanged.progress),
-            event_bus,
-        };
-        let exchange = Exchange::open(exchange_parts, own_rows, audit_requests)?;
+        let exchange = exchange(&mut exchanged, own_rows, audit_requests)?;
         Ok(Arc::new(EventualStore {
             id: exchanged.records.copy(),
+            role,
             hub: Arc::clone(exchanged.records.hub()),
             records: RwLock::new(Some(exchanged)),
             threads: Mutex::new(Some(Threads { exchange, committer })),
             #[cfg(feature = "native")]
             disk_full_policy,
         }))
+    }
+
+    /// Returns whether this copy stores the records of a type. A device stores only those with a scope.
+    pub(crate) fn stores(&self, vtable: &RecordVtable) -> bool {
+        vtable.eventual && (self.role != CopyRole::Device || vtable.scope.is_some())
     }
 
     pub(crate) fn exchanged(&self) -> Result<ExchangedRecords> {

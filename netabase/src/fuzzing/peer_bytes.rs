@@ -142,6 +142,7 @@ fn request(bytes: &[u8]) {
         | Request::Close
         | Request::Tool(_)
         | Request::Release { .. }
+        | Request::Scopes { .. }
         | Request::Read { read: Read::Hash, .. } => {}
     }
 }

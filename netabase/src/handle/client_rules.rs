@@ -6,10 +6,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::origin::Origin;
+use super::read::get;
 use super::{Netabase, Start};
-use crate::client_server::{Rules, User};
+use crate::client_server::{Rules, ScopeLimits, ScopeRule, User};
 use crate::collections::HashMap;
-use crate::schema::{RecordId, RecordOf, Schema};
+use crate::error::Result;
+use crate::eventual::ScopeAccess;
+use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
+use crate::storage::{RowsExt as _, View};
 
 /// The rules that say what clients may read and write, for [`Start::client_rules`]. Whatever no rule allows is denied.
 ///
@@ -79,7 +83,13 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// A client sends its token twice per second, so a token stops working soon after it has expired.
     pub fn new(log_in: impl Fn(&str) -> Option<U> + Send + Sync + 'static) -> Self {
         let log_in = move |token: &str| log_in(token).map(|user| Arc::new(user) as User);
-        let rules = Rules { log_in: Box::new(log_in), reads: HashMap::default(), writes: HashMap::default() };
+        let rules = Rules {
+            log_in: Box::new(log_in),
+            reads: HashMap::default(),
+            writes: HashMap::default(),
+            scopes: None,
+            scope_limits: ScopeLimits::default(),
+        };
         ClientRules { rules, types: PhantomData }
     }
 
@@ -112,6 +122,62 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
         };
         self.rules.writes.insert(RecordId::of_member::<S, R>(), Box::new(rule));
         self
+    }
+
+    /// Sets what users may do in each scope, on devices and on other clients. `K` is the type of the field with `scope`. The
+    /// rule can read the records on which the nodes agree, such as the members of a workspace. See the guide
+    /// [Scopes](crate::docs::scopes).
+    ///
+    /// It alone decides who reads the record types with a scope, so a node does not start with
+    /// [`allow_reads`](Self::allow_reads) for one of them. A write also needs [`allow_writes`](Self::allow_writes).
+    ///
+    /// A member calls it for each request, and every second for each scope of a connected device. If it fails or panics, the
+    /// access is refused, but devices keep the scope.
+    #[must_use]
+    pub fn allow_scopes<K: Key>(
+        mut self,
+        rule: impl Fn(&U, &K, &AgreedRecords<S>) -> Result<ScopeAccess> + Send + Sync + 'static,
+    ) -> Self {
+        let rule = move |user: &User, scope: &[u8], view: View| match (user_of(user), decode_all(scope)) {
+            (Some(user), Ok(scope)) => rule(user, &scope, &AgreedRecords { view, schema: PhantomData }),
+            _ => Ok(ScopeAccess::None),
+        };
+        let scoped = S::__RECORDS.iter().filter(|vtable| vtable.scope.is_some());
+        let records = scoped.map(|vtable| (RecordId::named(vtable.name), vtable)).collect();
+        self.rules.scopes = Some(ScopeRule { scope: ScopeVtable::of::<K>(), records, rule: Box::new(rule) });
+        self
+    }
+
+    /// Sets the limits for the devices of each user.
+    #[must_use]
+    pub fn scope_limits(mut self, limits: ScopeLimits) -> Self {
+        self.rules.scope_limits = limits;
+        self
+    }
+}
+
+/// The records on which the nodes agree, as one member has them. The rule of [`ClientRules::allow_scopes`] reads them.
+#[derive(Debug)]
+pub struct AgreedRecords<S> {
+    view: View,
+    schema: PhantomData<fn() -> S>,
+}
+
+impl<S: Schema> AgreedRecords<S> {
+    /// Returns the record with this key.
+    ///
+    /// # Errors
+    /// As [`Netabase::get_record`].
+    pub fn get_record<R: RecordOf<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Result<Option<R>> {
+        get::<S, R>(&self.view, &key.into_key())
+    }
+
+    /// Returns the records that a query selects.
+    ///
+    /// # Errors
+    /// As [`Netabase::query`].
+    pub fn query<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Result<Vec<R>> {
+        self.view.select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
     }
 }
 

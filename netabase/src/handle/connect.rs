@@ -63,6 +63,7 @@ pub struct Connect<S: Schema> {
     #[cfg(feature = "native")]
     identity_file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
+    is_scoped: bool,
     request_timeout: Duration,
     token: String,
     #[cfg(feature = "discovery")]
@@ -116,6 +117,7 @@ impl<S: Schema> Netabase<S> {
             #[cfg(feature = "native")]
             identity_file: None,
             data_dir: None,
+            is_scoped: false,
             request_timeout: REQUEST_TIMEOUT,
             token: String::new(),
             #[cfg(feature = "discovery")]
@@ -182,9 +184,19 @@ impl<S: Schema> Connect<S> {
     /// ```
     ///
     /// The members trust such a client with all these records, as they trust each other. So they refuse it if the cluster has
-    /// [`ClientRules`](crate::ClientRules).
+    /// [`ClientRules`](crate::ClientRules), unless the copy is [`scoped`](Self::scoped).
     pub fn data_dir(mut self, path: impl AsRef<Path>) -> Self {
         self.data_dir = Some(path.as_ref().to_owned());
+        self
+    }
+
+    /// Lets the copy in [`data_dir`](Self::data_dir) store only the scopes to which it [subscribes](Netabase::subscribe). The
+    /// members check its reads and writes with their rules, and it can use a shared invite. Records without a scope need a
+    /// connection. See the guide [Scopes](crate::docs::scopes).
+    ///
+    /// A directory keeps the choice of its first start. Give each user their own one.
+    pub fn scoped(mut self) -> Self {
+        self.is_scoped = true;
         self
     }
 
@@ -210,10 +222,13 @@ impl<S: Schema> Connect<S> {
 
     fn load_identity(&self, files: Option<&CopyFiles>) -> Result<Identity> {
         match (&self.identity, self.key_file(), files) {
-            (None, None, None) if self.invite.is_shared() => self.invite.invite_holder(),
+            (None, None, _) if self.invite.is_shared() && (files.is_none() || self.is_scoped) => {
+                self.invite.invite_holder()
+            }
             _ if self.invite.is_shared() => Err(Error::InvalidInvite {
                 reason: "it is shared, so its clients have no key or copy of their own: remove `identity`, \
-                         `identity_file` and `data_dir`, or ask for an invite for this client alone"
+                         `identity_file` and `data_dir`, add `scoped` to `data_dir`, or ask for an invite for this \
+                         client alone"
                     .into(),
             }),
             (None, None, None) => Ok(Identity::generate()),
@@ -231,13 +246,17 @@ impl<S: Schema> Connect<S> {
 
     async fn run(self) -> Result<Netabase<S>> {
         match self.data_dir {
-            None => self.invite.check_role("connect", &[Role::Client, Role::Reader, Role::Admin])?,
-            Some(_) => self.invite.check_role("connect` with `data_dir", &[Role::Client])?,
+            None if self.is_scoped => {
+                let reason = "scopes are a part of a copy: also call `data_dir`".into();
+                return Err(Error::Configuration { option: "scoped", reason });
+            }
+            Some(_) if !self.is_scoped => self.invite.check_role("connect` with `data_dir", &[Role::Client])?,
+            _ => self.invite.check_role("connect", &[Role::Client, Role::Reader, Role::Admin])?,
         }
         #[cfg(target_family = "wasm")]
         self.invite.check_websocket()?;
         let files = match &self.data_dir {
-            Some(data_dir) => Some(CopyFiles::open(data_dir).await?),
+            Some(data_dir) => Some(CopyFiles::open(data_dir).await?.with_scopes(self.is_scoped)?),
             None => None,
         };
         // A client that has a key may have used its invite already. It then stays a member when the invite expires.

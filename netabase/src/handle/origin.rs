@@ -124,7 +124,7 @@ impl Origin {
             Origin::Private(node) => LocalRecords::Eventual(Arc::clone(&node.eventual)),
             #[cfg(feature = "client")]
             Origin::Client { client, linearizable } => match client.shared.copy.get() {
-                Some(copy) if vtable.eventual => LocalRecords::Eventual(Arc::clone(copy)),
+                Some(copy) if copy.stores(vtable) => LocalRecords::Eventual(Arc::clone(copy)),
                 _ => {
                     return RecordsOrigin::Member(MemberReader {
                         shared: Arc::clone(&client.shared),
@@ -296,7 +296,7 @@ impl Origin {
     ) -> Result<Option<Applied>> {
         let (outcome, catalog) = match self {
             #[cfg(feature = "client")]
-            Origin::Client { client, .. } if client.shared.copy.get().is_none() => {
+            Origin::Client { client, .. } if !client.shared.stores(write.record()) => {
                 (client.shared.write(replaced, write).await?, client.shared.catalog.clone())
             }
             _ => {

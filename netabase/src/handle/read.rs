@@ -246,7 +246,7 @@ impl<S: Schema> Netabase<S> {
 /// How often the index is checked while it is being built.
 const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-fn get<S: Schema, R: RecordOf<S>>(view: &View, key: &R::Key) -> Result<Option<R>> {
+pub(super) fn get<S: Schema, R: RecordOf<S>>(view: &View, key: &R::Key) -> Result<Option<R>> {
     let value = view.record(RecordId::of_member::<S, R>(), &R::__VTABLE, &key.to_bytes())?;
     value.map(|(_round, value)| R::__decode(&value)).transpose()
 }

@@ -86,6 +86,7 @@ impl Node {
     pub(crate) async fn start(node_parts: NodeParts) -> Result<Arc<Node>> {
         // Before anything is created: the schema may have an unsupported combination.
         node_parts.catalog.only_eventual()?;
+        node_parts.client_rules.as_ref().map(|rules| rules.check()).transpose()?;
         let (ready, started) = oneshot::channel();
         let (control, control_requests) = mpsc::channel(CONTROL_MAX);
         let (killed, kill) = watch::channel(false);

@@ -12,6 +12,7 @@ use super::ids::{IndexId, RecordId};
 use super::index::Reference;
 use super::record::RecordVtable;
 use super::schema_type::Schema;
+use super::scope::ScopeVtable;
 use super::summary::Summary;
 use crate::collections::SortedMap;
 use crate::error::Error;
@@ -94,11 +95,28 @@ impl Catalog {
             };
             return Err(Error::Configuration { option: "schema", reason: format!("`{}` {reason}", vtable.name) });
         }
+        for vtable in records.values() {
+            if let Some(Err(reason)) = self.scope().zip(vtable.scope).map(|(first, own)| first.check_same(&own)) {
+                let reason = format!("{reason} as in `{}`: give all fields with `scope` one type", vtable.name);
+                return Err(Error::Configuration { option: "schema", reason });
+            }
+        }
+        Ok(self.only(|vtable| vtable.eventual))
+    }
+
+    /// Returns the record types for which `is_wanted` returns `true`. `None` if there are none.
+    pub(crate) fn only(&self, is_wanted: impl Fn(&RecordVtable) -> bool) -> Option<Catalog> {
+        let records: SortedMap<_, _> = self.records().filter(|(_, vtable)| is_wanted(vtable)).collect();
         let descriptors = self.descriptor().records().iter();
-        let is_eventual = |name: &str| records.contains_key(&RecordId::named(name));
-        let descriptor = Descriptor::new(descriptors.filter(|record| is_eventual(&record.name)).cloned().collect());
+        let is_kept = |name: &str| records.contains_key(&RecordId::named(name));
+        let descriptor = Descriptor::new(descriptors.filter(|record| is_kept(&record.name)).cloned().collect());
         let is_empty = records.is_empty();
-        Ok((!is_empty).then(|| Catalog { inner: Arc::new(Inner { records, descriptor, has_types: self.has_types() }) }))
+        (!is_empty).then(|| Catalog { inner: Arc::new(Inner { records, descriptor, has_types: self.has_types() }) })
+    }
+
+    /// Returns the type of the scopes. `None` if no record type has a scope.
+    pub(crate) fn scope(&self) -> Option<ScopeVtable> {
+        self.records().find_map(|(_, vtable)| vtable.scope)
     }
 
     /// Contributions have no version, so all versions of a record type must read them alike.

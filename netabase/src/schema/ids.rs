@@ -12,6 +12,8 @@ pub(crate) struct RecordId(pub(crate) u32);
 impl RecordId {
     /// Stands for the protocol level wherever record types have versions (`machine::level`).
     pub(crate) const LEVEL: RecordId = RecordId(u32::from_be_bytes(*b"levl"));
+    /// The type of the rows that say to which scope a writer belongs (`eventual::scopes`).
+    pub(crate) const SCOPES: RecordId = RecordId(u32::from_be_bytes(*b"scop"));
 
     pub(crate) fn named(name: &str) -> RecordId {
         RecordId(id("record:", name))

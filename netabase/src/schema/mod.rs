@@ -29,6 +29,7 @@ mod question;
 mod recheck;
 mod record;
 mod schema_type;
+mod scope;
 mod search;
 mod selection;
 mod selector;
@@ -81,6 +82,8 @@ pub(crate) use self::schema_type::assert_no_merged_fields;
 #[cfg(feature = "native")]
 pub(crate) use self::schema_type::assert_only_eventual_records;
 pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
+pub(crate) use self::scope::ScopeVtable;
+pub use self::scope::{IntoScope, scoped};
 pub(crate) use self::search::Search;
 pub use self::selection::{
     IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, Then, leading, starts_with,

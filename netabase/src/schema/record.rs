@@ -12,6 +12,7 @@ use super::index::{IndexKeys, IndexVtable, check_rows};
 use super::key::Key;
 use super::merge::{MergedField, NewMergedFields, SeparateFields};
 use super::query::Query;
+use super::scope::ScopeVtable;
 use super::selection::{IntoPrefix, IntoRange};
 use super::value::{AnyRecord, Reader, RecordRows, ValueFormat, Writer, computed};
 use crate::error::Error;
@@ -154,6 +155,8 @@ pub struct RecordVtable {
     pub merged: Option<NewMergedFields>,
     /// The plain fields, if the record type is declared `merge_fields`.
     pub separate: Option<SeparateFields>,
+    /// The first key field, if it is declared `scope`.
+    pub scope: Option<ScopeVtable>,
 }
 
 impl RecordVtable {
@@ -177,6 +180,7 @@ impl RecordVtable {
             retired: false,
             merged: None,
             separate: None,
+            scope: None,
         }
     }
 

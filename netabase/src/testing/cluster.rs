@@ -7,6 +7,7 @@
 //! - Every test that runs in memory also runs over sockets.
 
 mod clients;
+mod devices;
 mod faults;
 mod network;
 mod random_faults;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use libp2p::{Multiaddr, PeerId};
 
+pub use self::devices::Device;
 use self::network::TestNetwork;
 pub use self::setup::Setup;
 #[cfg(test)]

@@ -153,6 +153,15 @@ impl ForgetfulDisk {
         copy
     }
 
+    /// Returns the content of its file.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn bytes(&self) -> Vec<u8> {
+        let image = &self.lock().files[self.file];
+        let mut bytes = vec![0; image.len() as usize];
+        image.read(0, &mut bytes).expect("the buffer has the length of the file");
+        bytes
+    }
+
     /// Returns the handle of the second file on this disk.
     #[cfg(feature = "paxos")]
     pub(crate) fn journal(&self) -> ForgetfulDisk {

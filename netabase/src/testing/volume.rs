@@ -146,6 +146,11 @@ impl Disks {
         self.files().folder.names[STORE].clone()
     }
 
+    /// Returns the bytes of the file with the eventually consistent records.
+    pub(crate) fn eventual_file(&self) -> Vec<u8> {
+        self.files().folder.names.get(EVENTUAL).map(ForgetfulDisk::bytes).unwrap_or_default()
+    }
+
     pub(crate) fn power_cut(&self, unsynced: Unsynced) {
         let mut files = self.files();
         files.cuts += 1;

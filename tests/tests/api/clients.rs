@@ -5,6 +5,7 @@
 mod copy;
 mod eventual;
 mod rules;
+mod scopes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -7,6 +7,7 @@ mod locks;
 mod machines;
 mod operators;
 mod repairs;
+mod scopes;
 mod swarm;
 mod sync_model;
 mod time_limits;

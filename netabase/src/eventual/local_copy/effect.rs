@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::schema::merge;
-use crate::storage::WriteSet;
+use crate::storage::{Change, WriteSet};
 
 /// The changes that a write causes in the records that this program shows.
 #[derive(Default)]
@@ -21,7 +21,15 @@ impl Effect {
         Effect { changes, original }
     }
 
-    /// The same for the plain fields of a record with merged fields.
+    /// Drops the changes if the record keeps its value, so that watchers get none.
+    pub(super) fn skip_if_unchanged(&mut self) {
+        let is_same = |change: &Change| change.before.as_ref().map(|(_, value)| value) == change.after.as_ref();
+        if self.changes.change.as_ref().is_some_and(is_same) {
+            self.changes = WriteSet::default();
+        }
+    }
+
+    /// Like `new`, for the plain fields of a record with merged fields.
     pub(super) fn of_plain(changes: WriteSet, plain: &Bytes) -> Self {
         let stored = changes.change.as_ref().and_then(|change| merge::plain(change.after.as_ref()?));
         let original = (stored.as_ref() != Some(plain)).then(|| plain.clone());

@@ -20,7 +20,7 @@ use super::{Batch, RefusedRow};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::{Page, SessionStart, Then, WritePosition, WriteRange};
-use crate::eventual::row::{Content, Row, Vector, WriterId};
+use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Vector, WriterId};
 use crate::schema::RecordId;
 use crate::storage::{Rows, WriteSet};
 
@@ -126,7 +126,18 @@ impl Batch<'_> {
         if content == Content::Removal {
             return Ok(());
         }
-        let row = self.next_row(record, key.clone(), self.next_time(record, Some(&write)), content);
+        self.repeat((record, key), write.clone(), self.next_time(record, Some(&write)), content)
+    }
+
+    /// Replaces the current write to a key by one of this node with the same content.
+    pub(super) fn repeat(
+        &mut self,
+        (record, key): (RecordId, &Bytes),
+        write: CurrentWrite,
+        time: HybridTime,
+        content: Content,
+    ) -> Result<()> {
+        let row = self.next_row(record, key.clone(), time, content)?;
         let row = Row { field_times: self.times_of(record, &write)?, ..row };
         // The record does not change, so this also works if this program cannot read it.
         let effect = Effect { changes: WriteSet::default(), original: write.original };

@@ -13,14 +13,14 @@ use bytes::Bytes;
 
 use super::Batch;
 use super::pages::read_content;
-use super::stored::damaged;
+use super::stored::stored_times;
 use crate::error::Result;
 use crate::eventual::field_times::{FieldId, FieldTimes};
 use crate::eventual::layout;
-use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
+use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp};
 use crate::schema::merge::{self, JoinedFields, SeparateFields};
 use crate::schema::{RecordId, codec};
-use crate::storage::{Change, Rows as _, WriteSet};
+use crate::storage::{Change, WriteSet};
 
 /// Larger field times of a peer are ignored.
 const TIMES_BYTES_MAX: usize = 64 << 10;
@@ -55,10 +55,8 @@ impl Batch<'_> {
 
     /// Returns the field times of a stored write. `None` if the fields of the record type do not merge separately.
     pub(super) fn times_of(&self, record: RecordId, write: &CurrentWrite) -> Result<Option<FieldTimes>> {
-        let read = |_| match self.draft.get(&layout::field_times_key(write.timestamp.writer, write.sequence))? {
-            Some(row) => codec::decode(&row).map_err(|_| damaged()),
-            None => Ok(FieldTimes::all(write.timestamp.time)),
-        };
+        let read =
+            |_| Ok(stored_times(&self.draft, write.position())?.unwrap_or(FieldTimes::all(write.timestamp.time)));
         self.separate_fields(record).map(read).transpose()
     }
 
@@ -79,8 +77,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Returns the write of this node that replaces both a received write and the stored one. `None` if the later one wins
-    /// as it is: it has all changes, or the two cannot be combined.
+    /// Returns the write that replaces both a received write and the stored one. This node must give it a number of its own.
+    /// `None` if the later one wins as it is: it has all changes, or the two cannot be combined.
     pub(super) fn combination(&self, row: &Row, stored: &CurrentWrite) -> Result<Option<Row>> {
         let (record, time) = (row.record, row.timestamp.time);
         let is_comparable = row.content.value().is_some() && row.content.generation() == stored.generation;
@@ -113,7 +111,7 @@ impl Batch<'_> {
             };
             // Nodes that still have a dropped tombstone would ignore an earlier write.
             let time = if row.content.generation().is_some() { last } else { last.max(self.dropped.until) }.next(0);
-            Row { field_times: Some(times), ..self.next_row(record, row.key.clone(), time, content) }
+            Row { timestamp: Timestamp { time, ..row.timestamp }, content, field_times: Some(times), ..row.clone() }
         }))
     }
 
@@ -144,12 +142,12 @@ impl Batch<'_> {
     }
 
     /// Returns a value that can be decoded: these plain fields, and empty merged ones if the record type has any.
-    fn with_merged_fields(&self, record: RecordId, plain: &Bytes) -> Option<Bytes> {
+    pub(super) fn with_merged_fields(&self, record: RecordId, plain: &Bytes) -> Option<Bytes> {
         self.merged_fields(record).map_or(Some(plain.clone()), |fields| JoinedFields::new(fields).value(plain).ok())
     }
 }
 
 /// Returns the field times of a row, unless they are too large or later than the row. No healthy node sends such times.
-fn valid_times(row: &Row) -> Option<&FieldTimes> {
+pub(super) fn valid_times(row: &Row) -> Option<&FieldTimes> {
     row.field_times.as_ref().filter(|times| times.last() <= row.timestamp.time && times.bytes() <= TIMES_BYTES_MAX)
 }

@@ -27,7 +27,7 @@ use crate::eventual::layout;
 use crate::eventual::message::{WritePosition, WriteRange};
 use crate::eventual::row::{CurrentWrite, DroppedTombstones, Vector};
 use crate::schema::{RecordId, codec};
-use crate::storage::{Change, Rows, WriteSet};
+use crate::storage::{Change, Rows};
 
 impl Batch<'_> {
     /// Makes the first step after the last page. `missing` are the writes that the sender lacks. Returns whether the end of
@@ -76,7 +76,7 @@ impl Batch<'_> {
                 if has_removed && !finish.is_stored {
                     finish.is_stored = true;
                     let row = codec::encode(&finish).map_err(|_| damaged())?;
-                    self.put_finish(Some(row.into()));
+                    self.set_row(layout::finish_key(), Some(row.into()));
                 }
                 *self.finish = Some(finish);
                 return Ok(());
@@ -85,14 +85,9 @@ impl Batch<'_> {
         self.adopt(&finish.vector);
         self.raise_dropped(&finish.dropped.writes);
         if finish.is_stored {
-            self.put_finish(None);
+            self.set_row(layout::finish_key(), None);
         }
         Ok(())
-    }
-
-    fn put_finish(&mut self, row: Option<Bytes>) {
-        self.draft.write(WriteSet { rows: vec![(layout::finish_key(), row)], ..WriteSet::default() });
-        self.is_changed = true;
     }
 
     /// Returns the key that this write was the last to change. `None` if there is a later write, and for records whose
@@ -107,7 +102,7 @@ impl Batch<'_> {
     }
 
     /// Removes a record without a tombstone. Returns the approximate size of the change.
-    fn remove_row(&mut self, record: RecordId, key: &Bytes, write: &CurrentWrite) -> Result<usize> {
+    pub(super) fn remove_row(&mut self, record: RecordId, key: &Bytes, write: &CurrentWrite) -> Result<usize> {
         let mut changes = self.hide(record, key)?;
         let bytes = changes.change.as_ref().map_or(0, Change::encoded_bytes);
         changes.remove(layout::timestamp_key(record, key));

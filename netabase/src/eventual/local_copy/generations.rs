@@ -9,18 +9,16 @@
 //!   counts.
 //! - If a node has dropped contributions, `dropped.until` has reached the removal, there and on each node that fetched from it.
 
-use std::ops::Bound;
-
 use bytes::Bytes;
 
-use super::Batch;
-use super::stored::damaged;
+use super::stored::{damaged, stored_contribution};
+use super::{Batch, CopyRole};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::KeyRange;
 use crate::eventual::row::{Content, CurrentWrite, Generation, HybridTime, Row};
 use crate::schema::RecordId;
-use crate::storage::{Rows, WriteSet, layout as store_layout};
+use crate::storage::{Rows, WriteSet};
 
 /// Returns the ranges of the records that were revived within the last 30 days, in key order, and the round of the last change
 /// to one.
@@ -30,10 +28,9 @@ pub(in crate::eventual) fn revived_records(rows: &dyn Rows) -> Result<(Vec<KeyRa
         let (row_key, row) = row?;
         last = last.max(Some(layout::split_revived_value(&row).ok_or_else(damaged)?.1));
         let start = row_key.slice(1..);
-        let end = if let Bound::Excluded(end) = store_layout::successor(&start) { Some(end) } else { None };
         // An invalid key can begin with another one.
         if ranges.last().is_none_or(|before| !before.contains(&start)) {
-            ranges.push(KeyRange { start, end });
+            ranges.push(KeyRange::with_prefix(start));
         }
     }
     Ok((ranges, last))
@@ -42,23 +39,18 @@ pub(in crate::eventual) fn revived_records(rows: &dyn Rows) -> Result<(Vec<KeyRa
 impl Batch<'_> {
     /// Drops the contributions to the generations before that of the current write to a record.
     pub(super) fn drop_contributions(&mut self, record: RecordId, key: &Bytes, write: &CurrentWrite) -> Result<()> {
-        let (generation, mut changes) = (write.next_generation(), WriteSet::default());
-        for (writer, sequence, contribution) in self.contributions(record, key)? {
+        let (generation, mut has_dropped) = (write.next_generation(), false);
+        for row in self.contribution_rows(record, key)? {
+            let is_old = matches!(&row.content, Content::Contribution(it) if it.generation < generation);
             // The next fetch would bring back a contribution that the vector does not cover.
-            if contribution.generation < generation && self.vector.covers(writer, sequence) {
-                changes.remove(layout::contribution_key(record, key, writer));
-                changes.remove(layout::write_key(writer, sequence));
+            if is_old && self.vector.covers(row.timestamp.writer, row.sequence) {
+                self.remove_contribution(&row);
+                has_dropped = true;
             }
         }
-        if !changes.rows.is_empty() {
-            // Also without a key for folds: a restored copy has none, and the fold has the text of the record.
-            changes.remove(layout::fold_key(record, key));
-            self.draft.write(changes);
-            self.is_changed = true;
+        if has_dropped {
             self.raise_dropped_until(generation.time);
-            self.recent_joins.take(record, key, None);
             if write.generation.is_some() {
-                self.unjoined.insert((record, key.clone()));
                 // A dropped contribution may have replaced one to this generation, which a peer still has.
                 self.ask_for_audits(record, key);
             }
@@ -72,7 +64,7 @@ impl Batch<'_> {
         let Content::Contribution(contribution) = &row.content else { return Ok(false) };
         let current = self.current(row.record, &row.key)?.map(|write| write.next_generation());
         let may_be_dropped = current.is_some_and(|current| self.may_be_dropped(contribution.generation, current));
-        Ok(may_be_dropped && self.contribution_sequence(row.record, &row.key, row.timestamp.writer)?.is_none())
+        Ok(may_be_dropped && stored_contribution(&self.draft, row.record, &row.key, row.author().0)?.is_none())
     }
 
     /// Asks for audits if the later one of a received write and the stored one revives a generation.
@@ -100,6 +92,9 @@ impl Batch<'_> {
     }
 
     fn ask_for_audits(&mut self, record: RecordId, key: &[u8]) {
+        if self.scopes.role() == CopyRole::Device {
+            return;
+        }
         let mut changes = WriteSet::default();
         changes.put(layout::revived_key(record, key), layout::revived_value(self.now_ms, self.next_round()));
         self.draft.write(changes);

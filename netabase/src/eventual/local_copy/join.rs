@@ -62,13 +62,16 @@ impl Join {
         join.fields.read_fold(&fold.fields).ok().map(|()| join)
     }
 
-    pub(super) fn receive(&mut self, writer: WriterId, sequence: u64, contribution: &Contribution) {
-        if contribution.generation == self.generation {
-            self.has_invalid |= !self.fields.receive(writer.0, &contribution.changes);
-        } else {
-            self.fields.exclude(writer.0, sequence);
-        }
+    /// Returns whether the contribution counts: it is valid, and for this generation.
+    pub(super) fn receive(&mut self, writer: WriterId, sequence: u64, contribution: &Contribution) -> bool {
         self.note_change(writer, contribution.changes.len());
+        if contribution.generation != self.generation {
+            self.fields.exclude(writer.0, sequence);
+            return false;
+        }
+        let is_valid = self.fields.receive(writer.0, &contribution.changes);
+        self.has_invalid |= !is_valid;
+        is_valid
     }
 
     /// Records that a writer has a new contribution of this size.

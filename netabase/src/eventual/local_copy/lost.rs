@@ -22,7 +22,7 @@ pub(crate) fn lose_records(engine: Arc<dyn Engine>, mut is_lost: impl FnMut() ->
         lost += 1;
         rows.push(layout::write_key(row.timestamp.writer, row.sequence));
         if let Content::Contribution(_) = row.content {
-            rows.push(layout::contribution_key(row.record, &row.key, row.timestamp.writer));
+            rows.push(layout::contribution_key(row.record, &row.key, row.author().0));
         } else {
             rows.extend([layout::timestamp_key(row.record, &row.key), store_layout::record_key(row.record, &row.key)]);
         }

@@ -17,14 +17,14 @@ use super::Batch;
 use super::effect::Effect;
 use super::join::Join;
 use super::pages::read_content;
-use super::stored::{damaged, stored_contribution, stored_value};
+use super::stored::{contribution_row, damaged, stored_value};
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, WriterId};
 use crate::schema::RecordId;
 use crate::schema::merge::{self, NewMergedFields, OwnWrite};
-use crate::storage::{Change, Rows, WriteSet};
+use crate::storage::{Rows, WriteSet};
 
 /// The maximum size of a contribution, which must fit into a message.
 const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
@@ -60,8 +60,9 @@ impl Batch<'_> {
         let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
         let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
         let mut join = self.take_join(fields, record, &key, generation)?;
-        let own_write = OwnWrite { writer: self.writer.0, sequence: self.next_sequence(), is_update };
-        let own = self.change_join(&mut join, (record, &key), self.writer, |join| {
+        let (writer, sequence) = self.next_position(record, &key)?;
+        let own_write = OwnWrite { writer: writer.0, sequence, is_update };
+        let own = self.change_join(&mut join, (record, &key), writer, |join| {
             join.fields.contribute(write.payload(), own_write)
         })?;
         let joined = own.and_then(|own| {
@@ -88,14 +89,15 @@ impl Batch<'_> {
         let mut effect = Effect::of_plain(changes, &plain);
         // First the contribution: other nodes then show a new record with its merged fields.
         if let Some(own) = own {
-            join.note_change(self.writer, own.len());
+            join.note_change(writer, own.len());
             let content = Content::Contribution(Contribution { generation, changes: own });
             let effect = Effect { changes: std::mem::take(&mut effect.changes), original: None };
-            self.store_own(self.next_row(record, key.clone(), HybridTime::default(), content), effect)?;
+            let row = self.next_row(record, key.clone(), HybridTime::default(), content)?;
+            self.store_own(row, effect)?;
         }
         self.recent_joins.put(record, &key, join);
         if !keeps_plain {
-            let row = self.next_row(record, key, time, Content::PlainFields { generation, value: plain });
+            let row = self.next_row(record, key, time, Content::PlainFields { generation, value: plain })?;
             self.store_own(Row { field_times, ..row }, effect)?;
         }
         Ok(outcome)
@@ -109,16 +111,16 @@ impl Batch<'_> {
             return Ok(());
         };
         let mut join = self.take_join(fields, row.record, &row.key, generation)?;
-        let writer = row.timestamp.writer;
+        let (writer, sequence) = row.author();
         self.change_join(&mut join, (row.record, &row.key), writer, |join| {
-            join.receive(writer, row.sequence, contribution);
+            join.receive(writer, sequence, contribution);
         })?;
         self.recent_joins.put(row.record, &row.key, join);
         Ok(())
     }
 
     /// Returns the join of a record for a change.
-    fn take_join(
+    pub(super) fn take_join(
         &mut self,
         fields: NewMergedFields,
         record: RecordId,
@@ -138,7 +140,7 @@ impl Batch<'_> {
     }
 
     /// Changes the contribution of a writer in a join. Reads the folded contributions if that needs them.
-    fn change_join<T>(
+    pub(super) fn change_join<T>(
         &self,
         join: &mut Join,
         (record, key): (RecordId, &[u8]),
@@ -167,7 +169,7 @@ impl Batch<'_> {
         let mut join = Join::new(fields, generation);
         self.contributions(record, key)?
             .iter()
-            .for_each(|(writer, sequence, contribution)| join.receive(*writer, *sequence, contribution));
+            .for_each(|(writer, sequence, contribution)| _ = join.receive(*writer, *sequence, contribution));
         Ok(join)
     }
 
@@ -208,10 +210,7 @@ impl Batch<'_> {
             }
             _ => self.effect_of_content(&self.draft, record, &key, &content)?,
         };
-        let is_same = |change: &Change| change.before.as_ref().map(|(_, value)| value) == change.after.as_ref();
-        if effect.changes.change.as_ref().is_some_and(is_same) {
-            effect.changes = WriteSet::default();
-        }
+        effect.skip_if_unchanged();
         if effect.original != write.original || effect.changes != WriteSet::default() {
             self.count_unread(record, write.original.as_ref(), effect.original.as_ref())?;
             let row = Row::new(record, key, write.timestamp, write.sequence, content);
@@ -234,9 +233,26 @@ impl Batch<'_> {
         Ok(contributions)
     }
 
-    /// Returns the sequence of the contribution that a writer has made to a record.
-    pub(super) fn contribution_sequence(&self, record: RecordId, key: &[u8], writer: WriterId) -> Result<Option<u64>> {
-        Ok(stored_contribution(&self.draft, record, key, writer)?.map(|(sequence, _)| sequence))
+    /// Returns the same as rows.
+    pub(super) fn contribution_rows(&self, record: RecordId, key: &Bytes) -> Result<Vec<Row>> {
+        let contributions = self.contributions(record, key)?.into_iter();
+        let row = |(author, sequence, it)| contribution_row(&self.draft, (record, key.clone()), (author, sequence), it);
+        contributions.map(row).collect()
+    }
+
+    /// Removes a stored contribution.
+    pub(super) fn remove_contribution(&mut self, row: &Row) {
+        let (mut changes, (author, _)) = (WriteSet::default(), row.author());
+        changes.remove(layout::contribution_key(row.record, &row.key, author));
+        changes.remove(layout::write_key(row.timestamp.writer, row.sequence));
+        changes.remove(layout::relay_key(row.record, &row.key, author));
+        changes.remove(layout::author_key(row.position()));
+        // Also without a key for folds: a restored copy has none, and the fold has the text of the record.
+        changes.remove(layout::fold_key(row.record, &row.key));
+        self.draft.write(changes);
+        self.is_changed = true;
+        self.recent_joins.take(row.record, &row.key, None);
+        self.unjoined.insert((row.record, row.key.clone()));
     }
 }
 
@@ -251,7 +267,7 @@ pub(super) fn check_size(contribution: Option<&Bytes>) -> Result<(), String> {
 }
 
 /// Fails if a write enlarges the merged fields of a stored value, and they are then too large.
-fn check_growth(before: Option<&Bytes>, after: &Bytes) -> Result<(), String> {
+pub(super) fn check_growth(before: Option<&Bytes>, after: &Bytes) -> Result<(), String> {
     let merged_bytes = |value: &Bytes| value.len() - merge::plain(value).map_or(0, |plain| plain.len());
     let bytes = merged_bytes(after);
     if bytes > JOINED_BYTES_MAX && bytes > before.map_or(0, merged_bytes) {

@@ -5,12 +5,12 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::in_order::InOrder;
-use super::stored::{damaged, read_contribution};
+use super::stored::{contribution_at, current_write, damaged, stored_times};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::{Page, SessionStart, Then, WritePosition, WriteRange};
 use crate::eventual::row::{Content, CurrentWrite, DroppedTombstones, HybridTime, Row, Vector, WriterId};
-use crate::schema::{RecordId, codec, merge};
+use crate::schema::{RecordId, merge};
 use crate::storage::{Rows, View, layout as store_layout};
 
 /// Returns the vector of the node as of this view.
@@ -72,8 +72,7 @@ pub(in crate::eventual) fn page(
     bytes_max: usize,
 ) -> Result<Page> {
     let (mut rows, mut known_ranges, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let (mut timestamps, mut records) = (InOrder::new(view), InOrder::new(view));
-    let has_field_times = view.scan_prefix(&layout::field_times_prefix())?.next().is_some();
+    let mut reader = RowReader::new(view)?;
     let mut start = Bound::Included(layout::write_key(from.0, from.1));
     'scan: loop {
         for row in view.scan(start.as_ref().map(|key| &key[..]), Bound::Excluded(&layout::write_end()), false)? {
@@ -93,27 +92,49 @@ pub(in crate::eventual) fn page(
                 continue;
             }
             let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
-            let stored = timestamps.get(&layout::timestamp_key(record, &key))?;
-            let write = stored.map(|stored| layout::split_timestamp_value(&stored).ok_or_else(damaged)).transpose()?;
-            let row = match write.filter(|write| (write.timestamp.writer, write.sequence) == (writer, sequence)) {
-                Some(write) => {
-                    let stored = records.get(&store_layout::record_key(record, &key))?;
-                    let content = content_of(&write, stored.as_ref());
-                    let is_damaged = content == Content::Removal && stored.is_some();
-                    (!is_damaged).then_some(Row::new(record, key, write.timestamp, sequence, content))
-                }
-                None => read_contribution(view, (writer, sequence), record, key)?,
-            };
             // The disk has lost or damaged it. An audit restores it, also on the other node.
-            let Some(mut row) = row else { continue };
-            if has_field_times && let Some(times) = view.get(&layout::field_times_key(writer, sequence))? {
-                row.field_times = Some(codec::decode(&times).map_err(|_| damaged())?);
-            }
+            let Some(row) = reader.read((writer, sequence), record, key)? else { continue };
             bytes += row.bytes();
             rows.push(row);
         }
         return Ok(Page { start: None, rows, known_ranges, then: Then::Adopt(load_vector(view)?) });
     }
+}
+
+/// Reads the rows of writes, and is fast if they were made one after the other.
+pub(super) struct RowReader<'v> {
+    view: &'v View,
+    timestamps: InOrder<'v>,
+    records: InOrder<'v>,
+    has_field_times: bool,
+}
+
+impl<'v> RowReader<'v> {
+    pub(super) fn new(view: &'v View) -> Result<Self> {
+        let has_field_times = view.scan_prefix(&layout::field_times_prefix())?.next().is_some();
+        Ok(RowReader { view, timestamps: InOrder::new(view), records: InOrder::new(view), has_field_times })
+    }
+
+    /// Returns `None` if the disk has lost or damaged the row.
+    pub(super) fn read(&mut self, position: WritePosition, record: RecordId, key: Bytes) -> Result<Option<Row>> {
+        let stored = self.timestamps.get(&layout::timestamp_key(record, &key))?;
+        let write = stored.map(|stored| layout::split_timestamp_value(&stored).ok_or_else(damaged)).transpose()?;
+        let Some(write) = write.filter(|write| write.position() == position) else {
+            return contribution_at(self.view, position, record, &key);
+        };
+        let stored = self.records.get(&store_layout::record_key(record, &key))?;
+        let content = content_of(&write, stored.as_ref());
+        let is_damaged = content == Content::Removal && stored.is_some();
+        let field_times = if self.has_field_times { stored_times(self.view, position)? } else { None };
+        Ok((!is_damaged).then_some(Row { field_times, ..Row::new(record, key, write.timestamp, position.1, content) }))
+    }
+}
+
+/// Returns the row of the current write to a key.
+pub(super) fn written_row(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Option<Row>> {
+    let Some(write) = current_write(rows, record, key)? else { return Ok(None) };
+    let row = Row::new(record, key.clone(), write.timestamp, write.sequence, read_content(rows, record, key, &write)?);
+    Ok(Some(Row { field_times: stored_times(rows, write.position())?, ..row }))
 }
 
 /// Returns the content of the current write to a key, as its writer made it.

@@ -10,11 +10,11 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::pages::content_of;
-use super::stored::damaged;
+use super::stored::{contribution_row, damaged};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::{KeyRange, RangePage, RangeSum, RowKey};
-use crate::eventual::row::{Content, HybridTime, Row, Timestamp, Vector};
+use crate::eventual::row::{Content, Row, Vector};
 use crate::schema::codec;
 use crate::storage::{Rows, Scan};
 
@@ -31,6 +31,7 @@ const ANSWER_BYTES: usize = 256 << 10;
 
 /// The current writes in a range, as they were made, in the order of their keys.
 pub(super) struct CurrentRows<'r> {
+    rows: &'r dyn Rows,
     records: Peekable<Scan<'r>>,
     writes: Peekable<Scan<'r>>,
     contributions: Peekable<Scan<'r>>,
@@ -41,7 +42,7 @@ impl<'r> CurrentRows<'r> {
         let [records, writes, contributions] = layout::bounds_in(range).map(|(start, end)| {
             rows.scan(Bound::Included(&start), Bound::Excluded(&end), false).map(Iterator::peekable)
         });
-        Ok(CurrentRows { records: records?, writes: writes?, contributions: contributions? })
+        Ok(CurrentRows { rows, records: records?, writes: writes?, contributions: contributions? })
     }
 
     fn next_contribution(&mut self) -> Option<Result<(RowKey, Row)>> {
@@ -50,9 +51,7 @@ impl<'r> CurrentRows<'r> {
                 layout::split_contribution_row(&row_key, &row).ok_or_else(damaged)?;
             let (record, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
             let key = key.slice(..key.len().checked_sub(size_of_val(&writer)).ok_or_else(damaged)?);
-            let timestamp = Timestamp { time: HybridTime::default(), writer };
-            let row = Row::new(record, key, timestamp, sequence, Content::Contribution(contribution));
-            Ok((row_key.slice(1..), row))
+            Ok((row_key.slice(1..), contribution_row(self.rows, (record, key), (writer, sequence), contribution)?))
         }))
     }
 

@@ -43,32 +43,49 @@ impl Batch<'_> {
         if self.vector.covers(row.timestamp.writer, row.sequence) {
             return Ok(Ok(false));
         }
-        if row.timestamp.writer == self.writer {
+        if self.is_own(row.timestamp.writer) {
             return Ok(Err(RefusedRow::Invalid("this node has not made this write".to_owned())));
         }
         let replaced = self.replaced_by(row)?;
         if let Some(stored) = &replaced {
             self.note_revival(row, stored);
-            if let Some(combination) = self.combination(row, stored)? {
-                return match self.counted_effect(&combination, Some(stored))? {
-                    Ok(effect) => self.store_own(combination, effect).map(|()| Ok(true)),
-                    Err(refused) => Ok(Err(refused)),
-                };
+            if let Some(combination) = self.combination(row, stored)?
+                && self.combines_with(row, stored)?
+            {
+                return Ok(self.store_as_own(combination, Some(stored))?.map(|()| true));
             }
         }
-        if replaced.as_ref().is_some_and(|write| (write.timestamp, write.sequence) >= (row.timestamp, row.sequence)) {
+        if replaced.as_ref().is_some_and(|write| write.rank() >= row.rank()) {
             return Ok(Ok(false));
         }
         // The write rows lead to one key each, so the other record would not be sent to other nodes any more.
         if self.is_taken(row.timestamp.writer, row.sequence)? {
             return Ok(Err(RefusedRow::Invalid("another write has the same number".to_owned())));
         }
-        let effect = self.counted_effect(row, replaced.as_ref())?;
-        Ok(effect.map(|effect| self.store(row, replaced, effect)).map(|()| true))
+        match self.counted_effect(row, replaced.as_ref())? {
+            Ok(effect) => self.store(row, replaced, effect),
+            Err(refused) => return Ok(Err(refused)),
+        }
+        self.move_into_scope(row.record, &row.key, row.position())?;
+        Ok(Ok(true))
+    }
+
+    /// Stores the content of a row at its time as the next write of this node.
+    pub(super) fn store_as_own(&mut self, row: Row, replaced: Option<&CurrentWrite>) -> Result<Result<(), RefusedRow>> {
+        let Row { record, key, timestamp, content, field_times, .. } = row;
+        let row = Row { field_times, ..self.next_row(record, key, timestamp.time, content)? };
+        match self.counted_effect(&row, replaced)? {
+            Ok(effect) => self.store_own(row, effect).map(Ok),
+            Err(refused) => Ok(Err(refused)),
+        }
     }
 
     /// Returns what a row changes that is stored next, and counts whether this program can read it.
-    fn counted_effect(&mut self, row: &Row, replaced: Option<&CurrentWrite>) -> Result<Result<Effect, RefusedRow>> {
+    pub(super) fn counted_effect(
+        &mut self,
+        row: &Row,
+        replaced: Option<&CurrentWrite>,
+    ) -> Result<Result<Effect, RefusedRow>> {
         let effect = self.effect_of(row, replaced.is_none())?;
         if let Ok(effect) = &effect {
             self.count_unread(
@@ -100,14 +117,15 @@ impl Batch<'_> {
     /// Returns whether this vector of another node covers writes that this node lacks.
     pub(super) fn lacks(&self, vector: &Vector) -> bool {
         // No other node has writes of this one that it lacks itself.
-        vector.iter().any(|(writer, sequence)| writer != self.writer && !self.vector.covers(writer, sequence))
+        vector.iter().any(|(writer, sequence)| !self.is_own(writer) && !self.vector.covers(writer, sequence))
     }
 
     /// Adopts the vector of another node, after all rows that it covers were merged.
     pub(super) fn adopt(&mut self, vector: &Vector) {
-        let own = self.writer;
-        for (writer, sequence) in vector.iter().filter(|(writer, _)| *writer != own) {
-            self.raise(writer, sequence);
+        for (writer, sequence) in vector.iter() {
+            if !self.is_own(writer) {
+                self.raise(writer, sequence);
+            }
         }
     }
 }

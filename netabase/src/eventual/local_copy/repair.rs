@@ -44,7 +44,7 @@ impl Batch<'_> {
             return Ok(false);
         }
         let Some(own) = range_sums::current_row(&self.draft, row)? else { return Ok(true) };
-        match (own.timestamp, own.sequence).cmp(&(row.timestamp, sequence)) {
+        match own.rank().cmp(&row.rank()) {
             std::cmp::Ordering::Less => Ok(true),
             std::cmp::Ordering::Greater => Ok(false),
             std::cmp::Ordering::Equal => Ok(own != *row && self.preference(row)? > self.preference(&own)?),
@@ -56,7 +56,7 @@ impl Batch<'_> {
     fn preference(&self, row: &Row) -> Result<(bool, bool, Vec<u8>)> {
         let is_readable = match (&row.content, self.merged_fields(row.record)) {
             (Content::Contribution(contribution), Some(fields)) => {
-                JoinedFields::new(fields).receive(row.timestamp.writer.0, &contribution.changes)
+                JoinedFields::new(fields).receive(row.author().0.0, &contribution.changes)
             }
             _ => self.effect_of_first(row)?.changes.change.is_some_and(|change| change.after.is_some()),
         };

@@ -33,7 +33,7 @@ pub fn keep_tombstones(time: Duration) {
 
 impl Batch<'_> {
     /// Drops the tombstones among the next timestamp rows that are older than `kept`. Returns the row after which the next
-    /// call must start, or `None` if there are no more.
+    /// call must start, or `None` if there are no more. On its way, a member moves old writes into their scopes.
     pub(in crate::eventual) fn drop_tombstones(
         &mut self,
         start: Option<Bytes>,
@@ -45,6 +45,9 @@ impl Batch<'_> {
         for (row_key, row) in rows {
             let (record, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
             let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
+            if self.move_record_into_scope(record, &key, &write)? {
+                continue;
+            }
             let (time, writer) = (write.timestamp.time, write.timestamp.writer);
             let generation = write.next_generation();
             if self.merged_fields(record).is_some() && generation != Generation::default() && generation.time < before {

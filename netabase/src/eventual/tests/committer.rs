@@ -13,7 +13,7 @@ use crate::storage::{Engine, MemoryEngine};
 
 /// Opens the copy on this disk. Also returns the receiver of its own writes.
 fn open(disk: &Arc<dyn Engine>) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
-    Committer::open(Arc::clone(disk), Box::new(|| None), catalog(), RECORD_BYTES_MAX)
+    Committer::open(Arc::clone(disk), Box::new(|| None), catalog(), RECORD_BYTES_MAX, Default::default())
 }
 
 #[tokio::test]

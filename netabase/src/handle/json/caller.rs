@@ -48,8 +48,9 @@ impl Caller {
 
     /// Returns the user with this token. `None` if there are no rules, or if they refuse it.
     pub(crate) fn log_in(&self, token: &str) -> Option<Caller> {
-        let rules = self.rules()?;
-        Some(Caller { access: Access::User(Arc::clone(rules), rules.user(token)?), ..self.clone() })
+        let (rules, origin) = (self.rules()?, self.records.origin().ok()?.clone());
+        let agreed = Arc::new(move || origin.node("with_client_rules")?.view());
+        Some(Caller { access: Access::User(Arc::clone(rules), rules.user(token)?, agreed), ..self.clone() })
     }
 
     /// Returns the description of the version in which records of this type are written.

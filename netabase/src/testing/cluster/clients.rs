@@ -76,7 +76,7 @@ impl<S: Schema> Cluster<S> {
         self.connect_as(Identity::generate(), role, token, None).await
     }
 
-    async fn connect_as(
+    pub(super) async fn connect_as(
         &self,
         identity: Identity,
         role: Role,

@@ -188,7 +188,8 @@ impl Caller {
                 (*value, replaced) =
                     (self.records.checked(*record_type, record, current.as_ref()).await?.1, before.clone());
             }
-            if !self.access.may_write(record_type.id, before.as_deref(), write.value()) {
+            let is_in_scope = self.access.may_write_in_scope(record_type.id, key);
+            if !is_in_scope || !self.access.may_write(record_type.id, before.as_deref(), write.value()) {
                 return Err(self.not_allowed(record_type.id));
             }
             // Nothing is written if the record has changed meanwhile.

@@ -1,0 +1,52 @@
+//! Sends the requests of a device about its scopes to the member that the client uses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::ask::into_error;
+use super::failure::RequestFailure;
+use super::shared::{CurrentMember, Shared};
+use crate::cluster::client_message::{Request, ServerError};
+use crate::error::{Error, Result};
+use crate::eventual::MemberLink;
+use crate::level::Level;
+
+/// How long a member may be silent before it answers.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+pub(super) struct DeviceLink(pub(super) Arc<Shared>);
+
+impl MemberLink for DeviceLink {
+    type Member = CurrentMember;
+
+    async fn member(&self) -> Result<CurrentMember> {
+        let member = self.0.member().await?;
+        if self.0.network.level_with(member.peer) == Some(Level::FIRST) {
+            return Err(Error::Network { reason: "the member has no scopes: update the nodes first".to_owned() });
+        }
+        Ok(member)
+    }
+
+    async fn left(&self, member: CurrentMember) {
+        self.0.left(member).await;
+    }
+
+    async fn ask(&self, member: CurrentMember, request: Bytes, wait: Duration) -> Result<Bytes> {
+        let request = Request::Scopes { waits: !wait.is_zero(), request };
+        let answer = if wait.is_zero() {
+            let answer = self.0.ask_until_silent(member.peer, &request, SILENCE_MAX).await;
+            self.0.leave_if_failed(member, &answer);
+            answer
+        } else {
+            self.0.ask(member, &request, wait + SILENCE_MAX).await
+        };
+        answer.map_err(|failure| match failure {
+            RequestFailure::NotSent
+            | RequestFailure::Lost
+            | RequestFailure::ServerError(ServerError::OutcomeUnknown) => Error::ConnectionLost,
+            failure => into_error(failure),
+        })
+    }
+}

@@ -1,0 +1,16 @@
+//! The copy of a device: its subscriptions, and the changes that the answers of members cause.
+//!
+//! Invariants:
+//! - The vector of a scope grows with each page. It may cover a write that a row of a later page has replaced. That is safe,
+//!   because a device sends the writes of others to nobody.
+//! - A write of the device stays unsent until a member has decided about it, or a later write has replaced it.
+//! - No unsent write is removed for another reason without a *refused* row, in the same batch.
+
+mod clear;
+mod download;
+mod refused;
+mod subscription;
+mod unsent;
+
+pub(in crate::eventual) use self::refused::refused_after;
+pub(in crate::eventual) use self::subscription::{Subscription, subscriptions};

@@ -1,0 +1,73 @@
+//! Scopes: a *device* is a client whose copy has only some values of the first key field. The members do not trust it.
+//!
+//! ```text
+//! device (`follow`)                                member (`serve`)
+//! Compare: a hash of the vector of each scope ──▶  answers when a hash differs, or the rights have changed
+//! Fetch: the vector of one scope ───────────────▶  a page of the missing rows
+//! Upload: its unsent rows, by record ───────────▶  checks each record, and stores it as a write of its own
+//! Names, if it has missed dropped tombstones ───▶  the numbers of all rows of the scope
+//! ```
+//! Rows, vectors and the merge are those of the exchange between nodes. But the requests use the channel of clients, which has
+//! their logins, and only the device sends them. So a member keeps no session and no queue for a device.
+//!
+//! Invariants:
+//! - A member asks the rules for each request. No answer has a row, a writer or a number of a scope that they deny.
+//! - A device removes a scope only after a member has confirmed the denial with a majority.
+//! - Each request can be repeated, also at another member.
+
+mod contact;
+mod device;
+mod follow;
+mod message;
+mod packed_rows;
+mod serve;
+#[cfg(all(test, feature = "paxos"))]
+mod tests;
+mod waiters;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::device::ScopeState;
+pub(crate) use self::device::{Device, Refused, SCOPES_MAX};
+pub(super) use self::device::{States, report};
+pub(crate) use self::follow::MemberLink;
+pub(super) use self::follow::follow;
+pub(super) use self::message::{
+    AHEAD_MS_MAX, Decided, Decision, ScopeNames, ScopePage, Slot, UPLOAD_BYTES_MAX, Upload,
+};
+pub(super) use self::packed_rows::PackedRows;
+pub use self::serve::ScopeAccess;
+pub(crate) use self::serve::{DeviceUser, serve_device};
+pub(super) use self::waiters::Waiters;
+use super::row::WriterId;
+use crate::entropy;
+
+/// A hash of the encoded value of a scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ScopeId(pub(super) [u8; 16]);
+
+impl ScopeId {
+    pub(crate) fn of(scope: &[u8]) -> Self {
+        ScopeId(hash(b"scope", scope))
+    }
+}
+
+/// Proves that a writer belongs to a device. Only the device and the members see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WriterSecret([u8; 16]);
+
+impl WriterSecret {
+    pub(super) fn new() -> Self {
+        WriterSecret(entropy::bytes())
+    }
+
+    pub(super) fn writer(self, scope: ScopeId) -> WriterId {
+        WriterId(u64::from_be_bytes(hash(b"writer", &[self.0, scope.0].concat())))
+    }
+}
+
+fn hash<const N: usize>(purpose: &[u8], bytes: &[u8]) -> [u8; N] {
+    let mut hash = [0; N];
+    blake3::Hasher::new().update(purpose).update(bytes).finalize_xof().fill(&mut hash);
+    hash
+}

@@ -1,0 +1,151 @@
+//! The messages between a device and a member.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{PackedRows, WriterSecret};
+use crate::cluster::WriteRefusal;
+use crate::eventual::message::WriteRange;
+use crate::eventual::row::{Row, Vector, WritePosition};
+
+/// How far the time of an uploaded row may be ahead of the member's clock.
+pub(in crate::eventual) const AHEAD_MS_MAX: u64 = 60_000;
+/// The size of the rows in the answer to an upload. The last record may exceed it.
+pub(in crate::eventual) const UPLOAD_BYTES_MAX: usize = 256 << 10;
+/// The maximum number of records in an upload, and of the rows of one record.
+pub(super) const UPLOAD_ROWS_MAX: usize = 8_192;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Asks which scopes have another standing. Waits this long for one at most.
+    Compare {
+        scopes: Vec<Known>,
+        wait_ms: u32,
+    },
+    /// Asks for the first rows of a scope that the vector `above` does not cover.
+    Fetch {
+        scope: Bytes,
+        above: Vector,
+        bytes_max: u32,
+    },
+    /// Asks for the numbers of the rows of a scope, from this one on.
+    Names {
+        scope: Bytes,
+        from: WritePosition,
+        bytes_max: u32,
+    },
+    Upload(Upload),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Answer {
+    /// The positions of the scopes in the request that have another standing, and the clock of the member.
+    Compared {
+        changed: Vec<(u32, Standing)>,
+        now_ms: u64,
+    },
+    Page(ScopePage),
+    Names(ScopeNames),
+    Decided(Decided),
+    /// Nothing of the upload was stored: repeat it after this time.
+    Later {
+        reason: String,
+        wait_ms: u32,
+    },
+    /// The user may not read the scope now: compare it again.
+    Unavailable,
+}
+
+/// What a device assumes about a scope.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Known {
+    pub(super) scope: Bytes,
+    /// Whether it has removed the scope.
+    pub(super) is_denied: bool,
+    pub(super) standing: Standing,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Standing {
+    /// The user may read the scope, whose vector has this hash.
+    Allowed([u8; 8]),
+    Denied,
+    /// The member cannot serve the scope for this reason. The device keeps it.
+    Blocked(String),
+}
+
+impl Standing {
+    pub(super) fn of(vector: &Vector) -> Self {
+        Standing::Allowed(super::hash(b"vector", &vector.hash()))
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::eventual) struct ScopePage {
+    pub(in crate::eventual) rows: PackedRows,
+    /// What the device covers with these rows. In the last page, this is the vector of the scope.
+    pub(in crate::eventual) covered: Vector,
+    pub(in crate::eventual) is_last: bool,
+    /// The dropped tombstones of the scope, if the device has missed one.
+    pub(in crate::eventual) dropped: Vector,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::eventual) struct ScopeNames {
+    /// In ascending order.
+    pub(in crate::eventual) ranges: Vec<WriteRange>,
+    /// The first write that they leave out.
+    pub(in crate::eventual) next: Option<WritePosition>,
+    pub(in crate::eventual) vector: Vector,
+}
+
+impl ScopeNames {
+    pub(in crate::eventual) fn contains(&self, (writer, sequence): WritePosition) -> bool {
+        let after = self.ranges.partition_point(|range| (range.writer, range.first) <= (writer, sequence));
+        self.ranges[..after].last().is_some_and(|range| range.writer == writer && sequence <= range.last)
+    }
+}
+
+/// Unsent writes of a device.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::eventual) struct Upload {
+    pub(in crate::eventual) scope: Bytes,
+    /// Those of all writers in `records`.
+    pub(in crate::eventual) secrets: Vec<WriterSecret>,
+    /// The vector of the scope on the device. A member that lacks some of it leaves doubtful records undecided.
+    pub(in crate::eventual) above: Vector,
+    /// The rows of each record. One without a time gets that of the member.
+    pub(in crate::eventual) records: Vec<Vec<Row>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::eventual) struct Decided {
+    /// For the first records of the upload. `None` if the member lacks writes, or if a row is from the future.
+    pub(in crate::eventual) decisions: Vec<Option<Decision>>,
+    /// The vector of the scope afterwards.
+    pub(in crate::eventual) vector: Vector,
+    pub(in crate::eventual) now_ms: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::eventual) struct Decision {
+    pub(in crate::eventual) refusal: Option<WriteRefusal>,
+    /// One for each row of the record.
+    pub(in crate::eventual) slots: Vec<Slot>,
+}
+
+/// What the member has in the place of an uploaded row.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::eventual) enum Slot {
+    /// That row, as this write.
+    Sent(WritePosition),
+    Other(Row),
+    Empty,
+}
+
+impl Slot {
+    /// The approximate size of its row.
+    pub(in crate::eventual) fn bytes(&self) -> usize {
+        if let Slot::Other(row) = self { row.bytes() } else { 0 }
+    }
+}

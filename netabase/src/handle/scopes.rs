@@ -1,0 +1,134 @@
+//! The scopes of a device, and its refused writes.
+
+use bytes::Bytes;
+
+use super::Netabase;
+use super::origin::Origin;
+use crate::cluster::WriteRefusal;
+use crate::error::{Error, Result};
+use crate::eventual::{Device, Refused, ScopeState};
+use crate::schema::{IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
+
+/// A scope to which a device subscribes. Returned by [`Netabase::scopes`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScopeStatus<K> {
+    /// The value of the field with `scope`.
+    pub scope: K,
+    /// How it relates to the members.
+    pub state: ScopeState,
+    /// The writes that no member has accepted yet. Several changes to one record may count once, and one may count twice.
+    pub unsent: u64,
+}
+
+/// A change that a device has undone, because the members did not accept it. Returned by [`Netabase::refused_writes`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct RefusedWrite<R: Record> {
+    /// For [`Netabase::dismiss_refused_write`].
+    pub id: u64,
+    /// The key of the record.
+    pub key: R::Key,
+    /// The record as the device had it, with all its unsent changes. `None` if it was removed.
+    pub record: Option<R>,
+    /// The cause.
+    pub reason: WriteRefusal,
+}
+
+impl<S: Schema> Netabase<S> {
+    /// Lets this device store the records of a scope, from now on and after each restart. Needs no connection, and returns
+    /// before the records have arrived: [`scopes`](Self::scopes) shows when they have. See the guide [Scopes](crate::docs::scopes).
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the device may have subscribed. The call can be repeated.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy, if the scopes of the schema
+    /// have another type, if the scope takes more than 256 bytes, or if the device has 4,096 scopes.
+    pub async fn subscribe(&self, scope: impl IntoScope) -> Result<()> {
+        device(&self.origin, "subscribe")?.subscribe(encode::<S, _>("subscribe", &scope.into_scope())?).await
+    }
+
+    /// Removes the records of a scope from this device. If it has unsent writes, that happens after the members have decided
+    /// about them. Needs no connection.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the device may have unsubscribed. The call can be repeated.
+    ///
+    /// # Errors
+    /// As [`subscribe`](Self::subscribe).
+    pub async fn unsubscribe(&self, scope: impl IntoScope) -> Result<()> {
+        device(&self.origin, "unsubscribe")?.unsubscribe(encode::<S, _>("unsubscribe", &scope.into_scope())?).await
+    }
+
+    /// Returns the scopes of this device in their order. `K` is the type of the field with `scope`.
+    /// [`Event::ScopesChanged`](crate::Event::ScopesChanged) says when to call this again.
+    ///
+    /// # Cancel safety
+    /// It changes nothing.
+    ///
+    /// # Errors
+    /// As [`subscribe`](Self::subscribe).
+    pub async fn scopes<K: Key>(&self) -> Result<Vec<ScopeStatus<K>>> {
+        check_type::<S, K>("scopes")?;
+        let status =
+            |(scope, state, unsent): (Bytes, _, _)| Ok(ScopeStatus { scope: decode("scope", &scope)?, state, unsent });
+        device(&self.origin, "scopes")?.scopes()?.into_iter().map(status).collect()
+    }
+
+    /// Returns the changes to records of one type that this device has undone, oldest first. They stay until you
+    /// [dismiss](Self::dismiss_refused_write) them, also after a restart.
+    ///
+    /// # Cancel safety
+    /// It changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy.
+    pub async fn refused_writes<R: RecordOf<S>>(&self) -> Result<Vec<RefusedWrite<R>>> {
+        let typed = |Refused { id, key, value, reason, .. }| {
+            let record = value.map(|value| R::__decode(&value)).transpose()?;
+            Ok(RefusedWrite { id, key: decode(R::__NAME, &key)?, record, reason })
+        };
+        let refused = device(&self.origin, "refused_writes")?.refused()?.into_iter();
+        refused.filter(|refused| refused.record == RecordId::of_member::<S, R>()).map(typed).collect()
+    }
+
+    /// Removes a refused write from the list, if it is still there.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may be dismissed. The call can be repeated.
+    ///
+    /// # Errors
+    /// As [`refused_writes`](Self::refused_writes).
+    pub async fn dismiss_refused_write(&self, id: u64) -> Result<()> {
+        device(&self.origin, "dismiss_refused_write")?.dismiss(id).await
+    }
+}
+
+/// Returns the copy of a device, whose calls work on encoded scopes and values.
+pub(super) fn device(origin: &Origin, call: &'static str) -> Result<Device> {
+    let exchanged = match origin.exchanged(call) {
+        Err(Error::ShutDown) => return Err(Error::ShutDown),
+        exchanged => exchanged.ok(),
+    };
+    exchanged.and_then(|exchanged| exchanged.device()).ok_or_else(|| Error::InvalidCall {
+        call,
+        reason: "only a device has scopes: connect with `data_dir` and `scoped`".to_owned(),
+    })
+}
+
+fn check_type<S: Schema, K: Key>(call: &'static str) -> Result<()> {
+    let checked =
+        S::__RECORDS.iter().find_map(|vtable| vtable.scope).map(|scope| scope.check_same(&ScopeVtable::of::<K>()));
+    checked
+        .unwrap_or(Ok(()))
+        .map_err(|reason| Error::InvalidCall { call, reason: format!("{reason}: use the first one") })
+}
+
+fn encode<S: Schema, K: Key>(call: &'static str, scope: &K) -> Result<Bytes> {
+    check_type::<S, K>(call).map(|()| scope.to_bytes().into())
+}
+
+fn decode<K: Key>(record: &str, key: &[u8]) -> Result<K> {
+    decode_all(key).map_err(|error| Error::Codec { record: record.to_owned(), reason: error.to_string() })
+}

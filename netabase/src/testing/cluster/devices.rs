@@ -1,0 +1,86 @@
+//! Devices of a cluster: clients with a scoped copy.
+
+use std::sync::Arc;
+
+use libp2p::PeerId;
+
+use super::Cluster;
+use crate::client::CopyFiles;
+use crate::cluster::Role;
+use crate::error::Result;
+use crate::handle::Netabase;
+use crate::network::Identity;
+use crate::schema::Schema;
+use crate::simulated::Host;
+use crate::testing::Unsynced;
+use crate::testing::fabric::PassingMessage;
+use crate::testing::volume::Disks;
+
+/// The key, the disk and the clock of a client with a [scoped](crate::Connect::scoped) copy. [`Cluster::start_device`] runs it.
+#[derive(Debug)]
+pub struct Device {
+    identity: Identity,
+    disks: Disks,
+    machine: Host,
+}
+
+impl Default for Device {
+    fn default() -> Self {
+        Device { identity: Identity::generate(), disks: Disks::new(), machine: Host::default() }
+    }
+}
+
+impl Device {
+    /// Returns its id in the network.
+    #[must_use]
+    pub fn peer_id(&self) -> PeerId {
+        self.identity.peer_id()
+    }
+
+    /// Shifts its clock by this many seconds.
+    pub fn skew_clock(&self, seconds: i64) {
+        self.machine.skew(seconds);
+    }
+
+    /// Cuts the power of its disk. The running handle can no longer write: shut it down, and start the device again.
+    pub fn cut_power(&self, unsynced: Unsynced) {
+        self.disks.power_cut(unsynced);
+    }
+
+    /// Returns the bytes of its file, including unused ones.
+    #[must_use]
+    pub fn file(&self) -> Vec<u8> {
+        self.disks.eventual_file()
+    }
+}
+
+impl<S: Schema> Cluster<S> {
+    /// Starts a device with the token of its user. Only its first start needs a node.
+    ///
+    /// # Errors
+    /// As [`Connect::data_dir`](crate::Connect::data_dir).
+    pub async fn start_device(&self, device: &Device, token: &str) -> Result<Netabase<S>> {
+        let files = CopyFiles::on_disk(Arc::new(device.disks.mount()), device.identity.clone())?.with_scopes(true)?;
+        device.machine.clone().run(self.connect_as(device.identity.clone(), Role::Client, token, Some(files))).await
+    }
+
+    /// Drops all messages between a device and the nodes, until [`heal`](Self::heal).
+    pub fn take_offline(&self, device: &Device) {
+        for node in (0..self.len()).map(|host| self.peer_id(host)) {
+            self.network.block(device.peer_id(), node);
+            self.network.block(node, device.peer_id());
+        }
+    }
+
+    /// Calls `observe` with the sender, the receiver and the content of each message. It must not use the cluster. Does nothing over
+    /// sockets.
+    pub fn observe_messages(&self, mut observe: impl FnMut(PeerId, PeerId, &[u8]) + Send + 'static) {
+        let pass = move |message: &PassingMessage<'_>| {
+            observe(message.from, message.to, message.payload);
+            true
+        };
+        if let Some(messages) = self.network.messages() {
+            messages.set_filter(Some(Box::new(pass)));
+        }
+    }
+}
