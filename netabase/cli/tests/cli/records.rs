@@ -143,3 +143,18 @@ async fn the_directory_of_a_private_network_can_be_read() -> Result {
     assert_eq!(Cli::in_dir(dir.path()).text("doctor").await?, "No fault found.");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_json_query_accepts_the_name_of_the_function_of_an_index() -> Result {
+    let cluster = Cluster::start(1, 7).await?;
+    let records = cluster.nodes[0].json()?;
+    for name in ["city", "by_city"] {
+        let city = records.parse_key("account", Some(name), "Paris")?;
+        let in_paris = netabase::JsonQuery::index(name).equals(city);
+        let later = records.query("account", &in_paris.clone().after(serde_json::to_value(account(0))?)).await?;
+        assert_eq!(later, [serde_json::to_value(account(3))?, serde_json::to_value(account(6))?]);
+        assert_eq!(records.count_by("account", &in_paris, 1).await?, [("Paris".into(), 3)]);
+        assert_eq!(records.count("account", &netabase::JsonQuery::all().and_not(in_paris)).await?, 4);
+    }
+    Ok(())
+}

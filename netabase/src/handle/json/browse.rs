@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::query::stored_name;
 use super::{JsonQuery, JsonRecords, Reader, RecordType, invalid};
 #[cfg(doc)]
 use crate::Netabase;
@@ -120,7 +121,8 @@ impl JsonRecords {
     /// [`Error::InvalidCall`](crate::Error::InvalidCall) if there is no such record type or index.
     pub fn parse_key(&self, record_type: &str, index: Option<&str>, text: &str) -> Result<Value> {
         let record_type = self.record_type(record_type)?;
-        Ok(key_from_text(record_type.form(self.read_version(record_type)?, index)?, text))
+        let version = self.read_version(record_type)?;
+        Ok(key_from_text(record_type.form(version, index.map(|name| stored_name(version, name)))?, text))
     }
 
     /// Returns a page of a query, as [`Netabase::page`] does. A page ends early after 256 records or 1 MiB, and may

@@ -41,7 +41,8 @@ impl JsonQuery {
         JsonQuery::default()
     }
 
-    /// Selects all records in this index, such as `city`, in its order. With a filter, the order is that of the keys.
+    /// Selects all records in this index, such as `city`, in its order. With a filter, the order is that of the keys. The name
+    /// can begin with `by_`, like its function.
     pub fn index(name: impl Into<String>) -> Self {
         JsonQuery { index: Some(name.into()), ..JsonQuery::default() }
     }
@@ -130,12 +131,16 @@ impl JsonQuery {
         version: &'v VersionDescriptor,
         plan: &Plan,
     ) -> Result<&'v KeyForm> {
-        record_type.form(version, plan.index.and(self.index.as_deref()))
+        record_type.form(version, plan.index.and(self.index_in(version)))
+    }
+
+    fn index_in(&self, version: &VersionDescriptor) -> Option<&str> {
+        self.index.as_deref().map(|name| stored_name(version, name))
     }
 
     fn search(&self, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Search> {
-        let (form, index) =
-            (record_type.form(version, self.index.as_deref())?, self.index.as_deref().map(IndexId::named));
+        let name = self.index_in(version);
+        let (form, index) = (record_type.form(version, name)?, name.map(IndexId::named));
         let bounds = match &self.leading {
             None => self.bounds(form)?,
             Some(leading) => {
@@ -145,7 +150,7 @@ impl JsonQuery {
                 self.bounds(next)?.after_fields(&bytes("leading", form, leading)?)
             }
         };
-        let is_filter = version.for_tools.filters.iter().any(|filter| Some(&filter.name) == self.index.as_ref());
+        let is_filter = version.for_tools.filters.iter().any(|filter| Some(&*filter.name) == name);
         let mut search = match (self.missing, index) {
             (true, Some(index)) if bounds == Bounds::everything() => Search::missing_in(index),
             (true, _) => return Err(invalid("`missing` needs an `index`, and excludes its values".to_owned())),
@@ -203,13 +208,19 @@ impl JsonQuery {
             value = answer(Question::Complete, &value)?;
         }
         let key = answer(Question::Key, &value)?.to_vec();
-        let Some(name) = plan.index.and(self.index.as_ref()) else { return Ok(After::Key(key)) };
+        let Some(name) = plan.index.and(self.index_in(version)) else { return Ok(After::Key(key)) };
         let vtable = record_type.vtable.at(version.version).unwrap_or(record_type.vtable);
         let index_key = Selector::new(&Plan { conditions: Vec::new(), ..plan.clone() }, vtable)?.counted_row(&value)?;
         let index_key =
             index_key.ok_or_else(|| invalid(format!("`after`: the record is not in the index `{name}`")))?;
         Ok(After::Row { index_key, key })
     }
+}
+
+/// Returns the name of an index or a filter without the `by_` of its function in Rust.
+pub(super) fn stored_name<'n>(version: &VersionDescriptor, name: &'n str) -> &'n str {
+    let exists = |name: &str| version.indexes.iter().chain(&version.for_tools.filters).any(|index| index.name == name);
+    name.strip_prefix("by_").filter(|stored| exists(stored) && !exists(name)).unwrap_or(name)
 }
 
 fn bytes(option: &str, form: &KeyForm, value: &Value) -> Result<Vec<u8>> {
