@@ -8,6 +8,8 @@
 mod date;
 mod number;
 
+use std::borrow::Cow;
+
 use netabase::tools::ValueType;
 use serde_json::Value;
 
@@ -89,10 +91,14 @@ impl Speller<'_> {
 
     /// Returns the new spelling of a value that contains no others, if it needs one.
     fn single(&self, value: &Value, value_type: &ValueType, example: &Value) -> Result<Option<Value>, String> {
-        let number = |text, is_integer| Number::parse(text, &self.marks, is_integer);
+        let number = |text: &str, is_integer| Number::parse(&narrow(text), &self.marks, is_integer);
         Ok(match (value_type, value) {
             (ValueType::Bool, Value::String(text)) => boolean(text),
             (ValueType::Bool, Value::Number(number)) => boolean(&number.to_string()),
+            (ValueType::Variant(names), Value::String(text)) if !names.contains(text) => {
+                let text = narrow(text.trim());
+                find_name(&text, names, |name| name).map(|name| name.as_str().into())
+            }
             (ValueType::Integer, Value::String(text)) => {
                 number(text, true)?.map(Number::integer).transpose()?.flatten()
             }
@@ -129,7 +135,7 @@ fn within(part: impl ToString, (mut path, reason): Refusal) -> Refusal {
 }
 
 /// Whether a type that is text in JSON accepts only numbers, as `Decimal` does.
-fn is_decimal(example: &Value) -> bool {
+pub(super) fn is_decimal(example: &Value) -> bool {
     example == "0" || example == "1"
 }
 
@@ -161,6 +167,21 @@ fn boolean(text: &str) -> Option<Value> {
         "false" | "f" | "no" | "n" | "off" | "0" => Some(false.into()),
         _ => None,
     }
+}
+
+/// Replaces the full-width forms of ASCII characters, which East Asian keyboards type.
+fn narrow(text: &str) -> Cow<'_, str> {
+    let ascii = |letter: char| match u32::from(letter) {
+        code @ 0xff01..=0xff5e => char::from((code - 0xfee0) as u8),
+        _ => letter,
+    };
+    if text.is_ascii() { text.into() } else { text.chars().map(ascii).collect() }
+}
+
+/// Returns the element with this name, or else the only one whose name is the same by [`is_same_name`].
+pub(super) fn find_name<'a, T>(wanted: &str, all: &'a [T], name: impl Fn(&T) -> &String) -> Option<&'a T> {
+    let mut alike = all.iter().filter(|it| is_same_name(name(it), wanted));
+    all.iter().find(|it| name(it) == wanted).or_else(|| alike.next().filter(|_| alike.next().is_none()))
 }
 
 /// Whether two names differ only in their case, and in what stands between their words.

@@ -5,7 +5,7 @@ use netabase::tools::ValueType;
 use serde_json::{Map, Value};
 
 use super::json::{RECORD_BYTES_MAX, parse_cell, too_large};
-use super::spelling::{field_list, is_same_name};
+use super::spelling::{field_list, find_name};
 use super::text::{Text, into_string};
 use super::{Place, Row};
 use crate::cell::unmarked;
@@ -216,9 +216,7 @@ fn find_header(head: &[u8], fields: &[Field]) -> Option<(usize, u8)> {
 }
 
 fn find_field<'f>(column: &str, fields: &'f [Field]) -> Option<&'f Field> {
-    let column = unmarked(column).unwrap_or(column);
-    let mut alike = fields.iter().filter(|(name, _)| is_same_name(name, column));
-    fields.iter().find(|(name, _)| name == column).or_else(|| alike.next().filter(|_| alike.next().is_none()))
+    find_name(unmarked(column).unwrap_or(column), fields, |(name, _)| name)
 }
 
 /// Returns the value of a cell. `None` leaves the field to its default.
@@ -231,7 +229,7 @@ fn value(cell: &str, value_type: &ValueType) -> Result<Option<Value>, String> {
         ValueType::Option(inner) => value(cell, inner)?,
         ValueType::Text => Some(cell.into()),
         _ if cell.is_empty() => None,
-        ValueType::Bool | ValueType::Integer | ValueType::Float | ValueType::Variant => Some(cell.into()),
+        ValueType::Bool | ValueType::Integer | ValueType::Float | ValueType::Variant(_) => Some(cell.into()),
         _ => Some(parse_cell(cell)?.unwrap_or_else(|| cell.into())),
     })
 }

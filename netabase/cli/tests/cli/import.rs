@@ -107,8 +107,27 @@ struct Destination {
     zip: Option<String>,
 }
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+struct Booking {
+    #[netabase(key)]
+    id: u64,
+    state: State,
+    pieces: i32,
+    amount: Decimal,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum State {
+    InProgress,
+    Setup,
+    SetUp,
+}
+
+const BOOKINGS: &str = "id,state,pieces,amount\n1,InProgress,-3,-2.25\n2,SetUp,12,1.5\n";
+
 #[derive(NetabaseSchema)]
 enum Shop {
+    Booking(Booking),
     Order(Order),
     Step(Step),
     Tags(Tags),
@@ -146,6 +165,19 @@ impl Site {
         let orders = self.db.linearizable().query(Order::all()).await?;
         self.db.remove_records(Order::all()).await?;
         Ok(orders)
+    }
+
+    /// Imports a variant of `BOOKINGS`, and returns the notices.
+    async fn import_bookings(&self, input: &str) -> Result<String> {
+        let outcome = self.cli.run("import --type booking", input).await?;
+        assert_eq!(outcome.output, "Stored 2 records.\n", "{input}: {outcome:?}");
+        let expected = [
+            Booking { id: 1, state: State::InProgress, pieces: -3, amount: "-2.25".parse()? },
+            Booking { id: 2, state: State::SetUp, pieces: 12, amount: "1.5".parse()? },
+        ];
+        assert_eq!(self.db.linearizable().query(Booking::all()).await?, expected, "{input}");
+        self.db.remove_records(Booking::all()).await?;
+        Ok(outcome.errors)
     }
 
     async fn take_ids(&self) -> Result<Vec<u64>> {
@@ -246,6 +278,25 @@ ID ; Title;Pieces;Is Paid;WEIGHT;Due;Placed;Sent;Parts;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn variants_and_negative_numbers_have_several_spellings() -> Result {
+    let site = Site::start().await?;
+    for first in ["in progress,(3),(2.25)", "\" IN_PROGRESS \",3-,2.25-", "ＩｎＰｒｏｇｒｅｓｓ,－３,－２．２５"]
+    {
+        assert_eq!(site.import_bookings(&BOOKINGS.replace("InProgress,-3,-2.25", first)).await?, "");
+    }
+    for (first, message) in [
+        ("setup,-3,-2.25", "Setup"),
+        ("InProgress,(-3),-2.25", "`pieces`"),
+        ("InProgress,-3-,-2.25", "`pieces`"),
+        ("InProgress,-3,$2.25", "`amount`: \"$2.25\" has the unit `$`"),
+    ] {
+        let input = BOOKINGS.replace("InProgress,-3,-2.25", first);
+        site.cli.run("import --type booking", &input).await?.assert_failure(2, message);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_names_the_line_the_value_and_the_remedy() -> Result {
     let site = Site::start().await?;
     let table = |column: &str, cell: &str| format!("id,title,is_paid,{column}\r\n\r\n1,a,no,{cell}\r\n");
@@ -261,6 +312,7 @@ async fn a_refusal_names_the_line_the_value_and_the_remedy() -> Result {
             "has no time zone: write \"2026-03-04T10:00:00Z\" if it is in UTC, or add `--utc-offset`",
         ),
         (table("weight", "\"1,234\""), "line 3: `weight`: \"1,234\" can have a fraction or thousands: add `--decimal"),
+        (table("due", "46106"), "line 3: `due`: \"46106\" may be a spreadsheet's count of days"),
         (table("due", "Wed. 03/04/2026"), "`--date-order"),
         (table("placed", "2026-03-04-05:00"), "expected a value such as"),
         (table("weight,pieces", "\"1,5\",\"1,000\""), "add `--decimal"),

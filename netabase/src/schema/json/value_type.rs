@@ -22,8 +22,8 @@ pub enum ValueType {
     Float,
     /// A string: also bytes in hex, and types that are written as text, such as dates.
     Text,
-    /// The name of a variant, of an enum without fields.
-    Variant,
+    /// One of these names, of an enum without fields.
+    Variant(Vec<String>),
     /// `null`, or a value of this type.
     Option(Box<ValueType>),
     /// An array of any length.
@@ -78,7 +78,7 @@ impl Unfolding<'_> {
                 (Some((merge::TEXT, _)), _) => ValueType::Text,
                 (None, Some(Kind::Struct(fields))) => self.structure(*id, fields),
                 (None, Some(Kind::Enum(all))) if all.iter().all(|variant| variant.fields.is_empty()) => {
-                    ValueType::Variant
+                    ValueType::Variant(all.iter().map(|variant| variant.name.clone()).collect())
                 }
                 _ => ValueType::Other,
             },

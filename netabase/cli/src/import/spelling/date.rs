@@ -54,6 +54,11 @@ impl DateKind {
     pub(super) fn respell(self, text: &str, options: &Spellings) -> Result<Option<Value>, String> {
         let text =
             Some(text.trim()).filter(|text| text.len() <= DATE_BYTES_MAX).unwrap_or_default().to_ascii_lowercase();
+        if is_serial(&text) {
+            return Err(
+                "may be a spreadsheet's count of days, from 1900 or from 1904: format the cells as dates".into()
+            );
+        }
         // The hour stands before the first colon.
         let hour = text.find(':').map(|colon| text[..colon].trim_end_matches(|sign: char| sign.is_ascii_digit()).len());
         let (day, clock) = text.split_at(hour.unwrap_or(text.len()));
@@ -77,6 +82,12 @@ impl DateKind {
             (DateKind::SystemTime, _, Some(minutes)) => system_time(&local, minutes),
         })
     }
+}
+
+/// Whether this is a number of five digits, as spreadsheets store the dates since 1927. A fraction is the time of day.
+fn is_serial(text: &str) -> bool {
+    let (days, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
+    days.len() == 5 && days.bytes().chain(fraction.bytes()).all(|digit| digit.is_ascii_digit())
 }
 
 fn system_time(local: &str, offset_minutes: i32) -> Option<Value> {

@@ -1,4 +1,5 @@
-//! Reads numbers with a decimal comma, with marks between their thousands, or with an exponent. No digit is rounded.
+//! Reads numbers with a decimal comma, with marks between their thousands, with an exponent, or with the negative signs of
+//! accountants. No digit is rounded.
 
 use std::cell::Cell;
 use std::fmt;
@@ -9,6 +10,8 @@ use crate::arguments::DecimalMark;
 
 /// These only stand between thousands: spaces of three widths, and the apostrophes of Switzerland.
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
+const MINUS_SIGNS: [char; 2] = ['-', '−'];
+const UNITS: [char; 7] = ['$', '€', '£', '¥', '₹', '₩', '%'];
 /// Spreadsheets round integers with so many digits, and write them with an exponent.
 const ROUNDED_DIGITS: usize = 12;
 const ADD_OPTION: &str = "add `--decimal point` or `--decimal comma`";
@@ -56,21 +59,26 @@ impl Marks {
     }
 }
 
-pub(super) struct Number<'t> {
+pub(super) struct Number {
     sign: &'static str,
     whole: String,
-    fraction: &'t str,
+    fraction: String,
     exponent: i16,
 }
 
-impl<'t> Number<'t> {
+impl Number {
     /// Returns `None` if this is no number.
-    pub(super) fn parse(text: &'t str, marks: &Marks, is_integer: bool) -> Result<Option<Self>, String> {
+    pub(super) fn parse(text: &str, marks: &Marks, is_integer: bool) -> Result<Option<Self>, String> {
         if text.len() > BYTES_MAX {
             return Ok(None);
         }
         let text = text.trim();
-        let (sign, text) = match text.strip_prefix(['-', '−']) {
+        if let Some(unit) = text.matches(UNITS).next().filter(|_| text.bytes().any(|byte| byte.is_ascii_digit())) {
+            return Err(format!("has the unit `{unit}`, which the field cannot store: write only the number"));
+        }
+        let in_brackets = || text.strip_prefix('(')?.strip_suffix(')');
+        let (sign, text) = match text.strip_prefix(MINUS_SIGNS).or(text.strip_suffix(MINUS_SIGNS)).or_else(in_brackets)
+        {
             Some(rest) => ("-", rest),
             None => ("", text.strip_prefix('+').unwrap_or(text)),
         };
@@ -83,12 +91,13 @@ impl<'t> Number<'t> {
         let is_number = (groups.len() == 1 || is_grouped)
             && whole.bytes().chain(fraction.bytes()).all(|digit| digit.is_ascii_digit())
             && whole.len() + fraction.len() > 0;
+        let fraction = fraction.to_owned();
         Ok(exponent.parse().ok().filter(|_| is_number).map(|exponent| Number { sign, whole, fraction, exponent }))
     }
 
     /// Returns `None` if the number has a fraction.
     pub(super) fn integer(self) -> Result<Option<Value>, String> {
-        let (mut digits, zeros) = (self.whole + self.fraction, i64::from(self.exponent) - self.fraction.len() as i64);
+        let (mut digits, zeros) = (self.whole + &self.fraction, i64::from(self.exponent) - self.fraction.len() as i64);
         match usize::try_from(zeros) {
             Ok(zeros @ 1..) if digits.len() + zeros >= ROUNDED_DIGITS => {
                 return Err("may be rounded: write all of its digits".to_owned());
@@ -110,7 +119,7 @@ impl<'t> Number<'t> {
     }
 }
 
-impl fmt::Display for Number<'_> {
+impl fmt::Display for Number {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{:0>1}", self.sign, self.whole)?;
         if !self.fraction.is_empty() {
