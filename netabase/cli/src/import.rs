@@ -5,7 +5,7 @@
 //! └───────────── source ─────────────┘        ▲                    │ refers to a missing record
 //!                                             └───── waiting ◀─────┘
 //! ```
-//! Invariant: each row that was read is counted as stored or refused, or comes after the row that has ended the import.
+//! Invariant: each row that was read is counted as stored, refused or skipped, or comes after the row that has ended the import.
 
 mod json;
 mod report;
@@ -100,9 +100,10 @@ impl Session<'_> {
         }
         let mut source = Source::open(import, records).await?;
         let report = Report::new(import, self.options, source.frame())?;
-        source.notices().iter().for_each(|notice| report.notice(notice));
+        source.take_notices().iter().for_each(|notice| report.notice(notice));
         let mut importer = Importer { records, import, report, waiting: Waiting::default() };
         let result = importer.run(&mut source).await;
+        source.take_notices().iter().for_each(|notice| importer.report.notice(notice));
         importer.report.finish(result)
     }
 }

@@ -1,11 +1,11 @@
-//! Cuts JSON into its records: one per line, spread over several lines, or in one array.
+//! Cuts JSON into its records: one per line, spread over several lines, or in one array. Comments may stand between them.
 //!
 //! A record is measured before it is parsed, since its parsed form can take 80 times the memory of its text.
 
 use memchr::memchr3;
 use serde_json::Value;
 
-use super::text::{Text, into_string};
+use super::text::{Text, into_string, is_comment};
 use super::{Place, Row};
 use crate::failure::{Failure, Result};
 
@@ -38,6 +38,10 @@ impl JsonRows {
                 }
                 (Some(b'['), None) if self.may_be_wrapped => self.array = Some(0),
                 (Some(b']'), Some(_)) => self.array = None,
+                (Some(_), _) if is_comment(self.text.head("```".len())?) => {
+                    self.text.skip(|byte| !b"\r\n".contains(&byte))?;
+                    continue;
+                }
                 (Some(_), _) => return self.row().map(Some),
             }
             self.text.consume(1);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
+use std::mem::take;
 
 use netabase::JsonRecords;
 use netabase::tools::ValueType;
@@ -12,7 +13,7 @@ use super::Row;
 use super::json::JsonRows;
 use super::spelling::{Marks, Speller, with_decimals};
 use super::table::Table;
-use super::text::Text;
+use super::text::{Text, is_comment};
 use crate::arguments::{DecimalMark, Import, is_standard_stream};
 use crate::export::{END, Line};
 use crate::failure::{Failure, Result};
@@ -33,10 +34,11 @@ enum Rows {
     Table(Box<Table>),
 }
 
-struct Known {
+pub(super) struct Known {
     version: u8,
     value_type: ValueType,
-    example: Value,
+    pub(super) key: Vec<String>,
+    pub(super) example: Value,
 }
 
 impl<'s> Source<'s> {
@@ -46,9 +48,9 @@ impl<'s> Source<'s> {
             let example = if record_type.is_some() { records.example(&known.name).await? } else { None };
             let example = example.unwrap_or_default();
             let value_type = with_decimals(records.value_type(&known.name)?, &example);
-            types.insert(known.name, Known { version: known.version, value_type, example });
+            types.insert(known.name, Known { version: known.version, value_type, key: known.key, example });
         }
-        let rows = Rows::open(import, record_type.map(|name| &types[name].value_type))?;
+        let rows = Rows::open(import, record_type.map(|name| &types[name]))?;
         let has_semicolons = matches!(&rows, Rows::Table(table) if table.separator == b';');
         let usual_mark = if has_semicolons { DecimalMark::Comma } else { DecimalMark::Point };
         Ok(Source {
@@ -69,8 +71,9 @@ impl<'s> Source<'s> {
         }
     }
 
-    pub(super) fn notices(&self) -> &[String] {
-        if let Rows::Table(table) = &self.rows { &table.notices } else { &[] }
+    /// Returns the notices since the last call.
+    pub(super) fn take_notices(&mut self) -> Vec<String> {
+        if let Rows::Table(table) = &mut self.rows { take(&mut table.notices) } else { Vec::new() }
     }
 
     /// Returns the next row with the name of its record type, which is empty if a refused row has none.
@@ -145,14 +148,19 @@ impl Known {
 }
 
 impl Rows {
-    fn open(import: &Import, value_type: Option<&ValueType>) -> Result<Rows> {
+    fn open(import: &Import, known: Option<&Known>) -> Result<Rows> {
+        let value_type = known.map(|known| &known.value_type);
         let file = import.file.as_deref().filter(|path| !is_standard_stream(path));
         let input: Box<dyn Read> = match file {
             Some(path) => Box::new(File::open(path).map_err(Failure::io(path.display().to_string()))?),
             None => Box::new(io::stdin().lock()),
         };
         let mut text = Text::new(input, import.encoding)?;
-        let first = text.head(1)?.trim_ascii_start().first().copied();
+        let mut lines = text.head(1)?.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii_start);
+        // In a table, `#` can begin the header and each row.
+        let is_json = |first: &u8| b"{[".contains(first);
+        let after_comments = lines.clone().find(|line| !line.is_empty() && !is_comment(line)).map(|line| line[0]);
+        let first = after_comments.filter(is_json).or_else(|| lines.find_map(|line| line.first().copied()));
         let ending = file.and_then(|path| path.extension()?.to_str()).map(str::to_ascii_lowercase);
         let is_table = match (ending.as_deref(), first) {
             (Some("json" | "jsonl" | "ndjson"), _) | (_, None | Some(b'{')) => false,
@@ -160,13 +168,13 @@ impl Rows {
             // Records without field names, such as numbers, are JSON as well.
             (_, Some(first)) => first != b'[' && matches!(value_type, None | Some(ValueType::Struct(_))),
         };
-        match value_type {
+        match known.zip(value_type) {
             _ if !is_table => {
                 let are_arrays = matches!(value_type, Some(ValueType::List(_) | ValueType::Tuple(_)));
                 Ok(Rows::Json(JsonRows::new(text, !are_arrays)))
             }
-            Some(ValueType::Struct(fields)) => {
-                Table::new(text, fields, import.spellings.ignore_unknown).map(|table| Rows::Table(table.into()))
+            Some((known, ValueType::Struct(fields))) => {
+                Table::new(text, known, fields, import.spellings.ignore_unknown).map(|table| Rows::Table(table.into()))
             }
             Some(_) => {
                 Err(Failure::Usage("a table needs a struct with field names and without `flatten`: use JSON".into()))

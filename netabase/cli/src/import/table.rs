@@ -1,10 +1,14 @@
 //! Reads the rows of CSV and TSV: finds the header and the separator, and turns each row into a record.
 
+mod remark;
+
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use netabase::tools::ValueType;
 use serde_json::{Map, Value};
 
+use self::remark::Remarks;
 use super::json::{RECORD_BYTES_MAX, parse_cell, too_large};
+use super::source::Known;
 use super::spelling::{field_list, find_name};
 use super::text::{Text, into_string};
 use super::{Place, Row};
@@ -26,9 +30,10 @@ pub(super) struct Table {
     pub(super) separator: u8,
     /// The text of the header, with its line end.
     pub(super) header: String,
-    /// The parts of the input that are not imported.
+    /// The parts of the input that are not imported, until the caller takes them.
     pub(super) notices: Vec<String>,
     columns: Vec<Column>,
+    remarks: Remarks,
 }
 
 enum Column {
@@ -46,7 +51,7 @@ struct Cells {
 }
 
 impl Table {
-    pub(super) fn new(mut text: Text, fields: &[Field], ignores_unknown: bool) -> Result<Table> {
+    pub(super) fn new(mut text: Text, known: &Known, fields: &[Field], ignores_unknown: bool) -> Result<Table> {
         let head = text.head(HEAD_BYTES)?;
         let Some((start, separator)) = find_header(head, fields) else {
             // If the header is in another encoding, this reports that.
@@ -61,11 +66,12 @@ impl Table {
         text.consume(start);
         let notices = Vec::from_iter((start > 0).then(|| format!("The table begins in line {}.", text.place().line)));
         let reader = ReaderBuilder::new().delimiter(separator).build();
-        let mut table = Table { text, reader, separator, header: String::new(), notices, columns: Vec::new() };
+        let (header, columns, remarks) = Default::default();
+        let mut table = Table { text, reader, separator, header, notices, columns, remarks };
         let Cells { place, text, cells } = table.cells()?.expect("the header was found");
         let columns = cells.and_then(|names| table.name_columns(&names, fields, ignores_unknown));
         columns.map_err(|reason| Failure::Usage(format!("{place}: {reason}")))?;
-        Ok(Table { header: text + "\n", ..table })
+        Ok(Table { header: text + "\n", remarks: Remarks::new(&table.columns, known), ..table })
     }
 
     fn name_columns(&mut self, names: &[String], fields: &[Field], ignores_unknown: bool) -> Result<(), String> {
@@ -97,10 +103,14 @@ impl Table {
 
     pub(super) fn next(&mut self) -> Result<Option<Row>> {
         while let Some(Cells { place, text, cells }) = self.cells()? {
-            if !cells.as_ref().is_ok_and(|cells| cells.iter().all(String::is_empty)) {
+            if cells.as_ref().is_ok_and(|cells| cells.iter().all(String::is_empty)) {
+                continue;
+            }
+            if !cells.as_ref().is_ok_and(|cells| self.remarks.skips(place, cells)) {
                 return Ok(Some(Row { place, text, record: cells.and_then(|cells| self.record(&cells)) }));
             }
         }
+        self.notices.extend(self.remarks.take_notices());
         Ok(None)
     }
 

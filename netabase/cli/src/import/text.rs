@@ -115,6 +115,11 @@ impl Text {
     }
 }
 
+/// Whether a line begins like a comment, or like the fence around code in Markdown.
+pub(super) fn is_comment(line: &[u8]) -> bool {
+    ["#", "//", "```"].iter().any(|start| line.starts_with(start.as_bytes()))
+}
+
 /// Only the last chunk is shorter than the others.
 fn read_chunk(source: &mut dyn Read) -> Result<Vec<u8>> {
     let mut chunk = Vec::with_capacity(CHUNK_BYTES);

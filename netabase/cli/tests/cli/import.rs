@@ -297,6 +297,32 @@ async fn variants_and_negative_numbers_have_several_spellings() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn comments_units_and_totals_are_no_records() -> Result {
+    let site = Site::start().await?;
+    for (input, notice) in [
+        (format!("{BOOKINGS}Total,,9,-0.75"), "Skipped 1 row with totals, in line 4."),
+        (format!("{BOOKINGS},Sum:,9,-0.75"), "Skipped 1 row with totals, in line 4."),
+        (BOOKINGS.replace("amount\n", "amount\n,,pcs,$\n"), "Skipped 1 row with units, in line 2."),
+        (format!("```csv\n{BOOKINGS}# end, at last\n```\n"), "Skipped 2 rows with comments, from line 5."),
+    ] {
+        let notices = site.import_bookings(&input).await?;
+        assert!(notices.contains(notice), "{input}: {notices}");
+    }
+    let first = json!({"id": 1, "state": "InProgress", "pieces": -3, "amount": "-2.25"});
+    let second = json!({"id": 2, "state": "SetUp", "pieces": 12, "amount": "1.5"});
+    site.import_bookings(&format!("```json\n// exported\n{first}\n# {first}\n{second} // last\n```")).await?;
+    site.import_bookings(&format!("// exported\n[\n{first},\n// next\n{second}\n]")).await?;
+
+    for damaged in ["Total,SetUp,1,1", ",,pcs,$", ",SetUp,1,1", "#3,SetUp"] {
+        site.cli.run("import --type booking", &format!("{BOOKINGS}{damaged}")).await?.assert_failure(2, "line 4: ");
+    }
+    let outcome = site.import("", "title,id,is_paid\nTotal,7,0").await?;
+    assert!(outcome.errors.contains("in line 2, is read as a record"), "{outcome:?}");
+    assert_eq!(site.take_orders().await?, [order(7, "Total")]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_names_the_line_the_value_and_the_remedy() -> Result {
     let site = Site::start().await?;
     let table = |column: &str, cell: &str| format!("id,title,is_paid,{column}\r\n\r\n1,a,no,{cell}\r\n");
