@@ -9,11 +9,11 @@ use netabase::JsonRecords;
 use netabase::tools::ValueType;
 use serde_json::Value;
 
-use super::Row;
 use super::json::JsonRows;
 use super::spelling::{Marks, Speller, with_decimals};
 use super::table::Table;
 use super::text::{Text, is_comment};
+use super::{Place, Row};
 use crate::arguments::{DecimalMark, Import, is_standard_stream};
 use crate::export::{END, Line};
 use crate::failure::{Failure, Result};
@@ -27,6 +27,8 @@ pub(super) struct Source<'s> {
     speller: Speller<'s>,
     /// Whether the last row so far is the end of an export.
     has_end: bool,
+    /// The first row with text that differs from what a keyboard types for it.
+    lookalike: Option<(Place, &'static str)>,
 }
 
 enum Rows {
@@ -59,6 +61,7 @@ impl<'s> Source<'s> {
             types,
             speller: Speller { options: &import.spellings, marks: Marks::new(import.spellings.decimal, usual_mark) },
             has_end: false,
+            lookalike: None,
         })
     }
 
@@ -73,7 +76,11 @@ impl<'s> Source<'s> {
 
     /// Returns the notices since the last call.
     pub(super) fn take_notices(&mut self) -> Vec<String> {
-        if let Rows::Table(table) = &mut self.rows { take(&mut table.notices) } else { Vec::new() }
+        let mut notices = if let Rows::Table(table) = &mut self.rows { take(&mut table.notices) } else { Vec::new() };
+        notices.extend(self.lookalike.take().map(|(place, kind)| {
+            format!("Text with {kind}, first in {place}, is kept as it is. It does not equal typed text that looks the same.")
+        }));
+        notices
     }
 
     /// Returns the next row with the name of its record type, which is empty if a refused row has none.
@@ -117,6 +124,9 @@ impl<'s> Source<'s> {
                 _ if is_exact => Ok(record),
                 known => self.speller.respell(&mut record, &known.value_type, &known.example).map(|()| record),
             });
+            if self.record_type.is_some() && self.lookalike.is_none() {
+                self.lookalike = record.as_ref().ok().and_then(lookalike).map(|kind| (place, kind));
+            }
             return Ok(Some((name, Row { place, text, record })));
         }
     }
@@ -138,6 +148,20 @@ impl<'s> Source<'s> {
             )),
             _ => Ok(line),
         }
+    }
+}
+
+/// Names the first character in a value that a reader cannot tell from its usual form.
+fn lookalike(value: &Value) -> Option<&'static str> {
+    match value {
+        Value::String(text) if !text.is_ascii() => text.chars().find_map(|letter| match letter {
+            '\u{300}'..='\u{36f}' => Some("accents as separate characters"),
+            '\u{a0}' | '\u{202f}' => Some("no-break spaces"),
+            _ => None,
+        }),
+        Value::Array(elements) => elements.iter().find_map(lookalike),
+        Value::Object(entries) => entries.values().find_map(lookalike),
+        _ => None,
     }
 }
 

@@ -323,6 +323,19 @@ async fn comments_units_and_totals_are_no_records() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn text_that_looks_like_another_is_kept_with_a_notice() -> Result {
+    let site = Site::start().await?;
+    for (title, notice) in
+        [("Tu\u{308}r", "separate characters, first in line 2"), ("a\u{a0}b", "spaces, first in line 2")]
+    {
+        let outcome = site.import("", line(1, "Tür") + &line(2, title)).await?;
+        assert!(outcome.errors.contains(notice), "{outcome:?}");
+        assert_eq!(site.take_orders().await?, [order(1, "Tür"), order(2, title)]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_names_the_line_the_value_and_the_remedy() -> Result {
     let site = Site::start().await?;
     let table = |column: &str, cell: &str| format!("id,title,is_paid,{column}\r\n\r\n1,a,no,{cell}\r\n");
