@@ -3,11 +3,15 @@
 //! The apostrophe also marks an empty text where an empty cell would mean `None`.
 
 const MARK: char = '\'';
+/// The cell of a field that has its default.
+pub(crate) const DEFAULT: &str = r"\D";
 
-/// Whether a cell with this text needs the mark: a spreadsheet would calculate it, or an import would remove a mark from it.
+/// Whether a cell with this text needs the mark: a spreadsheet would calculate it, or an import would read another value.
 fn needs_mark(text: &str) -> bool {
     let rest = text.trim_start_matches(MARK);
-    rest.is_empty() || rest.starts_with(['\t', '\r']) || rest.trim_start().starts_with(['=', '+', '-', '@'])
+    ["", DEFAULT].contains(&rest)
+        || rest.starts_with(['\t', '\r'])
+        || rest.trim_start().starts_with(['=', '+', '-', '@'])
 }
 
 pub(crate) fn marked(text: &str) -> String {

@@ -10,6 +10,7 @@
 use std::io::{self, IsTerminal};
 
 use csv::{QuoteStyle, WriterBuilder};
+use futures::future::join_all;
 use indicatif::ProgressBar;
 use netabase::tools::ValueType;
 use netabase::{JsonEntry, JsonQuery, JsonRecords, JsonType};
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Session;
-use crate::cell::marked;
+use crate::cell::{DEFAULT, marked};
 use crate::failure::{Failure, Result};
 use crate::import::with_decimals;
 use crate::output::{print_json, print_text, printable, progress, write};
@@ -96,6 +97,7 @@ async fn export_csv(records: &JsonRecords, types: &[String], progress: &Progress
     let ValueType::Struct(fields) = with_decimals(records.value_type(name)?, &example) else {
         return Err(Failure::Usage("CSV needs a struct with field names and without `flatten`: omit `--csv`".into()));
     };
+    let omitted = join_all(fields.iter().map(|field| omitted_cell(records, name, field, &example))).await;
     if !io::stdout().is_terminal() {
         // Without the byte order mark, Excel does not read UTF-8.
         write("\u{feff}".as_bytes())?;
@@ -110,7 +112,10 @@ async fn export_csv(records: &JsonRecords, types: &[String], progress: &Progress
         }
         let mut cells: Vec<_> = fields
             .iter()
-            .map(|(name, kind)| record.get(name).map_or(String::new(), |value| cell(value, kind)))
+            .zip(&omitted)
+            .map(|((name, kind), omitted)| {
+                record.get(name).map_or_else(|| (*omitted).into(), |value| cell(value, kind))
+            })
             .collect();
         // An import skips empty rows.
         if cells.iter().all(String::is_empty)
@@ -125,6 +130,24 @@ async fn export_csv(records: &JsonRecords, types: &[String], progress: &Progress
         print_csv(page.iter().map(row).collect::<Result<Vec<_>>>()?)
     };
     read_pages(records, name, &JsonQuery::all(), None, print).await.map(drop)
+}
+
+/// Returns the cell for a field that `skip_serializing_if` has left out. It is empty if an import of that leaves the field out, too.
+async fn omitted_cell(
+    records: &JsonRecords,
+    record_type: &str,
+    (name, field): &(String, ValueType),
+    example: &Value,
+) -> &'static str {
+    let empty = match field {
+        ValueType::Option(_) => Value::Null,
+        ValueType::Text => "".into(),
+        _ => return "",
+    };
+    let Some(mut probe) = example.as_object().cloned() else { return DEFAULT };
+    probe.insert(name.clone(), empty);
+    let stored = records.as_stored(record_type, &probe.into()).await;
+    if stored.is_ok_and(|stored| stored.get(name).is_none()) { "" } else { DEFAULT }
 }
 
 fn cell(value: &Value, value_type: &ValueType) -> String {

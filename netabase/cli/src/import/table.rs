@@ -12,7 +12,7 @@ use super::source::Known;
 use super::spelling::{field_list, find_name};
 use super::text::{Text, into_string};
 use super::{Place, Row};
-use crate::cell::unmarked;
+use crate::cell::{DEFAULT, unmarked};
 use crate::failure::{Failure, Result};
 use crate::output::shortened;
 
@@ -235,6 +235,7 @@ fn value(cell: &str, value_type: &ValueType) -> Result<Option<Value>, String> {
         return Ok(Some(text.into()));
     }
     Ok(match value_type {
+        _ if cell == DEFAULT => None,
         ValueType::Option(_) if cell.is_empty() => Some(Value::Null),
         ValueType::Option(inner) => value(cell, inner)?,
         ValueType::Text => Some(cell.into()),

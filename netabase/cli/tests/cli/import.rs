@@ -125,8 +125,33 @@ enum State {
 
 const BOOKINGS: &str = "id,state,pieces,amount\n1,InProgress,-3,-2.25\n2,SetUp,12,1.5\n";
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+struct Tool {
+    #[netabase(key)]
+    id: u64,
+    #[serde(default = "steel", skip_serializing_if = "is_steel")]
+    material: Option<String>,
+    #[serde(default = "piece", skip_serializing_if = "is_piece")]
+    unit: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
+}
+
+fn is_steel(material: &Option<String>) -> bool {
+    *material == steel()
+}
+
+fn piece() -> String {
+    "piece".into()
+}
+
+fn is_piece(unit: &str) -> bool {
+    unit == piece()
+}
+
 #[derive(NetabaseSchema)]
 enum Shop {
+    Tool(Tool),
     Booking(Booking),
     Order(Order),
     Step(Step),
@@ -471,6 +496,23 @@ async fn csv_has_no_formulas_and_imports_unchanged() -> Result {
     let outcome = site.import("", exported).await?;
     assert_eq!(site.take_orders().await?, before, "{outcome:?}");
     site.cli.fails("export --csv", 2, "name one of").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn csv_keeps_a_default_that_is_not_serialized() -> Result {
+    let site = Site::start().await?;
+    let tools = [
+        Tool { id: 1, material: steel(), unit: piece(), note: None },
+        Tool { id: 2, material: None, unit: String::new(), note: Some(String::new()) },
+        Tool { id: 3, material: Some(r"\D".into()), unit: r"'\D".into(), note: None },
+    ];
+    site.db.put_records(tools.clone()).await?;
+    let exported = site.cli.text("export tool --csv").await?;
+    assert_eq!(exported.lines().nth(1), Some(r#"1,"\D","\D","""#));
+    site.db.remove_records(Tool::all()).await?;
+    let outcome = site.cli.run("import --type tool", &exported).await?;
+    assert_eq!(site.db.linearizable().query(Tool::all()).await?, tools, "{outcome:?}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -125,6 +125,20 @@ impl JsonRecords {
         Ok(key_from_text(record_type.form(version, index.map(|name| stored_name(version, name)))?, text))
     }
 
+    /// Returns a record as a read would return it after a write, and stores nothing. Needs the cargo feature `tools`.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// Those of [`check_records`](Self::check_records).
+    #[cfg(feature = "tools")]
+    pub async fn as_stored(&self, record_type: &str, record: &Value) -> Result<Value> {
+        let record_type = self.record_type(record_type)?;
+        let (_, value) = self.checked(record_type, record, None).await?;
+        Ok(record_type.descriptor.to_json(&value))
+    }
+
     /// Returns a page of a query, as [`Netabase::page`] does. A page ends early after 256 records or 1 MiB, and may
     /// do so after 4,096 that the conditions reject. So even an empty page can have a next one.
     ///
