@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use comfy_table::{Table, presets};
 use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle};
+use netabase::console::is_hidden;
 use netabase::tools::ValueType;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
@@ -50,18 +51,12 @@ pub(crate) fn write(bytes: &[u8]) -> Result {
 /// Escapes the characters with which a record could send commands to the terminal, or reorder the text around it. JSON stays valid,
 /// and keeps its meaning.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
-    let is_escaped = |letter| letter != '\n' && is_invisible(letter);
+    let is_escaped = |letter| letter != '\n' && is_hidden(letter);
     if !text.contains(is_escaped) {
         return text.into();
     }
     let shown = |letter| if is_escaped(letter) { format!("\\u{:04x}", u32::from(letter)) } else { letter.to_string() };
     text.chars().map(shown).collect()
-}
-
-/// Whether this is a control character, a separator of lines, or a mark for bidirectional text.
-fn is_invisible(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 pub(crate) fn table(header: &[impl ToString], rows: impl IntoIterator<Item = Vec<String>>) -> String {
@@ -76,7 +71,7 @@ pub(crate) fn table(header: &[impl ToString], rows: impl IntoIterator<Item = Vec
 /// Returns a value in one short line. A string only has quotes if it would be misread without them.
 pub(crate) fn cell(value: &Value) -> String {
     let is_clear = |text: &&str| {
-        !["", "null"].contains(text) && text.trim() == *text && !text.starts_with('"') && !text.contains(is_invisible)
+        !["", "null"].contains(text) && text.trim() == *text && !text.starts_with('"') && !text.contains(is_hidden)
     };
     printable(&shortened(&value.as_str().filter(is_clear).map_or_else(|| value.to_string(), str::to_owned))).into()
 }

@@ -45,6 +45,7 @@ use data_encoding::HEXLOWER;
 
 use self::monitor::Monitor;
 pub use self::probes::probes;
+pub use self::values::is_hidden;
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::tools::Inspector;

@@ -14,8 +14,10 @@ use super::types::{Kind, Type};
 const SHORT_CHARS_MAX: usize = 120;
 pub(super) const SHORT_ELEMENTS_MAX: usize = 8;
 
-/// Whether this is a control character, a bidirectional one, or a space or line break without a width.
-pub(super) fn is_hidden(letter: char) -> bool {
+/// Whether this is a control character, a bidirectional one, or a space or line break without a width. The console and the
+/// command line show such a character as an escape sequence.
+#[must_use]
+pub fn is_hidden(letter: char) -> bool {
     letter.is_control()
         || matches!(letter, '\u{61c}' | '\u{180e}' | '\u{2060}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
         || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
