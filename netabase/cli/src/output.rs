@@ -8,7 +8,7 @@ use comfy_table::{Table, presets};
 use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle};
 use netabase::console::is_hidden;
 use netabase::tools::ValueType;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::arguments::Options;
@@ -87,30 +87,7 @@ pub(crate) fn counted(number: u64, noun: &str) -> String {
 
 /// Returns a record as indented JSON, with the fields in their order in Rust.
 pub(crate) fn record_text(record: &Value, record_type: &ValueType) -> String {
-    serde_json::to_string_pretty(&Ordered(record, record_type)).expect("JSON always encodes")
-}
-
-struct Ordered<'o>(&'o Value, &'o ValueType);
-
-impl Serialize for Ordered<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match *self {
-            Ordered(value, ValueType::Option(inner)) => Ordered(value, inner).serialize(serializer),
-            Ordered(Value::Array(all), ValueType::List(element)) => {
-                serializer.collect_seq(all.iter().map(|it| Ordered(it, element)))
-            }
-            Ordered(Value::Object(all), ValueType::Map(entry)) => {
-                serializer.collect_map(all.iter().map(|(name, it)| (name, Ordered(it, entry))))
-            }
-            Ordered(Value::Object(all), ValueType::Struct(fields)) => {
-                let known = fields.iter().filter_map(|(name, field)| Some((name, Ordered(all.get(name)?, field))));
-                // A record in another version has other fields.
-                let others = all.iter().filter(|(name, _)| fields.iter().all(|(known, _)| known != *name));
-                serializer.collect_map(known.chain(others.map(|(name, it)| (name, Ordered(it, &ValueType::Other)))))
-            }
-            Ordered(value, _) => value.serialize(serializer),
-        }
-    }
+    serde_json::to_string_pretty(&record_type.ordered(record)).expect("JSON always encodes")
 }
 
 /// Shows progress until the result is dropped, if standard error is a terminal.

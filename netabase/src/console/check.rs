@@ -10,15 +10,14 @@ use serde_json::Value;
 
 use super::filter::{Condition, Operator};
 use super::refused;
-use super::types::{Kind, Type};
 use super::values::plain;
 use crate::error::Result;
-use crate::schema::{lowercase, split_words};
+use crate::schema::{ValueType, lowercase, split_words};
 
 pub(super) struct Check<'m> {
     /// The names that lead to the field. Empty for the whole record.
     pub(super) path: Vec<&'m str>,
-    of: &'m Type,
+    of: &'m ValueType,
     test: Test,
     is_negated: bool,
 }
@@ -43,14 +42,15 @@ enum Comparable {
 }
 
 impl<'m> Check<'m> {
-    pub(super) fn of(path: Vec<&'m str>, of: &'m Type, condition: &Condition) -> Result<Check<'m>> {
+    pub(super) fn of(path: Vec<&'m str>, of: &'m ValueType, condition: &Condition) -> Result<Check<'m>> {
         let (name, text, single) = (&condition.subject, condition.text(), of.single());
         let compares = |results| {
             let value = Comparable::parse(single, &text);
             let value = value.map_err(|what| refused(format!("`{name}`: expected {what}, and not \"{text}\"")));
             value.map(|value| Test::Compares(value, results))
         };
-        let has_order = !matches!(single.kind, Kind::Object(_) | Kind::Tuple(_) | Kind::Map(_) | Kind::List(_));
+        let has_order =
+            !matches!(single, ValueType::Struct(_) | ValueType::Tuple(_) | ValueType::Map(_) | ValueType::List(_));
         let test = match condition.operator {
             Operator::IsNone | Operator::IsSome => Test::IsSome,
             Operator::Equals | Operator::Differs => compares(&[Ordering::Equal])?,
@@ -66,18 +66,18 @@ impl<'m> Check<'m> {
     }
 
     /// Requires all words of the text, the last one as a prefix.
-    pub(super) fn words(path: Vec<&'m str>, of: &'m Type, text: &str) -> Check<'m> {
+    pub(super) fn words(path: Vec<&'m str>, of: &'m ValueType, text: &str) -> Check<'m> {
         Check { path, of, test: Test::Words(split_words(text)), is_negated: false }
     }
 
-    pub(super) fn prefix(path: Vec<&'m str>, of: &'m Type, text: &str, ignores_case: bool) -> Check<'m> {
+    pub(super) fn prefix(path: Vec<&'m str>, of: &'m ValueType, text: &str, ignores_case: bool) -> Check<'m> {
         let test = if ignores_case { Test::StartsInAnyCase(lowercase(text)) } else { Test::Starts(text.to_owned()) };
         Check { path, of, test, is_negated: false }
     }
 
     pub(super) fn accepts(&self, record: &Value) -> bool {
         let value = self.path.iter().fold(record, |value, name| &value[*name]);
-        let elements = value.as_array().filter(|_| matches!(self.of.required().kind, Kind::List(_)));
+        let elements = value.as_array().filter(|_| matches!(self.of.required(), ValueType::List(_)));
         let mut values = elements.map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter(|it| !it.is_null());
         let is_met = match &self.test {
             Test::IsSome => !value.is_null(),
@@ -97,8 +97,8 @@ impl<'m> Check<'m> {
 
 /// Visits the texts, numbers and booleans at any depth until one is wanted. The names of variants and the keys of maps count, and
 /// those of fields do not.
-fn any_text(of: &Type, value: &Value, is_wanted: &mut dyn FnMut(&str) -> bool) -> bool {
-    let has_names = matches!(of.required().kind, Kind::Enum(_) | Kind::Map(_));
+fn any_text(of: &ValueType, value: &Value, is_wanted: &mut dyn FnMut(&str) -> bool) -> bool {
+    let has_names = matches!(of.required(), ValueType::Enum(_) | ValueType::Map(_));
     match value {
         Value::Null => false,
         Value::Array(elements) => {
@@ -112,12 +112,12 @@ fn any_text(of: &Type, value: &Value, is_wanted: &mut dyn FnMut(&str) -> bool) -
 }
 
 /// A variant with fields is an object with its name.
-fn text_of(of: &Type, value: &Value) -> String {
-    let variant = value.as_object().filter(|_| matches!(of.kind, Kind::Enum(_))).and_then(|it| it.keys().next());
+fn text_of(of: &ValueType, value: &Value) -> String {
+    let variant = value.as_object().filter(|_| matches!(of.kind(), ValueType::Enum(_))).and_then(|it| it.keys().next());
     variant.cloned().unwrap_or_else(|| plain(value))
 }
 
-fn has_words(of: &Type, value: &Value, wanted: &[String]) -> bool {
+fn has_words(of: &ValueType, value: &Value, wanted: &[String]) -> bool {
     let Some((last, whole)) = wanted.split_last() else { return false };
     let mut words = Vec::new();
     any_text(of, value, &mut |text| {
@@ -128,12 +128,12 @@ fn has_words(of: &Type, value: &Value, wanted: &[String]) -> bool {
 }
 
 impl Comparable {
-    fn of(of: &Type, value: &Value) -> Option<Comparable> {
+    fn of(of: &ValueType, value: &Value) -> Option<Comparable> {
         Comparable::parse(of, &text_of(of, value)).ok()
     }
 
     /// The error says what is expected.
-    fn parse(of: &Type, text: &str) -> Result<Comparable, String> {
+    fn parse(of: &ValueType, text: &str) -> Result<Comparable, String> {
         let position = |names: Vec<&str>| {
             let position = names.iter().position(|name| *name == text.trim());
             position.map(Comparable::Position).ok_or_else(|| format!("one of {}", names.join(", ")))
@@ -143,13 +143,13 @@ impl Comparable {
             let (sign, bits) = signed.or_else(|_| text.trim().parse().map(|number| (true, number))).ok()?;
             Some(Comparable::Integer(sign, bits))
         };
-        match &of.kind {
-            Kind::Bool => position(vec!["false", "true"]),
-            Kind::Enum(variants) => position(variants.iter().map(|(name, _)| name.as_str()).collect()),
-            Kind::Integer => integer().ok_or_else(|| "an integer".to_owned()),
-            Kind::Float => text.trim().parse().map(Comparable::Float).map_err(|_| "a number".to_owned()),
-            Kind::Text => Ok(Comparable::Text(text.to_owned())),
-            Kind::Hex => Ok(Comparable::Text(text.trim().replace('-', "").to_ascii_lowercase())),
+        match of.kind() {
+            ValueType::Bool => position(vec!["false", "true"]),
+            ValueType::Enum(variants) => position(variants.iter().map(|(name, _)| name.as_str()).collect()),
+            ValueType::Integer => integer().ok_or_else(|| "an integer".to_owned()),
+            ValueType::Float => text.trim().parse().map(Comparable::Float).map_err(|_| "a number".to_owned()),
+            ValueType::Text => Ok(Comparable::Text(text.to_owned())),
+            ValueType::Hex => Ok(Comparable::Text(text.trim().replace('-', "").to_ascii_lowercase())),
             _ => Ok(match serde_json::from_str::<Value>(text) {
                 Ok(json) => json.as_f64().map_or_else(|| Comparable::Text(json.to_string()), Comparable::Float),
                 Err(_) => Comparable::Text(text.to_owned()),

@@ -6,8 +6,8 @@ use maud::{Markup, html};
 use super::inputs::{ELEMENTS_MAX, Inputs, Slot, child, label};
 use super::layout::Site;
 use super::model::Model;
-use super::types::{Kind, Type};
 use super::values::{json_lines, visible, whole};
+use crate::schema::ValueType;
 
 /// A longer text gets a scroll bar.
 const ROWS_MAX: usize = 20;
@@ -38,17 +38,17 @@ impl Controls<'_> {
         }
     }
 
-    fn field(&self, name: &str, of: &Type, path: &str, note: &Markup) -> Markup {
+    fn field(&self, name: &str, of: &ValueType, path: &str, note: &Markup) -> Markup {
         html! {
             div.field {
-                div.label { label for=(id(path)) { (name) } code.muted { (of.name) } (note) }
+                div.label { label for=(id(path)) { (name) } code.muted { (of.name()) } (note) }
                 (self.control(of, path))
             }
         }
     }
 
-    fn control(&self, of: &Type, path: &str) -> Markup {
-        let (inputs, is_optional) = (self.inputs, matches!(of.kind, Kind::Optional(_)));
+    fn control(&self, of: &ValueType, path: &str) -> Markup {
+        let (inputs, is_optional) = (self.inputs, matches!(of.kind(), ValueType::Option(_)));
         html! {
             @if let Some(json) = inputs.get(Slot::Fixed, path) {
                 input type="hidden" name=(Slot::Fixed.at(path)) value=(json);
@@ -72,37 +72,37 @@ impl Controls<'_> {
         }
     }
 
-    fn required(&self, of: &Type, path: &str) -> Markup {
+    fn required(&self, of: &ValueType, path: &str) -> Markup {
         let (name, text) = (Slot::Value.at(path), self.inputs.get(Slot::Value, path));
         let (id, label, focus) = (id(path), label(path), self.has_focus(path));
         html! {
-            @match &of.kind {
+            @match of.kind() {
                 _ if self.inputs.has(Slot::Json, path) => (self.json(of, path)),
-                Kind::Optional(_) | Kind::Map(_) | Kind::Json => (self.json(of, path)),
-                Kind::Bool => {
+                ValueType::Option(_) | ValueType::Map(_) | ValueType::Other | ValueType::Named(..) => (self.json(of, path)),
+                ValueType::Bool => {
                     input.switch id=(id) type="checkbox" name=(name) value="true" checked[text == Some("true")] aria-label=(label);
                 }
-                Kind::Integer | Kind::Float | Kind::Hex => {
+                ValueType::Integer | ValueType::Float | ValueType::Hex => {
                     // A control for numbers would round large ones.
-                    @let hint = match of.kind { Kind::Integer => "An integer", Kind::Float => "A number", _ => "Bytes in hex" };
+                    @let hint = match of.kind() { ValueType::Integer => "An integer", ValueType::Float => "A number", _ => "Bytes in hex" };
                     input id=(id) name=(name) value=[text] placeholder=(hint) aria-label=(label) autocomplete="off" autofocus[focus];
                 }
-                Kind::Text => { (self.kept(Slot::Crlf, path)) (self.text_area(Slot::Value, path, text.unwrap_or_default())) }
-                Kind::List(element) => (self.list(element, path)),
-                Kind::Object(fields) => {
+                ValueType::Text => { (self.kept(Slot::Crlf, path)) (self.text_area(Slot::Value, path, text.unwrap_or_default())) }
+                ValueType::List(element) => (self.list(element, path)),
+                ValueType::Struct(fields) => {
                     div.group { @for (name, of) in fields { (self.field(name, of, &child(path, name), &html! {})) } }
                 }
-                Kind::Tuple(elements) => {
+                ValueType::Tuple(elements) => {
                     div.group {
                         @for (at, of) in elements.iter().enumerate() { (self.field(&at.to_string(), of, &child(path, at), &html! {})) }
                     }
                 }
-                Kind::Enum(variants) if variants.iter().all(|(_, contents)| contents.is_none()) => {
+                ValueType::Enum(variants) if variants.iter().all(|(_, contents)| contents.is_none()) => {
                     select id=(id) name=(name) aria-label=(label) autofocus[focus] {
                         @for (variant, _) in variants { option value=(variant) selected[text == Some(variant)] { (variant) } }
                     }
                 }
-                Kind::Enum(variants) => {
+                ValueType::Enum(variants) => {
                     div.variants role="radiogroup" aria-label=(label) {
                         @for (position, (variant, contents)) in variants.iter().enumerate() {
                             div.choice {
@@ -119,7 +119,7 @@ impl Controls<'_> {
         }
     }
 
-    fn list(&self, element: &Type, path: &str) -> Markup {
+    fn list(&self, element: &ValueType, path: &str) -> Markup {
         let length = self.inputs.length(path);
         html! {
             div.elements {
@@ -138,7 +138,7 @@ impl Controls<'_> {
         }
     }
 
-    fn json(&self, of: &Type, path: &str) -> Markup {
+    fn json(&self, of: &ValueType, path: &str) -> Markup {
         let text = self.inputs.get(Slot::Json, path).map_or_else(|| json_lines(of, &of.blank()), str::to_owned);
         html! { (self.text_area(Slot::Json, path, &text)) small { "As JSON" } }
     }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::model::KEY;
-use super::types::UNKNOWN;
 use super::values::{is_hidden, json_line};
+use crate::schema::ValueType;
 
 /// In `where`, the name of an index follows this. Without it, the name is that of a field.
 const INDEX_PREFIX: &str = "index:";
@@ -80,7 +80,8 @@ impl Condition {
     /// Returns the condition that a user would enter to find this value.
     pub(super) fn equals(subject: String, value: &Value) -> Condition {
         let needs_no_quotes = |text: &&str| !text.contains(is_hidden) && serde_json::from_str::<Value>(text).is_err();
-        let value = value.as_str().filter(needs_no_quotes).map_or_else(|| json_line(&UNKNOWN, value), str::to_owned);
+        let value =
+            value.as_str().filter(needs_no_quotes).map_or_else(|| json_line(&ValueType::Other, value), str::to_owned);
         Condition { subject, operator: Operator::Equals, value }
     }
 

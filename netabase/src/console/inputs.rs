@@ -12,9 +12,9 @@ use std::fmt::Display;
 use serde_json::{Map, Number, Value, json};
 
 use super::refused;
-use super::types::{Kind, Type};
 use super::values::{is_hidden, json_line, json_lines, plain};
 use crate::error::{Error, Result};
+use crate::schema::ValueType;
 
 /// A longer list is edited as JSON.
 const LISTED_MAX: usize = 50;
@@ -97,18 +97,18 @@ impl Inputs {
         child(path, length)
     }
 
-    pub(super) fn fix(&mut self, of: &Type, path: &str, value: &Value) {
+    pub(super) fn fix(&mut self, of: &ValueType, path: &str, value: &Value) {
         self.set(Slot::Fixed, path, json_line(of, value));
     }
 
-    pub(super) fn fill(&mut self, of: &Type, path: &str, value: &Value) {
-        match (&of.kind, value) {
-            (Kind::Optional(_), Value::Null) => {}
-            (Kind::Optional(inner), _) => {
+    pub(super) fn fill(&mut self, of: &ValueType, path: &str, value: &Value) {
+        match (of.kind(), value) {
+            (ValueType::Option(_), Value::Null) => {}
+            (ValueType::Option(inner), _) => {
                 self.set(Slot::Some, path, "on");
                 self.fill(inner, path, value);
             }
-            (Kind::Object(fields), Value::Object(members))
+            (ValueType::Struct(fields), Value::Object(members))
                 if members.keys().all(|name| fields.iter().any(|(known, _)| known == name)) =>
             {
                 for (name, of) in fields {
@@ -118,21 +118,21 @@ impl Inputs {
                     }
                 }
             }
-            (Kind::List(of), Value::Array(elements)) if elements.len() <= LISTED_MAX => {
+            (ValueType::List(of), Value::Array(elements)) if elements.len() <= LISTED_MAX => {
                 self.set(Slot::Length, path, elements.len().to_string());
                 elements.iter().enumerate().for_each(|(at, element)| self.fill(of, &child(path, at), element));
             }
-            (Kind::Tuple(types), Value::Array(elements)) if types.len() == elements.len() => {
+            (ValueType::Tuple(types), Value::Array(elements)) if types.len() == elements.len() => {
                 for (at, (of, element)) in types.iter().zip(elements).enumerate() {
                     self.fill(of, &child(path, at), element);
                 }
             }
-            (Kind::Enum(variants), Value::String(name))
+            (ValueType::Enum(variants), Value::String(name))
                 if variants.iter().any(|it| it.0 == *name && it.1.is_none()) =>
             {
                 self.set(Slot::Value, path, name);
             }
-            (Kind::Enum(variants), Value::Object(members))
+            (ValueType::Enum(variants), Value::Object(members))
                 if members.len() == 1 && variants.iter().any(|it| members.contains_key(&it.0) && it.1.is_some()) =>
             {
                 for (name, contents) in members {
@@ -146,8 +146,11 @@ impl Inputs {
     }
 
     /// Returns whether an ordinary control can hold this value.
-    fn fill_control(&mut self, of: &Type, path: &str, value: &Value) -> bool {
-        if !matches!(of.kind, Kind::Bool | Kind::Integer | Kind::Float | Kind::Text | Kind::Hex) {
+    fn fill_control(&mut self, of: &ValueType, path: &str, value: &Value) -> bool {
+        if !matches!(
+            of.kind(),
+            ValueType::Bool | ValueType::Integer | ValueType::Float | ValueType::Text | ValueType::Hex
+        ) {
             return false;
         }
         let text = plain(value);
@@ -160,9 +163,9 @@ impl Inputs {
         is_visible && self.read(of, path).is_ok_and(|read| read == *value)
     }
 
-    pub(super) fn read(&self, of: &Type, path: &str) -> Result<Value> {
+    pub(super) fn read(&self, of: &ValueType, path: &str) -> Result<Value> {
         let (fixed, text) = (self.get(Slot::Fixed, path), self.get(Slot::Value, path));
-        if fixed.is_none() && matches!(of.kind, Kind::Optional(_)) {
+        if fixed.is_none() && matches!(of.kind(), ValueType::Option(_)) {
             return if self.has(Slot::Some, path) { self.read(of.required(), path) } else { Ok(Value::Null) };
         }
         if let Some(json) = fixed.or(self.get(Slot::Json, path)) {
@@ -171,21 +174,21 @@ impl Inputs {
         }
         let entered = || text.ok_or_else(|| wrong(path, "this field is missing"));
         let expected = |what| wrong(path, &format!("expected {what}, and not \"{}\"", text.unwrap_or_default()));
-        Ok(match &of.kind {
-            Kind::Bool => (text == Some("true")).into(),
-            Kind::Integer => integer(entered()?.trim()).ok_or_else(|| expected("an integer"))?,
-            Kind::Float => float(entered()?.trim()).ok_or_else(|| expected("a number such as 1.5"))?,
-            Kind::Text if self.has(Slot::Crlf, path) => entered()?.replace('\n', "\r\n").into(),
-            Kind::Text => entered()?.into(),
-            Kind::Hex => entered()?.trim().into(),
-            Kind::List(of) => {
+        Ok(match of.kind() {
+            ValueType::Bool => (text == Some("true")).into(),
+            ValueType::Integer => integer(entered()?.trim()).ok_or_else(|| expected("an integer"))?,
+            ValueType::Float => float(entered()?.trim()).ok_or_else(|| expected("a number such as 1.5"))?,
+            ValueType::Text if self.has(Slot::Crlf, path) => entered()?.replace('\n', "\r\n").into(),
+            ValueType::Text => entered()?.into(),
+            ValueType::Hex => entered()?.trim().into(),
+            ValueType::List(of) => {
                 let kept = (0..self.length(path)).map(|at| child(path, at)).filter(|it| !self.has(Slot::Dropped, it));
                 kept.map(|path| self.read(of, &path)).collect::<Result<_>>()?
             }
-            Kind::Tuple(types) => {
+            ValueType::Tuple(types) => {
                 types.iter().enumerate().map(|(at, of)| self.read(of, &child(path, at))).collect::<Result<_>>()?
             }
-            Kind::Object(fields) => {
+            ValueType::Struct(fields) => {
                 let mut members = Map::new();
                 for (name, of) in fields {
                     let path = child(path, name);
@@ -196,12 +199,14 @@ impl Inputs {
                 }
                 members.into()
             }
-            Kind::Enum(variants) => match variants.iter().find(|(name, _)| Some(name.as_str()) == text) {
+            ValueType::Enum(variants) => match variants.iter().find(|(name, _)| Some(name.as_str()) == text) {
                 Some((name, Some(of))) => json!({ name: self.read(of, &child(path, name))? }),
                 Some((name, None)) => name.as_str().into(),
                 None => return Err(expected("one of its variants")),
             },
-            Kind::Optional(_) | Kind::Map(_) | Kind::Json => return Err(wrong(path, "this field is missing")),
+            ValueType::Option(_) | ValueType::Map(_) | ValueType::Other | ValueType::Named(..) => {
+                return Err(wrong(path, "this field is missing"));
+            }
         })
     }
 }

@@ -36,7 +36,6 @@ mod remove;
 mod routes;
 mod schema;
 mod term;
-mod types;
 mod values;
 
 use std::fmt;

@@ -4,11 +4,10 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::refused;
-use super::types::{Kind, Type, UNKNOWN};
 use super::values::short;
 use crate::error::Result;
 use crate::handle::{JsonQuery, JsonRecords};
-use crate::schema::{EXPIRY, IndexDescriptor, KeyForm, is_same_word};
+use crate::schema::{EXPIRY, IndexDescriptor, KeyForm, ValueType, is_same_word};
 
 /// The name of the key among the indexes. No index can have it.
 pub(super) const KEY: &str = "(key)";
@@ -17,7 +16,7 @@ pub(super) struct Model {
     pub(super) name: String,
     pub(super) version: u8,
     pub(super) is_eventual: bool,
-    pub(super) record: Type,
+    pub(super) record: ValueType,
     /// The field of a generated key.
     pub(super) generated: Option<String>,
     /// The key, then the indexes, then the filters.
@@ -67,7 +66,7 @@ impl Model {
         let described = records.describe(name)?;
         let version = records.catalog.descriptor().version(name, described.version);
         let version = version.ok_or_else(|| refused(format!("the schema does not describe `{name}`")))?;
-        let record = Type::of_record(version);
+        let record = version.named_type();
         let index = |index: &IndexDescriptor, role, labels: Vec<String>| {
             let is_whole = labels.len() == 1 && !matches!(index.form, KeyForm::Fields(_));
             let forms = if is_whole { vec![&index.form] } else { index.form.fields() };
@@ -127,7 +126,7 @@ impl Model {
     /// Whether every record has exactly one key in this index.
     pub(super) fn is_complete(&self, index: &Index) -> bool {
         let is_optional = |part: &Part| {
-            part.field.as_ref().is_some_and(|field| matches!(self.record.member(field).kind, Kind::Optional(_)))
+            part.field.as_ref().is_some_and(|field| matches!(self.record.member(field).kind(), ValueType::Option(_)))
         };
         let stores_none =
             |part: &Part| index.role == Role::Key || (index.parts.len() > 1 && part.folding == Folding::None);
@@ -140,9 +139,9 @@ impl Model {
     }
 
     /// Returns the fields at any depth of structs, each with the names that lead to it.
-    pub(super) fn paths(&self) -> Vec<(Vec<&str>, &Type)> {
-        fn inside<'t>(of: &'t Type, parents: &[&'t str]) -> Vec<(Vec<&'t str>, &'t Type)> {
-            let with_children = |(name, of): &'t (String, Type)| {
+    pub(super) fn paths(&self) -> Vec<(Vec<&str>, &ValueType)> {
+        fn inside<'t>(of: &'t ValueType, parents: &[&'t str]) -> Vec<(Vec<&'t str>, &'t ValueType)> {
+            let with_children = |(name, of): &'t (String, ValueType)| {
                 let path = [parents, &[name.as_str()]].concat();
                 let children = inside(of, &path);
                 std::iter::once((path, of)).chain(children)
@@ -156,7 +155,7 @@ impl Model {
     pub(super) fn show_key(&self, key: &Value) -> Markup {
         let fields = key.as_array().filter(|_| self.key().parts.len() > 1);
         let fields = fields.map_or(std::slice::from_ref(key), Vec::as_slice);
-        html! { @for (position, field) in fields.iter().enumerate() { @if position > 0 { " / " } (short(&UNKNOWN, field)) } }
+        html! { @for (position, field) in fields.iter().enumerate() { @if position > 0 { " / " } (short(&ValueType::Other, field)) } }
     }
 
     pub(super) fn summary(&self) -> String {
@@ -191,7 +190,7 @@ impl Index {
 }
 
 impl Part {
-    fn new(record: &Type, label: String, form: &KeyForm) -> Part {
+    fn new(record: &ValueType, label: String, form: &KeyForm) -> Part {
         let (folding, name) = match label.strip_suffix(')').and_then(|call| call.split_once('(')) {
             Some(("lowercase", name)) => (Folding::Lowercase, name),
             Some(("words", name)) => (Folding::Words, name),

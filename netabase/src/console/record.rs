@@ -8,10 +8,10 @@ use serde::Deserialize;
 use super::layout::{Section, Site};
 use super::model::Model;
 use super::references::References;
-use super::types::Type;
 use super::values::{number, short, visible, whole};
 use crate::error::Result;
 use crate::handle::JsonWrite;
+use crate::schema::ValueType;
 
 const WRITES_MAX: usize = 20;
 
@@ -73,7 +73,7 @@ async fn content(site: &Site, name: &RecordName) -> Result<Markup> {
     })
 }
 
-fn show_write(record_type: &Type, write: &JsonWrite) -> Markup {
+fn show_write(record_type: &ValueType, write: &JsonWrite) -> Markup {
     let (class, label) = match (&write.previous, &write.record) {
         (None, _) => ("good", "Created"),
         (_, None) => ("bad", "Removed"),

@@ -12,10 +12,10 @@ use super::model::{Index, Model};
 use super::plan::{Found, Plan};
 use super::references::References;
 use super::term::{ALL_FIELDS, advice, scope};
-use super::types::{Kind, Type};
 use super::values::{SHORT_ELEMENTS_MAX, counted, prose, short, visible};
 use crate::error::Result;
 use crate::handle::{JsonEntry, QueryPlan};
+use crate::schema::ValueType;
 
 const PAGE_RECORDS: usize = 25;
 /// The plan counts no more rows than this, since an open page repeats it.
@@ -172,8 +172,8 @@ impl<'l> List<'l> {
         // A field of the key gets its own column only for its links.
         let is_column = |name: &str| !model.is_key(name) || model.reference(name).is_some();
         let columns: Vec<_> = model.record.fields().iter().filter(|(name, _)| is_column(name)).collect();
-        let is_number = |name: &str, of: &Type| {
-            matches!(of.required().kind, Kind::Integer | Kind::Float) && model.reference(name).is_none()
+        let is_number = |name: &str, of: &ValueType| {
+            matches!(of.required(), ValueType::Integer | ValueType::Float) && model.reference(name).is_none()
         };
         html! {
             table {

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::filter::Filter;
 use super::layout::{Section, Site};
 use super::model::{Index, Model, Role};
-use super::types::{Kind, Type};
+use crate::schema::ValueType;
 
 pub(super) async fn show(site: Site) -> Response {
     let content = Model::all(site.records()).map(|models| {
@@ -27,7 +27,7 @@ fn card(site: &Site, model: &Model) -> Markup {
                     div {
                         dt { (name) }
                         dd {
-                            code { (of.name) } " "
+                            code { (of.name()) } " "
                             @if model.is_key(name) { span.badge.accent { "key" } " " }
                             @if model.generated.as_ref() == Some(name) { span.badge.neutral { "generated" } " " }
                             @if let Some(index) = model.reference(name) { (reference(index)) }
@@ -35,7 +35,7 @@ fn card(site: &Site, model: &Model) -> Markup {
                         }
                     }
                 }
-                @if model.record.fields().is_empty() { div { dt { "value" } dd { code { (model.record.name) } (contents(&model.record)) } } }
+                @if model.record.fields().is_empty() { div { dt { "value" } dd { code { (model.record.name()) } (contents(&model.record)) } } }
             }
             div.tags.note { (index_tags(site, model)) }
         }
@@ -69,20 +69,20 @@ fn reference(index: &Index) -> Markup {
 }
 
 /// Lists the fields and variants that the name of a type does not show.
-fn contents(of: &Type) -> Markup {
-    let entry = |name: &str, of: Option<&Type>| {
-        html! { li { (name) @if let Some(of) = of { " " code.muted { (of.name) } (contents(of)) } } }
+fn contents(of: &ValueType) -> Markup {
+    let entry = |name: &str, of: Option<&ValueType>| {
+        html! { li { (name) @if let Some(of) = of { " " code.muted { (of.name()) } (contents(of)) } } }
     };
     html! {
-        @match &of.kind {
-            Kind::Optional(inner) | Kind::List(inner) | Kind::Map(inner) => (contents(inner)),
-            Kind::Object(fields) => { ul.nested { @for (name, of) in fields { (entry(name, Some(of))) } } }
-            Kind::Enum(variants) => { ul.nested.variants { @for (name, of) in variants { (entry(name, of.as_ref())) } } }
-            Kind::Tuple(elements) if !of.name.starts_with(['(', '[']) => {
+        @match of.kind() {
+            ValueType::Option(inner) | ValueType::List(inner) | ValueType::Map(inner) => (contents(inner)),
+            ValueType::Struct(fields) => { ul.nested { @for (name, of) in fields { (entry(name, Some(of))) } } }
+            ValueType::Enum(variants) => { ul.nested.variants { @for (name, of) in variants { (entry(name, of.as_ref())) } } }
+            ValueType::Tuple(elements) if !of.name().starts_with(['(', '[']) => {
                 ul.nested { @for (position, of) in elements.iter().enumerate() { (entry(&position.to_string(), Some(of))) } }
             }
-            Kind::Tuple(elements) if of.name.starts_with('[') => { @if let Some(first) = elements.first() { (contents(first)) } }
-            Kind::Tuple(elements) => { @for element in elements { (contents(element)) } }
+            ValueType::Tuple(elements) if of.name().starts_with('[') => { @if let Some(first) = elements.first() { (contents(first)) } }
+            ValueType::Tuple(elements) => { @for element in elements { (contents(element)) } }
             _ => {}
         }
     }

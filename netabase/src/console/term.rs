@@ -6,10 +6,9 @@ use super::check::Check;
 use super::filter::{Condition, Filter, Operator};
 use super::model::{Folding, Index, Model, Part, Role};
 use super::refused;
-use super::types::Kind;
 use crate::error::Result;
 use crate::handle::JsonQuery;
-use crate::schema::{KeyForm, key_from_json, key_from_text};
+use crate::schema::{KeyForm, ValueType, key_from_json, key_from_text};
 
 /// The scope of a search in all fields.
 pub(super) const ALL_FIELDS: &str = "*";
@@ -111,7 +110,7 @@ impl<'m> Term<'m> {
         let (name, paths) = (&condition.subject, model.paths());
         if let Some((path, of)) = paths.iter().find(|(path, _)| path.join(".") == *name) {
             let indexes = model.led_by(path[0]).filter(|_| path.len() == 1);
-            let selections = indexes.filter_map(|index| Selection::on_field(&of.kind, index, condition).transpose());
+            let selections = indexes.filter_map(|index| Selection::on_field(of.kind(), index, condition).transpose());
             let selections = selections.collect::<Result<Vec<_>>>()?;
             let selection = selections.into_iter().min_by_key(|it| (it.index.role == Role::Filter, !it.is_exact));
             return Ok(Term { selection, check: Some(Check::of(path.clone(), of, condition)) });
@@ -154,7 +153,7 @@ impl<'m> Selection<'m> {
     }
 
     /// Returns `None` if this index does not help with the condition on its first field.
-    fn on_field(kind: &Kind, index: &'m Index, condition: &Condition) -> Result<Option<Selection<'m>>> {
+    fn on_field(kind: &ValueType, index: &'m Index, condition: &Condition) -> Result<Option<Selection<'m>>> {
         let (part, operator) = (&index.parts[0], condition.operator);
         let is_exact = part.folding == Folding::None;
         let value = match operator {
@@ -166,7 +165,8 @@ impl<'m> Selection<'m> {
             Operator::Starts if is_text(part) => Value::Null,
             // An empty list has no rows either.
             Operator::IsNone | Operator::IsSome
-                if matches!(kind, Kind::Optional(some) if !matches!(some.kind, Kind::List(_))) && !index.has_many =>
+                if matches!(kind, ValueType::Option(some) if !matches!(some.kind(), ValueType::List(_)))
+                    && !index.has_many =>
             {
                 Value::Null
             }

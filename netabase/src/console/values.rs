@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
+use crate::schema::ValueType;
 use maud::{Markup, html};
 use serde_json::Value;
-
-use super::types::{Kind, Type};
 
 /// A longer value is cut off in lists.
 const SHORT_CHARS_MAX: usize = 120;
@@ -61,22 +60,22 @@ pub(super) fn visible(text: &str) -> Markup {
 }
 
 /// Returns JSON in one line, with the fields in their declared order and without hidden characters.
-pub(super) fn json_line(of: &Type, value: &Value) -> String {
+pub(super) fn json_line(of: &ValueType, value: &Value) -> String {
     escaped(&serde_json::to_string(&of.ordered(value)).expect("a JSON value always encodes"))
 }
 
 /// Like [`json_line`], but indented.
-pub(super) fn json_lines(of: &Type, value: &Value) -> String {
+pub(super) fn json_lines(of: &ValueType, value: &Value) -> String {
     escaped_except(&serde_json::to_string_pretty(&of.ordered(value)).expect("a JSON value always encodes"), "\n")
 }
 
 /// Shows a value in one line.
-pub(super) fn short(of: &Type, value: &Value) -> Markup {
-    match (value, &of.required().kind) {
+pub(super) fn short(of: &ValueType, value: &Value) -> Markup {
+    match (value, of.required()) {
         (Value::Null, _) => html! { span.none { "None" } },
         (Value::String(text), _) if text.is_empty() => html! { span.none { "empty" } },
         (Value::String(text), _) => cut(text),
-        (Value::Array(elements), Kind::List(element)) if !elements.is_empty() => {
+        (Value::Array(elements), ValueType::List(element)) if !elements.is_empty() => {
             list(elements, SHORT_ELEMENTS_MAX, |value| short(element, value))
         }
         _ => cut(&json_line(of, value)),
@@ -97,8 +96,8 @@ fn cut(text: &str) -> Markup {
     html! { bdi.value { (visible(&text[..end])) @if end < text.len() { "…" } } }
 }
 
-pub(super) fn whole(of: &Type, value: &Value) -> Markup {
-    let is_list = matches!(of.required().kind, Kind::List(_));
+pub(super) fn whole(of: &ValueType, value: &Value) -> Markup {
+    let is_list = matches!(of.required(), ValueType::List(_));
     let is_scalar = |value: &Value| !value.is_array() && !value.is_object();
     match value {
         Value::String(text) if !text.is_empty() => html! { bdi.value.lines { (visible_except(text, "\n\t")) } },

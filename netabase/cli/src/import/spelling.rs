@@ -95,9 +95,9 @@ impl Speller<'_> {
         Ok(match (value_type, value) {
             (ValueType::Bool, Value::String(text)) => boolean(text),
             (ValueType::Bool, Value::Number(number)) => boolean(&number.to_string()),
-            (ValueType::Variant(names), Value::String(text)) if !names.contains(text) => {
+            (ValueType::Enum(variants), Value::String(text)) => {
                 let text = narrow(text.trim());
-                find_name(&text, names, |name| name).map(|name| name.as_str().into())
+                find_name(&text, variants, |(name, _)| name).map(|(name, _)| name.as_str().into())
             }
             (ValueType::Integer, Value::String(text)) => {
                 number(text, true)?.map(Number::integer).transpose()?.flatten()
@@ -140,8 +140,10 @@ pub(super) fn is_decimal(example: &Value) -> bool {
 }
 
 /// Turns the fields with decimal numbers into text. Their types let the format choose, but only text keeps all of their digits.
+/// Bytes in hex become text as well, since a table treats them alike.
 pub(crate) fn with_decimals(value_type: ValueType, example: &Value) -> ValueType {
     match value_type {
+        ValueType::Hex => ValueType::Text,
         ValueType::Other if is_decimal(example) => ValueType::Text,
         ValueType::Option(inner) => ValueType::Option(with_decimals(*inner, example).into()),
         ValueType::Struct(fields) => {

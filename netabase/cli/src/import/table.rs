@@ -240,7 +240,8 @@ fn value(cell: &str, value_type: &ValueType) -> Result<Option<Value>, String> {
         ValueType::Option(inner) => value(cell, inner)?,
         ValueType::Text => Some(cell.into()),
         _ if cell.is_empty() => None,
-        ValueType::Bool | ValueType::Integer | ValueType::Float | ValueType::Variant(_) => Some(cell.into()),
+        ValueType::Bool | ValueType::Integer | ValueType::Float => Some(cell.into()),
+        ValueType::Enum(variants) if variants.iter().any(|(name, _)| name == cell) => Some(cell.into()),
         _ => Some(parse_cell(cell)?.unwrap_or_else(|| cell.into())),
     })
 }
