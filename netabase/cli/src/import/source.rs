@@ -55,11 +55,12 @@ impl<'s> Source<'s> {
         let rows = Rows::open(import, record_type.map(|name| &types[name]))?;
         let has_semicolons = matches!(&rows, Rows::Table(table) if table.separator == b';');
         let usual_mark = if has_semicolons { DecimalMark::Comma } else { DecimalMark::Point };
+        let (marks, is_table) = (Marks::new(import.spellings.decimal, usual_mark), matches!(rows, Rows::Table(_)));
         Ok(Source {
             rows,
             record_type,
             types,
-            speller: Speller { options: &import.spellings, marks: Marks::new(import.spellings.decimal, usual_mark) },
+            speller: Speller { options: &import.spellings, marks, is_table },
             has_end: false,
             lookalike: None,
         })

@@ -29,6 +29,8 @@ const EXACT_FLOAT_MAX: f64 = ((1_u64 << 53) - 1) as f64;
 pub(super) struct Speller<'s> {
     pub(super) options: &'s Spellings,
     pub(super) marks: Marks,
+    /// People type the variants in a table. In JSON, another spelling suggests that it was written for another type.
+    pub(super) is_table: bool,
 }
 
 /// The path of a value, and why it is refused.
@@ -95,7 +97,7 @@ impl Speller<'_> {
         Ok(match (value_type, value) {
             (ValueType::Bool, Value::String(text)) => boolean(text),
             (ValueType::Bool, Value::Number(number)) => boolean(&number.to_string()),
-            (ValueType::Enum(variants), Value::String(text)) => {
+            (ValueType::Enum(variants), Value::String(text)) if self.is_table => {
                 let text = narrow(text.trim());
                 find_name(&text, variants, |(name, _)| name).map(|(name, _)| name.as_str().into())
             }

@@ -318,6 +318,8 @@ async fn variants_and_negative_numbers_have_several_spellings() -> Result {
         let input = BOOKINGS.replace("InProgress,-3,-2.25", first);
         site.cli.run("import --type booking", &input).await?.assert_failure(2, message);
     }
+    let json = json!({"id": 1, "state": "in_progress", "pieces": 1, "amount": "1"}).to_string();
+    site.cli.run("import --type booking", &json).await?.assert_failure(2, "`InProgress`");
     Ok(())
 }
 
