@@ -63,7 +63,7 @@ impl JsonRows {
             }
         }
         let text = into_string(bytes);
-        let record = serde_json::from_str(&text).map_err(|error| invalid(&error, &scanner, place.line));
+        let record = serde_json::from_str(&text).map_err(|error| invalid(&error, &text, &scanner, place.line));
         // The objects inside a broken record must not be taken for records.
         if let Err(reason) = &record
             && scanner.in_string
@@ -96,11 +96,17 @@ pub(super) fn too_large() -> String {
     format!("the record is too large: its text exceeds {} MiB", RECORD_BYTES_MAX >> 20)
 }
 
-fn invalid(error: &serde_json::Error, scanner: &Scanner, first_line: u64) -> String {
+fn invalid(error: &serde_json::Error, text: &str, scanner: &Scanner, first_line: u64) -> String {
     let message = error.to_string();
+    let rest =
+        text.lines().nth(error.line().saturating_sub(1)).and_then(|line| line.get(error.column().checked_sub(1)?..));
     let cause = match message.rsplit_once(" at line ") {
         _ if error.is_eof() && scanner.in_string => "a string is not closed",
         _ if error.is_eof() => return "this is not valid JSON: the record is not closed".to_owned(),
+        // Python writes these.
+        _ if rest.is_some_and(|rest| rest.starts_with("NaN") || rest.starts_with("Infinity")) => {
+            "it has no NaN and no Infinity, so write null, or the string \"NaN\", \"inf\" or \"-inf\""
+        }
         Some((cause, _)) => cause,
         None => &message,
     };

@@ -392,6 +392,8 @@ async fn a_refusal_names_the_line_the_value_and_the_remedy() -> Result {
         (table("wieght", "1"), "line 1: the column `wieght` is no field"),
         (table("Title", "b"), "two columns are named `title`"),
         ("1,a,no".into(), "none of its first 50 lines is the header"),
+        (json("\"weight\": NaN"), "line 3: this is not valid JSON: it has no NaN"),
+        (json("\"weight\":-Infinity"), "no Infinity"),
         (json("\"pieces\":1"), "line 3: `is_paid`: this field is missing"),
         (json("\"is_paid\":true,\"parts\":[{\"name\":\"a\"},{}]"), "`parts.1.name`: this field is missing"),
         (json("\"is_paid\":true,\"url\":1"), "line 3: `url`: there is no such field"),
