@@ -149,8 +149,20 @@ fn is_piece(unit: &str) -> bool {
     unit == piece()
 }
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+struct Label {
+    #[netabase(key)]
+    id: u64,
+    code: Vec<u8>,
+    seal: Option<Vec<u8>>,
+    size: [u16; 2],
+    copies: Option<Option<u8>>,
+    origin: std::result::Result<State, u8>,
+}
+
 #[derive(NetabaseSchema)]
 enum Shop {
+    Label(Label),
     Tool(Tool),
     Booking(Booking),
     Order(Order),
@@ -500,6 +512,21 @@ async fn csv_has_no_formulas_and_imports_unchanged() -> Result {
     let outcome = site.import("", exported).await?;
     assert_eq!(site.take_orders().await?, before, "{outcome:?}");
     site.cli.fails("export --csv", 2, "name one of").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn csv_keeps_bytes_arrays_and_enums_with_fields() -> Result {
+    let site = Site::start().await?;
+    let labels = [
+        Label { id: 1, code: vec![0x12, 0x34], seal: Some(vec![]), size: [1, 2], copies: Some(None), origin: Err(1) },
+        Label { id: 2, code: vec![], seal: None, size: [3, 4], copies: None, origin: Ok(State::Setup) },
+    ];
+    site.db.put_records(labels.clone()).await?;
+    let exported = site.cli.text("export label --csv").await?;
+    site.db.remove_records(Label::all()).await?;
+    let outcome = site.cli.run("import --type label", &exported).await?;
+    assert_eq!(site.db.linearizable().query(Label::all()).await?, labels, "{outcome:?}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
