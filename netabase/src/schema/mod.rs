@@ -66,6 +66,8 @@ pub use self::key::{
     serialize_variant,
 };
 pub(crate) use self::key::{decode_all, shown};
+#[cfg(feature = "console")]
+pub(crate) use self::key::{folded::lowercase, spelling::is_same_word, words::split as split_words};
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
 pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
@@ -89,7 +91,7 @@ pub use self::selection::{
     IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, Then, leading, starts_with,
 };
 pub(crate) use self::selector::Selector;
-#[cfg(any(test, feature = "console"))]
+#[cfg(test)]
 pub(crate) use self::shape::{Form, Shape};
 pub(crate) use self::summary::Summary;
 #[cfg(test)]
@@ -98,12 +100,6 @@ pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
-#[cfg(feature = "console")]
-pub(crate) use self::{
-    json::layout::{Layout, is_name, is_nullable, merged_type},
-    key::{folded::lowercase, spelling::is_same_word, words::split as split_words},
-    shape::{Field, Kind},
-};
 
 #[cfg(test)]
 mod tests;
