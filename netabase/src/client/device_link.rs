@@ -12,9 +12,12 @@ use crate::cluster::client_message::{Request, ServerError};
 use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
 use crate::level::Level;
+use crate::tasks::time;
 
 /// How long a member may be silent before it answers.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// After this time without a member, the device reports why there is none.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct DeviceLink(pub(super) Arc<Shared>);
 
@@ -22,7 +25,11 @@ impl MemberLink for DeviceLink {
     type Member = CurrentMember;
 
     async fn member(&self) -> Result<CurrentMember> {
-        let member = self.0.member().await?;
+        // A refused token does not end the search for a member, since the app can renew it.
+        let Ok(member) = time::timeout(SEARCH_TIME, self.0.member()).await else {
+            return Err(self.0.submitter.unavailable_error().unwrap_or(Error::ConnectionLost));
+        };
+        let member = member?;
         if self.0.network.level_with(member.peer) == Some(Level::FIRST) {
             return Err(Error::Network { reason: "the member has no scopes: update the nodes first".to_owned() });
         }

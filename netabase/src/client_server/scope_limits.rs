@@ -43,7 +43,7 @@ impl ScopeLimits {
         ScopeLimits { upload_bytes_per_second_max: bytes.max(1), ..self }
     }
 
-    /// Sets the size of a scope above which devices can only remove or shorten its records. Other writes are
+    /// Sets the size of a scope above which devices can only remove its records. Other writes are
     /// [refused](crate::WriteRefusal::ScopeFull). It includes tombstones and the changes to merged fields, but no indexes. The
     /// default is 256 MiB.
     pub fn scope_bytes_max(self, scope_bytes_max: u64) -> Self {

@@ -21,6 +21,7 @@ impl ClientRequestHandler {
             member: "no record with `scope`".to_owned(),
             client: "with `scope`".to_owned(),
         })?;
+        let _in_progress = self.begin_scope_request(client.peer)?;
         let answer = serve_device(records, &User { handler: self, client }, request).await.map_err(write_error)?;
         self.check_still_admitted(client)?;
         answer.ok_or_else(|| ServerError::malformed("not a request about scopes"))

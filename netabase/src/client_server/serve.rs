@@ -44,6 +44,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
 /// How many counts and hashes run at a time. Each reads all rows of its kind.
 const LONG_READS_MAX: usize = 2;
+/// How many requests about scopes a client may have in progress. A device has two, and those whose end it has not awaited.
+const SCOPE_REQUESTS_MAX: usize = 8;
 
 /// The parts that a client server uses.
 pub(crate) struct ClientServerParts {
@@ -137,6 +139,8 @@ pub(super) struct ClientRequestHandler {
 struct Load {
     requests: usize,
     commands: usize,
+    /// Each can make the member call the rule for thousands of scopes, every second.
+    scope_requests: usize,
 }
 
 impl ClientRequestHandler {
@@ -199,7 +203,7 @@ impl ClientRequestHandler {
         if let Request::Release { leases } = &request {
             leases.iter().for_each(|id| self.release(peer, *id));
         }
-        let Some(in_progress) = self.load(peer, Load { requests: 1, commands: 0 }) else {
+        let Some(in_progress) = self.load(peer, Load { requests: 1, ..Load::default() }) else {
             self.parts.network.refusals().count(RefusalReason::TooFast);
             reply.refuse("too many unanswered requests");
             return;
@@ -374,14 +378,27 @@ impl ClientRequestHandler {
     /// Counts commands of a client as in progress, until the returned value is dropped.
     pub(super) fn begin_commands(&self, client: PeerId, commands: usize) -> Result<InProgress, ServerError> {
         let overloaded = ServerError::Overloaded { limit: COMMANDS_IN_PROGRESS_MAX as u64 };
-        self.load(client, Load { requests: 0, commands }).ok_or(overloaded)
+        self.load(client, Load { commands, ..Load::default() }).ok_or(overloaded)
+    }
+
+    /// The same for a request about scopes.
+    pub(super) fn begin_scope_request(&self, client: PeerId) -> Result<InProgress, ServerError> {
+        let overloaded = ServerError::Overloaded { limit: SCOPE_REQUESTS_MAX as u64 };
+        self.load(client, Load { scope_requests: 1, ..Load::default() }).ok_or(overloaded)
     }
 
     fn load(&self, client: PeerId, load: Load) -> Option<InProgress> {
         let mut in_progress = self.in_progress.borrow_mut();
         let now = in_progress.get(&client).copied().unwrap_or_default();
-        let sum = Load { requests: now.requests + load.requests, commands: now.commands.saturating_add(load.commands) };
-        if sum.requests > REQUESTS_MAX || sum.commands > COMMANDS_IN_PROGRESS_MAX {
+        let sum = Load {
+            requests: now.requests + load.requests,
+            commands: now.commands.saturating_add(load.commands),
+            scope_requests: now.scope_requests + load.scope_requests,
+        };
+        if sum.requests > REQUESTS_MAX
+            || sum.commands > COMMANDS_IN_PROGRESS_MAX
+            || sum.scope_requests > SCOPE_REQUESTS_MAX
+        {
             return None;
         }
         in_progress.insert(client, sum);
@@ -402,6 +419,7 @@ impl Drop for InProgress {
         if let Some(now) = of.get_mut(&self.client) {
             now.requests -= self.load.requests;
             now.commands -= self.load.commands;
+            now.scope_requests -= self.load.scope_requests;
             if *now == Load::default() {
                 of.remove(&self.client);
             }

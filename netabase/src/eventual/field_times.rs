@@ -42,10 +42,11 @@ impl FieldTimes {
         self.changed.values().copied().fold(self.rest, Ord::max)
     }
 
-    /// Replaces each later time by this one.
-    pub(super) fn limit(&mut self, last: HybridTime) {
-        self.rest = self.rest.min(last);
-        self.changed = self.changed.iter().map(|(field, time)| (*field, last.min(*time))).collect();
+    /// Returns the times of the fields with these names, none of them later than `last`.
+    pub(super) fn within(&self, names: &[&str], last: HybridTime) -> FieldTimes {
+        let time = |field| Some((field, last.min(*self.changed.get(&field)?)));
+        let changed = names.iter().filter_map(|name| time(FieldId::named(name))).collect();
+        FieldTimes { rest: self.rest.min(last), changed }
     }
 
     /// Returns the later time of each field.

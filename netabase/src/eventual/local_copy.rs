@@ -486,11 +486,12 @@ impl Batch<'_> {
             changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
         }
         changes.put(layout::write_key(writer, sequence), layout::write_value(record, key));
+        if let Some(scope) = self.scopes.note_stored(row) {
+            let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
+            self.scope_sizes.note_stored(scope, row, before.map_or(0, |(_, value)| value.len()));
+        }
         self.draft.write(changes);
         self.is_changed = true;
-        if let Some(scope) = self.scopes.note_stored(row) {
-            self.scope_sizes.note_stored(scope, row.bytes());
-        }
     }
 
     fn raise(&mut self, writer: WriterId, sequence: u64) -> bool {

@@ -18,6 +18,12 @@ impl WriterId {
     pub(super) fn new() -> Self {
         WriterId(u64::from_be_bytes(entropy::bytes()))
     }
+
+    /// Returns a new writer with a greater id. If hardly any are left, it returns any one, since two nodes must not choose the same.
+    pub(super) fn any_greater(self) -> Self {
+        let (greater, any) = (u64::MAX - self.0, WriterId::new());
+        if greater >> 40 == 0 { any } else { WriterId(u64::MAX - any.0 % greater) }
+    }
 }
 
 /// The number of a write: its writer and its sequence.

@@ -28,13 +28,11 @@ mod waiters;
 use serde::{Deserialize, Serialize};
 
 pub use self::device::ScopeState;
-pub(crate) use self::device::{Device, Refused, SCOPES_MAX};
+pub(crate) use self::device::{Device, Refused};
 pub(super) use self::device::{States, report};
 pub(crate) use self::follow::MemberLink;
 pub(super) use self::follow::follow;
-pub(super) use self::message::{
-    AHEAD_MS_MAX, Decided, Decision, ScopeNames, ScopePage, Slot, UPLOAD_BYTES_MAX, Upload,
-};
+pub(super) use self::message::{AHEAD_MS_MAX, Decided, Decision, ScopeNames, ScopePage, Slot, Upload};
 pub(super) use self::packed_rows::PackedRows;
 pub use self::serve::ScopeAccess;
 pub(crate) use self::serve::{DeviceUser, serve_device};

@@ -5,9 +5,8 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use super::origin::Origin;
+use super::Start;
 use super::read::get;
-use super::{Netabase, Start};
 use crate::client_server::{Rules, ScopeLimits, ScopeRule, User};
 use crate::collections::HashMap;
 use crate::error::Result;
@@ -167,7 +166,7 @@ impl<S: Schema> AgreedRecords<S> {
     /// Returns the record with this key.
     ///
     /// # Errors
-    /// As [`Netabase::get_record`].
+    /// As [`Netabase::get_record`](crate::Netabase::get_record).
     pub fn get_record<R: RecordOf<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Result<Option<R>> {
         get::<S, R>(&self.view, &key.into_key())
     }
@@ -175,7 +174,7 @@ impl<S: Schema> AgreedRecords<S> {
     /// Returns the records that a query selects.
     ///
     /// # Errors
-    /// As [`Netabase::query`].
+    /// As [`Netabase::query`](crate::Netabase::query).
     pub fn query<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Result<Vec<R>> {
         self.view.select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
     }
@@ -205,16 +204,5 @@ impl<S: Schema> Start<S> {
     pub fn client_rules<U>(mut self, rules: ClientRules<S, U>) -> Self {
         self.options.cluster.client_rules = Some(rules.into_rules());
         self
-    }
-}
-
-impl<S: Schema> Netabase<S> {
-    /// Replaces the token of this client, for example before it expires. The member uses the new one within a second.
-    ///
-    /// Has no effect on a node, which may access all records.
-    pub fn set_token(&self, token: impl Into<String>) {
-        if let Origin::Client { client, .. } = &self.origin {
-            client.shared.set_token(token.into());
-        }
     }
 }

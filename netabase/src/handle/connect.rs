@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use super::Netabase;
+use super::origin::Origin;
 use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
 use crate::cluster::{Invite, NetworkSource, Role, request_admission};
 use crate::error::{Error, Result};
@@ -123,6 +124,17 @@ impl<S: Schema> Netabase<S> {
             #[cfg(feature = "discovery")]
             discovery: Discovery::default(),
             schema: PhantomData,
+        }
+    }
+
+    /// Replaces the token of this client, for example before it expires. The member uses the new one within a second.
+    ///
+    /// Has no effect on a node, which may access all records.
+    pub fn set_token(&self, token: impl Into<String>) {
+        match &self.origin {
+            Origin::Client { client, .. } => client.shared.set_token(token.into()),
+            #[cfg(feature = "native")]
+            _ => {}
         }
     }
 }

@@ -17,7 +17,7 @@ pub struct ScopeStatus<K> {
     pub scope: K,
     /// How it relates to the members.
     pub state: ScopeState,
-    /// The writes that no member has accepted yet. Several changes to one record may count once, and one may count twice.
+    /// The number of records with changes that no member has accepted yet.
     pub unsent: u64,
 }
 

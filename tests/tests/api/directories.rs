@@ -15,6 +15,8 @@ mod json;
 mod migration;
 #[path = "../../fixtures/bin/records.rs"]
 mod records;
+#[path = "../../fixtures/bin/scoped.rs"]
+mod scoped;
 mod single;
 #[path = "../../fixtures/bin/tracker.rs"]
 mod tracker;

@@ -186,6 +186,7 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
 const CLOCK_ALLOWED: &[(&str, &str)] = &[
     ("netabase/src/clock.rs", "reads the system clock for the files below"),
     ("netabase/src/eventual/future_rows.rs", "the first protocol level refuses rows from the future"),
+    ("netabase/src/eventual/scopes/serve.rs", "tells devices the time, so that they upload no row from the future"),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
     ("netabase/src/testing/simulation.rs", "gives tests the virtual time"),
     ("netabase/src/simulated.rs", "replaces the system clock in a simulation"),

@@ -148,6 +148,6 @@ impl Batch<'_> {
 }
 
 /// Returns the field times of a row, unless they are too large or later than the row. No healthy node sends such times.
-pub(super) fn valid_times(row: &Row) -> Option<&FieldTimes> {
+fn valid_times(row: &Row) -> Option<&FieldTimes> {
     row.field_times.as_ref().filter(|times| times.last() <= row.timestamp.time && times.bytes() <= TIMES_BYTES_MAX)
 }

@@ -85,7 +85,11 @@ impl Join {
 
     /// Returns whether the join needs the folded contributions for its value, or for the next change by this writer.
     pub(super) fn must_unfold(&self, writer: WriterId) -> bool {
-        !self.folded.is_empty() && (self.folded.binary_search(&writer.0).is_ok() || self.fields.must_unfold())
+        self.is_folded() && (self.folded.binary_search(&writer.0).is_ok() || self.fields.must_unfold())
+    }
+
+    pub(super) fn is_folded(&self) -> bool {
+        !self.folded.is_empty()
     }
 
     /// Replaces the fold by its contributions, which are among these.

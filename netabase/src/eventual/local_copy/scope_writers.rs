@@ -128,16 +128,20 @@ impl Batch<'_> {
     fn begin_writer(&mut self, scope: ScopeId) -> Result<WriterId> {
         let secret = WriterSecret::new();
         let writer = secret.writer(scope);
-        self.scopes.own.insert(scope, writer);
-        if self.scopes.role == CopyRole::Device {
-            self.scopes.device_sequences.insert(writer, 0);
-            self.add_secret(scope, secret)?;
-        } else {
-            let timestamp = Timestamp { time: self.next_time(RecordId::SCOPES, None), writer };
-            let key = layout::declaration_key(scope, writer);
-            self.store_own(Row::new(RecordId::SCOPES, key, timestamp, 1, Content::Removal), Effect::default())?;
+        if self.scopes.role != CopyRole::Device {
+            return self.declare(scope, writer).map(|()| writer);
         }
-        Ok(writer)
+        self.scopes.own.insert(scope, writer);
+        self.scopes.device_sequences.insert(writer, 0);
+        self.add_secret(scope, secret).map(|()| writer)
+    }
+
+    /// Lets a new writer make the next writes of this node to a scope.
+    fn declare(&mut self, scope: ScopeId, writer: WriterId) -> Result<()> {
+        self.scopes.own.insert(scope, writer);
+        let timestamp = Timestamp { time: self.next_time(RecordId::SCOPES, None), writer };
+        let key = layout::declaration_key(scope, writer);
+        self.store_own(Row::new(RecordId::SCOPES, key, timestamp, 1, Content::Removal), Effect::default())
     }
 
     /// Returns whether this copy is a member, and devices would not get the writes of this writer to this record.
@@ -155,8 +159,12 @@ impl Batch<'_> {
         let Some(write) = self.current(record, key)?.filter(|write| write.position() == position) else {
             return contribution_at(&self.draft, position, record, key)?.map_or(Ok(()), |row| self.relay(row));
         };
-        // Only just later, so that it beats no write that the first one would not have beaten.
-        let time = write.timestamp.time.max(self.dropped.until).next(0);
+        // At the same time, the greater writer wins. A later time could beat the next write of the first writer.
+        let scope = self.scope_of(record, key).ok_or_else(damaged)?;
+        if self.scopes.own.get(&scope).is_none_or(|own| *own <= position.0) {
+            self.declare(scope, position.0.any_greater())?;
+        }
+        let time = write.timestamp.time;
         let content = read_content(&self.draft, record, key, &write)?;
         self.repeat((record, key), write, time, content)
     }

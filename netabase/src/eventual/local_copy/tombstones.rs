@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::stored::damaged;
-use super::{Batch, next_rows};
+use super::{Batch, CopyRole, next_rows};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Generation, HybridTime, Vector};
@@ -50,7 +50,9 @@ impl Batch<'_> {
             }
             let (time, writer) = (write.timestamp.time, write.timestamp.writer);
             let generation = write.next_generation();
-            if self.merged_fields(record).is_some() && generation != Generation::default() && generation.time < before {
+            // A device could not get them back: its removal may be refused, and it takes no part in audits.
+            let has_contributions = self.merged_fields(record).is_some() && self.scopes.role() != CopyRole::Device;
+            if has_contributions && generation != Generation::default() && generation.time < before {
                 self.drop_contributions(record, &key, &write)?;
             }
             // No vector covers a write whose predecessors were lost with their disk. Others could never receive it.

@@ -5,11 +5,12 @@
 //! ```
 //! Invariants:
 //! - The rows of a record are accepted or refused together, and a refusal changes nothing.
-//! - The rule sees every change that is stored. So a contribution that would not count now is not stored for later.
+//! - The rule sees every change that is stored. So nothing is stored for later: no contribution that would not count now or
+//!   that refers to future changes, and no removal of a record that is absent.
 //! - No number that a device has chosen enters a vector. So it cannot make the members differ, whatever it sends to each.
-//! - Accepting the same rows again changes no record, also at another member.
+//! - Accepting the same rows again changes no record, also at another member. The exception is a row without a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -23,8 +24,12 @@ use crate::cluster::WriteRefusal;
 use crate::command::truncate_reason;
 use crate::error::Result;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp, WriterId};
-use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, UPLOAD_BYTES_MAX, Upload};
+use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
 use crate::schema::RecordId;
+
+/// The size of the values that one upload may make the member read and send. The last record may exceed it. A small change to a
+/// large record costs as much as that record.
+const WORK_BYTES_MAX: usize = 512 << 10;
 
 /// Gets the record type, and the stored value before and after the write.
 type WriteRule = Box<dyn Fn(RecordId, Option<&[u8]>, Option<&[u8]>) -> bool + Send>;
@@ -47,15 +52,16 @@ struct Accepted {
 type Checked<T> = Result<Result<T, WriteRefusal>>;
 
 impl Batch<'_> {
-    /// Decides about the first records of an upload, as many as fit into the answer.
+    /// Decides about the first records of an upload, as many as the limit for its work allows.
     pub(in crate::eventual) fn decide(&mut self, upload: &Upload, rules: &UploadRules) -> Result<Decided> {
         let scope = ScopeId::of(&upload.scope);
         let writers: BTreeSet<WriterId> = upload.secrets.iter().map(|secret| secret.writer(scope)).collect();
         let is_behind = !scope_vector(&self.draft, scope)?.covers_all(&upload.above);
         let future = HybridTime::of_clock(self.now_ms.saturating_add(AHEAD_MS_MAX));
-        let (mut decisions, mut answer_bytes) = (Vec::new(), 0);
+        let (mut decisions, mut work_bytes) = (Vec::new(), 0);
+        self.join_changed()?;
         for rows in &upload.records {
-            if answer_bytes >= UPLOAD_BYTES_MAX {
+            if work_bytes >= WORK_BYTES_MAX {
                 break;
             }
             if let Err(reason) = self.check_place(rows, &upload.scope, &writers) {
@@ -67,14 +73,18 @@ impl Batch<'_> {
                 decisions.push(None);
                 continue;
             }
-            let refusal = self.accept(rows, &upload.scope, rules)?.err();
-            // This member may lack the write that makes these valid.
-            if is_behind && matches!(refusal, Some(WriteRefusal::Removed | WriteRefusal::NotAllowed)) {
+            let before = stored_value(&self.draft, rows[0].record, &rows[0].key)?;
+            work_bytes += before.as_ref().map_or(0, Bytes::len);
+            let removes_nothing = before.is_none() && rows.iter().any(|row| row.content == Content::Removal);
+            let refusal = self.accept(rows, before, &upload.scope, rules)?.err();
+            self.join_changed()?;
+            // This member may lack the write on which these build.
+            if is_behind && (removes_nothing || refusal.is_some() && !rules.is_read_only) {
                 decisions.push(None);
                 continue;
             }
             let slots = rows.iter().map(|row| self.slot(row)).collect::<Result<Vec<_>>>()?;
-            answer_bytes += slots.iter().map(Slot::bytes).sum::<usize>();
+            work_bytes += slots.iter().map(Slot::bytes).sum::<usize>();
             decisions.push(Some(Decision { refusal, slots }));
         }
         Ok(Decided { decisions, vector: scope_vector(&self.draft, scope)?, now_ms: self.now_ms })
@@ -89,7 +99,7 @@ impl Batch<'_> {
         }
         let mut slots = BTreeSet::new();
         for row in rows {
-            if !writers.contains(&row.timestamp.writer) || row.author.is_some() {
+            if !writers.contains(&row.timestamp.writer) || row.author.is_some() || row.sequence == 0 {
                 return Err("it has the name of another writer".to_owned());
             }
             let slot = matches!(row.content, Content::Contribution(_)).then_some(row.timestamp.writer);
@@ -100,15 +110,14 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Stores the rows of one record, unless they are refused.
-    fn accept(&mut self, rows: &[Row], scope: &[u8], rules: &UploadRules) -> Checked<()> {
+    /// Stores the rows of one record, which has the value `before`, unless they are refused.
+    fn accept(&mut self, rows: &[Row], before: Option<Bytes>, scope: &[u8], rules: &UploadRules) -> Checked<()> {
         let (record, key) = (rows[0].record, &rows[0].key);
         for row in rows {
             if let Err(reason) = self.check_content(row, rules.record_bytes_max)? {
                 return Ok(Err(invalid(reason)));
             }
         }
-        self.join_changed()?;
         let stored = self.current(record, key)?;
         if let Some(refusal) = self.refuse_unread(record, stored.as_ref()) {
             return Ok(Err(invalid(refusal.into_error(self.catalog).to_string())));
@@ -120,18 +129,18 @@ impl Batch<'_> {
         if rules.is_read_only {
             return Ok(Err(WriteRefusal::ReadOnly));
         }
-        let before = stored_value(&self.draft, record, key)?;
         let (after, join) = match self.value_after(&accepted, (record, key), stored.as_ref(), before.as_ref())? {
             Ok(joined) => joined,
             Err(refusal) => return Ok(Err(refusal)),
         };
+        if before.is_none() && after.is_none() {
+            return Ok(Ok(()));
+        }
         if !(rules.may_write)(record, before.as_deref(), after.as_deref()) {
             return Ok(Err(WriteRefusal::NotAllowed));
         }
-        // A full scope must still be able to shrink.
-        let shrinks = after.as_ref().map(Bytes::len) < before.as_ref().map(Bytes::len);
         let added_bytes: u64 = rows.iter().map(|row| row.bytes() as u64).sum();
-        if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| !shrinks)
+        if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.is_some())
             && (added_bytes > bytes_max || !self.is_scope_within(scope, bytes_max - added_bytes)?)
         {
             return Ok(Err(WriteRefusal::ScopeFull { bytes_max }));
@@ -215,8 +224,9 @@ impl Batch<'_> {
         }
         // At the same time, the stored write wins.
         row.timestamp = Timestamp { writer: WriterId(0), ..row.timestamp };
-        row.field_times.iter_mut().for_each(|times| times.limit(row.timestamp.time));
-        row.field_times = self.separate_fields(row.record).and(super::fields::valid_times(&row).cloned());
+        let fields = self.separate_fields(row.record).filter(|_| row.content != Content::Removal);
+        row.field_times =
+            row.field_times.zip(fields).map(|(times, fields)| times.within(fields.names, row.timestamp.time));
         let Some(stored) = stored else { return Ok(Some(row)) };
         let is_later = row.timestamp.time > stored.timestamp.time;
         Ok(self.combination(&row, stored)?.or(is_later.then_some(row)))
@@ -250,8 +260,23 @@ impl Batch<'_> {
                 return Ok(Err(invalid("its changes to the merged fields cannot be read".to_owned())));
             }
         }
+        if self.refers_ahead(&mut join, &accepted.contributions)? {
+            return Ok(Err(invalid("it builds on changes to the merged fields that the member lacks".to_owned())));
+        }
         let after = join.fields.value(value).and_then(|after| check_growth(before, &after).map(|()| after));
         Ok(after.map(|after| (Some(after), Some(join))).map_err(invalid))
+    }
+
+    /// Returns whether one of these new contributions to a join would change what another user writes later.
+    fn refers_ahead(&self, join: &mut Join, contributions: &[Row]) -> Result<bool> {
+        let Some(Row { record, key, .. }) = contributions.first() else { return Ok(false) };
+        if join.is_folded() {
+            join.unfold(&self.contributions(*record, key)?);
+        }
+        let new: BTreeMap<WriterId, u64> = contributions.iter().map(Row::position).collect();
+        let stored = |writer| Some(stored_contribution(&self.draft, *record, key, writer).ok()??.0);
+        let last = |writer| new.get(&WriterId(writer)).copied().or_else(|| stored(WriterId(writer))).unwrap_or(0);
+        Ok(new.keys().any(|writer| join.fields.refers_ahead(writer.0, &last)))
     }
 
     /// Returns what this member has in the place of an uploaded row.

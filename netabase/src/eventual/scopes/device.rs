@@ -1,6 +1,6 @@
 //! What the app of a device can ask and change: its scopes, their states, and its refused writes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -16,8 +16,8 @@ use crate::schema::RecordId;
 use crate::sync::lock;
 
 /// The maximum number of scopes of a device, and the maximum size of one. Each comparison names all of them.
-pub(crate) const SCOPES_MAX: usize = 4_096;
-const SCOPE_BYTES_MAX: usize = 256;
+pub(super) const SCOPES_MAX: usize = 4_096;
+pub(super) const SCOPE_BYTES_MAX: usize = 256;
 
 /// How a scope of a device relates to the members. A part of [`ScopeStatus`](crate::ScopeStatus).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -111,11 +111,12 @@ impl Device {
         self.records.change(move |batch| batch.unsubscribe(ScopeId::of(&scope))).await
     }
 
-    /// Returns the encoded scopes in their order, each with its state and its number of unsent writes.
+    /// Returns the encoded scopes in their order, each with its state and its number of records with unsent writes.
     pub(crate) fn scopes(&self) -> Result<Vec<(Bytes, ScopeState, u64)>> {
         let (states, view, mut scopes) = (lock(&self.states.states).clone(), self.records.view(), Vec::new());
         for subscription in subscriptions(&view)? {
-            let unsent = subscription.unsent(&view)?.try_fold(0, |count, write| write.map(|_| count + 1))?;
+            let records = subscription.unsent(&view)?.map(|write| write.map(|(_, record, key)| (record, key)));
+            let unsent = records.collect::<Result<BTreeSet<_>>>()?.len() as u64;
             let state = match states.get(&subscription.id()) {
                 _ if subscription.is_leaving && unsent == 0 => continue,
                 _ if subscription.is_denied => ScopeState::Denied,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, OptionFuture};
 
-use super::contact::Contact;
+use super::contact::{Contact, Undecided};
 use super::message::{AHEAD_MS_MAX, Answer, Known, Request, Standing, Upload};
 use super::{ScopeId, ScopeState, States};
 use crate::error::{Error, Result};
@@ -30,7 +30,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 pub(crate) trait MemberLink {
     type Member: Copy;
 
-    /// Waits until the client uses a member. Fails if the members refuse it, and with `ShutDown` or `Removed` for good.
+    /// Returns the member that the client uses. Fails with `ConnectionLost` if none answers, and with `ShutDown` or `Removed`
+    /// for good.
     async fn member(&self) -> Result<Self::Member>;
 
     /// Resolves when the client has left this member.
@@ -42,6 +43,7 @@ pub(crate) trait MemberLink {
 
 /// Runs until the client or the committer ends.
 pub(in crate::eventual) async fn follow<L: MemberLink>(link: &L, records: &EventualRecords, states: &States) {
+    let mut undecided = BTreeMap::new();
     loop {
         let ended = async {
             let member = link.member().await?;
@@ -50,6 +52,7 @@ pub(in crate::eventual) async fn follow<L: MemberLink>(link: &L, records: &Event
                 member,
                 records,
                 contacts: BTreeMap::new(),
+                undecided: &mut undecided,
                 clock: (0, Instant::now()),
                 downloads: Pace::new(),
                 uploads: Pace::new(),
@@ -78,6 +81,7 @@ struct Session<'s, L: MemberLink> {
     member: L::Member,
     records: &'s EventualRecords,
     contacts: BTreeMap<ScopeId, Contact>,
+    undecided: &'s mut BTreeMap<ScopeId, Undecided>,
     /// The clock of the member in milliseconds, and when its answer arrived.
     clock: (u64, Instant),
     downloads: Pace,
@@ -178,10 +182,10 @@ impl<'s, L: MemberLink> Session<'s, L> {
         self.clock = (now_ms, Instant::now());
         for (position, Known { scope, is_denied, standing }) in (0..).zip(scopes) {
             let (scope, changed) = (ScopeId::of(&scope), changed.remove(&position));
-            let denies = match &changed {
-                Some(Standing::Denied) => true,
-                Some(Standing::Allowed(_)) => false,
-                Some(Standing::Blocked(_)) | None => is_denied,
+            let denies = match changed.as_ref().unwrap_or(&standing) {
+                Standing::Denied => true,
+                Standing::Allowed(_) => false,
+                Standing::Blocked(_) => is_denied,
             };
             if denies != is_denied {
                 self.records.change(move |batch| batch.set_denied(scope, denies)).await?;
@@ -215,25 +219,33 @@ impl<'s, L: MemberLink> Session<'s, L> {
         if downloaded == Turn::Unavailable || !self.contact(scope).may_upload(now) {
             return Ok(downloaded);
         }
-        let upload = Subscription::upload(&self.records.durable_view(), scope, self.uploads.next_bytes(), time_max)?;
-        let Some(upload) = upload else { return Ok(downloaded) };
+        let (undecided, bytes_max) = (self.undecided.entry(scope).or_default(), self.uploads.next_bytes());
+        let view = self.records.durable_view();
+        let upload = Subscription::upload(&view, scope, undecided.records(), bytes_max, time_max)?;
+        drop(view);
+        let Some(mut upload) = upload else {
+            if undecided.end_pass() {
+                self.contact(scope).delay_upload(now + Contact::RETRY_DELAY, None);
+            }
+            return Ok(downloaded);
+        };
+        if undecided.insists(now) {
+            upload.above = Vector::default();
+        }
         self.upload(scope, upload).await
     }
 
-    async fn upload(&mut self, scope: ScopeId, mut upload: Upload) -> Result<Turn> {
-        if self.contact(scope).insists(Instant::now()) {
-            upload.above = Vector::default();
-        }
+    async fn upload(&mut self, scope: ScopeId, upload: Upload) -> Result<Turn> {
         self.uploads.on_page(upload.records.iter().flatten().map(Row::bytes).sum());
         match self.ask(&Request::Upload(upload.clone()), Duration::ZERO).await? {
             Answer::Decided(decided) => {
                 self.clock = (decided.now_ms, Instant::now());
-                let has_decided_any = decided.decisions.iter().any(Option::is_some);
-                self.contact(scope).on_decided(Instant::now(), &decided.vector, has_decided_any);
+                self.undecided.entry(scope).or_default().note(Instant::now(), &upload, &decided);
+                self.contact(scope).standing = Some(Standing::of(&decided.vector));
                 self.records.change(move |batch| batch.settle(&upload, decided)).await?;
             }
             Answer::Later { reason, wait_ms } => {
-                self.contact(scope).delay_upload(Instant::now() + Duration::from_millis(wait_ms.into()), reason);
+                self.contact(scope).delay_upload(Instant::now() + Duration::from_millis(wait_ms.into()), Some(reason));
             }
             other => return Turn::of_other(&other),
         }

@@ -10,8 +10,6 @@ use crate::eventual::row::{Row, Vector, WritePosition};
 
 /// How far the time of an uploaded row may be ahead of the member's clock.
 pub(in crate::eventual) const AHEAD_MS_MAX: u64 = 60_000;
-/// The size of the rows in the answer to an upload. The last record may exceed it.
-pub(in crate::eventual) const UPLOAD_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of records in an upload, and of the rows of one record.
 pub(super) const UPLOAD_ROWS_MAX: usize = 8_192;
 

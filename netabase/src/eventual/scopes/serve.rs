@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::ScopeId;
+use super::device::{SCOPE_BYTES_MAX, SCOPES_MAX};
 use super::message::{Answer, Known, Request, Standing, UPLOAD_ROWS_MAX, Upload};
-use super::{SCOPES_MAX, ScopeId};
 use crate::clock;
 use crate::error::Result;
 use crate::eventual::EventualRecords;
@@ -54,7 +55,9 @@ pub(crate) async fn serve_device(
     let may_read = |scope: &Bytes| user.access(scope).is_ok_and(|access| access >= ScopeAccess::Read);
     let limited = |bytes_max: u32| (bytes_max as usize).clamp(1, PAGE_BYTES_MAX);
     let answer = match codec::decode(request) {
-        Ok(Request::Compare { scopes, wait_ms }) if scopes.len() <= SCOPES_MAX => {
+        Ok(Request::Compare { scopes, wait_ms })
+            if scopes.len() <= SCOPES_MAX && scopes.iter().all(|it| it.scope.len() <= SCOPE_BYTES_MAX) =>
+        {
             compare(records, user, &scopes, Duration::from_millis(wait_ms.into()).min(WAIT_MAX)).await?
         }
         Ok(Request::Fetch { scope, .. } | Request::Names { scope, .. }) if !may_read(&scope) => Answer::Unavailable,
@@ -86,7 +89,7 @@ async fn compare(
     wait: Duration,
 ) -> Result<Answer> {
     let deadline = Instant::now() + wait;
-    let waiter = records.waiters.wait_for(scopes.iter().map(|known| ScopeId::of(&known.scope)).collect());
+    let waiter = records.waiters.wait_for(scopes.iter().map(|known| ScopeId::of(&known.scope)));
     let all_rights = || scopes.iter().map(|known| user.access(&known.scope)).collect::<Vec<_>>();
     let is_new = |known: &Known, access: &Result<_, _>| {
         access.as_ref().is_ok_and(|access| known.is_denied != (*access == ScopeAccess::None))

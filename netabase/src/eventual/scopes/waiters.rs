@@ -1,7 +1,8 @@
 //! Wakes the requests that wait for a write to one of their scopes, and no others.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
@@ -9,24 +10,29 @@ use super::ScopeId;
 use crate::sync::lock;
 
 #[derive(Debug, Default)]
-pub(in crate::eventual) struct Waiters(Mutex<BTreeMap<ScopeId, Vec<Weak<Notify>>>>);
+pub(in crate::eventual) struct Waiters {
+    /// By each scope, and the number of the waiter.
+    waiting: Mutex<BTreeMap<(ScopeId, u64), Arc<Notify>>>,
+    next_number: AtomicU64,
+}
 
 /// Waits for some scopes until it is dropped.
 pub(super) struct Waiter<'w> {
     waiters: &'w Waiters,
-    scopes: Vec<ScopeId>,
+    places: Vec<(ScopeId, u64)>,
     changed: Arc<Notify>,
 }
 
 impl Waiters {
-    pub(super) fn wait_for(&self, scopes: Vec<ScopeId>) -> Waiter<'_> {
-        let (changed, mut waiting) = (Arc::new(Notify::new()), lock(&self.0));
-        scopes.iter().for_each(|scope| waiting.entry(*scope).or_default().push(Arc::downgrade(&changed)));
-        Waiter { waiters: self, scopes, changed }
+    pub(super) fn wait_for(&self, scopes: impl Iterator<Item = ScopeId>) -> Waiter<'_> {
+        let (changed, number) = (Arc::new(Notify::new()), self.next_number.fetch_add(1, Ordering::Relaxed));
+        let places: Vec<_> = scopes.map(|scope| (scope, number)).collect();
+        lock(&self.waiting).extend(places.iter().map(|place| (*place, Arc::clone(&changed))));
+        Waiter { waiters: self, places, changed }
     }
 
     pub(in crate::eventual) fn wake(&self, scope: ScopeId) {
-        lock(&self.0).get(&scope).into_iter().flatten().filter_map(Weak::upgrade).for_each(|it| it.notify_one());
+        lock(&self.waiting).range((scope, 0)..=(scope, u64::MAX)).for_each(|(_, changed)| changed.notify_one());
     }
 }
 
@@ -39,13 +45,7 @@ impl Waiter<'_> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut waiting = lock(&self.waiters.0);
-        for scope in &self.scopes {
-            let others = waiting.entry(*scope).or_default();
-            others.retain(|other| other.as_ptr() != Arc::as_ptr(&self.changed));
-            if others.is_empty() {
-                waiting.remove(scope);
-            }
-        }
+        let mut waiting = lock(&self.waiters.waiting);
+        self.places.iter().for_each(|place| drop(waiting.remove(place)));
     }
 }

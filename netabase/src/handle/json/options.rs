@@ -19,7 +19,7 @@ impl JsonRecords {
     /// or index.
     pub fn parse_query(&self, record_type: &str, options: &[(&str, &str)]) -> Result<JsonQuery> {
         let given = |wanted| options.iter().filter(move |(name, _)| *name == wanted).map(|(_, text)| *text);
-        let index = given("index").next().map(|name| self.stored_name(record_type, name)).transpose()?;
+        let index = given("index").next();
         let has_leading = given("leading").next().is_some();
         let first = |text| self.parse_key(record_type, index, text);
         let value = |text| if has_leading { Ok(later_field(text)) } else { first(text) };
@@ -45,19 +45,12 @@ impl JsonRecords {
         Ok(query)
     }
 
-    /// Returns the name of an index or a filter without the `by_` of its function in Rust.
-    fn stored_name<'n>(&self, record_type: &str, name: &'n str) -> Result<&'n str> {
-        let known = self.describe(record_type)?;
-        let exists = |name: &str| known.indexes.iter().chain(&known.filters).any(|index| index.name == name);
-        Ok(name.strip_prefix("by_").filter(|stored| exists(stored) && !exists(name)).unwrap_or(name))
-    }
-
     fn with_condition(&self, record_type: &str, query: JsonQuery, condition: &str) -> Result<JsonQuery> {
         if let Some(name) = condition.strip_prefix('!') {
-            return Ok(query.and_not(JsonQuery::index(self.stored_name(record_type, name)?)));
+            return Ok(query.and_not(JsonQuery::index(name)));
         }
         let (name, comparison) = condition.split_at(condition.find(['=', '!', '<', '>']).unwrap_or(condition.len()));
-        let (name, signs) = (self.stored_name(record_type, name.trim())?, ["=", "!=", ">=", "<=", "<", ""]);
+        let (name, signs) = (name.trim(), ["=", "!=", ">=", "<=", "<", ""]);
         let (other, value) = (JsonQuery::index(name), |text| self.parse_key(record_type, Some(name), text));
         Ok(match signs.into_iter().find_map(|sign| Some((sign, comparison.strip_prefix(sign)?.trim()))) {
             Some(("", "")) => query.and(other),

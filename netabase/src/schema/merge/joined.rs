@@ -22,6 +22,9 @@ pub struct OwnWrite {
     pub(crate) is_update: bool,
 }
 
+/// Returns the sequence of the contribution of a writer, or 0 if it has none.
+pub(crate) type LastSequence<'l> = &'l dyn Fn(u64) -> u64;
+
 /// The contributions to one field of the type `F`.
 #[doc(hidden)]
 pub trait Joined<F>: Default + Send + 'static {
@@ -48,6 +51,12 @@ pub trait Joined<F>: Default + Send + 'static {
 
     /// Returns the contribution of a writer with the changes in `written`. The caller must pass it to `receive`.
     fn contribute(&mut self, written: &F, write: OwnWrite) -> Self::Contribution;
+
+    /// Returns whether the contribution of a writer refers to a change that another one has not made yet. It would take effect
+    /// when that change arrives. No contribution may be folded.
+    fn refers_ahead(&self, _writer: u64, _last_sequence: LastSequence<'_>) -> bool {
+        false
+    }
 
     /// Returns the value to which all contributions add up.
     fn value(&mut self) -> F;
@@ -78,6 +87,8 @@ pub trait JoinedField: Send {
 
     /// Also receives the new contribution.
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String>;
+
+    fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool;
 
     fn value(&mut self) -> Result<Bytes, String>;
 
@@ -110,6 +121,10 @@ impl<F: Merge> JoinedField for Encoded<F> {
         let encoded = F::Joined::encode(&mut contribution)?;
         self.0.receive(write.writer, contribution);
         Ok(encoded)
+    }
+
+    fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
+        self.0.refers_ahead(writer, last_sequence)
     }
 
     fn value(&mut self) -> Result<Bytes, String> {
@@ -167,6 +182,11 @@ impl JoinedFields {
             let parts = self.0.iter_mut().zip(&written).map(|(field, written)| field.contribute(written, write));
             is_changed.then(|| encode(&parts.collect::<Result<Vec<Bytes>, String>>()?)).transpose()
         })
+    }
+
+    /// See [`Joined::refers_ahead`].
+    pub(crate) fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
+        catch_panic(|| Ok(self.0.iter().any(|field| field.refers_ahead(writer, last_sequence)))).unwrap_or(true)
     }
 
     /// Returns the stored value of the record with these plain fields.

@@ -7,6 +7,7 @@ use netabase_tests::wait_until;
 
 use super::cards::{Board, Card, NETWORK_SECRET, Profile, card, profile};
 use super::edited::{DAYS, Diary, Draft, first_draft, write_day};
+use super::scoped::{COUNT_MAX, TEAM, Tally, rules, tally};
 use super::{ANY_PORT, address_of, for_each_release, read_text};
 
 /// The cards to which two writers have contributed.
@@ -142,6 +143,33 @@ async fn a_write_continues_from_a_fold() {
         (0..=DAYS).for_each(|day| write_day(&mut expected, day));
         assert_eq!(db.get_record::<Diary>(0).await?, Some(expected));
         db.shutdown().await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_device_keeps_its_scope_its_refused_write_and_its_unsent_one() {
+    for_each_release("scoped", async |folder| -> Result<()> {
+        let connect = |invite| Netabase::<Tally>::connect(invite).data_dir(folder.join("device")).scoped();
+        let device = connect(read_text(&folder.join("invite")).parse()?).await?;
+        assert_eq!(device.query(Tally::all()).await?, [tally(TEAM, 1, 111)]);
+        assert_eq!(
+            device.scopes::<u64>().await?.iter().map(|it| (it.scope, it.unsent)).collect::<Vec<_>>(),
+            [(TEAM, 1)]
+        );
+        assert_eq!(device.refused_writes::<Tally>().await?[0].record, Some(tally(TEAM, 2, COUNT_MAX + 1)));
+        device.shutdown().await?;
+
+        let node =
+            Netabase::<Tally>::start().data_dir(folder.join("node")).listen(ANY_PORT).client_rules(rules()).await?;
+        assert_eq!(node.query(Tally::all()).await?, [tally(TEAM, 1, 11), tally(TEAM + 1, 1, 5)]);
+        node.update_record::<Tally>((TEAM, 1), |tally| tally.count.add(200)).await?;
+        let device = connect(node.shared_invite(Role::Client, std::time::Duration::from_secs(600)).await?).await?;
+        for db in [&node, &device] {
+            wait_until(async || db.query(Tally::prefix(TEAM)).await.is_ok_and(|it| it == [tally(TEAM, 1, 311)])).await;
+        }
+        device.shutdown().await?;
+        node.shutdown().await
     })
     .await;
 }

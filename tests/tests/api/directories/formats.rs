@@ -41,6 +41,7 @@ const OPENED: &[&str] = &[
     "published-value",
     "recovering.tar.gz",
     "replaced.tar.gz",
+    "scoped.tar.gz",
     "spilled.tar.gz",
     "tracker.tar.gz",
     "types.tar.gz",

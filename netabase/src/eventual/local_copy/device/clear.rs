@@ -18,7 +18,7 @@ impl Batch<'_> {
         subscription.writers.iter().for_each(|writer| self.lower(*writer, 0));
         subscription.cleared_writers.append(&mut subscription.writers);
         subscription.cleared_secrets.append(&mut subscription.secrets);
-        subscription.missed = Vector::default();
+        (subscription.missed, subscription.settled) = (Vector::default(), Vector::default());
         self.scopes.retire(subscription.id());
         *self.is_clearing |= subscription.is_clearing();
     }

@@ -28,9 +28,11 @@ pub(in crate::eventual) struct Subscription {
     pub(in crate::eventual) missed: Vector,
     /// The writers of members whose rows this device may have.
     pub(super) writers: BTreeSet<WriterId>,
+    /// The last writes that the answers to uploads have brought. The vector may not cover them yet.
+    pub(super) settled: Vector,
     /// The writers of this device that may have unsent writes.
     pub(super) secrets: Vec<WriterSecret>,
-    /// The same two, for the rows that are still to be removed.
+    /// `writers` and `secrets` of the rows that are still to be removed.
     pub(super) cleared_writers: BTreeSet<WriterId>,
     pub(super) cleared_secrets: Vec<WriterSecret>,
 }

@@ -25,18 +25,19 @@ pub(super) fn unsent_rows(rows: &dyn Rows, record: RecordId, key: &Bytes, own: &
 }
 
 impl Subscription {
-    /// Returns the first records with unsent writes. `None` if there are none. Rows later than `time_max` are sent without a
+    /// Returns the first records with unsent writes, apart from `skipped`. `None` if there are none. Rows later than `time_max` are sent without a
     /// time, so that a clock that is ahead loses no write.
     pub(in crate::eventual) fn upload(
         rows: &dyn Rows,
         scope: ScopeId,
+        skipped: &BTreeSet<(RecordId, Bytes)>,
         bytes_max: usize,
         time_max: HybridTime,
     ) -> Result<Option<Upload>> {
         let Some(subscription) = Subscription::load(rows, scope)?.filter(|it| !it.is_clearing()) else {
             return Ok(None);
         };
-        let (own, mut seen) = (subscription.writers_of(&subscription.secrets), BTreeSet::new());
+        let (own, mut seen) = (subscription.writers_of(&subscription.secrets), skipped.clone());
         let (mut records, mut bytes) = (Vec::new(), 0);
         for write in subscription.unsent(rows)? {
             let (_, record, key) = write?;
@@ -55,7 +56,8 @@ impl Subscription {
         if records.is_empty() {
             return Ok(None);
         }
-        let above = subscription.vector(rows)?;
+        let mut above = subscription.vector(rows)?;
+        subscription.settled.iter().for_each(|(writer, sequence)| _ = above.raise(writer, sequence));
         Ok(Some(Upload { scope: subscription.scope, secrets: subscription.secrets, above, records }))
     }
 }
@@ -94,7 +96,10 @@ impl Batch<'_> {
                         if let Slot::Other(row) = other { Some(row) } else { None }
                     }
                 };
-                subscription.writers.extend(replacement.iter().map(|row| row.timestamp.writer));
+                if let Some((writer, sequence)) = replacement.as_ref().map(Row::position) {
+                    subscription.writers.insert(writer);
+                    subscription.settled.raise(writer, sequence);
+                }
                 if is_unsent {
                     self.replace_unsent(row, replacement)?;
                 }

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Set;
+use crate::schema::merge::joined::LastSequence;
 use crate::schema::merge::{Joined, OwnWrite};
 
 /// If contributions have touched more elements since the last call of `value`, all are joined again.
@@ -135,6 +136,13 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<
             let elements = old.inserted.into_keys().chain(old.removed.into_values().flat_map(BTreeMap::into_keys));
             self.touched.extend(elements.take(TOUCHED_MAX + 1 - self.touched.len()));
         }
+    }
+
+    fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
+        self.contributions.get(&writer).into_iter().flat_map(|it| &it.removed).any(|(of, removed)| {
+            let (inserted, last) = (self.contributions.get(of).map(|other| &other.inserted), last_sequence(*of));
+            removed.iter().any(|(element, at)| *at > last && inserted.and_then(|it| it.get(element)) != Some(at))
+        })
     }
 
     fn contribute(&mut self, written: &Set<T>, OwnWrite { writer, sequence, .. }: OwnWrite) -> SetContribution<T> {

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::characters::count;
-use super::contribution::{Author, TextContribution};
+use super::contribution::{Author, Place, TextContribution};
 use super::edit::{self, Edit};
 use super::history::History;
 use super::keystrokes::Keystrokes;
 use super::order::Order;
 use super::{Attempt, Text, tree};
+use crate::schema::merge::joined::LastSequence;
 use crate::schema::merge::{Joined, OwnWrite};
 
 /// After this many contributions without a call of `value`, the tree is faster than their keystrokes.
@@ -101,6 +102,24 @@ impl Joined<Text> for JoinedText {
     fn exclude(&mut self, writer: u64, sequence: u64) {
         // The earlier characters of this writer will not arrive any more, so the text next to them no longer waits.
         self.receive(writer, TextContribution { first: sequence, ..TextContribution::default() });
+    }
+
+    fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
+        let Some(own) = self.contributions.get(&writer) else { return false };
+        // The characters of an author that has ended can no longer arrive.
+        let length = |author: Author| match self.contributions.get(&author.writer).filter(|it| it.first == author.first)
+        {
+            Some(contribution) => contribution.length(),
+            None if last_sequence(author.writer) >= author.first => u64::MAX,
+            None => 0,
+        };
+        let lengths: BTreeMap<Author, u64> = own.others.iter().map(|(author, _)| (*author, length(*author))).collect();
+        let is_ahead = |author: &Author, end: u64| lengths.get(author).is_some_and(|length| end > *length);
+        own.others.iter().any(|(author, removed)| removed.iter().any(|numbers| is_ahead(author, numbers.end)))
+            || own.blocks(own.author(writer)).any(|(_, place)| match place {
+                Place::Start => false,
+                Place::Before(next_to) | Place::After(next_to) => is_ahead(&next_to.author, next_to.number + 1),
+            })
     }
 
     fn contribute(&mut self, written: &Text, write: OwnWrite) -> TextContribution {
