@@ -27,6 +27,7 @@ mod join;
 #[cfg(any(test, feature = "testing"))]
 mod lost;
 mod merged;
+mod own_writes;
 mod pages;
 mod range_sums;
 mod received;
@@ -65,16 +66,15 @@ pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
 use self::scope_sizes::ScopeSizes;
 pub(crate) use self::scope_writers::CopyRole;
 use self::scope_writers::ScopeWriters;
-use self::stored::{contribution_by, current_write, damaged, stored_value};
+use self::stored::{contribution_by, current_write, damaged};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
 pub(super) use self::unread::load_unread;
 pub(crate) use self::uploads::UploadRules;
 use super::layout;
-use super::row::{Content, CurrentWrite, DroppedTombstones, HybridTime, Row, Timestamp, Vector, WriterId};
+use super::row::{Content, CurrentWrite, DroppedTombstones, Row, Vector, WriterId};
 use super::scopes::ScopeId;
-use crate::command::{Outcome, Write};
 use crate::error::Result;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema};
 use crate::network::ClusterId;
@@ -333,77 +333,9 @@ pub(super) struct Batch<'c> {
 }
 
 impl Batch<'_> {
-    /// Applies a write of this node.
-    pub(super) fn write(&mut self, write: &Write) -> Result<Outcome> {
-        self.join_replaced(write)?;
-        if let (Some(fields), Write::Put { .. } | Write::Insert { .. }) = (self.merged_fields(write.record()), write) {
-            return self.write_merged(fields, write, false);
-        }
-        let replaced = match self.write_rules.key(write) {
-            Some(key) => self.current(write.record(), &key)?,
-            None => None,
-        };
-        if let Some(refusal) = self.refuse_unread(write.record(), replaced.as_ref()) {
-            return Ok(Err(refusal));
-        }
-        let (changes, outcome) = self.write_rules.apply(&self.draft, self.versions, write, self.next_round())?;
-        let is_unread = replaced.as_ref().is_some_and(|write| write.original.is_some());
-        let (key, value) = match (&changes.change, write) {
-            (Some(change), Write::Put { value, .. } | Write::Insert { value, .. }) => (change.key.clone(), Some(value)),
-            (Some(_), Write::Remove { key, .. }) => (key.clone(), None),
-            // This program cannot read the record, but may remove it.
-            (None, Write::Remove { key, .. }) if is_unread && outcome.is_ok() => (key.clone(), None),
-            // Nothing changes if the write was refused, or if there was no record to remove.
-            (None, _) => return Ok(outcome),
-        };
-        let content = value.cloned().map_or(Content::Removal, Content::Record);
-        let time = self.next_time(write.record(), replaced.as_ref());
-        let field_times = self.times_after(replaced.as_ref(), changes.change.as_ref(), time)?;
-        let row = Row { field_times, ..self.next_row(write.record(), key, time, content)? };
-        self.store_own(row, Effect::new(changes, value))?;
-        Ok(outcome)
-    }
-
-    /// Returns the next write of this node.
-    fn next_row(&mut self, record: RecordId, key: Bytes, time: HybridTime, content: Content) -> Result<Row> {
-        let (writer, sequence) = self.next_position(record, &key)?;
-        Ok(Row::new(record, key, Timestamp { time, writer }, sequence, content))
-    }
-
-    /// Stores the next write of this node, with the changes that it causes.
-    fn store_own(&mut self, row: Row, effect: Effect) -> Result<()> {
-        let replaced = self.replaced_by(&row)?;
-        self.store(&row, replaced, effect);
-        self.count_own(row.position());
-        self.own_rows.push(row);
-        Ok(())
-    }
-
     /// Returns the round in which this batch will be installed.
     fn next_round(&self) -> u64 {
         *self.round + 1
-    }
-
-    /// Returns the time of a write of this node: that of the clock, but later than the write that it replaces, and than
-    /// all dropped tombstones.
-    fn next_time(&self, record: RecordId, replaced: Option<&CurrentWrite>) -> HybridTime {
-        let replaced = replaced.map(|write| write.timestamp.time).unwrap_or_default();
-        let skipped = self.separate_fields(record).map_or(0, |_| COMBINATIONS_MAX);
-        HybridTime(replaced.0.saturating_add(skipped)).max(self.dropped.until).next(self.now_ms)
-    }
-
-    /// Applies a write of this node if the value that it replaces is still `before`.
-    pub(super) fn replace(&mut self, before: &Bytes, write: &Write) -> Result<Option<Outcome>> {
-        self.join_replaced(write)?;
-        // Without a key, the write is refused.
-        let stored =
-            self.write_rules.key(write).map(|key| stored_value(&self.draft, write.record(), &key)).transpose()?;
-        let is_unchanged = stored.is_none_or(|stored| stored.as_ref() == Some(before));
-        let apply = || match self.merged_fields(write.record()) {
-            Some(fields) => self.write_merged(fields, write, true),
-            None => self.write(write),
-        };
-        is_unchanged.then(apply).transpose()
     }
 
     pub(super) fn put_meta(&mut self, name: &str, value: Bytes) {
@@ -523,6 +455,3 @@ fn next_rows(rows: &dyn Rows, prefix: &[u8], after: Option<&Bytes>) -> Result<Ne
     }
     Ok((next, None))
 }
-
-/// A write skips this many times after the one that it replaces, even if its clock is behind. Combinations take them.
-const COMBINATIONS_MAX: u64 = 255;
