@@ -104,7 +104,7 @@ impl<S: Schema> Start<S> {
     /// The option can stay in the start line: a node that has left the cluster `left` ignores it. The id of the cluster
     /// is in [`Status::cluster`](crate::Status::cluster), and the error for a wrong id names it. After a crash, the
     /// next start completes the recovery or begins it again. It needs disk space for a second copy of the records. The
-    /// old consensus log is kept as `log.redb.` followed by the id of the old cluster.
+    /// old consensus log is kept as `log.redb.<id>` and `log.journal.<id>`, with the id of the old cluster.
     ///
     /// # What is kept, and what may be lost
     /// The new cluster keeps all writes that this node had recorded as decided, and the later ones for which it had

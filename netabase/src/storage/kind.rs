@@ -24,8 +24,8 @@ pub enum StoreKind {
     Sled,
     /// fjall, a log-structured merge tree in one directory. Needs the cargo feature `fjall`.
     ///
-    /// It writes records with random keys faster than redb, and reads them more slowly. The operations guide says when
-    /// to choose it.
+    /// It writes records with random keys faster than redb, and reads them more slowly. The guide
+    /// [Memory, disk and engines](crate::docs::sizing) says when to choose it.
     ///
     /// If a file is damaged, the store is refused, or returns to an earlier write. As with sled, a node repairs the
     /// latter from its consensus log, and a store without a node loses such writes.
