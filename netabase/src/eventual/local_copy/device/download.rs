@@ -1,12 +1,10 @@
 //! Stores the pages of a scope on a device, and removes the rows whose tombstones the device has missed.
 
 use super::Subscription;
-use super::unsent::unsent_rows;
-use crate::cluster::WriteRefusal;
 use crate::error::Result;
 use crate::eventual::local_copy::stored::writes_from;
 use crate::eventual::local_copy::{Batch, RefusedRow, STEP_ROWS};
-use crate::eventual::row::{Content, Row, Vector, WritePosition, WriterId};
+use crate::eventual::row::{Row, Vector, WritePosition};
 use crate::eventual::scopes::{ScopeId, ScopeNames, ScopePage};
 
 impl Batch<'_> {
@@ -24,11 +22,14 @@ impl Batch<'_> {
             page.dropped.iter().for_each(|(writer, sequence)| _ = subscription.missed.raise(writer, sequence));
         }
         subscription.writers.extend(page.covered.iter().map(|(writer, _)| writer));
-        let own = subscription.writers_of(&subscription.secrets);
+        for row in &rows {
+            if !self.vector.covers(row.timestamp.writer, row.sequence) && self.is_later(row)? {
+                self.hand_over_if_hidden(&mut subscription, row)?;
+            }
+        }
         // First, since a combination with an unsent write adds a writer to it.
         self.store_subscription(subscription)?;
         for row in &rows {
-            self.hand_over_if_removed(scope, row, &own)?;
             if let Err(refused) = self.merge(row)? {
                 return Ok(Err(refused));
             }
@@ -37,24 +38,10 @@ impl Batch<'_> {
         Ok(Ok(()))
     }
 
-    /// Hands the unsent contributions to a record to the app if this row removes it. Afterwards they could not be shown.
-    fn hand_over_if_removed(&mut self, scope: ScopeId, row: &Row, own: &[WriterId]) -> Result<()> {
-        if own.is_empty() || self.merged_fields(row.record).is_none() || row.author.is_some() {
-            return Ok(());
-        }
-        let stored = self.current(row.record, &row.key)?.filter(|stored| stored.rank() < row.rank());
-        let removed = stored.and_then(|stored| stored.generation).filter(|it| Some(*it) != row.content.generation());
-        let Some(removed) = removed.filter(|_| !self.vector.covers(row.timestamp.writer, row.sequence)) else {
-            return Ok(());
-        };
-        let mut unsent = unsent_rows(&self.draft, row.record, &row.key, own)?;
-        unsent.retain(|unsent| matches!(&unsent.content, Content::Contribution(it) if it.generation == removed));
-        if !unsent.is_empty() {
-            self.hand_over(row.record, &row.key, WriteRefusal::Removed)?;
-            self.scopes.retire(scope);
-        }
-        unsent.iter().for_each(|row| self.remove_contribution(row));
-        Ok(())
+    /// Returns whether a row will replace the current write to a record with merged fields.
+    fn is_later(&self, row: &Row) -> Result<bool> {
+        let stored = self.merged_fields(row.record).map(|_| self.current(row.record, &row.key)).transpose()?;
+        Ok(stored.flatten().is_some_and(|stored| stored.rank() < row.rank()))
     }
 
     /// Removes the rows from this write on that a member has received, but does not name. Returns the write at which the next

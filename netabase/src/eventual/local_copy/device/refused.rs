@@ -4,11 +4,14 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::Subscription;
+use super::unsent::unsent_rows;
 use crate::cluster::WriteRefusal;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::Batch;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
+use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::Refused;
 use crate::schema::{RecordId, codec};
 use crate::storage::Rows;
@@ -36,6 +39,23 @@ impl Batch<'_> {
         let bytes = row.len();
         self.set_row(layout::refused_key(id), Some(row.into()));
         Ok(bytes)
+    }
+
+    /// Hands the unsent contributions to a record to the app if this row, which is stored next, ends their generation. Afterwards
+    /// they could not be shown. They stay unsent: the answer of a member restores the contributions that they have replaced.
+    pub(super) fn hand_over_if_hidden(&mut self, subscription: &mut Subscription, row: &Row) -> Result<()> {
+        let shown = self.current(row.record, &row.key)?.and_then(|write| write.generation);
+        let Some(ended) = shown.filter(|it| row.author.is_none() && Some(*it) != row.content.generation()) else {
+            return Ok(());
+        };
+        let mut unsent =
+            unsent_rows(&self.draft, row.record, &row.key, &subscription.writers_of(&subscription.secrets))?;
+        unsent.retain(|unsent| matches!(&unsent.content, Content::Contribution(it) if it.generation == ended));
+        if unsent.iter().any(|unsent| !subscription.handed_over.contains(&unsent.position())) {
+            subscription.handed_over.extend(unsent.iter().map(Row::position));
+            self.hand_over(row.record, &row.key, WriteRefusal::Removed)?;
+        }
+        Ok(())
     }
 
     pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {

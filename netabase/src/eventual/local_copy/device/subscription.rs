@@ -11,7 +11,7 @@ use crate::eventual::layout;
 use crate::eventual::local_copy::scope_pages::sequences;
 use crate::eventual::local_copy::stored::{StoredWrite, damaged, writes_from};
 use crate::eventual::local_copy::{Batch, CopyRole};
-use crate::eventual::row::{CurrentWrite, Row, Vector, WriterId};
+use crate::eventual::row::{CurrentWrite, Row, Vector, WritePosition, WriterId};
 use crate::eventual::scopes::{ScopeId, WriterSecret};
 use crate::schema::codec;
 use crate::storage::Rows;
@@ -32,6 +32,8 @@ pub(in crate::eventual) struct Subscription {
     pub(super) settled: Vector,
     /// The writers of this device that may have unsent writes.
     pub(super) secrets: Vec<WriterSecret>,
+    /// The unsent contributions that the app has got already, because their record was removed.
+    pub(super) handed_over: BTreeSet<WritePosition>,
     /// `writers` and `secrets` of the rows that are still to be removed.
     pub(super) cleared_writers: BTreeSet<WriterId>,
     pub(super) cleared_secrets: Vec<WriterSecret>,
@@ -146,6 +148,8 @@ impl Batch<'_> {
                 subscription.secrets.push(earlier);
             }
         }
+        let writers = subscription.writers_of(&subscription.secrets);
+        subscription.handed_over.retain(|(writer, _)| writers.contains(writer));
         subscription.secrets.push(secret);
         self.store_subscription(subscription)
     }

@@ -73,12 +73,15 @@ impl Batch<'_> {
             };
             let (record, key) = (sent[0].record, &sent[0].key);
             let unsent = unsent_rows(&self.draft, record, key, &own)?;
+            let is_refused = refusal.is_some();
             if let Some(reason) = refusal {
                 // A later write contains the refused one. The member decides about both with the next upload.
                 if !unsent.iter().map(Row::position).eq(sent.iter().map(Row::position)) {
                     continue;
                 }
-                self.hand_over(record, key, reason)?;
+                if unsent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
+                    self.hand_over(record, key, reason)?;
+                }
                 // Another member may have accepted the contribution, so its writer must make no other one in its place.
                 self.scopes.retire(subscription.id());
             }
@@ -101,6 +104,10 @@ impl Batch<'_> {
                     subscription.settled.raise(writer, sequence);
                 }
                 if is_unsent {
+                    subscription.handed_over.remove(&row.position());
+                    if let Some(replacement) = replacement.as_ref().filter(|_| !is_refused) {
+                        self.hand_over_if_hidden(&mut subscription, replacement)?;
+                    }
                     self.replace_unsent(row, replacement)?;
                 }
             }
