@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Cluster;
 use super::waiting::{DEADLINE, until};
 use crate::error::{Error, Result};
+use crate::node::Node;
 use crate::schema::Schema;
 use crate::simulated::World;
 use crate::testing::{Random, Unsynced, fault};
@@ -187,6 +188,10 @@ impl<S: Schema> Cluster<S> {
                 sleep(Duration::from_millis(10)).await;
             }
         }
+        // A node tests its disk only now and then. Until then, even a shutdown would fail.
+        let is_full = |node: &Node| node.failure().is_none() && node.local_status().full;
+        until(async || Ok((!self.hosts.iter().flat_map(|host| &host.node).any(|node| is_full(node))).then_some(())))
+            .await?;
         self.has_faults = false;
         Ok(())
     }
