@@ -7,6 +7,8 @@ mod changes;
 mod live;
 mod options;
 mod query;
+#[cfg(feature = "client")]
+mod scopes;
 mod write;
 
 use bytes::Bytes;

@@ -1,0 +1,123 @@
+//! The login and the scopes of a device, and its refused writes, as JSON.
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use super::{JsonRecords, invalid};
+use crate::error::{Error, Result};
+use crate::eventual::{Refused, ScopeState};
+use crate::handle::origin::Origin;
+use crate::handle::scopes::device;
+use crate::schema::{KeyForm, key_from_json, key_to_json};
+
+impl JsonRecords {
+    /// Replaces the token of this client, as `Netabase::set_token` does.
+    pub fn set_token(&self, token: impl Into<String>) {
+        if let Ok(Origin::Client { client, .. }) = self.origin() {
+            client.shared.set_token(token.into());
+        }
+    }
+
+    /// Lets this device store the records of a scope, as [`Netabase::subscribe`](crate::Netabase::subscribe) does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the device may have subscribed. The call can be repeated.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::subscribe`](crate::Netabase::subscribe).
+    pub async fn subscribe(&self, scope: &Value) -> Result<()> {
+        device(self.origin()?, "subscribe")?.subscribe(self.encode_scope(scope)?).await
+    }
+
+    /// Removes the records of a scope from this device, as [`Netabase::unsubscribe`](crate::Netabase::unsubscribe) does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the device may have unsubscribed. The call can be repeated.
+    ///
+    /// # Errors
+    /// Those of [`subscribe`](Self::subscribe).
+    pub async fn unsubscribe(&self, scope: &Value) -> Result<()> {
+        device(self.origin()?, "unsubscribe")?.unsubscribe(self.encode_scope(scope)?).await
+    }
+
+    /// Returns the scopes of this device, as [`Netabase::scopes`](crate::Netabase::scopes) does. Each one is an object such as
+    /// `{"scope": "team", "state": "Offline", "unsent": 2}`. With the state `Blocked`, it also has a `reason`.
+    ///
+    /// # Cancel safety
+    /// It changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`subscribe`](Self::subscribe).
+    pub async fn scopes(&self) -> Result<Vec<Value>> {
+        let (scopes, form) = (device(self.origin()?, "scopes")?.scopes()?, self.scope_form()?);
+        let to_json = |(scope, state, unsent): (Bytes, ScopeState, u64)| {
+            let scope = key_to_json(form, &scope)
+                .map_err(|error| Error::Codec { record: "scope".to_owned(), reason: error.to_string() })?;
+            Ok(match state {
+                ScopeState::Blocked { reason } => {
+                    json!({ "scope": scope, "state": "Blocked", "reason": reason, "unsent": unsent })
+                }
+                state => json!({ "scope": scope, "state": state, "unsent": unsent }),
+            })
+        };
+        scopes.into_iter().map(to_json).collect()
+    }
+
+    /// Returns the changes that this device has undone, as [`Netabase::refused_writes`](crate::Netabase::refused_writes) does.
+    /// Each one is an object with `id`, `key`, `record`, `reason` and `message`. The reason is the name of a variant of
+    /// [`WriteRefusal`](crate::WriteRefusal), and the message is its text.
+    ///
+    /// # Cancel safety
+    /// It changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy, or if the schema has no such
+    /// record type.
+    pub async fn refused_writes(&self, record_type: &str) -> Result<Vec<Value>> {
+        let record_type = self.record_type(record_type)?;
+        let to_json = |Refused { id, key, value, reason, .. }| {
+            let (key, record) =
+                (record_type.key_to_json(&key)?, value.map(|value| record_type.descriptor.to_json(&value)));
+            let name = match json!(reason) {
+                Value::Object(variant) => json!(variant.keys().next()),
+                name => name,
+            };
+            Ok(json!({ "id": id, "key": key, "record": record, "reason": name, "message": reason.to_string() }))
+        };
+        let refused = device(self.origin()?, "refused_writes")?.refused()?.into_iter();
+        refused.filter(|refused| refused.record == record_type.id).map(to_json).collect()
+    }
+
+    /// Removes a refused write from the list, if it is still there.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may be dismissed. The call can be repeated.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::dismiss_refused_write`](crate::Netabase::dismiss_refused_write).
+    pub async fn dismiss_refused_write(&self, id: u64) -> Result<()> {
+        device(self.origin()?, "dismiss_refused_write")?.dismiss(id).await
+    }
+
+    /// Returns the form of the first key field of a scoped record type. Unlike that of its Rust type, it has the record's spelling.
+    fn scope_form(&self) -> Result<&KeyForm> {
+        let mut types =
+            self.catalog.descriptor().records().iter().filter_map(|record| self.record_type(&record.name).ok());
+        let scoped = types.find(|record_type| record_type.vtable.scope.is_some());
+        let none = || invalid("the schema has no scopes: add `#[netabase(scope)]` to a key field".to_owned());
+        let version = scoped.ok_or_else(none)?.newest()?;
+        match version.key_fields.len() {
+            1 => Ok(&version.key),
+            _ => version.key.tuple().first().copied().ok_or_else(none),
+        }
+    }
+
+    fn encode_scope(&self, scope: &Value) -> Result<Bytes> {
+        let form = self.scope_form()?;
+        let bytes = key_from_json(form, scope).map_err(|reason| invalid(format!("the scope: {reason}")))?;
+        // `key_from_json` also accepts the first fields of a tuple.
+        key_to_json(form, &bytes)
+            .map_err(|_| invalid("the scope: expected an array with all its fields".to_owned()))?;
+        Ok(bytes.into())
+    }
+}
