@@ -8,6 +8,7 @@
  * @property {string} invite
  * @property {string} [token]
  * @property {string} [copy] The name of the file with the copy, if there is one.
+ * @property {boolean} [scoped] Whether the copy stores only the subscribed scopes.
  */
 
 /** Waits for the lock. Then the worker of this tab owns the database, until the tab withdraws. */
@@ -44,6 +45,11 @@ export class Candidate {
      */
     get servingOwner() {
         return this.#isServing ? this.#owner : null;
+    }
+
+    /** @param {string} token The worker uses it the next time that it becomes the owner. */
+    setToken(token) {
+        this.#settings.token = token;
     }
 
     /** Requests the lock, unless this tab has done that already. */

@@ -49,6 +49,38 @@ export interface Missed {
     missed: true;
 }
 
+/** A value of the key field that has `#[netabase(scope)]`. */
+export type ScopeKey = { [N in Name]: Part<Records[N]["key"]> }[Name];
+
+/** A subscribed scope. */
+export interface ScopeStatus {
+    scope: ScopeKey;
+    /**
+     * - `Offline`: no member has answered for this scope on the current connection.
+     * - `Syncing`: the copy and a member exchange writes.
+     * - `Synced`: the copy and the member have the same writes.
+     * - `Denied`: the user may not read the scope. It is empty, and is downloaded when the rules allow it.
+     * - `Blocked`: the exchange cannot continue now. `reason` says why, such as an expired login. Nothing is lost.
+     */
+    state: "Offline" | "Syncing" | "Synced" | "Denied" | "Blocked";
+    reason?: string;
+    /** The writes that no member has accepted yet. Several changes to one record may count once, and one may count twice. */
+    unsent: number;
+}
+
+/** A write that the members have refused. The copy has returned to their state. */
+export interface RefusedWrite<N extends Name> {
+    /** Pass it to `dismissRefusedWrite`. */
+    id: number;
+    key: Records[N]["key"];
+    /** The record as the copy had it, with all its unsent changes. `null` for a removal. */
+    record: Records[N]["record"] | null;
+    /** The name of a variant of `netabase::WriteRefusal`, such as `Denied`, `ReadOnly` or `NotAllowed`. */
+    reason: string;
+    /** The reason as a sentence. */
+    message: string;
+}
+
 export interface Database {
     /**
      * Whether the browser has agreed to keep the copy of `offline`. If it has not, it may delete the copy, including the writes
@@ -97,6 +129,24 @@ export interface Database {
         query?: Query<N, I>,
         after?: string | null,
     ): AsyncGenerator<Change<N> | Missed, void, void>;
+    /** Replaces the token for all tabs, for example before it expires. The member uses the new one within a second. */
+    setToken(token: string): Promise<void>;
+    /**
+     * Adds a scope to the copy of `scoped`, for all tabs and later visits. This needs no connection. A write fails outside the
+     * subscribed scopes, and in a denied one.
+     */
+    subscribe(scope: ScopeKey): Promise<void>;
+    /** Removes a scope from the copy of `scoped`, after the members have decided about its unsent writes. This needs no connection. */
+    unsubscribe(scope: ScopeKey): Promise<void>;
+    /** Returns the subscribed scopes. */
+    scopes(): Promise<ScopeStatus[]>;
+    /** Yields the subscribed scopes, and again whenever they have changed. */
+    liveScopes(): AsyncGenerator<ScopeStatus[], void, void>;
+    /** Returns the refused writes to records of this type. The copy keeps each one until you dismiss it. */
+    refusedWrites<N extends Name>(type: N): Promise<Array<RefusedWrite<N>>>;
+    /** Yields the refused writes to records of this type, and again whenever they have changed. */
+    liveRefusedWrites<N extends Name>(type: N): AsyncGenerator<Array<RefusedWrite<N>>, void, void>;
+    dismissRefusedWrite(id: number): Promise<void>;
     /** Ends the calls and watches of this tab with an error. Other tabs continue. */
     close(): void;
 }
@@ -112,14 +162,19 @@ export interface Options {
     /**
      * Keeps a copy of the records with `consistency = "eventual"` in the browser. The page reads and writes them without a
      * connection, and exchanges them with the members later. Use the same value in all tabs. A cluster with `ClientRules` refuses
-     * copies.
+     * such a copy, unless it is `scoped`.
      */
     offline?: boolean;
+    /**
+     * Like `offline`, but the copy has only the scopes to which the page subscribes, and works with `ClientRules`. Records without a
+     * scope need a connection. Give each user another `name`. The copy of a name is either scoped or not.
+     */
+    scoped?: boolean;
 }
 
 /**
  * Connects to a cluster with an invite for a client. A function is called only if a new invite is needed, which is not the case
- * if the browser has a copy of the records.
+ * if the browser has a copy of the records. With `scoped`, pass a shared invite as a string: it replaces the previous one.
  */
 export function connect(invite: string | (() => Promise<string>), options?: Options): Promise<Database>;
 

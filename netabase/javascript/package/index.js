@@ -10,21 +10,24 @@ import { SILENCE_MAX_S, Watchdog } from "./watchdog.js";
 
 const WRITES = ["put", "insert", "remove", "removeAll"];
 /** The calls that wait for a change, for any time. */
-const WATCHES = ["nextChanges", "nextList", "endWatch"];
+const WATCHES = ["nextChanges", "nextList", "nextResult", "endWatch"];
 
 /** Connects to a cluster with an invite for a client. All tabs that use the same `name` share one connection. */
-export async function connect(invite, { token, name = "netabase", offline = false } = {}) {
+export async function connect(invite, { token, name = "netabase", scoped = false, offline = scoped } = {}) {
     if (globalThis.isSecureContext === undefined) {
         throw new Error("this package runs only in browsers, not in Node.js: call `connect` in the page, not on the server");
     }
     if (!globalThis.isSecureContext) {
         throw new Error("browsers allow a database only on secure pages: use HTTPS, or localhost");
     }
+    if (scoped && !offline) throw new Error("`scoped` needs a copy in the browser: remove `offline: false`");
     const database = `netabase/${name}`;
     // Without a network, a page gets no new invite. The copy of the records accepts the one with which it was created.
-    const kept = offline && localStorage.getItem(database);
+    // A scoped copy may depend on a shared invite, which expires. So the page can replace it.
+    const isReplaced = scoped && typeof invite === "string";
+    const kept = offline && !isReplaced && localStorage.getItem(database);
     const used = kept || (typeof invite === "function" ? await invite() : invite);
-    const calls = new Calls(database, { invite: used, token, copy: offline ? name : undefined });
+    const calls = new Calls(database, { invite: used, token, copy: offline ? name : undefined, scoped });
     try {
         await calls.make("open");
     } catch (error) {
@@ -32,7 +35,7 @@ export async function connect(invite, { token, name = "netabase", offline = fals
         if (!kept || !navigator.onLine || error.name === "TimeoutError") throw error;
         // The browser may have deleted the copy. Then a new invite is needed.
         localStorage.removeItem(database);
-        return connect(invite, { token, name, offline });
+        return connect(invite, { token, name, scoped, offline });
     }
     if (offline) localStorage.setItem(database, used);
     return new Database(calls, offline ? persist() : Promise.resolve(false));
@@ -136,6 +139,45 @@ class Database {
         return this.#values((id) => this.#calls.make("nextList", id, type, query));
     }
 
+    /** @param {string} token */
+    async setToken(token) {
+        if (typeof token !== "string") throw new Error("`setToken` needs a string");
+        await this.#calls.setToken(token);
+    }
+
+    /** @param {unknown} scope */
+    subscribe(scope) {
+        return this.#calls.make("subscribe", scope);
+    }
+
+    /** @param {unknown} scope */
+    unsubscribe(scope) {
+        return this.#calls.make("unsubscribe", scope);
+    }
+
+    scopes() {
+        return this.#calls.make("scopes");
+    }
+
+    liveScopes() {
+        return this.#values((id) => this.#calls.make("nextResult", id, "scopes"));
+    }
+
+    /** @param {string} type */
+    refusedWrites(type) {
+        return this.#calls.make("refusedWrites", type);
+    }
+
+    /** @param {string} type */
+    liveRefusedWrites(type) {
+        return this.#values((id) => this.#calls.make("nextResult", id, "refusedWrites", type));
+    }
+
+    /** @param {number} id */
+    dismissRefusedWrite(id) {
+        return this.#calls.make("dismissRefusedWrite", id);
+    }
+
     close() {
         this.#calls.close("the page has closed the database");
     }
@@ -212,6 +254,12 @@ class Calls {
         });
     }
 
+    /** @param {string} token All tabs store it, since each one may be the next owner. */
+    setToken(token) {
+        if (!this.#closedBecause) this.#broadcast({ newToken: token });
+        return this.make("setToken", token);
+    }
+
     close(reason) {
         this.#closedBecause ??= reason;
         this.#candidate.close();
@@ -281,8 +329,9 @@ class Calls {
         this.#requests.postMessage({ ...call, owner: this.#owner });
     }
 
-    /** Receives questions and what owners announce, and ignores the calls of other tabs. */
-    #onRequest({ isQuestion, isRunning, newOwner, frozenOwner }) {
+    /** Receives questions, tokens and what owners announce, and ignores the calls of other tabs. */
+    #onRequest({ isQuestion, isRunning, newOwner, frozenOwner, newToken }) {
+        if (newToken !== undefined) this.#candidate.setToken(newToken);
         if (isQuestion) this.#announce();
         if (isRunning) this.#watchdog.reset();
         if (frozenOwner) this.#onFrozenOwner(frozenOwner);

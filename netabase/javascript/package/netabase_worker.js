@@ -18,14 +18,16 @@ onmessage = async ({ data: { owner, name, ...settings } }) => {
     requests.addEventListener("message", ({ data }) => data.isQuestion && requests.postMessage({ isRunning: true }));
     try {
         const connection = await (opened ??= open(settings));
+        // The token may have changed while another tab was the owner.
+        if (!signal.aborted) connection.setToken(settings.token ?? "");
         if (!signal.aborted) serve({ name, owner, requests, signal }, connection);
     } catch (error) {
         postMessage({ failure: error.message });
     }
 };
 
-/** @param {{invite: string, token?: string, copy?: string}} settings */
-async function open({ invite, token, copy }) {
+/** @param {{invite: string, token?: string, copy?: string, scoped?: boolean}} settings */
+async function open({ invite, token, copy, scoped }) {
     await load();
     if (copy !== undefined) {
         // The previous worker ends a moment after its tab has released the database. Until then, it has the file, and this lock.
@@ -33,7 +35,7 @@ async function open({ invite, token, copy }) {
             navigator.locks.request(`netabase-file/${copy}`, () => new Promise(() => granted())).catch(refused);
         });
     }
-    return connect(invite, token, copy);
+    return connect(invite, token, copy, scoped);
 }
 
 /**
@@ -101,6 +103,8 @@ class Session {
                 return this.#nextChanges(...values);
             case "nextList":
                 return this.#nextList(...values);
+            case "nextResult":
+                return this.#nextResult(...values);
             case "endWatch":
                 return this.#endWatch(...values);
             default: // the other methods of `Connection`
@@ -127,9 +131,54 @@ class Session {
         return (await this.#watches.get(id)).next();
     }
 
+    /**
+     * @param {string} id
+     * @param {"scopes" | "refusedWrites"} method
+     * @param {unknown[]} values
+     */
+    async #nextResult(id, method, ...values) {
+        if (!this.#watches.has(id)) {
+            const read = () => this.#connection[method](...values);
+            this.#watches.set(id, Promise.resolve(new LiveResult(this.#connection.scopeEvents(), read)));
+        }
+        return (await this.#watches.get(id)).next();
+    }
+
     #endWatch(id) {
         // Without a start, there is nothing to end.
         this.#watches.get(id)?.then((watch) => watch.end(), () => {});
         this.#watches.delete(id);
+    }
+}
+
+/** Repeats a read after each event, and returns the results that differ from the previous one. */
+class LiveResult {
+    #events;
+    #read;
+    /** @type {string | undefined} The previous result, as JSON. */
+    #previous;
+
+    /**
+     * @param {{next: () => Promise<true | undefined>, end: () => void}} events They start before the first read.
+     * @param {() => Promise<unknown>} read
+     */
+    constructor(events, read) {
+        this.#events = events;
+        this.#read = read;
+    }
+
+    /** Returns `undefined` after the end. */
+    async next() {
+        while (this.#previous === undefined || (await this.#events.next())) {
+            const result = await this.#read();
+            const json = JSON.stringify(result);
+            if (json === this.#previous) continue;
+            this.#previous = json;
+            return result;
+        }
+    }
+
+    end() {
+        this.#events.end();
     }
 }

@@ -13,7 +13,7 @@
 
 mod streams;
 
-use netabase::{Cursor, JsonQuery, JsonRecords, Netabase, Schema};
+use netabase::{Connect, Cursor, Events, JsonQuery, JsonRecords, Netabase, Schema};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -22,7 +22,7 @@ use wasm_bindgen::prelude::*;
 #[doc(hidden)]
 pub use {wasm_bindgen, wasm_bindgen_futures};
 
-pub use crate::streams::{Changes, LiveList};
+pub use crate::streams::{Changes, LiveList, ScopeEvents};
 
 /// Exports the functions that the npm package needs, for this schema.
 #[macro_export]
@@ -37,8 +37,14 @@ macro_rules! export {
                 invite: ::std::string::String,
                 token: ::std::option::Option<::std::string::String>,
                 copy: ::std::option::Option<::std::string::String>,
+                scoped: ::std::option::Option<bool>,
             ) -> ::std::result::Result<$crate::Connection, wasm_bindgen::JsError> {
-                $crate::Connection::open::<$schema>(&invite, token, copy).await
+                match (copy, scoped) {
+                    (::std::option::Option::Some(copy), ::std::option::Option::Some(true)) => {
+                        $crate::Connection::open_scoped::<$schema>(&invite, token, copy).await
+                    }
+                    (copy, _) => $crate::Connection::open::<$schema>(&invite, token, copy).await,
+                }
             }
 
             #[wasm_bindgen::prelude::wasm_bindgen]
@@ -56,7 +62,11 @@ pub fn typescript<S: Schema>() -> Result<String, JsError> {
 
 /// A connection to a cluster. It ends when it is dropped.
 #[wasm_bindgen]
-pub struct Connection(JsonRecords);
+pub struct Connection {
+    records: JsonRecords,
+    /// Calls `Netabase::events`. `wasm-bindgen` exports no generic types.
+    events: Box<dyn Fn() -> Events>,
+}
 
 impl Connection {
     /// Connects to a cluster with this schema. With the name of a copy, keeps the eventually consistent records in the browser.
@@ -68,7 +78,21 @@ impl Connection {
         if let Some(copy) = copy {
             connect = connect.data_dir(copy);
         }
-        Ok(Connection(connect.await?.json()?))
+        Self::connect(connect).await
+    }
+
+    /// Connects to a cluster with this schema, and keeps the subscribed scopes in the copy with this name.
+    ///
+    /// # Errors
+    /// Those of `Netabase::connect`.
+    pub async fn open_scoped<S: Schema>(invite: &str, token: Option<String>, copy: String) -> Result<Self, JsError> {
+        let connect = Netabase::<S>::connect(invite.parse()?).token(token.unwrap_or_default());
+        Self::connect(connect.data_dir(copy).scoped()).await
+    }
+
+    async fn connect<S: Schema>(connect: Connect<S>) -> Result<Self, JsError> {
+        let db = connect.await?;
+        Ok(Connection { records: db.json()?, events: Box::new(move || db.events()) })
     }
 }
 
@@ -76,7 +100,7 @@ impl Connection {
 impl Connection {
     /// Returns a record, or `null`.
     pub async fn get(&self, record_type: String, key: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.0.get_record(&record_type, &from_js(&key)?).await?)
+        to_js(&self.records.get_record(&record_type, &from_js(&key)?).await?)
     }
 
     /// Stores a record. With `before`, only the difference counts in merged fields.
@@ -98,7 +122,7 @@ impl Connection {
     /// Returns the record with a generated key.
     #[wasm_bindgen(js_name = withNewKey)]
     pub async fn with_new_key(&self, record_type: String, record: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.0.with_new_key(&record_type, from_js(&record)?).await?)
+        to_js(&self.records.with_new_key(&record_type, from_js(&record)?).await?)
     }
 
     /// Stores a record if there is none with its key.
@@ -110,18 +134,18 @@ impl Connection {
     /// Removes the records that a query selects. Returns their number.
     #[wasm_bindgen(js_name = removeAll)]
     pub async fn remove_all(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.0.remove_records(&record_type, &from_js(&query)?).await?)
+        to_js(&self.records.remove_records(&record_type, &from_js(&query)?).await?)
     }
 
     /// Returns the number of records that a query selects.
     pub async fn count(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.0.count(&record_type, &from_js(&query)?).await?)
+        to_js(&self.records.count(&record_type, &from_js(&query)?).await?)
     }
 
     /// Returns the number of records for each value of the first fields of the index.
     #[wasm_bindgen(js_name = countBy)]
     pub async fn count_by(&self, record_type: String, query: JsValue, fields: usize) -> Result<JsValue, JsError> {
-        to_js(&self.0.count_by(&record_type, &from_js(&query)?, fields).await?)
+        to_js(&self.records.count_by(&record_type, &from_js(&query)?, fields).await?)
     }
 
     /// Removes a record. Returns whether it existed.
@@ -131,25 +155,64 @@ impl Connection {
 
     /// Returns the records that a query selects.
     pub async fn query(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.0.query(&record_type, &from_js::<JsonQuery>(&query)?).await?)
+        to_js(&self.records.query(&record_type, &from_js::<JsonQuery>(&query)?).await?)
     }
 
     /// Returns how far the copy has got with its last long fetch, or `null`.
     #[wasm_bindgen(js_name = syncProgress)]
     pub fn sync_progress(&self) -> Result<JsValue, JsError> {
-        to_js(&self.0.sync_progress())
+        to_js(&self.records.sync_progress())
     }
 
     /// Starts a watch, after a cursor or with the current records. `query.after` is the record of the cursor.
     pub async fn watch(&self, record_type: String, query: JsValue, after: JsValue) -> Result<Changes, JsError> {
         let after: Option<Cursor> = from_js::<Option<String>>(&after)?.map(|cursor| cursor.parse()).transpose()?;
-        let changes = self.0.watch(&record_type, &from_js(&query)?, after).await?;
+        let changes = self.records.watch(&record_type, &from_js(&query)?, after).await?;
         Ok(Changes::new(changes))
     }
 
     /// Starts a live query.
     pub async fn live(&self, record_type: String, query: JsValue) -> Result<LiveList, JsError> {
-        Ok(LiveList::new(self.0.live(&record_type, &from_js(&query)?).await?))
+        Ok(LiveList::new(self.records.live(&record_type, &from_js(&query)?).await?))
+    }
+
+    /// Replaces the token of the login.
+    #[wasm_bindgen(js_name = setToken)]
+    pub fn set_token(&self, token: String) {
+        self.records.set_token(token);
+    }
+
+    /// Adds a scope to the copy.
+    pub async fn subscribe(&self, scope: JsValue) -> Result<(), JsError> {
+        Ok(self.records.subscribe(&from_js(&scope)?).await?)
+    }
+
+    /// Removes a scope from the copy.
+    pub async fn unsubscribe(&self, scope: JsValue) -> Result<(), JsError> {
+        Ok(self.records.unsubscribe(&from_js(&scope)?).await?)
+    }
+
+    /// Returns the subscribed scopes, and their states.
+    pub async fn scopes(&self) -> Result<JsValue, JsError> {
+        to_js(&self.records.scopes().await?)
+    }
+
+    /// Returns the writes to records of this type that the members have refused.
+    #[wasm_bindgen(js_name = refusedWrites)]
+    pub async fn refused_writes(&self, record_type: String) -> Result<JsValue, JsError> {
+        to_js(&self.records.refused_writes(&record_type).await?)
+    }
+
+    /// Removes a refused write from the copy.
+    #[wasm_bindgen(js_name = dismissRefusedWrite)]
+    pub async fn dismiss_refused_write(&self, id: JsValue) -> Result<(), JsError> {
+        Ok(self.records.dismiss_refused_write(from_js(&id)?).await?)
+    }
+
+    /// Returns the events about scopes and refused writes from now on.
+    #[wasm_bindgen(js_name = scopeEvents)]
+    pub fn scope_events(&self) -> ScopeEvents {
+        ScopeEvents::new((self.events)())
     }
 }
 
@@ -159,7 +222,7 @@ impl Connection {
         let Operation { tab, number } = from_js(operation)?;
         let tab = u128::from_str_radix(&tab.replace('-', ""), 16)?;
         // Random numbers of 128 bits stay far apart.
-        Ok(self.0.request_id(tab.wrapping_add(number.into()).to_be_bytes()))
+        Ok(self.records.request_id(tab.wrapping_add(number.into()).to_be_bytes()))
     }
 }
 

@@ -1,11 +1,11 @@
-//! Watches and live queries, as objects with `next` and `end`.
+//! Watches, live queries and events, as objects with `next` and `end`.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use netabase::{Error, JsonChange, JsonChanges, JsonLive};
+use netabase::{Error, Event, Events, JsonChange, JsonChanges, JsonLive};
 use serde_json::json;
 use wasm_bindgen::prelude::*;
 
@@ -120,6 +120,43 @@ impl LiveList {
     }
 
     /// Ends the query, also while `next` waits.
+    pub fn end(&self) {
+        self.0.end();
+    }
+}
+
+/// The events after which the scopes or the refused writes may differ.
+#[wasm_bindgen]
+pub struct ScopeEvents(Endable<Events>);
+
+impl ScopeEvents {
+    pub(crate) fn new(events: Events) -> Self {
+        ScopeEvents(Endable::new(events))
+    }
+}
+
+#[wasm_bindgen]
+impl ScopeEvents {
+    /// Waits for such an event, skips all others that have arrived, and returns `true`. Returns `undefined` after the end.
+    pub async fn next(&self) -> Result<JsValue, JsError> {
+        let next = self.0.next(|events, cx| {
+            let mut has_changed = false;
+            loop {
+                match pin!(events.next()).poll(cx) {
+                    Poll::Ready(Some(Event::ScopesChanged | Event::WriteRefused { .. } | Event::Missed { .. })) => {
+                        has_changed = true;
+                    }
+                    Poll::Ready(Some(_)) => {}
+                    _ if has_changed => return Poll::Ready(Some(Ok(JsValue::TRUE))),
+                    Poll::Ready(None) => return Poll::Ready(None),
+                    Poll::Pending => return Poll::Pending,
+                }
+            }
+        });
+        next.await
+    }
+
+    /// Ends the events, also while `next` waits.
     pub fn end(&self) {
         self.0.end();
     }
