@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
 pub struct Card {
+    /// The name of the board, as `owner/title`. A browser stores only the cards of the boards to which it subscribes.
+    #[netabase(key, scope)]
+    pub board: String,
     /// A random id, which the page makes.
     #[netabase(key)]
     pub id: String,
@@ -32,15 +35,17 @@ pub enum Column {
     Done,
 }
 
-/// A user of the board. The nodes agree on each write, so that no name is taken twice.
+/// The right of a user to a board. The nodes agree on each write, so all of them apply the same rights.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-pub struct User {
-    /// A random id, which the page makes.
+pub struct Right {
+    /// The name of the user.
     #[netabase(key)]
-    pub id: String,
-    /// The name that others see.
-    #[netabase(unique)]
-    pub name: String,
+    pub user: String,
+    /// The name of the board.
+    #[netabase(key, index)]
+    pub board: String,
+    /// Whether the user may also change the cards.
+    pub may_edit: bool,
 }
 
 /// The schema.
@@ -48,8 +53,8 @@ pub struct User {
 pub enum Board {
     /// A card.
     Card(Card),
-    /// A user of the board.
-    User(User),
+    /// The right of a user to a board.
+    Right(Right),
 }
 
 #[cfg(target_family = "wasm")]

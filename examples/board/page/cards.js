@@ -1,0 +1,119 @@
+// The columns and the cards of one board. They show the records of the copy, also after the user's own changes.
+
+import { attempt, find, instantiate, onSubmit } from "./elements.js";
+
+/** @typedef {{board: string, id: string, column: string, text: string, likes: number}} Card */
+
+/**
+ * @typedef {object} Writes
+ * @property {(type: "card", card: Card, before?: Card) => Promise<unknown>} put
+ * @property {(type: "card", key: [board: string, id: string]) => Promise<unknown>} remove
+ */
+
+export const COLUMNS = { Todo: "To do", Doing: "In progress", Done: "Done" };
+const NAMES = Object.keys(COLUMNS);
+
+export class Cards {
+    #db;
+    #columns = /** @type {HTMLFieldSetElement} */ (find("#columns"));
+    #board = "";
+    /** @type {Map<string, {item: HTMLElement, record: Card}>} By id. */
+    #shown = new Map();
+
+    /** @param {Writes} db */
+    constructor(db) {
+        this.#db = db;
+        for (const [name, title] of Object.entries(COLUMNS)) this.#addColumn(name, title);
+    }
+
+    /**
+     * @param {string} board
+     * @param {Card[]} records The cards of this board.
+     * @param {boolean} mayEdit
+     */
+    show(board, records, mayEdit) {
+        const kept = new Set(board === this.#board ? records.map(({ id }) => id) : []);
+        for (const [id, { item }] of this.#shown) {
+            if (kept.has(id)) continue;
+            this.#shown.delete(id);
+            item.remove();
+        }
+        this.#board = board;
+        this.#columns.disabled = !mayEdit;
+        for (const record of records) {
+            const card = this.#shown.get(record.id) ?? this.#addCard(record);
+            card.record = record;
+            card.item.draggable = mayEdit;
+            const text = find("p", card.item);
+            text.contentEditable = mayEdit ? "plaintext-only" : "false";
+            if (text !== document.activeElement) text.textContent = record.text;
+            find(".like", card.item).textContent = `♥ ${record.likes}`;
+            const list = find(`[data-column="${record.column}"] ul`);
+            if (card.item.parentElement !== list) list.append(card.item);
+        }
+    }
+
+    /**
+     * Changes some fields of a card. If others change its text or its likes at the same time, all changes count.
+     *
+     * @param {Card} card
+     * @param {Partial<Card>} fields
+     */
+    #store(card, fields) {
+        attempt(() => this.#db.put("card", { ...card, ...fields }, card));
+    }
+
+    /**
+     * @param {string} name
+     * @param {string} title
+     */
+    #addColumn(name, title) {
+        const column = instantiate("#column");
+        column.dataset.column = name;
+        find("h2", column).textContent = title;
+        onSubmit(find("form", column), ({ text }) =>
+            this.#db.put("card", { board: this.#board, id: crypto.randomUUID(), column: name, text, likes: 0 }),
+        );
+        column.addEventListener("dragover", (event) => {
+            event.preventDefault();
+            column.classList.add("target");
+        });
+        column.addEventListener("dragleave", () => column.classList.remove("target"));
+        column.addEventListener("drop", (event) => {
+            event.preventDefault();
+            column.classList.remove("target");
+            const card = this.#shown.get(event.dataTransfer?.getData("text/plain") ?? "");
+            if (card) this.#store(card.record, { column: name });
+        });
+        this.#columns.append(column);
+    }
+
+    /** @param {Card} record */
+    #addCard(record) {
+        const { board, id } = record;
+        const item = instantiate("#card");
+        const card = { item, record };
+        /** @param {number} by */
+        const move = (by) => {
+            const column = NAMES[NAMES.indexOf(card.record.column) + by];
+            if (column) this.#store(card.record, { column });
+        };
+        find(".left", item).onclick = () => move(-1);
+        find(".right", item).onclick = () => move(1);
+        find(".like", item).onclick = () => this.#store(card.record, { likes: card.record.likes + 1 });
+        find(".remove", item).onclick = () => attempt(() => this.#db.remove("card", [board, id]));
+        item.ondragstart = (event) => event.dataTransfer?.setData("text/plain", id);
+
+        const paragraph = find("p", item);
+        // The edit is relative to the text that the user saw. Otherwise it would undo the changes that arrive meanwhile.
+        let seen = "";
+        paragraph.onfocus = () => (seen = card.record.text);
+        paragraph.onblur = () => {
+            const text = paragraph.textContent.trim();
+            if (text && text !== seen && this.#shown.get(id) === card) this.#store({ ...card.record, text: seen }, { text });
+            else paragraph.textContent = card.record.text;
+        };
+        this.#shown.set(id, card);
+        return card;
+    }
+}
