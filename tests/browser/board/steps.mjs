@@ -158,6 +158,7 @@ const steps = {
         await second.shows(CARDS, ...MERGED, "Buy a map", "Call a taxi");
         browsers.bob.network.goOnline();
         await bob.shows("#login h2", "Log in again to sync your changes");
+        await bob.hasState("Blocked");
         await bob.screenshot("expired");
         await ada.shows(CARDS, ...MERGED, "Buy a map");
         await bob.logIn("bob");
