@@ -84,10 +84,10 @@ function showSharing(board) {
 
 function showSync() {
     const state = Object.keys(STATES).find((state) => scopes.some((scope) => scope.state === state)) ?? "Syncing";
-    const reason = scopes.find((scope) => scope.state === state)?.reason;
     const waiting = scopes.some(({ unsent }) => unsent > 0) && "your changes are not sent yet";
     find("#sync").dataset.state = state;
-    find("#sync").textContent = [STATES[state], reason, waiting].filter(Boolean).join(" · ");
+    find("#sync").title = scopes.find((scope) => scope.state === state)?.reason ?? "";
+    find("#sync").textContent = [STATES[state], waiting].filter(Boolean).join(" · ");
 }
 
 /** @param {import("./index.js").RefusedWrite<"card">[]} writes */
