@@ -19,8 +19,8 @@ use super::versions::{StoredVersions, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{Applied, Outcome, RecordKey, Refusal, Write, truncate_reason};
-use crate::schema::{Catalog, IndexId, KeyForm, RecordId, RecordVtable, expiry_of_key, shown};
-use crate::storage::{Change, Rows, RowsExt, WriteSet, layout};
+use crate::schema::{Catalog, IndexId, KeyForm, RecordId, RecordVtable, shown};
+use crate::storage::{Rows, WriteSet};
 
 /// The write rules of one schema, with the ids of its record types and indexes precomputed.
 #[derive(Debug)]

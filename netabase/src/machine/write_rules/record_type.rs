@@ -40,7 +40,7 @@ struct Index {
 pub(super) struct RecordKeys {
     pub(super) key: Vec<u8>,
     /// In the order of the indexes, and sorted within each.
-    in_indexes: Vec<(Index, Vec<u8>)>,
+    pub(super) in_indexes: Vec<(Index, Vec<u8>)>,
 }
 
 /// Why a row cannot be converted.
