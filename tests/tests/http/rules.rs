@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use netabase::http::Api;
 use netabase::testing::Cluster;
 use netabase::{ClientRules, Result};
+use netabase_tests::boards::{self, Boards, Grant};
 use netabase_tests::tracker::{Issue, Project, User};
 use serde_json::{Value, json};
 
@@ -116,5 +117,23 @@ async fn a_watch_shows_only_own_records_and_ends_with_the_login() -> Result<()> 
     expired.store(true, Ordering::Relaxed);
     assert_eq!(events.expect("problem").await["code"], "invalid_token");
     assert!(events.has_ended().await);
+    cluster.shutdown().await
+}
+
+#[tokio::test]
+async fn a_user_reaches_only_own_scopes() -> Result<()> {
+    let cluster = Cluster::<Boards>::start(1).client_rules(boards::rules()).await?;
+    let db = cluster.node(0);
+    db.put_records([Grant::of("ada", "team", true), Grant::of("ada", "news", false)]).await?;
+    db.put_records(["team", "news", "secret"].map(|board| boards::Note::of(board, 1, "first"))).await?;
+    let user = HttpUser::of_api(Api::new(db.json()?).with_client_rules()?)?.with_token("user ada");
+
+    assert_eq!(user.get("count/note").await.ok()["count"], 2);
+    let note = |board| json!({"board": board, "id": 2, "text": "second"});
+    for board in ["news", "secret"] {
+        assert_eq!(user.send("POST", "records/note", note(board)).await.problem(), (403, "not_allowed"), "{board}");
+    }
+    user.send("POST", "records/note", note("team")).await.ok();
+    assert_eq!(db.query(boards::Note::by_text("second")).await?, [boards::Note::of("team", 2, "second")]);
     cluster.shutdown().await
 }
