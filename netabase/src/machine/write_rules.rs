@@ -124,8 +124,7 @@ impl WriteRules {
     pub(super) fn targets(&self, write: &Write) -> Vec<RecordKey> {
         let keys =
             self.records.get(&write.record()).and_then(|record_type| record_type.record_keys(write.value()?).ok());
-        let in_indexes = keys.into_iter().flat_map(|keys| keys.in_indexes);
-        in_indexes.filter_map(|(index, key)| Some((index.target?, key.into()))).collect()
+        keys.into_iter().flat_map(|keys| keys.into_targets()).collect()
     }
 
     /// Returns the key of the record that `write` changes. `None` if its value cannot be decoded.

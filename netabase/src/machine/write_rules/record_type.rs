@@ -40,7 +40,7 @@ struct Index {
 pub(super) struct RecordKeys {
     pub(super) key: Vec<u8>,
     /// In the order of the indexes, and sorted within each.
-    pub(super) in_indexes: Vec<(Index, Vec<u8>)>,
+    in_indexes: Vec<(Index, Vec<u8>)>,
 }
 
 /// Why a row cannot be converted.
@@ -62,6 +62,11 @@ pub(in crate::machine) type TakenKeys = HashMap<(IndexId, Vec<u8>), Bytes>;
 pub(super) type OldRow<'a> = (&'a Bytes, &'a Bytes, u64, &'a Bytes);
 
 impl RecordKeys {
+    /// Returns the records to which this one refers.
+    pub(super) fn into_targets(self) -> impl Iterator<Item = (RecordId, Bytes)> {
+        self.in_indexes.into_iter().filter_map(|(index, key)| Some((index.target?, key.into())))
+    }
+
     /// Returns when the record expires, or `None` if it never does.
     fn expires_at_ms(&self) -> Option<u64> {
         let (_, index_key) = self.in_indexes.iter().find(|(index, _)| index.is_expiry)?;
