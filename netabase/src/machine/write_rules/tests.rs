@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::machine::fixture::{Person, catalog, index, note_id, person_id, put_note, versions};
-use crate::storage::{MemoryEngine, Store};
+use crate::storage::{Change, MemoryEngine, Store, layout};
 
 /// An in-memory store to which the results are applied as the machine does it.
 struct Bench {
