@@ -97,7 +97,7 @@ impl<S: Schema> Cluster<S> {
         }
     }
 
-    /// Delivers this many of a thousand messages before earlier ones. This needs a delay, see
+    /// Delivers this many of a thousand requests before earlier ones, and delays as many answers. This needs a delay, see
     /// [`delay_messages`](Cluster::delay_messages), and has no effect over sockets.
     pub fn reorder_messages(&self, per_thousand: u64) {
         if let Some(messages) = self.network.messages() {
