@@ -190,6 +190,8 @@ fn a_device_does_not_report_writes_as_synced_that_were_lost_with_a_disk() {
         let (mut cluster, device) = (Cluster::<Boards>::start(3).await?, Device::default());
         let db = cluster.start_device(&device, "").await?;
         db.subscribe("team").await?;
+        // A node that is cut off before it has applied the admission never serves the device.
+        cluster.converged().await?;
         for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             cluster.cut(from, to);
         }
