@@ -242,6 +242,12 @@ impl ClientRequestHandler {
         }
     }
 
+    /// Counts the read in the metrics before the client can have its answer.
+    async fn measure<T>(&self, read: impl Future<Output = T>) -> T {
+        let _timer = self.parts.reads.timings().reads.start();
+        read.await
+    }
+
     async fn answer(&self, client: &Client, request: Request, reply: Reply) {
         match request {
             Request::Hello(_) | Request::Cancellable { .. } => {}
@@ -250,15 +256,18 @@ impl ClientRequestHandler {
                 if linearizable && let Err(error) = self.confirm().await {
                     return send::<()>(reply, Err(error));
                 }
-                let _timer = self.parts.reads.timings().reads.start();
                 match read {
-                    Read::Get { record, keys } => send(reply, self.get(client, seen, view, record, &keys).await),
-                    Read::Page { plan } => send(reply, self.page(client, seen, view, plan).await),
-                    Read::Count { plan } => send(reply, self.count(client, seen, plan).await),
-                    Read::Keys { plan } => send(reply, self.keys(client, seen, plan).await),
-                    Read::Groups { plan, form } => send(reply, self.groups(client, seen, plan, form).await),
-                    Read::Hash => send(reply, self.hash(client, seen).await),
-                    Read::Recorded { id } => send(reply, self.recorded(seen, id).await),
+                    Read::Get { record, keys } => {
+                        send(reply, self.measure(self.get(client, seen, view, record, &keys)).await)
+                    }
+                    Read::Page { plan } => send(reply, self.measure(self.page(client, seen, view, plan)).await),
+                    Read::Count { plan } => send(reply, self.measure(self.count(client, seen, plan)).await),
+                    Read::Keys { plan } => send(reply, self.measure(self.keys(client, seen, plan)).await),
+                    Read::Groups { plan, form } => {
+                        send(reply, self.measure(self.groups(client, seen, plan, form)).await)
+                    }
+                    Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
+                    Read::Recorded { id } => send(reply, self.measure(self.recorded(seen, id)).await),
                 }
             }
             Request::Confirm => send(reply, self.confirm().await),
