@@ -258,13 +258,13 @@ impl ClientRequestHandler {
                 }
                 match read {
                     Read::Get { record, keys } => {
-                        send(reply, self.measure(self.get(client, seen, view, record, &keys)).await)
+                        send(reply, self.measure(self.get(client, seen, view, record, &keys)).await);
                     }
                     Read::Page { plan } => send(reply, self.measure(self.page(client, seen, view, plan)).await),
                     Read::Count { plan } => send(reply, self.measure(self.count(client, seen, plan)).await),
                     Read::Keys { plan } => send(reply, self.measure(self.keys(client, seen, plan)).await),
                     Read::Groups { plan, form } => {
-                        send(reply, self.measure(self.groups(client, seen, plan, form)).await)
+                        send(reply, self.measure(self.groups(client, seen, plan, form)).await);
                     }
                     Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
                     Read::Recorded { id } => send(reply, self.measure(self.recorded(seen, id)).await),
