@@ -410,6 +410,7 @@ impl ConsensusTask {
             let new_status = LocalStatus {
                 leads,
                 has_quorum: leads && self.paxos.leadership().has_quorum(now),
+                campaigns: self.paxos.campaigns(),
                 votes: self.identity.votes() && !self.integrity.is_rebuilding(),
                 leader,
                 applied,

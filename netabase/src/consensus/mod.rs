@@ -80,6 +80,8 @@ pub(crate) use self::guard::OPEN_ROUNDS_MAX;
 pub(crate) use self::handshake::limits_that_differ;
 pub(crate) use self::incarnations::{OwnIncarnations, incarnations_in};
 pub(crate) use self::leadership::Timing;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use self::log::Mirror;
 pub(crate) use self::log::{Log, LogFiles, LogOwner, Reopen};
 pub(crate) use self::member::{ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LocalStatus, Report};
 #[cfg(feature = "testing")]

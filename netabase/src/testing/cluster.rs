@@ -110,7 +110,7 @@ impl NodeHost {
 }
 
 impl<S: Schema> Cluster<S> {
-    /// Starts a cluster of `voters` nodes and waits until one of them leads. Set options before the `.await`.
+    /// Starts a cluster of `voters` nodes and waits until all follow one leader. Set options before the `.await`.
     ///
     /// # Errors
     /// The error of a node's start, or [`Error::Timeout`] if no node leads in time.

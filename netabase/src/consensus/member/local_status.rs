@@ -26,6 +26,8 @@ pub(crate) struct LocalStatus {
     pub(crate) votes: bool,
     /// Whether a majority answers the heartbeats of this leader.
     pub(crate) has_quorum: bool,
+    /// Whether a campaign of this node is in flight. It may succeed although this node already follows another one.
+    pub(crate) campaigns: bool,
     pub(crate) leader: Option<PeerId>,
     pub(crate) applied: Round,
     pub(crate) durable: Round,

@@ -113,6 +113,10 @@ impl PaxosDriver {
         matches!(self.leadership.role(), LeadershipRole::Leader { .. })
     }
 
+    pub(super) fn campaigns(&self) -> bool {
+        self.campaign_in_flight
+    }
+
     /// Returns the acceptor of the running instance; `None` if no instance runs.
     pub(super) fn acceptor(&self) -> Option<Arc<Acceptor>> {
         self.instance.as_ref().map(|instance| Arc::clone(&instance.acceptor))

@@ -126,7 +126,7 @@ impl<S: Schema> Setup<S> {
         for host in 0..voters {
             cluster.restart(host).await?;
         }
-        cluster.leader().await?;
+        cluster.wait_for_undisputed_leader().await?;
         Ok(cluster)
     }
 }

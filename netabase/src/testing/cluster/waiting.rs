@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Cluster, NodeHost};
-use crate::consensus::member_id;
+use crate::consensus::{Mirror, member_id};
 use crate::error::{Error, Result};
 use crate::handle::StateHash;
 use crate::schema::Schema;
@@ -32,6 +32,19 @@ impl<S: Schema> Cluster<S> {
             node.local_status().leads && self.hosts.iter().filter(follows).count() > roster.voters.len() / 2
         };
         (0..self.len()).find(leads)
+    }
+
+    /// Waits until all nodes follow a leader that no rival can depose. The first winner of an election often loses to a
+    /// campaign that began at the same time, or to the greater ballot that such a campaign has left behind.
+    pub(super) async fn wait_for_undisputed_leader(&self) -> Result<()> {
+        let nodes = || (0..self.len()).map(|host| self.running(host));
+        let is_undisputed = |leader: &usize| {
+            let (peer, voters) = (self.peer_id(*leader), self.running(*leader).local_status().voters);
+            let promised = nodes().flat_map(|node| node.replica()).map(|replica| replica.log().durable(Mirror::ballot));
+            nodes().map(|node| node.local_status()).all(|status| status.leader == Some(peer) && !status.campaigns)
+                && promised.max().is_some_and(|ballot| voters.owner(ballot) == Some(&peer))
+        };
+        until(|| async { Ok(self.leader_now().filter(is_undisputed).map(drop)) }).await
     }
 
     /// Waits until all running nodes have applied the same rounds, and checks that they hold the same state. If a majority can
@@ -90,4 +103,28 @@ pub(super) async fn until<T, F: Future<Output = Result<Option<T>>>>(mut look: im
         }
     };
     tokio::time::timeout(DEADLINE, waiting).await.unwrap_or(Err(Error::Timeout))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fixture::Item;
+    use crate::testing::{Simulation, Unsynced};
+
+    #[test]
+    fn an_undisputed_leader_keeps_the_leadership() {
+        Simulation::seeds(40).run(async |_| {
+            let mut cluster = Cluster::<Item>::start(3).await?;
+            // On slow links and disks, the campaigns overlap.
+            cluster.delay_messages(Duration::ZERO..Duration::from_millis(30));
+            cluster.delay_disk(0, Some(Duration::ZERO..Duration::from_millis(100)));
+            cluster.crash_all(Unsynced::Lost).await;
+            cluster.restart_together(&[0, 1, 2]).await?;
+            cluster.wait_for_undisputed_leader().await?;
+            let first = cluster.leader().await?;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(cluster.leader().await?, first);
+            Ok::<(), Error>(())
+        });
+    }
 }
