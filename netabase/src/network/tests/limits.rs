@@ -8,6 +8,7 @@ use super::{
     raw::{Raw, RawEvent},
     *,
 };
+use crate::network::limits::{BAD_MESSAGES_BURST, BAD_MESSAGES_PER_SECOND};
 use crate::network::{Access, RestrictedPeers, protocol::KIND_REQUEST};
 
 /// Returns a node with these limits, and the key of the one peer that may connect to it, with this access.
@@ -107,19 +108,15 @@ async fn clients_are_rate_limited_and_nodes_are_not() {
 #[tokio::test]
 async fn a_node_that_sends_bad_messages_is_read_slowly() {
     let (mut node, keypair) = node_with_limits(NetworkLimits::default(), Access::Node).await;
-    for _ in 0..crate::network::limits::BAD_MESSAGES_BURST {
-        node.network.report_bad_message(&keypair.public().to_peer_id(), crate::network::RefusalReason::Foreign);
-    }
     let (_raw, mut stream) = raw_peer(&node, &keypair, Channel::Paxos).await;
     let since = std::time::Instant::now();
-    for _ in 0..64 {
-        ask(&mut stream, 1).await;
-        let request = node.next_request().await;
-        node.network.report_bad_message(&request.from, crate::network::RefusalReason::Foreign);
-        request.reply.send(Bytes::new());
+    for _ in 0..BAD_MESSAGES_BURST + 2 * BAD_MESSAGES_PER_SECOND {
+        node.network.report_bad_message(&keypair.public().to_peer_id(), crate::network::RefusalReason::Foreign);
     }
+    ask(&mut stream, 1).await;
+    node.next_request().await.reply.send(Bytes::new());
     assert!(refused(&node).too_fast > 0);
-    assert!(since.elapsed() >= Duration::from_millis(100), "at most 256 requests per second");
+    assert!(since.elapsed() >= Duration::from_secs(2), "the peer waits until it has made up for its bad messages");
 }
 
 #[tokio::test]

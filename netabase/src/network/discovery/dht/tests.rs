@@ -119,6 +119,8 @@ async fn a_fetch_returns_the_newest_version_also_after_its_publisher_has_stopped
     let (mut last, reader) = Member::new(cluster, &address);
     last.kad().store_mut().values.insert(value(1, b"old"), [10, 0, 0, 1].into(), clock::now_ms());
     tokio::spawn(last.run());
+    // Without a connection, it would return that one.
+    tokio::time::timeout(TIMEOUT, reader.dht.handle.wait_until_connected()).await.unwrap().unwrap();
     let key = value(1, b"").key();
     for node in [&lagging, &third, &reader] {
         let found = node.dht.handle.fetch(key, TIMEOUT).await.unwrap();
