@@ -28,7 +28,7 @@ use crate::cluster::{Epoch, Founder, Genesis, Incarnation, Round, TemporaryNetwo
 use crate::command::{BatchBuilder, Entry, EntryIds};
 use crate::consensus::{Addresses, Log, LogOwner, member_id, voters_of};
 use crate::error::{Error, Result};
-use crate::machine::Machine;
+use crate::machine::{Machine, Roster};
 use crate::network::Identity;
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::ArchiveError;
@@ -113,10 +113,7 @@ pub(crate) async fn leave_cluster(
         )));
     }
     snapshot_files::resume(&**volume, kind)?;
-    let roster = {
-        let store = Store::open(volume.open_store(kind)?)?;
-        Arc::clone(Machine::open(store, catalog.clone(), founding_roster(&metadata))?.roster())
-    };
+    let roster = latest_roster(&**volume, &metadata, catalog, kind).await?;
     let (voters, me) = (voters_of(&roster), identity.peer_id());
     let addresses = Addresses { told: metadata.peers.iter().cloned().collect(), ..Addresses::default() };
     let mut others = addresses.members(&roster);
@@ -136,6 +133,28 @@ pub(crate) async fn leave_cluster(
         }
     }
     recover(volume, identity, catalog.clone(), kind).await
+}
+
+/// Returns the roster after the last chosen round. After a crash, the store may still have an earlier one.
+async fn latest_roster(
+    volume: &dyn Volume,
+    metadata: &NodeMetadata,
+    catalog: &Catalog,
+    kind: StoreKind,
+) -> Result<Arc<Roster>> {
+    let mut machine =
+        Machine::open(Store::open(volume.open_store(kind)?)?, catalog.clone(), founding_roster(metadata))?;
+    let log = match open_log(volume, LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation }) {
+        Ok(log) => log,
+        Err(UnusableLog::Gone(_)) => return Ok(Arc::clone(machine.roster())),
+        Err(UnusableLog::Failed(error)) => return Err(error),
+    };
+    let closed = log.closed();
+    // Without a flush, the store stays unchanged. The node held the same rounds in memory before it crashed.
+    let replay = move || apply_chosen(&mut machine, &log, usize::MAX).map(|()| Arc::clone(machine.roster()));
+    let roster = tasks::spawn_blocking(replay).await;
+    closed.await;
+    roster?
 }
 
 /// Turns this directory into a new cluster of one, or completes an interrupted attempt.
@@ -284,7 +303,7 @@ impl Survivor<'_> {
         let store = Store::open(Arc::clone(&engine))?;
         let mut machine = Machine::open(store, self.catalog.clone(), founding_roster(&self.metadata))?;
         if let Some(log) = self.log {
-            apply_chosen(&mut machine, log)?;
+            apply_chosen(&mut machine, log, OVERLAY_BYTES)?;
         }
         let myself = member_id(&self.me);
         if self.log.is_some() && matches!(&machine.roster().voters[..], [only] if only.id == myself) {
@@ -356,8 +375,8 @@ impl Survivor<'_> {
     }
 }
 
-/// Applies the rounds that are known to be decided.
-fn apply_chosen(machine: &mut Machine, log: &Log) -> Result<()> {
+/// Applies the rounds that are known to be decided, and flushes whenever more than `overlay_bytes_max` wait in memory.
+fn apply_chosen(machine: &mut Machine, log: &Log, overlay_bytes_max: usize) -> Result<()> {
     let chosen: Round = log.durable(|log| log.chosen());
     while machine.applied() < chosen {
         let rows = log.read_chosen(machine.applied() + 1, BATCH_BYTES)?;
@@ -372,7 +391,7 @@ fn apply_chosen(machine: &mut Machine, log: &Log) -> Result<()> {
         for row in rows {
             machine.apply(row.round, &row.entry)?;
         }
-        if machine.overlay_bytes() > OVERLAY_BYTES {
+        if machine.overlay_bytes() > overlay_bytes_max {
             flush(machine)?;
         }
     }

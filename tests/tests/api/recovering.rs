@@ -2,7 +2,9 @@
 
 use netabase::testing::Cluster;
 use netabase::{Error, Role};
-use netabase_tests::Note;
+use netabase_tests::{Note, test_in_simulation};
+
+test_in_simulation!(a_recovery_is_refused_while_voters_answer_that_have_just_joined);
 
 fn note(id: u64) -> Note {
     Note { id, writer: "one".into(), text: format!("text {id}") }
@@ -50,6 +52,7 @@ async fn a_survivor_recovers_alone_and_other_nodes_join_it() -> netabase::Result
 
     // The recovered node is a normal member now, and its status still contains the recovery.
     cluster.crash(2).await;
+    cluster.crash(joined).await;
     let again = cluster.recover_alone(2).await;
     assert!(again.is_ok(), "one of two voters may be recovered once more: {again:?}");
     assert_records(&cluster, 2, 0..82).await?;
@@ -83,5 +86,24 @@ async fn the_old_and_the_recovered_cluster_stay_separate() -> netabase::Result<(
         assert_eq!(cluster.node(node).get_record::<Note>(absent).await?, None, "record {absent} at {node}");
     }
     assert_eq!(cluster.node(2).status().await?.members.len(), 1);
+    cluster.shutdown().await
+}
+
+/// Regression test: only the voters in the store were asked, and a crash leaves the latest ones in the log.
+async fn a_recovery_is_refused_while_voters_answer_that_have_just_joined() -> netabase::Result<()> {
+    let mut cluster = Cluster::<Note>::start(1).await?;
+    for _ in 0..2 {
+        cluster.join(0, Role::Voter).await?;
+    }
+    cluster.node(0).put_record(note(0)).await?;
+    cluster.crash(0).await;
+    let refused = cluster.recover_alone(0).await;
+    assert!(
+        matches!(&refused, Err(Error::Configuration { reason, .. }) if reason.contains("2 of the 3 voters")),
+        "{refused:?}"
+    );
+    cluster.restart(0).await?;
+    cluster.converged().await?;
+    assert_records(&cluster, 0, 0..1).await?;
     cluster.shutdown().await
 }
