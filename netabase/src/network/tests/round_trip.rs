@@ -128,7 +128,7 @@ async fn a_request_without_an_answer_times_out_and_its_late_answer_is_ignored() 
     let short = Duration::from_millis(20);
     // An expired request is not sent, so time stands still until it arrives. A blocking task keeps tokio from advancing it.
     tokio::time::pause();
-    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (release, released) = std::sync::mpsc::sync_channel::<()>(0);
     tokio::task::spawn_blocking(move || released.recv_timeout(TIMEOUT));
     let asked = a.network.request(b.peer_id(), Channel::Paxos, Bytes::new(), short);
     let late = b.next_request().await;
