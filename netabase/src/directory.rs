@@ -14,9 +14,10 @@ pub(crate) use self::reserve_file::ReserveFile;
 pub(crate) use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 #[cfg(feature = "paxos")]
 pub(crate) use self::spill_file::CHANGES;
-use crate::error::{Error, Result};
+use crate::error::{Error, REPAIR_EVENTUAL, Result};
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError,
+    check_small_file, read_file,
 };
 use crate::system;
 use crate::system::space::free_bytes;
@@ -34,6 +35,8 @@ pub(crate) trait Disk: Debug + Send + Sync {
     /// Opens the file of the eventually consistent records, or creates it.
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>>;
     fn has_eventual_store(&self) -> bool;
+    /// Opens a file for reading. A missing file reads like an empty one. No database may have it open.
+    fn read_file(&self, name: &str) -> Result<Arc<dyn redb::StorageBackend>, StoreError>;
     /// Sets whether a flush waits for free space when the disk is full, or fails.
     fn set_waits_for_space(&self, waits: bool);
     /// Returns the policy of the store's files, which also reports when they are closed.
@@ -105,11 +108,7 @@ impl Directory {
     /// Opens a redb file. Compaction replaces it by a copy, which has the other name until then.
     pub(crate) fn open_redb_file(&self, [file, copy]: [&str; 2]) -> Result<Arc<CompactingEngine>, StoreError> {
         let engine = RedbEngine::open_file_with_policy(&self.file(file), &self.disk_full_policy, self.cache_bytes);
-        // Only a node writes a file of this name, so one that redb does not recognise is damaged.
-        let engine = engine.map_err(|error| match error {
-            StoreError::Foreign(what) => StoreError::Damaged(what),
-            other => other,
-        })?;
+        let engine = engine.map_err(StoreError::of_own_file)?;
         let files = DirectoryCompactionFiles::new(&self.path, [file, copy], &self.disk_full_policy, self.cache_bytes);
         Ok(CompactingEngine::new(Arc::new(engine), Box::new(files), self.compact_limits))
     }
@@ -126,12 +125,17 @@ impl Directory {
 
 impl Disk for Directory {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
+        check_pages(self, EVENTUAL, REPAIR_EVENTUAL).map_err(|error| self.with_path(error))?;
         let engine = self.open_redb_file([EVENTUAL, EVENTUAL_COMPACT]);
         Ok(engine.map_err(|error| self.with_path(error.into_error()))?)
     }
 
     fn has_eventual_store(&self) -> bool {
         self.file(EVENTUAL).exists()
+    }
+
+    fn read_file(&self, name: &str) -> Result<Arc<dyn redb::StorageBackend>, StoreError> {
+        read_file(&self.file(name))
     }
 
     fn set_waits_for_space(&self, waits: bool) {
@@ -149,6 +153,14 @@ impl Disk for Directory {
     fn reserve_file(&self) -> Option<ReserveFile> {
         Some(ReserveFile::new(&self.path))
     }
+}
+
+/// Fails with this advice if a redb file has a damaged page. Large files are left to the check in the background.
+pub(crate) fn check_pages(disk: &dyn Disk, name: &str, advice: &str) -> Result<()> {
+    disk.read_file(name).and_then(check_small_file).map_err(|error| match error {
+        StoreError::Damaged(what) => Error::DataDirectory { reason: format!("`{name}` is damaged ({what}). {advice}") },
+        other => other.into_error(),
+    })
 }
 
 /// Resolves when the files are closed, so that another node can open them.

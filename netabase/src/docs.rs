@@ -40,6 +40,7 @@ pages! {
     operations: "operations.md",
     deployment: "deployment.md",
     recovery: "recovery.md",
+    damage: "damage.md",
     upgrades: "upgrades.md",
     networking: "networking.md" needs "dht",
     monitoring: "monitoring.md",

@@ -7,7 +7,7 @@ use std::error::Error as StdError;
 use std::{fmt, io};
 
 pub(crate) use self::node_failure::NodeFailure;
-pub(crate) use self::repair::{REFETCH_RECORDS, damaged_directory, repair_advice};
+pub(crate) use self::repair::{REPAIR_EVENTUAL, damaged_directory, lost_log_advice, repair_advice, store_advice};
 
 /// The result of a Netabase operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -66,8 +66,8 @@ pub enum Error {
     /// The node or client stopped before the outcome was known, or a client lost its member during a write to an eventually
     /// consistent record. A write may have happened.
     #[error(
-        "the connection to the cluster ended before the outcome was known, so a write may have happened: read the \
-         record before you write it again"
+        "the node stopped or the connection to the cluster ended before the outcome was known, so a write may have \
+         happened: read the record before you write it again. If the node has failed, `db.failure()` has the cause"
     )]
     ConnectionLost,
 
@@ -351,8 +351,8 @@ pub enum Error {
     #[error("this node or client was removed from the cluster: to return, ask a member for a new invite")]
     Removed,
 
-    /// A majority of the voters holds other records than this node. Its disk or memory must have changed some, so the
-    /// node has stopped and its records can no longer be read.
+    /// A majority of the voters holds other records than this node, or its records do not match their checksum. Its disk or
+    /// memory must have changed some, so the node has stopped and its records can no longer be read.
     #[error(
         "a majority of the voters held other records than this node at round {round}, so the node stopped: check its \
          disk and memory, then start it with `rebuild({round})` to fetch all records again"

@@ -143,4 +143,9 @@ pub enum Event {
         /// The cause.
         reason: WriteRefusal,
     },
+    /// This node has found damage in its files. `Status::damage` also has what it found during its start.
+    DamageFound {
+        /// The problem, and the advice to the operator.
+        reason: String,
+    },
 }

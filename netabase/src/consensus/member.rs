@@ -231,6 +231,7 @@ impl ConsensusTask {
             Some(Control::CheckLeave { leaving, answer }) => {
                 self.forwarder.check_leave(&self.context, self.paxos.leadership().leader(now), leaving, answer);
             }
+            Some(Control::StoreDamaged) => self.integrity.on_store_damaged(),
             stop_request => self.paxos.begin_handover(now, &self.context, stop_request),
         }
     }
@@ -391,7 +392,8 @@ impl ConsensusTask {
 
     /// Stops this node if a majority of the voters holds other records.
     fn check_integrity(&mut self) -> Result<()> {
-        let Some(round) = self.integrity.contradicted_round(&self.context) else { return Ok(()) };
+        let damaged = self.integrity.damaged_round(&self.context, &self.peers);
+        let Some(round) = self.integrity.contradicted_round(&self.context).or(damaged) else { return Ok(()) };
         tracing::error!(round, "this node holds other records than a majority of the voters: it stops");
         self.context.stop_voting();
         self.paxos.stop_instance();

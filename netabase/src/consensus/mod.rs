@@ -20,7 +20,7 @@
 //! - **D5, D6, D7** A Paxos instance starts from the log: with one promise, a ballot that was never used, and the
 //!   entries that were accepted above its base round (`resume`).
 //! - **D8** A snapshot is never installed into a running Paxos instance (`member::advance`, `member::install`).
-//! - **D9** A node whose log is missing, or older than it was, never votes again in the epoch (`handshake`,
+//! - **D9** A node whose log is missing, damaged or older than it was, never votes again in the epoch (`handshake`,
 //!   `member::identity`, `node::lost_votes`).
 //! - **D10** A chosen row never changes. Only chosen rows are served to peers. The log holds a chosen row durably
 //!   before the store does (`log`, `member::retention`, `member::snapshot_server`).
@@ -82,7 +82,7 @@ pub(crate) use self::incarnations::{OwnIncarnations, incarnations_in};
 pub(crate) use self::leadership::Timing;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::log::Mirror;
-pub(crate) use self::log::{Log, LogFiles, LogOwner, Reopen};
+pub(crate) use self::log::{Log, LogFiles, LogOwner, Reopen, SalvagedEntry, SalvagedLog};
 pub(crate) use self::member::{ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LocalStatus, Report};
 #[cfg(feature = "testing")]
 pub(crate) use self::message::PaxosRequest;

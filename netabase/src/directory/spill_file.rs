@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Directory;
-use crate::storage::{DiskFullPolicy, Engine, RedbEngine, SpillFile, StoreError};
+use crate::storage::{DiskFullPolicy, Engine, RedbEngine, SpillFile, StoreError, check_small_file, read_file};
 
 pub(crate) const CHANGES: &str = "changes.redb";
 
@@ -23,6 +23,7 @@ impl Directory {
 
 impl SpillFile for ChangesFile {
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
+        check_small_file(read_file(&self.path)?)?;
         Ok(Arc::new(RedbEngine::open_spill_file(&self.path, &self.disk_full_policy)?))
     }
 

@@ -4,7 +4,7 @@ use super::Error;
 
 /// How a member gets all records again. In an empty directory, the first node of a cluster would have a new key and
 /// found a second cluster. With only its key, it would do so while the others are unreachable. `peers` prevents both.
-pub(crate) const REFETCH_RECORDS: &str = "start this node in a directory that has only its `identity.key`, with the \
+const REFETCH_RECORDS: &str = "start this node in a directory that has only its `identity.key`, with the \
     address of another node in `peers`, so that it fetches the records and founds no second cluster";
 
 /// Returns what to do with a directory whose files are damaged.
@@ -20,3 +20,25 @@ pub(crate) fn repair_advice() -> String {
 pub(crate) fn damaged_directory(problem: &str) -> Error {
     Error::DataDirectory { reason: format!("{problem}. {}", repair_advice()) }
 }
+
+/// Returns what to do with a damaged store.
+pub(crate) fn store_advice() -> String {
+    format!(
+        "{}. Without one, `netabase --dir DIR export` prints the readable records, of which some may be wrong. Then move the \
+         store away and start the node: it builds the store again if its log still has every round",
+        repair_advice()
+    )
+}
+
+/// Returns what to do with a node that cannot start because of its log.
+pub(crate) fn lost_log_advice(cluster: impl std::fmt::Display) -> String {
+    format!(
+        "If the cluster has other voters, {REFETCH_RECORDS}. Otherwise start it once with `recover_alone(\"{cluster}\")`, \
+         which keeps its store and the valid rounds of its log. `Status::recovery` then says which rounds may be missing"
+    )
+}
+
+/// What to do with a damaged `eventual.redb`.
+pub(crate) const REPAIR_EVENTUAL: &str = "Check the disk. Stop the node, move `eventual.redb` away and start it: it fetches \
+    these records from the other nodes. Records that only this node had are lost, unless you restore a backup, or first save \
+    the readable ones with `netabase --dir DIR export`";

@@ -50,6 +50,7 @@ pub(crate) struct EventualRecords {
     copy: ClusterId,
     catalog: Catalog,
     views: Views,
+    pub(crate) scrubbed: std::sync::Weak<crate::storage::ScrubbedEngine>,
     /// Delivers changes to watchers; closed when the thread ends.
     hub: Arc<Hub>,
     requests: mpsc::Sender<Request>,
@@ -263,6 +264,7 @@ impl Committer {
     ) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
         let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role);
         let (views, id) = (copy.views(), copy.id());
+        let scrubbed = copy.scrubbed();
         let durable = Views::new(copy.durable_view());
         let (durable_round, durable_rounds) = watch::channel(durable.view().applied());
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
@@ -291,6 +293,7 @@ impl Committer {
             copy: id,
             catalog,
             views,
+            scrubbed,
             hub,
             requests,
             durable,

@@ -200,6 +200,11 @@ impl LocalCopy {
         self.id
     }
 
+    /// Returns the engine, to check its rows.
+    pub(super) fn scrubbed(&self) -> std::sync::Weak<crate::storage::ScrubbedEngine> {
+        self.store.scrubbed()
+    }
+
     pub(super) fn views(&self) -> Views {
         self.store.views()
     }

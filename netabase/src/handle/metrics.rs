@@ -96,6 +96,11 @@ impl Collector for NodeMetrics {
         let (store_bytes, log_bytes) = volume.file_bytes();
         out.gauge("store_bytes", "The size of the files of the records.", store_bytes)?;
         out.gauge("log_bytes", "The size of the file of the consensus log.", log_bytes)?;
+        out.gauge(
+            "damage_reports",
+            "The kinds of damage that the node has found in its files.",
+            node.damage.to_vec().len() as u64,
+        )?;
         if let Some(bytes) = volume.free_bytes() {
             out.gauge("disk_free_bytes", "The free space on the disk.", bytes)?;
         }

@@ -95,6 +95,7 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
         disk: Arc::new(disk),
         limits: options.limits,
         network_limits: options.network_limits,
+        scrub_interval: options.tuning.scrub_interval,
     };
     PrivateNode::start(parts).await
 }

@@ -34,6 +34,9 @@ pub struct Status {
     /// Why this node has stopped by itself, and what to do. `None` while it runs. A stopped node has no vote, no leader and no
     /// connections, and the other values are its last ones.
     pub failure: Option<String>,
+    /// The [damage](crate::docs::damage) that this node has found in its files since it started, each with its remedy. Empty on
+    /// a client.
+    pub damage: Vec<String>,
     /// The leader; `None` if this node follows none. Writes then wait.
     pub leader: Option<PeerId>,
     /// The voters, in the order in which the cluster numbers them, and then the learners. A new voter is a learner until
@@ -107,6 +110,7 @@ impl Status {
             cluster: cluster.to_string(),
             role,
             failure: None,
+            damage: Vec::new(),
             leader: None,
             members: Vec::new(),
             epoch: 0,

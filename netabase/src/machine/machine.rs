@@ -184,6 +184,11 @@ impl Machine {
         Some(move || convert::prepare(&view, &write_rules, record, (&stored, now_ms), record_bytes_max))
     }
 
+    /// Returns the engine, to check its rows.
+    pub(crate) fn scrubbed(&self) -> std::sync::Weak<crate::storage::ScrubbedEngine> {
+        self.store.scrubbed()
+    }
+
     /// Returns whether this program lacks versions that the cluster began with. It cannot apply the first round then
     /// and must start from a snapshot.
     pub(crate) fn must_start_from_snapshot(&self) -> bool {

@@ -11,6 +11,8 @@ use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
 use super::bootstrap_options::{BootstrapOptions, BootstrapResult};
+use super::damage::DamageReports;
+use super::eventual_starts::{self, EVENTUAL_IS_OLDER, REFETCH_EVENTUAL};
 use super::lost_votes::start_log_at_store;
 use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
@@ -26,12 +28,12 @@ use crate::consensus::{
     Addresses, ConsensusTask, ConsensusTaskParts, EpochConfig, EpochContext, IdentityStore, Installation, Log,
     LogOwner, ReadQueue, Replica, Report, add_missing, incarnations_in, member_id, voters_of,
 };
-use crate::directory::FULL_BYTES;
-use crate::error::{Error, Result, damaged_directory};
+use crate::directory::{FULL_BYTES, JOURNAL, REDB, check_pages};
+use crate::error::{Error, Result, damaged_directory, lost_log_advice, store_advice};
 use crate::machine::{Machine, Roster};
 use crate::network::{Identity, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::schema::Catalog;
-use crate::storage::{Store, StoreKind};
+use crate::storage::{Store, StoreError, StoreKind};
 use crate::sync::lock;
 use crate::{entropy, tasks};
 
@@ -74,7 +76,7 @@ pub(super) struct OpenedDirectory {
 
 impl NodeParts {
     /// Opens the files. Sends nothing to other nodes.
-    pub(super) fn open(&self, arrival: Option<BootstrapResult>) -> Result<OpenedDirectory> {
+    pub(super) fn open(&self, arrival: Option<BootstrapResult>, damage: &DamageReports) -> Result<OpenedDirectory> {
         format_5::remove_reserve_file(&*self.volume)?;
         // Opening the files can require some free space, too.
         if self.volume.free_bytes().is_some_and(|free| free < FULL_BYTES)
@@ -98,8 +100,7 @@ impl NodeParts {
             (None, None) => return Err(Error::ShutDown),
         };
         let installing = snapshot_files::resume(&*self.volume, self.store)?;
-        let store = Store::open(self.volume.open_store(self.store)?)?;
-        consistency::check_member(&*self.volume, &store, &self.catalog)?;
+        let store = self.open_store(&metadata, damage)?;
         let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
         let metadata = match self.rebuild {
             // A new directory fetches all records anyway.
@@ -107,17 +108,36 @@ impl NodeParts {
             Some(round) if metadata.needs_rebuild(round) => self.mark_for_rebuild(metadata, round, &machine)?,
             _ => metadata,
         };
-        let owner = LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation };
+        let owner = metadata.log_owner();
         if is_new {
             return Ok(OpenedDirectory {
                 admitted,
                 ..self.create_directory(metadata.with_new_start(), owner, machine)?
             });
         }
-        let mut opened = self.open_existing(metadata, owner, machine, installing)?;
-        opened.metadata = opened.metadata.with_new_start();
-        opened.metadata.write(&*self.volume)?;
-        Ok(opened)
+        // Before the format of the log rises: an earlier release must refuse the directory, and not take the log for a lost one.
+        let metadata = metadata.with_new_start();
+        metadata.write(&*self.volume)?;
+        self.open_existing(metadata, owner, machine, installing, damage)
+    }
+
+    /// Opens the replicated records, and checks that `eventual.redb` belongs to them.
+    fn open_store(&self, metadata: &NodeMetadata, damage: &DamageReports) -> Result<Store> {
+        // A rebuild replaces the store, and serves nothing from it.
+        if !self.rebuild.is_some_and(|round| metadata.needs_rebuild(round)) {
+            check_pages(&*self.volume, REDB, &store_advice())?;
+        }
+        let mut store = Store::open(self.volume.open_store(self.store)?)?;
+        consistency::check_member(&*self.volume, &store, &self.catalog)?;
+
+        if self.catalog.only_eventual()?.is_some() {
+            let mut eventual = Store::open(self.volume.open_eventual_store()?)?;
+            if eventual_starts::is_older(&store, Some(&eventual))? {
+                damage.report(format!("{EVENTUAL_IS_OLDER}. {REFETCH_EVENTUAL}"));
+            }
+            eventual_starts::count_start(&mut store, &mut eventual)?;
+        }
+        Ok(store)
     }
 
     /// Returns the metadata of a directory that was used before. Fails if the directory belongs to another node or
@@ -159,7 +179,9 @@ impl NodeParts {
 
     /// Creates the files of a new directory.
     fn create_directory(&self, metadata: NodeMetadata, owner: LogOwner, machine: Machine) -> Result<OpenedDirectory> {
-        if machine.applied() > 0 {
+        // The log first writes to its journal after the metadata file names a cluster.
+        let journal_bytes = self.volume.read_file(JOURNAL).and_then(|journal| Ok(journal.len()?));
+        if machine.applied() > 0 || journal_bytes.map_err(StoreError::into_error)? > 0 {
             return Err(damaged_directory("it holds records, but its file `node` is missing"));
         }
         // A directory without a node metadata file has never voted, so the log of an interrupted first start can be
@@ -200,7 +222,7 @@ impl NodeParts {
             Arc::clone(&submitter),
             self.tuning.cluster.checkpoint_rounds,
         ));
-        replay(&replica, &log)?;
+        replay(&replica, &log, &metadata)?;
         let roster = replica.roster();
         let log = if log.epoch().0 == roster.epoch {
             log
@@ -398,11 +420,16 @@ impl IdentityStore for MetadataStore {
 const REPLAY_BYTES: usize = 8 << 20;
 
 /// Applies the chosen rounds that the store does not hold yet.
-fn replay(replica: &Replica, log: &Log) -> Result<()> {
+fn replay(replica: &Replica, log: &Log, metadata: &NodeMetadata) -> Result<()> {
     let chosen: Round = log.durable(|log| log.chosen());
     while replica.applied() < chosen {
         let from = replica.applied() + 1;
-        let rows = log.read_chosen(from, REPLAY_BYTES)?;
+        let rows = log.read_chosen(from, REPLAY_BYTES).map_err(|error| match error {
+            Error::DataDirectory { reason } => {
+                Error::DataDirectory { reason: format!("{reason}. {}", lost_log_advice(metadata.cluster())) }
+            }
+            other => other,
+        })?;
         if rows.is_empty() {
             let end = from - 1;
             return Err(damaged_directory(&format!(

@@ -8,12 +8,13 @@
 use std::sync::Arc;
 
 use super::assemble::{NodeParts, OpenedDirectory};
+use super::damage::DamageReports;
 use super::metadata::NodeMetadata;
 use super::volume::Volume;
 use crate::cluster::{Epoch, Round};
 use crate::consensus::{Installation, Log, LogOwner, Reopen, member_id};
 use crate::entropy;
-use crate::error::{Error, REFETCH_RECORDS, Result};
+use crate::error::{Error, Result, lost_log_advice};
 use crate::machine::Machine;
 use crate::storage::{StoreError, StoreKind};
 
@@ -25,16 +26,17 @@ impl NodeParts {
         owner: LogOwner,
         machine: Machine,
         installing: Option<Installation>,
+        damage: &DamageReports,
     ) -> Result<OpenedDirectory> {
-        let alone = machine.roster().voters.len() == 1;
+        let alone = self.is_only_voter(&machine);
         let (log, votes_reset) = match self.open_log(owner) {
             Ok(log) if is_log_older(&log, machine.applied(), installing) && self.is_durable(self.store) => {
-                self.reset_votes(&mut metadata, alone, "its consensus log is older than its records")?;
+                self.reset_votes(&mut metadata, alone, "its consensus log is older than its records", damage)?;
                 (log, true)
             }
             Ok(log) => (log, false),
             Err(UnusableLog::Gone(reason)) => {
-                self.reset_votes(&mut metadata, alone, &reason)?;
+                self.reset_votes(&mut metadata, alone, &reason, damage)?;
                 self.volume.rename_unusable_log()?;
                 (self.new_log(owner)?, true)
             }
@@ -51,7 +53,7 @@ impl NodeParts {
         machine: &Machine,
     ) -> Result<NodeMetadata> {
         let refused = |reason: &str| Err(Error::Configuration { option: "rebuild", reason: reason.into() });
-        if matches!(&machine.roster().voters[..], [only] if only.id == member_id(&self.identity.peer_id())) {
+        if self.is_only_voter(machine) {
             return refused(
                 "this node is the only voter of its cluster, so no other node has the records: restore a backup \
                  instead",
@@ -63,8 +65,13 @@ impl NodeParts {
         Ok(metadata)
     }
 
+    fn is_only_voter(&self, machine: &Machine) -> bool {
+        matches!(&machine.roster().voters[..], [only] if only.id == member_id(&self.identity.peer_id()))
+    }
+
     pub(super) fn new_log(&self, owner: LogOwner) -> Result<Log> {
-        Ok(Log::open(self.volume.open_log().map_err(StoreError::into_error)?, owner)?.reopened_with(self.reopen_log()))
+        Ok(Log::open_or_create(self.volume.open_log().map_err(StoreError::into_error)?, owner)?
+            .reopened_with(self.reopen_log()))
     }
 
     /// Returns how the log is reopened after the disk was full.
@@ -92,18 +99,22 @@ impl NodeParts {
 
     /// Records that this node has lost its vote state, before it sends anything (D9). Fails for a sole voter, which has
     /// no other node to follow.
-    fn reset_votes(&self, metadata: &mut NodeMetadata, alone: bool, reason: &str) -> Result<()> {
+    fn reset_votes(
+        &self,
+        metadata: &mut NodeMetadata,
+        alone: bool,
+        reason: &str,
+        damage: &DamageReports,
+    ) -> Result<()> {
         if alone {
             return Err(Error::DataDirectory {
                 reason: format!(
-                    "{reason}, and its store names no other voter. If the cluster has other voters, {REFETCH_RECORDS}. \
-                     Otherwise start it once with `recover_alone(\"{}\")`, which keeps the records of its store and \
-                     loses the writes since the last flush of the store",
-                    metadata.cluster()
+                    "{reason}, and its store names no other voter. {}",
+                    lost_log_advice(metadata.cluster())
                 ),
             });
         }
-        tracing::error!(reason, "this node has lost its vote state: it follows without a vote until the next epoch");
+        damage.report(format!("{reason}. This node follows without a vote until the next epoch. Check its disk"));
         *metadata = metadata.clone().votes_reset(metadata.vote_log().next(entropy::bytes()), reason);
         metadata.write(&*self.volume)
     }
@@ -121,7 +132,7 @@ pub(super) async fn start_log_at_store(log: &Log, machine: &Machine, round: Roun
 /// Creates and closes the log of a new cluster whose store is at `round`. `failure` is the error's text if it cannot
 /// be written.
 pub(super) async fn create_log(volume: &dyn Volume, owner: LogOwner, round: Round, failure: &str) -> Result<()> {
-    let log = Log::open(volume.open_log().map_err(StoreError::into_error)?, owner)?;
+    let log = Log::open_or_create(volume.open_log().map_err(StoreError::into_error)?, owner)?;
     let written = log.install(Epoch(0), round).await;
     let closed = log.closed();
     drop(log);

@@ -18,7 +18,7 @@ use super::format_5;
 use super::volume::Volume;
 use crate::cluster::{Admission, Genesis, Incarnation};
 use crate::command::VoteLogId;
-use crate::consensus::OwnIncarnations;
+use crate::consensus::{LogOwner, OwnIncarnations};
 use crate::entropy;
 use crate::error::{Error, Result, damaged_directory};
 use crate::network::{ClusterId, Identity};
@@ -27,9 +27,9 @@ use crate::schema::codec;
 const MAGIC: &[u8; 8] = b"netabase";
 const HASH_BYTES: usize = 32;
 /// Must be raised with every change of [`StoredMetadata`], and of the log: an older program takes a newer log for a lost one.
-const FORMAT: u32 = 7;
-/// The same contents, next to a log of format 1.
-const FORMAT_WITHOUT_JOURNAL: u32 = 6;
+const FORMAT: u32 = 8;
+/// The formats from this one on have the same contents, and differ only in the log next to them.
+const OLDEST_EQUAL_VERSION: u32 = 6;
 /// How many starts are remembered. A peer that last saw an older start takes the directory for an old copy, and the
 /// node loses its vote for one epoch.
 const STARTS_MAX: usize = 1_024;
@@ -98,21 +98,46 @@ impl StoredMetadata {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
-        let body = bytes.strip_prefix(MAGIC).and_then(|rest| {
-            let (hash, body) = rest.split_first_chunk::<HASH_BYTES>()?;
-            (blake3::hash(body).as_bytes() == hash).then_some(body)
-        });
-        let Some(body) = body else {
+        let Some(body) = checked_body(bytes) else {
             return Err(damaged_directory("its file `node` is damaged, or was not written by Netabase"));
         };
         codec::decode::<(u32, StoredMetadata)>(body)
             .ok()
-            .filter(|(format, _)| [FORMAT, FORMAT_WITHOUT_JOURNAL].contains(format))
+            .filter(|(format, _)| (OLDEST_EQUAL_VERSION..=FORMAT).contains(format))
             .map(|(_, stored)| stored)
             .or_else(|| format_5::decode_metadata(body).map(|metadata| StoredMetadata::Used(Box::new(metadata))))
             .ok_or_else(|| Error::DataDirectory {
                 reason: "its file `node` has a format that this program cannot read: use the version of Netabase that wrote it".into(),
             })
+    }
+}
+
+/// Returns the contents after the checksum, if they match it.
+pub(super) fn checked_body(file: &[u8]) -> Option<&[u8]> {
+    let (hash, body) = file.strip_prefix(MAGIC)?.split_first_chunk::<HASH_BYTES>()?;
+    (blake3::hash(body).as_bytes() == hash).then_some(body)
+}
+
+/// Returns the file `node`, or else its copy. If a crash has left the copy one write behind, the node had not acted on that write.
+pub(crate) fn intact_metadata(file: Option<Vec<u8>>, copy: Option<Vec<u8>>) -> Option<Vec<u8>> {
+    let Some(copy) = copy else { return file };
+    if file.as_deref().is_some_and(|file| checked_body(file).is_some() && !is_before(file, &copy)) {
+        return file;
+    }
+    tracing::error!("the file `node` is missing, damaged or old, so its copy is used: check the disk");
+    Some(copy)
+}
+
+/// Returns whether `later` has recorded a start of the same directory that `file` lacks.
+fn is_before(file: &[u8], later: &[u8]) -> bool {
+    let Ok(later) = NodeMetadata::decode(later) else { return false };
+    match StoredMetadata::decode(file) {
+        Ok(StoredMetadata::New { incarnation, .. }) => incarnation == later.incarnation,
+        Ok(StoredMetadata::Used(file)) => {
+            let has_last_start = later.starts.last().is_none_or(|start| file.starts.contains(start));
+            later.left.contains(&file.cluster()) || (file.incarnation == later.incarnation && !has_last_start)
+        }
+        Ok(StoredMetadata::Restoring) | Err(_) => false,
     }
 }
 
@@ -168,6 +193,10 @@ impl NodeMetadata {
 
     pub(crate) fn cluster(&self) -> ClusterId {
         self.genesis.cluster
+    }
+
+    pub(crate) fn log_owner(&self) -> LogOwner {
+        LogOwner { cluster: self.cluster(), incarnation: self.incarnation }
     }
 
     /// Returns the id of the vote log in which this node votes.
@@ -244,9 +273,18 @@ pub struct Recovery {
     pub dropped: u64,
     /// The greatest round that this node had accepted or knew of. The lost nodes may have decided later ones.
     pub heard: u64,
-    /// Whether the consensus log was unusable. Writes that were not yet synced to the store are then lost, even
-    /// acknowledged ones.
+    /// Whether the consensus log was missing or damaged. Its valid rounds were kept up to the first gap. Later writes are lost,
+    /// even acknowledged ones.
     pub without_log: bool,
+}
+
+impl Recovery {
+    /// Returns the first round that was not kept. The rounds from it through [`heard`](Self::heard) are missing, and there may
+    /// have been later ones.
+    #[must_use]
+    pub fn first_missing_round(&self) -> u64 {
+        self.agreed + self.unconfirmed + 1
+    }
 }
 
 pub(super) fn partly_restored() -> Error {

@@ -10,6 +10,7 @@
 //! - A node that fails returns the reason to every waiting caller, and its records stay readable.
 
 mod consistency;
+mod damage;
 mod memory;
 mod node_events;
 mod options;
@@ -27,6 +28,8 @@ mod bootstrap;
 mod bootstrap_options;
 #[cfg(feature = "paxos")]
 mod cluster_options;
+#[cfg(feature = "paxos")]
+mod eventual_starts;
 #[cfg(feature = "paxos")]
 mod format_5;
 #[cfg(feature = "fuzzing")]
@@ -77,11 +80,14 @@ pub(crate) use self::{
 pub(crate) use self::{
     bootstrap_options::BootstrapOptions,
     cluster_options::RECALL_WAIT,
-    metadata::{NodeMetadata, StoredMetadata},
-    volume::{ReplacedStore, SnapshotFile, load_snapshot},
+    metadata::{NodeMetadata, StoredMetadata, intact_metadata},
+    volume::{
+        JOURNAL_DAMAGED, LOG_DAMAGED, MARKER, METADATA_COPY, METADATA_FILE, ReplacedStore, SnapshotFile, load_snapshot,
+    },
 };
 #[cfg(feature = "tools")]
 pub(crate) use self::{
+    eventual_starts::{EVENTUAL_IS_OLDER, REFETCH_EVENTUAL},
     restore::unusable as unusable_backup,
     stopped::{LockedDirectory, StoppedNode},
 };

@@ -1,6 +1,7 @@
 //! The options of `start()` and their defaults. `cluster_options` has those that only a member of a cluster has.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -55,6 +56,7 @@ impl Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
     pub(crate) cache_bytes: usize,
+    pub(crate) scrub_interval: Duration,
     #[cfg(feature = "paxos")]
     pub(crate) cluster: ClusterTuning,
 }
@@ -63,6 +65,7 @@ impl Default for Tuning {
     fn default() -> Self {
         Tuning {
             cache_bytes: super::memory::default_buffer_bytes(),
+            scrub_interval: Duration::from_secs(3_600),
             #[cfg(feature = "paxos")]
             cluster: ClusterTuning::default(),
         }
@@ -78,6 +81,14 @@ impl Tuning {
     #[must_use]
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.cache_bytes = bytes;
+        self
+    }
+
+    /// Sets the pause between two [checks of all stored rows](crate::docs::damage#while-a-node-runs). The default is an hour. The
+    /// first check begins at most 10 seconds after the start, and each reads at most 4 MiB per second.
+    #[must_use]
+    pub fn scrub_interval(mut self, interval: Duration) -> Self {
+        self.scrub_interval = interval;
         self
     }
 }

@@ -5,10 +5,12 @@
 //! - When a shutdown returns, another node can open the directory.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::{mpsc, oneshot};
 
+use super::damage::{DamageReports, scrub_eventual};
 use super::node_events::publish_refusals;
 use super::options::Limits;
 use super::{space, twin};
@@ -37,6 +39,7 @@ pub(crate) struct PrivateNodeParts {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) limits: Limits,
     pub(crate) network_limits: NetworkLimits,
+    pub(crate) scrub_interval: Duration,
 }
 
 /// A running node.
@@ -53,6 +56,7 @@ pub(crate) struct PrivateNode {
     /// Closed when the node's thread ends.
     pub(crate) event_bus: Arc<EventBus<Event>>,
     pub(crate) eventual: Arc<EventualStore>,
+    pub(crate) damage: Arc<DamageReports>,
     /// The node stops when this is dropped.
     running: Mutex<Option<oneshot::Sender<()>>>,
 }
@@ -100,7 +104,17 @@ async fn open(
     stop: oneshot::Sender<()>,
     event_bus: &Arc<EventBus<Event>>,
 ) -> Result<(PrivateNode, mpsc::Receiver<NetworkEvent>)> {
-    let PrivateNodeParts { catalog, identity, key, peers, network_source, disk, limits, network_limits } = parts;
+    let PrivateNodeParts {
+        catalog,
+        identity,
+        key,
+        peers,
+        network_source,
+        disk,
+        limits,
+        network_limits,
+        scrub_interval,
+    } = parts;
     if let NetworkSource::Sockets { listen, .. } = &network_source {
         twin::check(identity.peer_id(), &key, &peers, listen).await?;
     }
@@ -119,7 +133,10 @@ async fn open(
     tasks::spawn_local(driver);
     tasks::spawn_local(publish_refusals(network.clone(), Arc::clone(event_bus)));
     tasks::spawn_local(space::watch(disk, |_| (), Arc::clone(event_bus)));
+    let damage = DamageReports::new(event_bus);
+    tasks::spawn_local(scrub_eventual(eventual.exchanged()?.records.scrubbed, scrub_interval, Arc::clone(&damage)));
     let node = PrivateNode {
+        damage,
         network_id: key.network_id(),
         #[cfg(feature = "dht")]
         publisher: Publisher::from_secret(key.publisher_secret()),

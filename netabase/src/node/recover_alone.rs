@@ -18,16 +18,18 @@ use std::sync::Arc;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
+use self::rounds::OldLogs;
 use super::assemble::founding_roster;
 use super::join::voters_that_answer;
-use super::lost_votes::{UnusableLog, create_log, is_log_older, open_log};
+use super::lost_votes::{UnusableLog, create_log, is_log_older, open_log, start_log_at_store};
 use super::metadata::{NodeMetadata, Recovery};
 use super::snapshot_files;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
-use crate::cluster::{Epoch, Founder, Genesis, Incarnation, Round, TemporaryNetworks};
+use crate::cluster::{Founder, Genesis, Incarnation, Round, TemporaryNetworks};
 use crate::command::{BatchBuilder, Entry, EntryIds};
-use crate::consensus::{Addresses, Log, LogOwner, member_id, voters_of};
-use crate::error::{Error, Result};
+use crate::consensus::{Addresses, Installation, member_id, voters_of};
+use crate::directory::{REDB, check_pages};
+use crate::error::{Error, Result, store_advice};
 use crate::machine::{Machine, Roster};
 use crate::network::Identity;
 use crate::schema::{Catalog, codec};
@@ -39,7 +41,7 @@ use crate::{entropy, tasks};
 pub(super) const MAGIC: &[u8; 8] = b"netalone";
 /// The rows that the new cluster does not take over: sessions, which no client can continue, and the roster.
 const DISCARDED_SPACES: [u8; 2] = [layout::SPACE_SESSION, layout::SPACE_ROSTER];
-/// How much is read from the log, or copied, in one step.
+/// How much is copied in one step.
 const BATCH_BYTES: usize = 8 << 20;
 /// How much may wait in memory before a flush.
 const OVERLAY_BYTES: usize = 64 << 20;
@@ -113,7 +115,13 @@ pub(crate) async fn leave_cluster(
         )));
     }
     snapshot_files::resume(&**volume, kind)?;
-    let roster = latest_roster(&**volume, &metadata, catalog, kind).await?;
+    let roster = tasks::spawn_blocking({
+        let volume = Arc::clone(volume);
+        let metadata = metadata.clone();
+        let catalog = catalog.clone();
+        move || latest_roster(&*volume, &metadata, catalog, kind)
+    });
+    let roster = roster.await??;
     let (voters, me) = (voters_of(&roster), identity.peer_id());
     let addresses = Addresses { told: metadata.peers.iter().cloned().collect(), ..Addresses::default() };
     let mut others = addresses.members(&roster);
@@ -136,25 +144,17 @@ pub(crate) async fn leave_cluster(
 }
 
 /// Returns the roster after the last chosen round. After a crash, the store may still have an earlier one.
-async fn latest_roster(
+fn latest_roster(
     volume: &dyn Volume,
     metadata: &NodeMetadata,
-    catalog: &Catalog,
+    catalog: Catalog,
     kind: StoreKind,
 ) -> Result<Arc<Roster>> {
-    let mut machine =
-        Machine::open(Store::open(volume.open_store(kind)?)?, catalog.clone(), founding_roster(metadata))?;
-    let log = match open_log(volume, LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation }) {
-        Ok(log) => log,
-        Err(UnusableLog::Gone(_)) => return Ok(Arc::clone(machine.roster())),
-        Err(UnusableLog::Failed(error)) => return Err(error),
-    };
-    let closed = log.closed();
+    check_pages(volume, REDB, &store_advice())?;
+    let mut machine = Machine::open(Store::open(volume.open_store(kind)?)?, catalog, founding_roster(metadata))?;
     // Without a flush, the store stays unchanged. The node held the same rounds in memory before it crashed.
-    let replay = move || apply_chosen(&mut machine, &log, usize::MAX).map(|()| Arc::clone(machine.roster()));
-    let roster = tasks::spawn_blocking(replay).await;
-    closed.await;
-    roster?
+    OldLogs::read(volume, metadata)?.apply(&mut machine, usize::MAX, |entry| entry.is_chosen)?;
+    Ok(Arc::clone(machine.roster()))
 }
 
 /// Turns this directory into a new cluster of one, or completes an interrupted attempt.
@@ -177,62 +177,49 @@ pub(crate) async fn recover(
             ),
         });
     }
-    let installing = snapshot_files::resume(&**volume, kind)?;
-    let owner = LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation };
-    let log = match open_log(&**volume, owner) {
-        Ok(log) => Some(log),
-        Err(UnusableLog::Gone(reason)) if kind == StoreKind::Memory => {
-            return Err(Error::DataDirectory {
-                reason: format!("{reason}, and its records were kept in memory: restore it from a backup"),
-            });
-        }
-        Err(UnusableLog::Gone(reason)) => {
-            tracing::warn!(
-                reason,
-                "the consensus log cannot be used: writes that are not in the store of this directory are lost"
-            );
-            None
-        }
+    if let Some(installation) = snapshot_files::resume(&**volume, kind)? {
+        // Otherwise its marker would refer to the new store that is created below.
+        finish_installation(&**volume, &mut metadata, &catalog, kind, installation).await?;
+    }
+
+    let survivor = Survivor { volume: Arc::clone(volume), metadata, me, identity: identity.clone(), catalog, kind };
+    let marker = tasks::spawn_blocking(move || {
+        // After an error, the unfinished store is useless, and may have filled the disk.
+        survivor.prepare().inspect_err(|_| drop(survivor.volume.remove_new_store()))
+    });
+    volume.write_marker(&marker.await??.encode()?)?;
+    complete(&**volume, kind).await.map(drop)
+}
+
+/// Records an installed snapshot in the log, as a start would.
+async fn finish_installation(
+    volume: &dyn Volume,
+    metadata: &mut NodeMetadata,
+    catalog: &Catalog,
+    kind: StoreKind,
+    installation: Installation,
+) -> Result<()> {
+    let machine = Machine::open(Store::open(volume.open_store(kind)?)?, catalog.clone(), founding_roster(metadata))?;
+    // The format of this file rises before that of the log.
+    metadata.write(volume)?;
+    let log = match open_log(volume, metadata.log_owner()) {
+        Ok(log) => log,
+        Err(UnusableLog::Gone(_)) => return snapshot_files::finish(volume),
         Err(UnusableLog::Failed(error)) => return Err(error),
     };
-    if let Some(installation) = installing {
-        // Finish the installation first. Otherwise its marker would refer to the new store that is created below.
-        let machine =
-            Machine::open(Store::open(volume.open_store(kind)?)?, catalog.clone(), founding_roster(&metadata))?;
-        let (applied, epoch) = (machine.applied(), Epoch(machine.roster().epoch));
-        drop(machine);
-        if let Some(log) = &log {
-            if kind != StoreKind::Memory && is_log_older(log, applied, Some(installation)) {
-                // Record the lost vote state, as a start does, before `install` makes it undetectable (D9).
-                let vote_log = metadata.vote_log().next(entropy::bytes());
-                metadata = metadata.votes_reset(vote_log, "its consensus log is older than its records");
-                metadata.write(&**volume)?;
-            }
-            log.install(epoch, installation.round).await.map_err(|_| Error::Storage {
-                reason: "the consensus log cannot be written: check the disk, then try again".into(),
-                source: None,
-            })?;
-        }
-        snapshot_files::finish(&**volume)?;
+
+    if kind != StoreKind::Memory && is_log_older(&log, machine.applied(), Some(installation)) {
+        // Record the lost vote state before the next step makes it undetectable (D9).
+        let vote_log = metadata.vote_log().next(entropy::bytes());
+        *metadata = metadata.clone().votes_reset(vote_log, "its consensus log is older than its records");
+        metadata.write(volume)?;
     }
-    let (files, reader, identity) = (Arc::clone(volume), log.clone(), identity.clone());
-    let prepared = tasks::spawn_blocking(move || {
-        let prepared =
-            Survivor { volume: &*files, metadata, me, identity, catalog, kind, log: reader.as_ref() }.prepare();
-        if prepared.is_err() {
-            // The unfinished store is useless, and may have filled the disk.
-            let _ = files.remove_new_store();
-        }
-        prepared
-    });
-    let prepared = prepared.await;
-    if let Some(log) = log {
-        let closed = log.closed();
-        drop(log);
-        closed.await;
-    }
-    volume.write_marker(&prepared??.encode()?)?;
-    complete(&**volume, kind).await.map(drop)
+    start_log_at_store(&log, &machine, installation.round).await?;
+
+    let closed = log.closed();
+    drop(log);
+    closed.await;
+    snapshot_files::finish(volume)
 }
 
 /// Completes a recovery that a crash interrupted, before the directory is opened. Returns `false` if there was none.
@@ -256,10 +243,9 @@ pub(super) async fn complete(volume: &dyn Volume, kind: StoreKind) -> Result<boo
     if now.as_ref() != Some(&metadata) {
         volume.install_new_store(kind, marker.round, ReplacedStore::Gone)?;
         volume.archive_log(metadata.recovery.as_ref().map_or("left", |recovery| &recovery.left))?;
-        let owner = LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation };
         let failure =
             "the consensus log of the new cluster cannot be written: check the disk, then start this node again";
-        create_log(volume, owner, marker.round, failure).await?;
+        create_log(volume, metadata.log_owner(), marker.round, failure).await?;
         volume.write_metadata(&marker.metadata)?;
         log_recovery(&metadata);
     }
@@ -272,58 +258,36 @@ pub(super) async fn complete(volume: &dyn Volume, kind: StoreKind) -> Result<boo
 fn log_recovery(metadata: &NodeMetadata) {
     let Some(recovery) = &metadata.recovery else { return };
     tracing::warn!(
-        left = recovery.left,
-        cluster = %metadata.cluster(),
-        agreed = recovery.agreed,
-        unconfirmed = recovery.unconfirmed,
-        dropped = recovery.dropped,
-        heard = recovery.heard,
-        without_log = recovery.without_log,
-        "this node is now a cluster of one: writes that the lost nodes had decided without it are gone, even \
-         acknowledged ones"
-    );
+            left = recovery.left,
+            cluster = %metadata.cluster(),
+            agreed = recovery.agreed,
+            unconfirmed = recovery.unconfirmed,
+            dropped = recovery.dropped,
+    first_missing_round = recovery.first_missing_round(),
+            heard = recovery.heard,
+            without_log = recovery.without_log,
+            "this node is now a cluster of one: writes from the first missing round on are gone, even acknowledged ones"
+        );
 }
 
 /// The old directory, which is only read, and the parameters of the recovery.
-struct Survivor<'a> {
-    volume: &'a dyn Volume,
+struct Survivor {
+    volume: Arc<dyn Volume>,
     metadata: NodeMetadata,
     me: PeerId,
     identity: Identity,
     catalog: Catalog,
     kind: StoreKind,
-    /// `None` if the log cannot be used.
-    log: Option<&'a Log>,
 }
 
-impl Survivor<'_> {
+impl Survivor {
     /// Creates the store of the new cluster next to the old one, durably.
-    fn prepare(self) -> Result<RecoveryMarker> {
+    fn prepare(&self) -> Result<RecoveryMarker> {
         let engine = self.copy()?;
         let store = Store::open(Arc::clone(&engine))?;
         let mut machine = Machine::open(store, self.catalog.clone(), founding_roster(&self.metadata))?;
-        if let Some(log) = self.log {
-            apply_chosen(&mut machine, log, OVERLAY_BYTES)?;
-        }
-        let myself = member_id(&self.me);
-        if self.log.is_some() && matches!(&machine.roster().voters[..], [only] if only.id == myself) {
-            return Err(configuration_error(
-                "this node is the only voter of its cluster, so no majority is lost: start it without `recover_alone`",
-            ));
-        }
-        let agreed = machine.applied();
-        let (unconfirmed, voted, heard) = match self.log {
-            Some(log) => apply_accepted(&mut machine, log)?,
-            None => (0, 0, agreed),
-        };
-        let recovery = Recovery {
-            left: self.metadata.cluster().to_string(),
-            agreed,
-            unconfirmed,
-            dropped: voted - unconfirmed,
-            heard,
-            without_log: self.log.is_none(),
-        };
+        let recovery = self.apply_logs(&mut machine)?;
+
         // A round without commands, so that no store or snapshot of the old cluster has the same last round.
         let body = BatchBuilder::new().finish();
         let entry = Entry { id: EntryIds::new(entropy::bytes()).next(&body), body };
@@ -341,6 +305,51 @@ impl Survivor<'_> {
         }
         let metadata = NodeMetadata::new(genesis, incarnation, self.me, Vec::new()).recovered(&self.metadata, recovery);
         Ok(RecoveryMarker { metadata: metadata.encode()?, round, kind: format!("{:?}", self.kind) })
+    }
+
+    /// Applies all rounds that can be kept. Fails if the directory needs no recovery, or a backup.
+    fn apply_logs(&self, machine: &mut Machine) -> Result<Recovery> {
+        let logs = OldLogs::read(&*self.volume, &self.metadata)?;
+        let stored = machine.applied();
+        logs.apply(machine, OVERLAY_BYTES, |entry| entry.is_chosen)?;
+        let agreed = machine.applied();
+
+        let chosen = logs.current.mirror().map(|log| log.chosen());
+        if agreed == stored && chosen > Some(stored) {
+            return Err(Error::DataDirectory {
+                reason: format!(
+                    "its records end at round {stored}, but its consensus log begins later: restore it from a backup"
+                ),
+            });
+        }
+        let roster = machine.roster();
+        let votes = self.metadata.incarnations(&self.identity).votes(roster, self.me, self.metadata.resets);
+        let has_lost_votes = !votes && roster.is_voter(&member_id(&self.me));
+        let without_log = chosen != Some(agreed) || has_lost_votes;
+        if !without_log && votes && roster.voters.len() == 1 {
+            return Err(configuration_error(
+                "this node is the only voter of its cluster, so no majority is lost: start it without `recover_alone`",
+            ));
+        }
+
+        // A majority had accepted each acknowledged write, and this may be the last copy.
+        logs.apply(machine, OVERLAY_BYTES, |_| true)?;
+        let kept = machine.applied();
+        if let Some(reason) = logs.current.damage().filter(|_| self.kind == StoreKind::Memory && kept == 0) {
+            return Err(Error::DataDirectory {
+                reason: format!("{reason}, and its records were kept in memory: restore it from a backup"),
+            });
+        }
+
+        let dropped = logs.rounds_after(kept);
+        Ok(Recovery {
+            left: self.metadata.cluster().to_string(),
+            agreed,
+            unconfirmed: kept - agreed,
+            dropped: dropped.len() as u64,
+            heard: dropped.last().copied().unwrap_or(kept),
+            without_log,
+        })
     }
 
     /// Returns the rows of the store in an engine that may be changed.
@@ -375,47 +384,6 @@ impl Survivor<'_> {
     }
 }
 
-/// Applies the rounds that are known to be decided, and flushes whenever more than `overlay_bytes_max` wait in memory.
-fn apply_chosen(machine: &mut Machine, log: &Log, overlay_bytes_max: usize) -> Result<()> {
-    let chosen: Round = log.durable(|log| log.chosen());
-    while machine.applied() < chosen {
-        let rows = log.read_chosen(machine.applied() + 1, BATCH_BYTES)?;
-        if rows.is_empty() {
-            return Err(Error::DataDirectory {
-                reason: format!(
-                    "its records end at round {}, but its consensus log begins later: restore it from a backup",
-                    machine.applied()
-                ),
-            });
-        }
-        for row in rows {
-            machine.apply(row.round, &row.entry)?;
-        }
-        if machine.overlay_bytes() > overlay_bytes_max {
-            flush(machine)?;
-        }
-    }
-    Ok(())
-}
-
-/// Applies the rounds that this node had accepted without learning whether they were decided. A majority had accepted
-/// each acknowledged write, and this may be the last copy. Stops at a gap, since the missing rounds are unknown, and
-/// after a seal, since later entries of that epoch are void. Returns how many rounds were applied, how many there were,
-/// and the greatest one.
-fn apply_accepted(machine: &mut Machine, log: &Log) -> Result<(u64, u64, Round)> {
-    let known = machine.applied();
-    let rows: Vec<_> = log.durable(|log| log.accepted_from(known + 1).collect());
-    let heard = rows.last().map_or(known, |row| row.round);
-    let (epoch, voted) = (log.epoch().0, rows.len() as u64);
-    for row in rows {
-        if row.round != machine.applied() + 1 || machine.roster().epoch != epoch {
-            break;
-        }
-        machine.apply(row.round, &row.entry)?;
-    }
-    Ok((machine.applied() - known, voted, heard))
-}
-
 fn flush(machine: &mut Machine) -> Result<()> {
     if let Some(flush) = machine.begin_flush() {
         drop(machine.end_flush(flush.run()?)?);
@@ -440,5 +408,6 @@ fn discard_old_rows(engine: &dyn Engine) -> Result<(), StoreError> {
     engine.write(&mut gone.into_iter(), true)
 }
 
+mod rounds;
 #[cfg(test)]
 mod tests;

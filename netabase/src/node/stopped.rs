@@ -10,24 +10,23 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use redb::backends::InMemoryBackend;
 use tempfile::TempDir;
 
 use super::assemble::founding_roster;
 use super::backup::{BackupParts, BackupSource};
-use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
-use super::volume::{FJALL, MARKER, METADATA_FILE, SLED, file_bytes, stores_in};
+use super::eventual_starts;
+use super::metadata::{NodeMetadata, StoredMetadata, checked_body, intact_metadata, partly_restored};
+use super::volume::{FJALL, MARKER, METADATA_COPY, METADATA_FILE, SLED, file_bytes, stores_in};
 use crate::cluster::Round;
-use crate::consensus::{Log, LogFiles, LogOwner};
+use crate::consensus::SalvagedLog;
 use crate::directory::{CHANGES, EVENTUAL, JOURNAL, LOCK, LOG, REDB};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{Roster, Versions};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
-use crate::storage::archive::RandomAccessFile;
 use crate::storage::{
     Engine, FileLock, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine, Store, StoreError, Sum, View, layout,
-    open_database,
+    read_file,
 };
 use crate::system::access::create_private_directory;
 use crate::system::space::free_bytes;
@@ -70,10 +69,10 @@ impl LockedDirectory {
         file_bytes(&self.path)
     }
 
-    /// Returns each file that is damaged, with the reason. Reads all of them.
+    /// Returns each file of records that is damaged, with the reason. Reads all of them.
     pub(crate) fn damaged_files(&self) -> Result<Vec<(&'static str, String)>> {
         let mut damaged = Vec::new();
-        for name in [REDB, CHANGES, EVENTUAL, LOG].into_iter().filter(|name| self.path.join(name).exists()) {
+        for name in [REDB, CHANGES, EVENTUAL].into_iter().filter(|name| self.path.join(name).exists()) {
             match ReadOnlyFile::open(&self.path.join(name)).and_then(ReadOnlyFile::check_pages) {
                 Ok(()) => {}
                 Err(StoreError::Io(error)) if error.raw_os_error().is_some() => {
@@ -86,11 +85,17 @@ impl LockedDirectory {
         Ok(damaged)
     }
 
+    /// Returns whether only one of the two metadata files is intact. Directories of earlier releases have no copy.
+    pub(crate) fn has_damaged_metadata(&self) -> bool {
+        let is_intact = |name| matches!(self.read(name), Ok(Some(file)) if checked_body(&file).is_some());
+        self.path.join(METADATA_COPY).exists() && is_intact(METADATA_FILE) != is_intact(METADATA_COPY)
+    }
+
     /// Returns `None` if the directory belongs to no cluster.
     pub(crate) fn metadata(&self) -> Result<Option<NodeMetadata>> {
-        let bytes = match fs::read(self.path.join(METADATA_FILE)) {
-            Err(error) if error.kind() == ErrorKind::NotFound && !self.path.join(LOG).exists() => return Ok(None),
-            bytes => bytes.map_err(|error| self.unreadable(METADATA_FILE, error))?,
+        let bytes = match intact_metadata(self.read(METADATA_FILE)?, self.read(METADATA_COPY)?) {
+            None if !self.path.join(LOG).exists() => return Ok(None),
+            bytes => bytes.ok_or_else(|| damaged_directory("its file `node` is missing"))?,
         };
         match StoredMetadata::decode(&bytes)? {
             StoredMetadata::New { .. } => Ok(None),
@@ -99,17 +104,16 @@ impl LockedDirectory {
         }
     }
 
-    /// Returns the last round in the log. `None` if the log cannot be read.
-    fn log_end(&self, metadata: &NodeMetadata) -> Option<Round> {
-        let database = ReadOnlyFile::open(&self.path.join(LOG)).and_then(open_database).ok()?;
-        // A closed log needs no journal.
-        let journal: RandomAccessFile = match ReadOnlyFile::open(&self.path.join(JOURNAL)) {
-            Ok(file) => Arc::new(file),
-            Err(_) => Arc::new(InMemoryBackend::new()),
-        };
-        let owner = LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation };
-        let log = Log::open(LogFiles { database, journal }, owner).ok()?;
-        Some(log.durable(|log| log.end()))
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        match fs::read(self.path.join(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            bytes => bytes.map(Some).map_err(|error| self.unreadable(name, error)),
+        }
+    }
+
+    fn read_log(&self, metadata: &NodeMetadata) -> Result<SalvagedLog> {
+        let file = |name| read_file(&self.path.join(name)).map_err(StoreError::into_error);
+        SalvagedLog::read(&file(LOG)?, &file(JOURNAL)?, metadata.log_owner())
     }
 
     fn open_redb(&self, name: &str) -> Result<Option<Store>> {
@@ -185,8 +189,8 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
 pub(crate) struct StoppedNode {
     /// `None` in a private network.
     pub(crate) metadata: Option<NodeMetadata>,
-    /// The last round in the log. `None` if there is no readable log.
-    pub(crate) log_end: Option<Round>,
+    /// `None` if the directory belongs to no cluster, or the disk cannot read the log.
+    pub(crate) log: Option<SalvagedLog>,
     pub(crate) catalog: Catalog,
     replicated: Option<Store>,
     eventual: Option<Store>,
@@ -217,8 +221,8 @@ impl StoppedNode {
             replicated.as_ref().map(schema_of).transpose()?,
             eventual.as_ref().map(schema_of).transpose()?,
         );
-        let log_end = metadata.as_ref().and_then(|metadata| directory.log_end(metadata));
-        Ok(StoppedNode { metadata, log_end, catalog, replicated, eventual, _copy: copy, directory })
+        let log = metadata.as_ref().and_then(|metadata| directory.read_log(metadata).ok());
+        Ok(StoppedNode { metadata, log, catalog, replicated, eventual, _copy: copy, directory })
     }
 
     pub(crate) fn view(&self, is_eventual: bool) -> Result<View> {
@@ -228,6 +232,16 @@ impl StoppedNode {
     /// Returns the last round in the store.
     pub(crate) fn applied(&self) -> Round {
         self.replicated.as_ref().map_or(0, Store::applied)
+    }
+
+    /// Returns the last round in the log. `None` if there is no intact log.
+    pub(crate) fn log_end(&self) -> Option<Round> {
+        Some(self.log.as_ref()?.mirror()?.end())
+    }
+
+    pub(crate) fn has_older_eventual_store(&self) -> bool {
+        let is_older = |replicated| matches!(eventual_starts::is_older(replicated, self.eventual.as_ref()), Ok(true));
+        self.replicated.as_ref().is_some_and(is_older)
     }
 
     pub(crate) fn roster(&self) -> Result<Roster> {

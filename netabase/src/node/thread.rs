@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::assemble::{BuiltNode, NodeParts, SharedParts};
 use super::bootstrap_options::BootstrapResult;
+use super::damage::{DamageHandler, DamageReports, scrub_eventual};
 use super::metadata::Recovery;
 use super::recall::Recaller;
 use super::volume::Volume;
@@ -47,6 +48,7 @@ pub(crate) struct Node {
     /// The round that the cluster had reached when it admitted this node; 0 if the node was a member before this start.
     pub(super) admitted: Round,
     pub(crate) recovery: Option<Recovery>,
+    pub(crate) damage: Arc<DamageReports>,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) reads: ReadQueue,
     /// Delivers changes to watchers; closed when the node's thread ends.
@@ -102,8 +104,10 @@ impl Node {
         let (running, ended) = watch::channel(());
         let event_bus = EventBus::new();
         let close_on_drop = CloseEventsOnDrop(Arc::clone(&event_bus));
+        let damage = DamageReports::new(&event_bus);
+        let found = DamageHandler { reports: Arc::clone(&damage), control: control.downgrade() };
         let thread = tasks::spawn_thread("netabase-node", async move || {
-            run(node_parts, ready, control_requests, kill, &close_on_drop.0, &reason).await;
+            run(node_parts, ready, control_requests, kill, &close_on_drop.0, &reason, found).await;
             drop(close_on_drop);
             drop(running);
         })?;
@@ -117,6 +121,7 @@ impl Node {
             publisher: genesis.publisher_secret().map(Publisher::from_secret).map(OnceLock::from).unwrap_or_default(),
             admitted: shared.admitted,
             recovery: shared.recovery,
+            damage,
             submitter: shared.submitter,
             reads: shared.reads,
             hub,
@@ -331,11 +336,13 @@ async fn run(
     mut kill: watch::Receiver<bool>,
     event_bus: &Arc<EventBus<Event>>,
     failure: &OnceLock<NodeFailure>,
+    damage: DamageHandler,
 ) {
+    let scrub_interval = node_parts.tuning.scrub_interval;
     let catalog = node_parts.catalog.clone();
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
     let opened = match find_cluster(&mut node_parts).await {
-        Ok(arrival) => node_parts.open(arrival),
+        Ok(arrival) => node_parts.open(arrival, &damage.reports),
         Err(error) => Err(error),
     };
     let built = match opened {
@@ -390,6 +397,10 @@ async fn run(
             Ok(opened) => opened.unzip(),
             Err(error) => return drop(ready.send(Err(error))),
         };
+    if let Some(records) = &eventual_records {
+        tasks::spawn_local(scrub_eventual(records.scrubbed.clone(), scrub_interval, Arc::clone(&damage.reports)));
+    }
+    tasks::spawn_local(damage.scrub_replicated(Arc::downgrade(replica), scrub_interval));
     let hub = Hub::new(views.clone(), replica.follow());
     let slot = NodeSlot::default();
     let parts = client_server::ClientServerParts {

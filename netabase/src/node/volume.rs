@@ -3,6 +3,7 @@
 //! ```text
 //! identity.key          the node's key
 //! node                  the node metadata file: to which node and cluster the directory belongs
+//! node.copy             the same, in case that file is damaged
 //! log.redb              the consensus log
 //! log.journal           its newest entries, while it is open and after a crash
 //! log.redb.damaged      a log that could not be used, with log.journal.damaged
@@ -30,6 +31,7 @@ use std::sync::Arc;
 use redb::backends::FileBackend;
 
 pub(super) use self::store_directories::stores_in;
+use super::metadata::intact_metadata;
 use crate::consensus::LogFiles;
 use crate::directory::{CHANGES, Directory, Disk, EVENTUAL, JOURNAL, LOG, REDB, sync_directory};
 use crate::error::{Error, Result};
@@ -43,8 +45,9 @@ use crate::system;
 
 /// The disk operations that a member of a cluster needs.
 pub(crate) trait Volume: Disk {
+    /// Returns the node metadata file, or its copy if only that is intact.
     fn read_metadata(&self) -> Result<Option<Vec<u8>>>;
-    /// Replaces the node metadata file, atomically and durably.
+    /// Replaces the node metadata file and then its copy, each atomically and durably.
     fn write_metadata(&self, metadata: &[u8]) -> Result<()>;
     /// Returns the size of the files of the records, and that of the log.
     fn file_bytes(&self) -> (u64, u64);
@@ -113,10 +116,11 @@ impl SnapshotFile {
     }
 }
 
-pub(super) const METADATA_FILE: &str = "node";
+pub(crate) const METADATA_FILE: &str = "node";
+pub(crate) const METADATA_COPY: &str = "node.copy";
 const METADATA_FILE_NEW: &str = "node.new";
-const LOG_DAMAGED: &str = "log.redb.damaged";
-const JOURNAL_DAMAGED: &str = "log.journal.damaged";
+pub(crate) const LOG_DAMAGED: &str = "log.redb.damaged";
+pub(crate) const JOURNAL_DAMAGED: &str = "log.journal.damaged";
 const REDB_REPLACED: &str = "store.redb.replaced";
 const REDB_COMPACT: &str = "store.redb.compact";
 const REDB_NEW: &str = "store.redb.new";
@@ -126,7 +130,7 @@ pub(super) const FJALL: &str = "store.fjall";
 const FJALL_NEW: &str = "store.fjall.new";
 /// The snapshot from which a store in memory is loaded.
 const MEMORY: &str = "store.snapshot";
-pub(super) const MARKER: &str = "install";
+pub(crate) const MARKER: &str = "install";
 
 /// The name of the records by the name of their [`StoreKind`], including kinds that this program was built without.
 const STORES: [(&str, &str); 3] = [("Redb", REDB), ("Sled", SLED), ("Fjall", FJALL)];
@@ -211,11 +215,12 @@ impl Directory {
 
 impl Volume for Directory {
     fn read_metadata(&self) -> Result<Option<Vec<u8>>> {
-        self.read(METADATA_FILE)
+        Ok(intact_metadata(self.read(METADATA_FILE)?, self.read(METADATA_COPY)?))
     }
 
     fn write_metadata(&self, metadata: &[u8]) -> Result<()> {
-        self.replace(METADATA_FILE, METADATA_FILE_NEW, metadata)
+        self.replace(METADATA_FILE, METADATA_FILE_NEW, metadata)?;
+        self.replace(METADATA_COPY, METADATA_FILE_NEW, metadata)
     }
 
     fn file_bytes(&self) -> (u64, u64) {

@@ -8,7 +8,7 @@ use super::engine::StoreError;
 /// Runs a call into a library that reads or writes its files.
 ///
 /// The caller must make sure that nothing which a panic may have left in an inconsistent state is used again.
-pub(super) fn catch_panic<T>(
+pub(crate) fn catch_panic<T>(
     doing: &'static str,
     call: impl FnOnce() -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {

@@ -188,6 +188,10 @@ impl Engine for CompactingEngine {
         Ok(())
     }
 
+    fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        self.shared.lock().engine.uncached_snapshot()
+    }
+
     fn live_bytes(&self) -> Option<u64> {
         self.shared.lock().engine.live_bytes()
     }

@@ -19,6 +19,11 @@ pub(crate) trait Engine: Send + Sync + Debug {
     /// Returns the rows as of the last write. The cost does not grow with their number.
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError>;
 
+    /// Returns the synced rows as the file has them, if the engine can bypass its cache. Drop them before the next write.
+    fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        self.snapshot()
+    }
+
     /// Writes all rows or none; `None` removes a row. With `sync`, these rows and those of all earlier writes are durable
     /// when this returns. Fastest when the rows are sorted by key. Keys have at least one byte.
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError>;
@@ -97,6 +102,14 @@ impl From<io::Error> for StoreError {
 }
 
 impl StoreError {
+    /// Only a node writes the files of its directory, so one that redb does not recognise is damaged.
+    pub(crate) fn of_own_file(self) -> Self {
+        match self {
+            StoreError::Foreign(what) => StoreError::Damaged(what),
+            other => other,
+        }
+    }
+
     /// Whether a sync of the file failed, so that it must not be trusted again.
     pub(crate) fn is_failed_sync(&self) -> bool {
         matches!(self, StoreError::Io(error) if FailedSync::is_cause_of(error))

@@ -31,10 +31,10 @@ pub(crate) mod opfs;
 mod pacer;
 mod patch;
 mod patched;
-#[cfg(feature = "tools")]
 mod read_only;
 mod redb;
 mod scan;
+mod scrub;
 mod select;
 #[cfg(feature = "sled")]
 mod sled;
@@ -73,10 +73,11 @@ pub(crate) use layout::ROUND_MAX;
 pub(crate) use memory::MemoryEngine;
 pub(crate) use patch::{Base, Patch};
 pub(crate) use patched::PatchedEngine;
-#[cfg(feature = "tools")]
-pub(crate) use read_only::ReadOnlyFile;
+#[cfg(feature = "native")]
+pub(crate) use read_only::{check_small_file, read_file};
 pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database};
 pub(crate) use scan::Scan;
+pub(crate) use scrub::{Scrubbed, ScrubbedEngine};
 #[cfg(test)]
 pub(crate) use select::PAGE_SKIPPED_MAX;
 pub(crate) use select::{Group, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups, not_in_index};
@@ -91,3 +92,5 @@ pub(crate) use sum::Sum;
 #[cfg(feature = "client")]
 pub(crate) use transaction_view::TransactionView;
 pub(crate) use view::{Rows, View, Views};
+#[cfg(feature = "paxos")]
+pub(crate) use {catch_panic::catch_panic, read_only::ReadOnlyFile, redb::UncheckedDatabase};

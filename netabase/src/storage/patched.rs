@@ -100,6 +100,10 @@ impl Engine for PatchedEngine {
         self.engine.write(&mut stored.into_iter().chain(write.more_rows), sync)
     }
 
+    fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        Ok(Arc::new(PatchedSnapshot(self.engine.uncached_snapshot()?)))
+    }
+
     fn live_bytes(&self) -> Option<u64> {
         self.engine.live_bytes()
     }

@@ -5,18 +5,37 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use redb::StorageBackend;
+use redb::backends::InMemoryBackend;
 
 use super::engine::StoreError;
-use super::redb::open_database;
+use super::redb::{file_backend, open_database};
 use crate::sync::lock;
 
 const BLOCK_BYTES: usize = 4_096;
+/// Checking a larger file would delay a start by seconds, during which the cluster lacks a voter.
+const CHECKED_BYTES_MAX: u64 = 256 << 20;
+
+/// Opens a file for reading. A missing file reads like an empty one.
+pub(crate) fn read_file(path: &Path) -> Result<Arc<dyn StorageBackend>, StoreError> {
+    match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Arc::new(InMemoryBackend::new())),
+        file => Ok(Arc::new(file_backend(file?)?)),
+    }
+}
+
+/// Checks the pages of a node's redb file before it is opened, unless that would take long.
+pub(crate) fn check_small_file(file: Arc<dyn StorageBackend>) -> Result<(), StoreError> {
+    if !(1..=CHECKED_BYTES_MAX).contains(&file.len()?) {
+        return Ok(());
+    }
+    ReadOnlyFile::new(file)?.check_pages().map_err(StoreError::of_own_file)
+}
 
 /// A file that is only read, with the written blocks on top.
 #[derive(Debug)]
@@ -24,7 +43,7 @@ pub(crate) struct ReadOnlyFile(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    file: File,
+    file: Arc<dyn StorageBackend>,
     /// The part of the file that was never cut off.
     file_bytes: u64,
     bytes: u64,
@@ -33,13 +52,19 @@ struct State {
 }
 
 impl ReadOnlyFile {
+    pub(crate) fn new(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
+        let bytes = file.len()?;
+        Ok(ReadOnlyFile(Mutex::new(State { file, file_bytes: bytes, bytes, blocks: BTreeMap::new() })))
+    }
+
+    #[cfg(feature = "tools")]
     pub(crate) fn open(path: &Path) -> Result<Self, StoreError> {
-        let file = File::open(path)?;
-        match file.metadata()?.len() {
+        let file = read_file(path)?;
+        if file.len()? == 0 {
             // redb would create a database in it.
-            0 => Err(StoreError::Damaged("the file is empty".into())),
-            bytes => Ok(ReadOnlyFile(Mutex::new(State { file, file_bytes: bytes, bytes, blocks: BTreeMap::new() }))),
+            return Err(StoreError::Damaged("the file is empty".into()));
         }
+        ReadOnlyFile::new(file)
     }
 
     /// Compares every page that is in use with its checksum.
@@ -58,8 +83,9 @@ impl State {
         }
         let mut block = vec![0; BLOCK_BYTES];
         let stored = self.file_bytes.saturating_sub(at).min(BLOCK_BYTES as u64) as usize;
-        self.file.seek(SeekFrom::Start(at))?;
-        self.file.read_exact(&mut block[..stored])?;
+        if stored > 0 {
+            self.file.read(at, &mut block[..stored])?;
+        }
         Ok(block)
     }
 

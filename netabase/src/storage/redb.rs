@@ -23,6 +23,8 @@ use redb::{
     StorageBackend, StorageError, Table, TableDefinition, TableHandle,
 };
 
+use self::shared_file::SharedFile;
+pub(crate) use self::unchecked::UncheckedDatabase;
 use super::catch_panic::catch_panic;
 use super::disk_full::{DiskFullPolicy, OverflowFile};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, is_empty_range};
@@ -53,6 +55,7 @@ const ROWS_UNTIL_RUN: usize = 16;
 #[derive(Debug)]
 pub(crate) struct RedbEngine {
     database: Database,
+    file: Arc<dyn StorageBackend>,
     /// How many rows were written since pages were last freed.
     written: AtomicUsize,
     /// The size of all rows as of the last commit.
@@ -109,9 +112,11 @@ impl RedbEngine {
     /// Like `open_backend`, with this cache size.
     pub(crate) fn open_cached(backend: impl StorageBackend, cache_bytes: usize) -> Result<Self, StoreError> {
         catch_panic("opening the database", || {
+            let file: Arc<dyn StorageBackend> = Arc::new(backend);
+            let shared = SharedFile(Arc::clone(&file));
             let database =
-                Builder::new().set_cache_size(cache_bytes).create_with_backend(backend).map_err(from_database)?;
-            let engine = RedbEngine { database, written: AtomicUsize::new(0), live_bytes: AtomicU64::new(0) };
+                Builder::new().set_cache_size(cache_bytes).create_with_backend(shared).map_err(from_database)?;
+            let engine = RedbEngine { database, file, written: AtomicUsize::new(0), live_bytes: AtomicU64::new(0) };
             engine.ensure_table()?;
             Ok(engine)
         })
@@ -143,13 +148,7 @@ impl RedbEngine {
 
 impl Engine for RedbEngine {
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
-        catch_panic("reading the database", || {
-            let reading = self.database.begin_read().map_err(from_redb)?;
-            // The table keeps its transaction open, so all readers of the snapshot share one. Beginning a transaction
-            // takes a lock and costs as much as reading one row.
-            let table = reading.open_table(ROWS).map_err(from_redb)?;
-            Ok(Arc::new(RedbSnapshot { table }) as Arc<dyn Snapshot>)
-        })
+        Ok(Arc::new(RedbSnapshot { table: open_rows(&self.database)?, _database: None }))
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {
@@ -160,6 +159,12 @@ impl Engine for RedbEngine {
             self.write_rows(&mut std::iter::empty(), true)?;
         }
         self.write_rows(rows, sync)
+    }
+
+    fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        let database = UncheckedDatabase::open(Arc::clone(&self.file))?;
+        let table = open_rows(&database)?;
+        Ok(Arc::new(RedbSnapshot { table, _database: Some(database) }))
     }
 
     fn live_bytes(&self) -> Option<u64> {
@@ -240,8 +245,18 @@ fn insert_run(
     Ok(next)
 }
 
+/// The table keeps its transaction open, so all readers of a snapshot share one. Beginning a transaction takes a lock and costs
+/// as much as reading one row.
+fn open_rows(database: &Database) -> Result<ReadOnlyTable<&'static [u8], &'static [u8]>, StoreError> {
+    catch_panic("reading the database", || {
+        database.begin_read().map_err(from_redb)?.open_table(ROWS).map_err(from_redb)
+    })
+}
+
 struct RedbSnapshot {
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    /// The database of an uncached snapshot. It must be dropped after the table.
+    _database: Option<UncheckedDatabase>,
 }
 
 impl Snapshot for RedbSnapshot {
@@ -375,3 +390,5 @@ fn from_redb(error: impl Into<redb::Error>) -> StoreError {
 mod damage;
 #[cfg(all(test, unix, feature = "client"))]
 mod growth;
+mod shared_file;
+mod unchecked;

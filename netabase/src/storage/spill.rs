@@ -162,6 +162,11 @@ impl Engine for SpillingEngine {
         Ok(true)
     }
 
+    /// Lacks the spilled rows.
+    fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        self.engine.uncached_snapshot()
+    }
+
     fn live_bytes(&self) -> Option<u64> {
         self.engine.live_bytes()
     }

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::ops::Bound;
-use std::sync::{Arc, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard, Weak};
 
 use bytes::Bytes;
 
@@ -19,6 +19,7 @@ use super::flush::{Flush, FlushDone, RetiredRows};
 use super::flush::{Spill, SpillDone};
 use super::layout::{ROUND_MAX, applied_row};
 use super::scan::Scan;
+use super::scrub::ScrubbedEngine;
 use super::sum::Sum;
 use super::view::{EngineKeepAlive, Layers, Overlay, OverlayKey, Pending, Rows, View, Views};
 use super::{PatchedEngine, layout};
@@ -29,7 +30,7 @@ const ROW_OVERHEAD_BYTES: usize = 128;
 
 /// Rows in an engine, with the applied rounds on top.
 pub(crate) struct Store {
-    engine: Arc<dyn Engine>,
+    engine: Arc<ScrubbedEngine>,
     views: Views,
     changes: ChangeTable,
     unflushed: Unflushed,
@@ -106,7 +107,7 @@ impl Store {
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
         let views = Views::new(View { layers, applied, sum, taken_at_ms: None });
         Ok(Store {
-            engine,
+            engine: ScrubbedEngine::new(engine),
             views,
             changes,
             unflushed,
@@ -130,6 +131,11 @@ impl Store {
 
     pub(crate) fn views(&self) -> Views {
         self.views.clone()
+    }
+
+    /// Returns the engine, to check its rows. The handle does not keep the file open.
+    pub(crate) fn scrubbed(&self) -> Weak<ScrubbedEngine> {
+        Arc::downgrade(&self.engine)
     }
 
     /// Returns the checksum of the rows as of the last installed round.
@@ -187,7 +193,7 @@ impl Store {
         let rows = std::mem::take(&mut newest.layers.active);
         newest.layers.flushing = Some(rows.clone());
         self.flushing_bytes = std::mem::take(&mut self.unflushed).memory;
-        Some(Flush::new(Arc::clone(&self.engine), rows, newest.applied, newest.sum))
+        Some(Flush::new(self.engine.clone(), rows, newest.applied, newest.sum))
     }
 
     /// Lets readers find the flushed rows in the engine. Drop the returned value on another thread, because it may be
@@ -217,7 +223,7 @@ impl Store {
         let rows = newest.layers.active.range::<_, [u8]>((Bound::Included(&lower[..]), Bound::Excluded(&upper[..])));
         let rows = rows.filter_map(|(key, row)| Some((key.bytes.clone(), row.clone()?))).collect();
         self.unflushed.changes = 0;
-        Some(Spill { engine: Arc::clone(&self.engine), rows })
+        Some(Spill { engine: self.engine.clone(), rows })
     }
 
     /// Lets readers find the spilled rows in the engine.
@@ -259,7 +265,7 @@ impl Store {
         let newest = next.views.read().clone();
         let before = std::mem::replace(&mut *views.write(), newest);
         // Views of the old store stay readable, and the last of them closes its files.
-        let _ = before.layers.keep_alive.set(Arc::clone(&self.engine));
+        let _ = before.layers.keep_alive.set(self.engine.clone());
         *self = Store { views, ..next };
         before
     }

@@ -7,6 +7,7 @@
 //! - Every test that runs in memory also runs over sockets.
 
 mod clients;
+mod damage;
 mod devices;
 mod faults;
 mod network;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use libp2p::{Multiaddr, PeerId};
 
+pub use self::damage::Damage;
 pub use self::devices::Device;
 use self::network::TestNetwork;
 pub use self::setup::Setup;
@@ -86,6 +88,10 @@ pub(super) struct NodeHost {
     /// The invite with which the node joins. `None` for a founder.
     pub(super) invite: Option<Invite>,
     disks: Disks,
+    /// The files as they were before the last start.
+    older_disks: Disks,
+    /// Whether a file was damaged since the last repair.
+    is_damaged: bool,
     machine: Host,
     /// Whether the node has ever run. A founder without disks that has run before has lost them.
     has_run: bool,
@@ -102,6 +108,8 @@ impl NodeHost {
             identity: Identity::generate(),
             invite,
             disks: Disks::new(),
+            older_disks: Disks::new(),
+            is_damaged: false,
             machine: Host::default(),
             has_run: false,
             node: None,
@@ -347,6 +355,7 @@ impl<S: Schema> Cluster<S> {
     /// Returns the arguments with which a node starts.
     async fn node_parts(&mut self, host: usize, rebuild: Option<u64>) -> Result<NodeParts> {
         let volume = self.hosts[host].disks.mount();
+        self.hosts[host].older_disks = self.hosts[host].disks.duplicate();
         let has_run = std::mem::replace(&mut self.hosts[host].has_run, true);
         let identity = self.hosts[host].identity.clone();
         let founders = self.known(self.hosts.iter().filter(|host| host.invite.is_none()));

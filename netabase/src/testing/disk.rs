@@ -162,6 +162,12 @@ impl ForgetfulDisk {
         bytes
     }
 
+    /// Replaces the content of its file durably, whatever faults the disk has.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn set_bytes(&self, bytes: &[u8]) {
+        self.lock().files[self.file] = Image::of(bytes);
+    }
+
     /// Returns the handle of the second file on this disk.
     #[cfg(feature = "paxos")]
     pub(crate) fn journal(&self) -> ForgetfulDisk {

@@ -47,7 +47,7 @@ mod slow_link;
 mod volume;
 
 #[cfg(feature = "paxos")]
-pub use cluster::{Cluster, Device, DirectoryCopy, Setup};
+pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};
 pub use disk::{ForgetfulDisk, Unsynced};
 #[cfg(feature = "paxos")]
 pub use fabric::Traffic;

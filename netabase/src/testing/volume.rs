@@ -14,11 +14,13 @@ use super::Random;
 use super::disk::Fuse;
 use super::{ForgetfulDisk, Unsynced};
 use crate::consensus::LogFiles;
-use crate::directory::{Disk, ReserveFile};
+use crate::directory::{Disk, EVENTUAL, REDB as STORE, ReserveFile, check_pages};
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::error::Error;
-use crate::error::Result;
-use crate::node::{ReplacedStore, SnapshotFile, Volume, load_snapshot};
+use crate::error::{REPAIR_EVENTUAL, Result};
+use crate::node::{
+    MARKER, METADATA_COPY, METADATA_FILE, ReplacedStore, SnapshotFile, Volume, intact_metadata, load_snapshot,
+};
 use crate::storage::archive::RandomAccessFile;
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, MemoryEngine, OverflowFile, RedbEngine,
@@ -34,9 +36,11 @@ pub(crate) struct Disks(Arc<Mutex<Files>>);
 struct Files {
     /// How often the power was cut.
     cuts: u64,
-    metadata: Option<Vec<u8>>,
-    marker: Option<Vec<u8>>,
+    /// The files that are replaced atomically.
+    small: BTreeMap<&'static str, Vec<u8>>,
     log: Option<ForgetfulDisk>,
+    /// The last log that could not be used.
+    unusable_log: Option<ForgetfulDisk>,
     /// The logs of clusters that the node has left.
     left: BTreeMap<String, ForgetfulDisk>,
     /// The metadata file of a cluster that the node has left. The other files of that cluster are deleted.
@@ -58,12 +62,10 @@ struct Folder {
     between: Vec<Names>,
 }
 
-const STORE: &str = "store";
-const EVENTUAL: &str = "eventual";
-const EVENTUAL_COMPACT: &str = "eventual.compact";
-const STORE_COMPACT: &str = "store.compact";
-const STORE_NEW: &str = "store.new";
-const STORE_REPLACED: &str = "store.replaced";
+const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
+const STORE_COMPACT: &str = "store.redb.compact";
+const STORE_NEW: &str = "store.redb.new";
+const STORE_REPLACED: &str = "store.redb.replaced";
 /// The snapshot from which a store in memory starts.
 const MEMORY: &str = "store.snapshot";
 
@@ -108,7 +110,9 @@ impl Disks {
         let copied: Names = files.folder.names.iter().map(|(name, disk)| (*name, disk.copy())).collect();
         let copy = Disks::new();
         let mut into = copy.files();
-        (into.metadata, into.marker, into.aside) = (files.metadata.clone(), files.marker.clone(), files.aside.clone());
+        into.small = files.small.clone();
+        into.aside = files.aside.clone();
+        into.unusable_log = files.unusable_log.as_ref().map(ForgetfulDisk::copy);
         into.log = files.log.as_ref().map(ForgetfulDisk::copy);
         into.left = files.left.iter().map(|(name, disk)| (name.clone(), disk.copy())).collect();
         into.folder = Folder { synced: copied.clone(), names: copied, between: Vec::new() };
@@ -121,8 +125,8 @@ impl Disks {
         let folder = Folder::new();
         let files = Files {
             cuts: 0,
-            metadata: None,
-            marker: None,
+            small: BTreeMap::new(),
+            unusable_log: None,
             log: None,
             left: BTreeMap::new(),
             aside: None,
@@ -294,13 +298,16 @@ impl MountedDisks {
 
 impl Volume for MountedDisks {
     fn read_metadata(&self) -> Result<Option<Vec<u8>>> {
-        Ok(self.files()?.metadata.clone())
+        let files = self.files()?;
+        Ok(intact_metadata(files.small.get(METADATA_FILE).cloned(), files.small.get(METADATA_COPY).cloned()))
     }
 
     fn write_metadata(&self, metadata: &[u8]) -> Result<()> {
         let mut files = self.files()?;
-        files.burn().map_err(StoreError::into_error)?;
-        files.metadata = Some(metadata.to_vec());
+        for name in [METADATA_FILE, METADATA_COPY] {
+            files.burn().map_err(StoreError::into_error)?;
+            files.small.insert(name, metadata.to_vec());
+        }
         Ok(())
     }
 
@@ -322,7 +329,10 @@ impl Volume for MountedDisks {
     }
 
     fn rename_unusable_log(&self) -> Result<()> {
-        self.files()?.log = None;
+        let mut files = self.files()?;
+        if let Some(log) = files.log.take() {
+            files.unusable_log = Some(log.copy());
+        }
         Ok(())
     }
 
@@ -375,18 +385,18 @@ impl Volume for MountedDisks {
             *refused += 1;
             return Err(StoreError::Io(io::ErrorKind::StorageFull.into()).into_error());
         }
-        files.marker = Some(marker.to_vec());
+        files.small.insert(MARKER, marker.to_vec());
         files.sync().map_err(StoreError::into_error)
     }
 
     fn read_marker(&self) -> Result<Option<Vec<u8>>> {
-        Ok(self.files()?.marker.clone())
+        Ok(self.files()?.small.get(MARKER).cloned())
     }
 
     fn remove_marker(&self) -> Result<()> {
         let mut files = self.files()?;
         files.burn().map_err(StoreError::into_error)?;
-        files.marker = None;
+        files.small.remove(MARKER);
         files.sync().map_err(StoreError::into_error)
     }
 
@@ -433,7 +443,8 @@ impl Volume for MountedDisks {
         let mut files = self.files()?;
         files.burn().map_err(StoreError::into_error)?;
         files.aside = Some(metadata.to_vec());
-        (files.log, files.marker) = (None, None);
+        files.log = None;
+        files.small.remove(MARKER);
         let empty = files.new_disk();
         files.change(|names| *names = Names::from([(STORE, empty)])).map_err(StoreError::into_error)?;
         files.sync().map_err(StoreError::into_error)
@@ -450,11 +461,16 @@ impl Volume for MountedDisks {
 
 impl Disk for MountedDisks {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
+        check_pages(self, EVENTUAL, REPAIR_EVENTUAL)?;
         Ok(self.open_redb_file(EVENTUAL, EVENTUAL_COMPACT).map_err(StoreError::into_error)?)
     }
 
     fn has_eventual_store(&self) -> bool {
         self.powered().is_ok_and(|files| files.folder.names.contains_key(EVENTUAL))
+    }
+
+    fn read_file(&self, name: &str) -> Result<RandomAccessFile, StoreError> {
+        Ok(Arc::new(self.powered()?.disks().remove(name).unwrap_or_default()))
     }
 
     fn set_waits_for_space(&self, waits: bool) {
@@ -485,6 +501,7 @@ fn needs_directory(engine: &str) -> Error {
     }
 }
 
+mod contents;
 mod site;
 #[cfg(test)]
 mod tests;

@@ -113,12 +113,11 @@ async fn the_first_node_returns_to_its_cluster_after_damage_to_any_file() -> Res
     let cluster = first.status().await?.cluster;
     first.shutdown().await?;
     let intact = site.data_files()?.into_iter().map(|path| Ok((fs::read(&path)?, path))).collect::<Result<Vec<_>>>()?;
-    let damages: [fn(&Site) -> Result; 7] = [
-        |site| Ok(fs::remove_file(site.file("node"))?),
-        |site| site.truncate("node"),
+    let damages: [fn(&Site) -> Result; 6] = [
+        |site| Ok(fs::remove_file(site.file("node")).and(fs::remove_file(site.file("node.copy")))?),
+        |site| site.truncate("node").and(site.truncate("node.copy")),
         |site| Ok(fs::write(site.file("install"), "no marker")?),
         |site| Ok(fs::remove_file(site.file("store.redb")).and(fs::remove_file(site.file("log.redb")))?),
-        |site| site.truncate("eventual.redb"),
         |site| Ok(fs::write(site.file("store.redb"), [7; 8_192])?),
         |site| site.truncate("store.redb"),
     ];
@@ -193,11 +192,12 @@ async fn a_node_recovers_without_the_files_that_the_doctor_advises_to_move_away(
     first.put_record(Memo { id: 1 }).await?;
     wait_until(async || matches!(second.get_record::<Memo>(1).await, Ok(Some(_)))).await;
     first.shutdown().await?;
-    for name in ["log.redb", "eventual.redb"] {
-        site.truncate(name)?;
-        site.doctor_advises(&format!("`{name}` away")).await?;
-        fs::remove_file(site.file(name))?;
-    }
+    site.truncate("log.redb")?;
+    site.doctor_advises("start it: it votes again").await?;
+    site.truncate("eventual.redb")?;
+    site.doctor_advises("`eventual.redb` away").await?;
+    assert_advises(site.start().await, "`eventual.redb` away");
+    fs::remove_file(site.file("eventual.redb"))?;
     let first = site.start().await?;
     wait_until(async || matches!(first.get_record::<Memo>(1).await, Ok(Some(_)))).await;
     wait_until(async || first.status().await.is_ok_and(|status| status.role == Role::Voter)).await;

@@ -8,6 +8,7 @@ mod cluster;
 mod connecting;
 mod contention;
 mod converting;
+mod damage;
 mod directories;
 mod dropped_calls;
 mod events;

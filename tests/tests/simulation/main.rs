@@ -1,6 +1,7 @@
 //! Random calls and faults from a seed, and exhaustive models, in this process.
 
 mod bank;
+mod damage;
 mod expiring;
 mod fuzz_corpus;
 mod locks;

@@ -36,7 +36,7 @@ impl Copier {
         let (writer, epoch) = (self.writer.clone(), mirror.epoch);
         let copy = move || {
             let prune = prune.map(|through| Op::Prune { through });
-            let copied = tables::commit(&database, mirror, prune.iter(), Some(mark));
+            let copied = tables::commit(&database, mirror, prune.iter(), mark);
             if let Some(writer) = writer.upgrade().filter(|_| copied.is_err()) {
                 // An idle writer must learn of the failure, too (D13).
                 let _ = writer.try_send(Request { epoch, op: Op::Barrier, done: None });

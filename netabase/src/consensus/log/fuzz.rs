@@ -4,8 +4,8 @@ use libp2p::PeerId;
 use redb::Database;
 
 use super::layout::{
-    BALLOTS, CHOSEN, CountedVotes, ENTRIES, META, META_CLUSTER, META_FORMAT, META_INCARNATION, PEERS, entry_row,
-    read_entry_head, read_entry_row,
+    Accepted, BALLOTS, CHOSEN, CountedVotes, ENTRIES, META, META_CLUSTER, META_FORMAT, META_INCARNATION, PEERS,
+    RowFormat, read_entry_head,
 };
 use super::{LogFiles, LogOwner, open};
 use crate::consensus::id::{Epoch, Incarnation};
@@ -26,12 +26,12 @@ pub(crate) struct Row<'d> {
 /// Checks that a row which can be decoded is encoded to the same bytes.
 pub(crate) fn row(bytes: &[u8]) {
     let head = read_entry_head(bytes);
-    match read_entry_row(bytes) {
-        Some((ballot, entry)) => {
-            assert_eq!(head, Some((ballot, entry.id)));
-            assert_eq!(entry_row(ballot, &entry), bytes);
-        }
-        None => assert_eq!(head, None),
+    // Round 1 has no checksum, and round 2 has one.
+    let format = RowFormat { unchecked_through: 1 };
+    assert_eq!(format.decode(1, bytes).is_some(), head.is_some());
+    for row in [1, 2].into_iter().filter_map(|round| format.decode(round, bytes)) {
+        assert_eq!(head, Some((row.ballot, row.entry.id)));
+        assert_eq!(format.encode(&row), bytes);
     }
     if let Ok(row) = codec::decode::<CountedVotes>(bytes) {
         let update = CountedVotes { epoch: Epoch(3), incarnation: Incarnation([3; 16]), counted: 9 };
@@ -43,9 +43,9 @@ pub(crate) fn row(bytes: &[u8]) {
 /// Opens a log with these rows and reads everything in it.
 pub(crate) fn file(rows: &[Row<'_>]) {
     let LogFiles { database, journal } = ForgetfulDisk::new().open_log().expect("a new database");
-    open::open_or_create(&database, journal.clone(), OWNER).expect("a new log");
+    open::create_if_empty(&database, &journal, OWNER).expect("a new log");
     write(&database, rows).expect("an in-memory disk has room");
-    let Ok((mirror, _)) = open::open_or_create(&database, journal, OWNER) else { return };
+    let Ok((mirror, _)) = open::open_existing(&database, journal, OWNER) else { return };
     let _ = (mirror.epoch(), mirror.ballot(), mirror.chosen(), mirror.accepted_from(0).count());
     let _ = open::first_round(&database);
     for from in [0, 1, mirror.chosen()] {
@@ -83,5 +83,6 @@ fn peer() -> Vec<u8> {
 /// Valid rows as seeds for the fuzzer.
 pub(crate) fn seeds(entry: &crate::command::Entry) -> Vec<Vec<u8>> {
     let peer_row = CountedVotes { epoch: Epoch(3), incarnation: Incarnation([3; 16]), counted: 9 };
-    vec![entry_row(9, entry), codec::encode(&peer_row).expect("the row can be encoded"), peer()]
+    let row = RowFormat { unchecked_through: 1 }.encode(&Accepted { round: 1, ballot: 9, entry: entry.clone() });
+    vec![row, codec::encode(&peer_row).expect("the row can be encoded"), peer()]
 }

@@ -1,8 +1,8 @@
 //! The journal in front of `log.redb`: a ring of groups, each made durable with one write and one sync.
 //!
 //! ```text
-//! │ group │ group         │ group │ groups of earlier generations, or zeros …
-//! 0       4 KiB           12 KiB  ▲ end
+//! │ head │ group │ group         │ groups of earlier generations, or blank sectors …
+//! 0      4 KiB   8 KiB           ▲ end
 //! ```
 //!
 //! A commit of redb writes a dozen pages, however small its change. So acceptances and chosen entries go here first. A commit of
@@ -11,115 +11,135 @@
 //! Invariants:
 //! - A group starts at a block, so writing it cannot tear an earlier one.
 //! - A group is written only after the previous one was synced. So only the last one can be torn, and it was never answered.
-//! - From the moment at which redb names a journal, its first bytes are its id.
+//! - A group overwrites only synced sectors with valid checksums, and a block of such sectors follows it. A power cut leaves each
+//!   sector old or new, so an invalid or missing one is damage (`ring`).
+//! - The head announces a generation before redb commits it, and confirms it before a request succeeds. So each of the two files
+//!   shows whether the other one has lost a commit.
+//! - A journal that was just opened takes no group before the next generation. So no group mixes with the remains of a torn one.
+
+mod ring;
+mod sector;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use super::layout::{JournalMark, JournalRecord};
-use super::open::damaged;
-use crate::entropy;
+pub(super) use self::ring::Ring;
+use self::sector::{BLOCK_BYTES, Head, SectorCodec};
+use super::layout::{JournalGroup, JournalMark};
+use super::open::LogOwner;
 use crate::error::{Error, Result, is_disk_full};
 use crate::machine::RandomAccessFile;
 use crate::schema::codec;
 
-const BLOCK_BYTES: usize = 4 << 10;
 /// Votes fill the second half while the first one is copied to redb.
 const RING_BYTES: usize = 4 << 20;
-/// A sync that makes the file longer is slow. So the file grows in steps of this size, which are filled with zeros.
+/// Blank sectors need a sync of their own, so they are written in steps of this size.
 const GROWTH_BYTES: usize = 64 << 10;
-/// The id (16), the checksum of the rest (8), the generation (8), and the length of the records (4).
-const HEADER_BYTES: usize = 36;
-const CHECKED_FROM: usize = 24;
 
 #[derive(Debug)]
 pub(super) struct Journal {
     file: RandomAccessFile,
-    file_bytes: usize,
-    /// The generation that redb names. `None` if redb has everything, and the file does not count.
-    mark: Option<JournalMark>,
-    /// Where the next group starts.
-    end: usize,
-}
-
-/// A group with a valid checksum.
-struct Group<'f> {
-    generation: u64,
-    records: &'f [u8],
+    codec: SectorCodec,
+    /// The mark that redb has.
+    mark: JournalMark,
+    /// The generation that the head confirms.
+    confirmed: u64,
+    /// Where the next group starts. `None` until the next generation begins.
+    end: Option<usize>,
+    /// Up to here, this process has written and synced every sector.
+    valid_bytes: usize,
 }
 
 impl Journal {
-    /// Opens the journal that redb names, and returns its records. They are durable then.
+    /// Opens the journal that redb names, and returns its groups. They are durable then.
     ///
     /// # Errors
-    /// [`Error::DataDirectory`] if records that were synced may be missing.
-    pub(super) fn open(file: RandomAccessFile, mark: Option<JournalMark>) -> Result<(Journal, Vec<JournalRecord>)> {
-        let unreadable = |source| Error::storage("cannot read the journal of the consensus log", source);
-        let file_bytes = usize::try_from(file.len().map_err(unreadable)?).unwrap_or(usize::MAX).min(RING_BYTES);
-        let journal = Journal { file, file_bytes, mark, end: 0 };
-        let Some(mark) = mark else { return Ok((journal, Vec::new())) };
-        let mut ring = vec![0; file_bytes];
-        journal.file.read(0, &mut ring).map_err(unreadable)?;
-        let (records, end) = read_records(&ring, mark)?;
-        // After a kill or a failed sync, the last group and the length may be only in the cache of the operating system.
-        let written = journal.write(0, &ring[..end.min(file_bytes)]);
-        written.map_err(|source| Error::storage("cannot write the consensus log", source))?;
-        Ok((Journal { end, ..journal }, records))
+    /// [`Error::DataDirectory`] if something that was synced may be missing, here or in redb.
+    pub(super) fn open(
+        file: RandomAccessFile,
+        owner: LogOwner,
+        mark: JournalMark,
+    ) -> Result<(Self, Vec<JournalGroup>)> {
+        let bytes = read_file(&file)?;
+        let contents = Ring::new(&bytes, owner).read(mark)?;
+        if contents.has_torn_tail {
+            tracing::warn!(
+                "dropped the last write to `log.journal`: a crash interrupted it before it was acknowledged"
+            );
+        }
+
+        let codec = SectorCodec::new(owner);
+        let journal = Journal { file, codec, mark, confirmed: contents.confirmed, end: None, valid_bytes: BLOCK_BYTES };
+        if let Some(last) = contents.last_group {
+            // After a kill or a failed sync, this group may be only in the cache of the operating system.
+            let written = journal.write(last.start, &bytes[last]);
+            written.map_err(|source| Error::storage("cannot write the consensus log", source))?;
+        }
+        Ok((journal, contents.groups))
     }
 
-    /// The generation that redb names. `None` if the journal is not in use.
-    pub(super) fn mark(&self) -> Option<JournalMark> {
+    pub(super) fn mark(&self) -> JournalMark {
         self.mark
     }
 
     pub(super) fn is_half_full(&self) -> bool {
-        self.end >= RING_BYTES / 2
+        self.end.is_some_and(|end| end >= RING_BYTES / 2)
     }
 
     /// Writes and syncs a group. Returns `false`, and does nothing, if the ring has no room for it.
-    pub(super) fn append(&mut self, records: &[JournalRecord]) -> io::Result<bool> {
-        let Some(mark) = self.mark else { return Ok(false) };
-        let group = encode_group(mark, self.end, records)?;
-        let end = self.end + group.len();
-        if end > RING_BYTES {
+    pub(super) fn append(&mut self, group: &JournalGroup) -> io::Result<bool> {
+        let Some(start) = self.end else { return Ok(false) };
+        if group.records.is_empty() {
+            return Ok(true);
+        }
+
+        let mut payload = Vec::with_capacity(group.body_bytes() + BLOCK_BYTES);
+        codec::encode_into(group, &mut payload).map_err(io::Error::other)?;
+        let end = start + sector::group_bytes(payload.len());
+        if end + BLOCK_BYTES > RING_BYTES {
             return Ok(false);
         }
-        match self.grow(end) {
+        match self.grow(end + BLOCK_BYTES) {
             // redb may still have free pages.
             Err(error) if is_disk_full(&error) => return Ok(false),
             grown => grown?,
         }
-        self.write(self.end, &group)?;
-        self.end = end;
+
+        self.write(start, &self.codec.encode_group(self.mark, start, &payload))?;
+        self.end = Some(end);
         Ok(true)
     }
 
-    /// Returns the mark for the next commit of redb, which must take over all groups. Call [`restart`](Self::restart) after it.
-    pub(super) fn next_mark(&mut self) -> io::Result<JournalMark> {
-        match self.mark {
-            Some(mark) if self.end == 0 => Ok(mark),
-            Some(mark) => Ok(JournalMark { generation: mark.generation + 1, file_bytes: self.file_bytes, ..mark }),
-            None => {
-                self.grow(BLOCK_BYTES)?;
-                let mark = JournalMark { id: entropy::bytes(), generation: 0, file_bytes: self.file_bytes };
-                self.write(0, &encode_group(mark, 0, &[])?)?;
-                Ok(JournalMark { generation: 1, ..mark })
-            }
+    /// Begins the next generation, or closes the journal. `commit` must take over all groups, and store the mark in redb.
+    pub(super) fn restart<T>(
+        &mut self,
+        is_open: bool,
+        commit: impl FnOnce(JournalMark) -> Result<T, redb::Error>,
+    ) -> Result<T, redb::Error> {
+        let mark = JournalMark { generation: self.mark.generation + 1, is_open, ..self.mark };
+        self.write_head(mark.generation)?;
+        let committed = commit(mark)?;
+        self.mark = mark;
+
+        if is_open {
+            self.grow(2 * BLOCK_BYTES)?;
         }
+        self.confirmed = mark.generation;
+        self.write_head(mark.generation)?;
+        self.end = is_open.then_some(BLOCK_BYTES);
+        Ok(committed)
     }
 
-    /// Empties the ring, after a commit of redb has stored this mark.
-    pub(super) fn restart(&mut self, mark: JournalMark) {
-        (self.mark, self.end) = (Some(mark), 0);
+    fn write_head(&self, announced: u64) -> io::Result<()> {
+        self.write(0, &self.codec.encode_head(Head { id: self.mark.id, confirmed: self.confirmed, announced }))
     }
 
-    /// Call [`write`](Self::write) next, which syncs the new length.
     fn grow(&mut self, bytes_min: usize) -> io::Result<()> {
-        if bytes_min > self.file_bytes {
+        if bytes_min > self.valid_bytes {
             let bytes = bytes_min.next_multiple_of(GROWTH_BYTES);
-            self.file.write(self.file_bytes as u64, &vec![0; bytes - self.file_bytes])?;
-            self.file_bytes = bytes;
+            self.write(self.valid_bytes, &self.codec.encode_blank(self.mark.id, self.valid_bytes..bytes))?;
+            self.valid_bytes = bytes;
         }
         Ok(())
     }
@@ -131,58 +151,10 @@ impl Journal {
     }
 }
 
-/// Returns whole blocks. The checksum depends on their offset `at`.
-fn encode_group(mark: JournalMark, at: usize, records: &[JournalRecord]) -> io::Result<Vec<u8>> {
-    let body_bytes: usize = records.iter().map(JournalRecord::body_bytes).sum();
-    let mut group = Vec::with_capacity(body_bytes + 2 * BLOCK_BYTES);
-    group.resize(HEADER_BYTES, 0);
-    codec::encode_into(&records, &mut group).map_err(io::Error::other)?;
-    let length = u32::try_from(group.len() - HEADER_BYTES).map_err(io::Error::other)?;
-    group[..16].copy_from_slice(&mark.id);
-    group[CHECKED_FROM..32].copy_from_slice(&mark.generation.to_be_bytes());
-    group[32..HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
-    let checksum = xxh3_64_with_seed(&group[CHECKED_FROM..], at as u64);
-    group[16..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());
-    group.resize(group.len().next_multiple_of(BLOCK_BYTES), 0);
-    Ok(group)
+pub(super) fn read_file(file: &RandomAccessFile) -> Result<Vec<u8>> {
+    let unreadable = |source| Error::storage("cannot read the journal of the consensus log", source);
+    let file_bytes = file.len().map_err(unreadable)?.min(RING_BYTES as u64);
+    let mut bytes = vec![0; file_bytes as usize];
+    file.read(0, &mut bytes).map_err(unreadable)?;
+    Ok(bytes)
 }
-
-/// Returns the group of this journal that starts at `at`. The id is random, so no record of a user looks like a group.
-fn group_at<'f>(ring: &'f [u8], at: usize, id: &[u8; 16]) -> Option<Group<'f>> {
-    let (checksum, checked) = ring.get(at..)?.strip_prefix(id)?.split_first_chunk()?;
-    let (generation, rest) = checked.split_first_chunk()?;
-    let (length, rest) = rest.split_first_chunk()?;
-    let records = rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
-    let checked = &checked[..HEADER_BYTES - CHECKED_FROM + records.len()];
-    let is_intact = xxh3_64_with_seed(checked, at as u64) == u64::from_be_bytes(*checksum);
-    is_intact.then_some(Group { generation: u64::from_be_bytes(*generation), records })
-}
-
-/// Returns the records of the generation of `mark`, in their order, and where its groups end.
-fn read_records(ring: &[u8], mark: JournalMark) -> Result<(Vec<JournalRecord>, usize)> {
-    if !ring.starts_with(&mark.id) || ring.len() < mark.file_bytes {
-        return Err(damaged("`log.journal` is missing or truncated, or belongs to another `log.redb`"));
-    }
-    let (mut records, mut end) = (Vec::new(), 0);
-    for at in (0..ring.len()).step_by(BLOCK_BYTES) {
-        let Some(group) = group_at(ring, at, &mark.id) else { continue };
-        if group.generation > mark.generation {
-            return Err(damaged("`log.redb` is older than `log.journal`"));
-        }
-        if group.generation < mark.generation {
-            if at == 0 && group.generation + 1 < mark.generation {
-                return Err(damaged("`log.journal` is older than `log.redb`"));
-            }
-            continue;
-        }
-        if at != end {
-            return Err(damaged("a group in `log.journal` does not match its checksum"));
-        }
-        records.extend(codec::decode::<Vec<JournalRecord>>(group.records).map_err(damaged)?);
-        end = (at + HEADER_BYTES + group.records.len()).next_multiple_of(BLOCK_BYTES);
-    }
-    Ok((records, end))
-}
-
-#[cfg(test)]
-mod tests;

@@ -2,9 +2,9 @@
 //!
 //! | table | key | value |
 //! | --- | --- | --- |
-//! | `meta` | name | codec bytes: `format`, `cluster`, `incarnation`, and [`JournalMark`] in `journal` |
+//! | `meta` | name | codec bytes: `format`, `cluster`, `incarnation`, [`RowFormat`] in `rows`, and [`JournalMark`] in `journal` |
 //! | `ballots` | epoch | the greatest ballot that this node promised or accepted (D5, D6); never pruned |
-//! | `entries` | (epoch, round) | ballot BE 8, entry id 24, entry body: the acceptance with the greatest ballot |
+//! | `entries` | (epoch, round) | ballot BE 8, entry id 24, entry body, checksum 8: the acceptance with the greatest ballot |
 //! | `chosen` | epoch | the last chosen round, without a gap; begins with the round of the previous seal |
 //! | `peers` | peer id | codec bytes of [`CountedVotes`]: the votes of this peer that were counted |
 //! | `seen` | peer id | codec bytes of [`LastSeen`]: the last known progress of this peer. Older logs lack this table |
@@ -12,15 +12,14 @@
 use bytes::Bytes;
 use redb::TableDefinition;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::command::{Entry, EntryId};
 use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
 pub(crate) use crate::consensus::message::LastSeen;
 
 /// Increased with every change of a table, key or value in this file.
-pub(super) const FORMAT: u32 = 2;
-/// The same tables without a journal.
-pub(super) const FORMAT_WITHOUT_JOURNAL: u32 = 1;
+pub(super) const FORMAT: u32 = 3;
 
 pub(super) const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 pub(super) const BALLOTS: TableDefinition<'static, u64, u64> = TableDefinition::new("ballots");
@@ -33,20 +32,33 @@ pub(super) const SEEN: TableDefinition<'static, &[u8], &[u8]> = TableDefinition:
 pub(super) const META_FORMAT: &str = "format";
 pub(super) const META_CLUSTER: &str = "cluster";
 pub(super) const META_INCARNATION: &str = "incarnation";
-/// Exists only while the log is open, and after a crash.
+pub(super) const META_ROWS: &str = "rows";
 pub(super) const META_JOURNAL: &str = "journal";
 
 /// Names the groups of the journal that redb has not taken over yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JournalMark {
     /// Random.
-    pub(super) id: [u8; 16],
+    pub(super) id: u64,
     pub(super) generation: u64,
-    /// The file has at least this length.
-    pub(super) file_bytes: usize,
+    /// Whether this generation may have groups. A closed log needs no journal.
+    pub(super) is_open: bool,
 }
 
-/// A change in the epoch that the log entered last.
+/// The records that one write of the journal makes durable.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct JournalGroup {
+    pub(super) epoch: u64,
+    pub(super) records: Vec<JournalRecord>,
+}
+
+impl JournalGroup {
+    pub(super) fn body_bytes(&self) -> usize {
+        self.records.iter().map(JournalRecord::body_bytes).sum()
+    }
+}
+
+/// A change of one round.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum JournalRecord {
     Accepted {
@@ -65,7 +77,12 @@ pub(super) enum JournalRecord {
 }
 
 impl JournalRecord {
-    pub(super) fn body_bytes(&self) -> usize {
+    pub(super) fn round(&self) -> Round {
+        let (Self::Accepted { round, .. } | Self::Chosen { round, .. } | Self::ChosenAsAccepted { round }) = self;
+        *round
+    }
+
+    fn body_bytes(&self) -> usize {
         match self {
             JournalRecord::Accepted { entry, .. } | JournalRecord::Chosen { entry, .. } => entry.body.len(),
             JournalRecord::ChosenAsAccepted { .. } => 0,
@@ -132,21 +149,44 @@ pub(crate) struct Accepted {
 
 const BALLOT_BYTES: usize = 8;
 const ID_BYTES: usize = 24;
+const CHECKSUM_BYTES: usize = 8;
 
-/// Encodes the value of an `entries` row.
-pub(super) fn entry_row(ballot: Ballot, entry: &Entry) -> Vec<u8> {
-    let mut row = Vec::with_capacity(BALLOT_BYTES + ID_BYTES + entry.body.len());
-    row.extend_from_slice(&ballot.to_be_bytes());
-    row.extend_from_slice(entry.id.as_bytes());
-    row.extend_from_slice(&entry.body);
-    row
+/// Encodes the values of `entries`. redb checks its pages only when it opens the file, so each row has a checksum of its own.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct RowFormat {
+    /// The last round that the log had when it was raised from format 1 or 2. Rows up to it have no checksum.
+    pub(super) unchecked_through: Round,
 }
 
-/// Decodes the value of an `entries` row; `None` if it is too short.
-pub(super) fn read_entry_row(row: &[u8]) -> Option<(Ballot, Entry)> {
-    let (ballot, rest) = row.split_first_chunk::<BALLOT_BYTES>()?;
-    let (id, body) = rest.split_first_chunk::<ID_BYTES>()?;
-    Some((Ballot::from_be_bytes(*ballot), Entry { id: EntryId::from_bytes(*id), body: Bytes::copy_from_slice(body) }))
+impl RowFormat {
+    pub(super) fn has_checksum(self, round: Round) -> bool {
+        round > self.unchecked_through
+    }
+
+    pub(super) fn encode(self, Accepted { round, ballot, entry }: &Accepted) -> Vec<u8> {
+        let mut row = Vec::with_capacity(BALLOT_BYTES + ID_BYTES + entry.body.len() + CHECKSUM_BYTES);
+        row.extend_from_slice(&ballot.to_be_bytes());
+        row.extend_from_slice(entry.id.as_bytes());
+        row.extend_from_slice(&entry.body);
+        if self.has_checksum(*round) {
+            row.extend_from_slice(&checksum(*round, &row));
+        }
+        row
+    }
+
+    /// Returns `None` if the row is damaged.
+    pub(super) fn decode(self, round: Round, mut row: &[u8]) -> Option<Accepted> {
+        if self.has_checksum(round) {
+            (row, _) = row.split_last_chunk().filter(|(checked, stored)| **stored == checksum(round, checked))?;
+        }
+        let (ballot, id) = read_entry_head(row)?;
+        let body = Bytes::copy_from_slice(&row[BALLOT_BYTES + ID_BYTES..]);
+        Some(Accepted { round, ballot, entry: Entry { id, body } })
+    }
+}
+
+fn checksum(round: Round, row: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    (xxh3_64(row) ^ round).to_be_bytes()
 }
 
 /// Decodes only the ballot and the entry id of an `entries` row.

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use libp2p::PeerId;
 
-use super::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
+use super::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate, RowFormat};
 use crate::collections::{HashMap, SortedMap};
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
@@ -28,11 +28,13 @@ pub(crate) struct Mirror {
     pub(super) peers: HashMap<PeerId, CountedVotes>,
     /// The last known progress of each peer.
     pub(super) seen: HashMap<PeerId, LastSeen>,
+    pub(super) row_format: RowFormat,
 }
 
 /// Chosen rows from a round on.
 pub(super) struct ChosenRows {
     pub(super) from: Round,
+    pub(super) row_format: RowFormat,
     /// The rounds that are in redb, as one range per epoch.
     pub(super) spans: Vec<(u64, RangeInclusive<Round>)>,
     /// The rows after them.
@@ -73,7 +75,12 @@ impl Mirror {
             bytes_before <= bytes_max
         };
         let journaled = &self.journaled[self.journaled.partition_point(|row| row.round < from)..];
-        ChosenRows { from, spans, journaled: journaled.iter().take_while(fits).cloned().collect() }
+        ChosenRows {
+            from,
+            row_format: self.row_format,
+            spans,
+            journaled: journaled.iter().take_while(fits).cloned().collect(),
+        }
     }
 
     /// The entries from `round` on that this node accepted and that may not be chosen.

@@ -19,6 +19,7 @@ mod copier;
 mod file;
 #[cfg(test)]
 mod fixture;
+mod format_2;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
 mod journal;
@@ -28,6 +29,7 @@ mod open;
 mod pause;
 mod queue;
 mod request;
+mod salvage;
 mod size;
 #[cfg(all(test, unix))]
 mod size_tests;
@@ -49,10 +51,12 @@ pub(crate) use self::mirror::Mirror;
 pub(crate) use self::open::LogOwner;
 use self::queue::Queue;
 use self::request::Op;
+pub(crate) use self::salvage::{SalvagedEntry, SalvagedLog};
 use self::size::LogSize;
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
+use crate::storage::catch_panic;
 
 /// A handle of the acceptor log for one epoch. Clones are cheap and share one writer, which ignores requests of earlier
 /// epochs.
@@ -66,12 +70,18 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// Like [`open`](Self::open), but creates a log in empty files.
+    pub(crate) fn open_or_create(files: LogFiles, owner: LogOwner) -> Result<Self> {
+        open::create_if_empty(&files.database, &files.journal, owner)?;
+        Log::open(files, owner)
+    }
+
     /// Opens the log of `owner`, in the epoch that was entered last, and starts its writer thread.
     ///
     /// # Errors
-    /// [`Error::DataDirectory`] if the log is damaged, has another format, or belongs to another cluster or directory.
+    /// [`Error::DataDirectory`] if the log is missing or damaged, has another format, or belongs to another cluster or directory.
     pub(crate) fn open(LogFiles { database, journal }: LogFiles, owner: LogOwner) -> Result<Self> {
-        let (mirror, journal) = open::open_or_create(&database, journal, owner)?;
+        let (mirror, journal) = open::open_existing(&database, journal, owner)?;
         let epoch = mirror.epoch();
         let file = LogFile::new(database);
         let mirror = Arc::new(Mutex::new(mirror));
@@ -160,7 +170,9 @@ impl Log {
         if chosen.spans.is_empty() && chosen.journaled.is_empty() {
             return Ok(Vec::new());
         }
-        open::read_rows(&*self.file.database()?, chosen, bytes_max)
+        let database = self.file.database()?;
+        catch_panic("reading `log.redb`", || Ok(open::read_rows(&database, chosen, bytes_max)))
+            .map_err(open::damaged)?
     }
 
     /// Measures the rows that existed before the start. Reads the whole log, so it needs a thread of its own.

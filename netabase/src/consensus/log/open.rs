@@ -5,14 +5,15 @@
 //! - An unreadable row is an error, and never skipped (D13).
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableError};
+use serde::de::DeserializeOwned;
 
 use super::journal::Journal;
 use super::layout::{
-    Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, FORMAT_WITHOUT_JOURNAL, JournalMark, JournalRecord, META, META_CLUSTER,
-    META_FORMAT, META_INCARNATION, META_JOURNAL, PEERS, SEEN, read_entry_row,
+    Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, JournalRecord, META, META_CLUSTER, META_FORMAT, META_INCARNATION,
+    META_JOURNAL, META_ROWS, PEERS, RowFormat, SEEN,
 };
 use super::mirror::{ChosenRows, Mirror};
-use super::tables::encode;
+use super::{format_2, tables};
 use crate::consensus::id::{Incarnation, Round};
 use crate::error::{Error, Result};
 use crate::machine::{ROUND_MAX, RandomAccessFile};
@@ -26,41 +27,67 @@ pub(crate) struct LogOwner {
     pub(crate) incarnation: Incarnation,
 }
 
-/// Creates a new log, or checks the existing one, and loads the mirror.
-pub(super) fn open_or_create(
+/// Creates a log, unless the database has one.
+pub(super) fn create_if_empty(database: &Database, journal: &RandomAccessFile, owner: LogOwner) -> Result<()> {
+    if meta::<u32>(database, META_FORMAT)?.is_some() {
+        return Ok(());
+    }
+    let create = || {
+        // The journal of a removed log may have remained.
+        journal.set_len(0)?;
+        journal.sync_data()?;
+        tables::initialize(database, owner, Mirror::default())
+    };
+    create().map_err(|error| Error::storage("cannot create the consensus log", error))
+}
+
+/// Checks the log, raises its format if necessary, and loads the mirror.
+pub(super) fn open_existing(
     database: &Database,
     journal: RandomAccessFile,
     owner: LogOwner,
 ) -> Result<(Mirror, Journal)> {
-    match stored_owner(database)? {
-        None => create(database, owner).map_err(|e| Error::storage("cannot create the consensus log", e))?,
-        Some(stored) if stored.cluster != owner.cluster => {
-            return Err(foreign(format!(
-                "its consensus log belongs to the cluster {}, but this node belongs to {}: use the directory of this node's cluster",
-                stored.cluster, owner.cluster
-            )));
-        }
-        Some(stored) if stored.incarnation != owner.incarnation => {
-            return Err(foreign(
-                "its consensus log comes from another directory: put this directory's own log back; never copy a log, since the copy would vote, too".into(),
-            ));
-        }
-        Some(_) => {}
+    let Some(format) = meta::<u32>(database, META_FORMAT)? else {
+        return Err(foreign("its consensus log is missing: `log.redb` does not exist or is empty".into()));
+    };
+    if !(1..=FORMAT).contains(&format) {
+        return Err(foreign(format!(
+            "its consensus log has format {format}, but this program reads format {FORMAT}: open it with the version of Netabase that wrote it"
+        )));
+    }
+    check_owner(database, owner)?;
+
+    if format < FORMAT {
+        format_2::upgrade(database, &journal, owner)?;
     }
     recover(database, journal, last_epoch(database)?)
+}
+
+pub(super) fn check_owner(database: &Database, owner: LogOwner) -> Result<()> {
+    let stored = stored_owner(database)?;
+    if stored.cluster != owner.cluster {
+        return Err(foreign(format!(
+            "its consensus log belongs to the cluster {}, but this node belongs to {}: use the directory of this node's cluster",
+            stored.cluster, owner.cluster
+        )));
+    }
+    if stored.incarnation != owner.incarnation {
+        return Err(foreign(
+            "its consensus log comes from another directory: put this directory's own log back; never copy a log, since the copy would vote, too".into(),
+        ));
+    }
+    Ok(())
 }
 
 /// Loads the mirror of this epoch from both files.
 pub(super) fn recover(database: &Database, journal: RandomAccessFile, epoch: u64) -> Result<(Mirror, Journal)> {
     let mut mirror = load(database, epoch)?;
-    let (journal, records) = Journal::open(journal, journal_mark(database)?)?;
-    replay(&mut mirror, records)?;
+    let (journal, groups) = Journal::open(journal, stored_owner(database)?, required_meta(database, META_JOURNAL)?)?;
+    // After a snapshot of a later epoch, redb names that epoch before the writer enters it.
+    for group in groups.into_iter().filter(|group| group.epoch == epoch) {
+        replay(&mut mirror, group.records)?;
+    }
     Ok((mirror, journal))
-}
-
-fn journal_mark(database: &Database) -> Result<Option<JournalMark>> {
-    let row = read(database)?.open_table(META).map_err(damaged)?.get(META_JOURNAL).map_err(damaged)?;
-    row.map(|row| codec::decode(row.value()).map_err(damaged)).transpose()
 }
 
 /// Applies records of the journal to the mirror.
@@ -80,49 +107,41 @@ pub(super) fn replay(mirror: &mut Mirror, records: Vec<JournalRecord>) -> Result
 }
 
 /// The epoch that this node entered last.
-fn last_epoch(database: &Database) -> Result<u64> {
+pub(super) fn last_epoch(database: &Database) -> Result<u64> {
     let transaction = read(database)?;
     let chosen = transaction.open_table(CHOSEN).map_err(damaged)?;
     let last = chosen.last().map_err(damaged)?;
     Ok(last.map_or(0, |(epoch, _)| epoch.value()))
 }
 
-fn stored_owner(database: &Database) -> Result<Option<LogOwner>> {
-    let transaction = read(database)?;
-    let meta = match transaction.open_table(META) {
-        Ok(meta) => meta,
-        Err(TableError::TableDoesNotExist(_)) => return Ok(None),
-        Err(error) => return Err(damaged(error)),
-    };
-    let get = |name: &str| -> Result<Vec<u8>> {
-        let row = meta.get(name).map_err(damaged)?;
-        row.map(|row| row.value().to_vec()).ok_or_else(|| damaged(format!("`{name}` is missing")))
-    };
-    let format: u32 = codec::decode(&get(META_FORMAT)?).map_err(damaged)?;
-    if format != FORMAT && format != FORMAT_WITHOUT_JOURNAL {
-        return Err(foreign(format!(
-            "its consensus log has format {format}, but this program reads format {FORMAT}: open it with the version of Netabase that wrote it"
-        )));
-    }
-    let cluster: ClusterId = codec::decode(&get(META_CLUSTER)?).map_err(damaged)?;
-    let incarnation: Incarnation = codec::decode(&get(META_INCARNATION)?).map_err(damaged)?;
-    Ok(Some(LogOwner { cluster, incarnation }))
+fn stored_owner(database: &Database) -> Result<LogOwner> {
+    Ok(LogOwner {
+        cluster: required_meta(database, META_CLUSTER)?,
+        incarnation: required_meta(database, META_INCARNATION)?,
+    })
 }
 
-fn create(database: &Database, owner: LogOwner) -> Result<(), redb::Error> {
-    let transaction = database.begin_write()?;
-    {
-        let mut meta = transaction.open_table(META)?;
-        meta.insert(META_FORMAT, encode(&FORMAT)?.as_slice())?;
-        meta.insert(META_CLUSTER, encode(&owner.cluster)?.as_slice())?;
-        meta.insert(META_INCARNATION, encode(&owner.incarnation)?.as_slice())?;
-        transaction.open_table(BALLOTS)?;
-        transaction.open_table(ENTRIES)?;
-        transaction.open_table(CHOSEN)?;
-        transaction.open_table(PEERS)?;
-    }
-    transaction.commit()?;
-    Ok(())
+pub(super) fn row_format(database: &Database) -> Result<RowFormat> {
+    Ok(meta(database, META_ROWS)?.unwrap_or(RowFormat { unchecked_through: Round::MAX }))
+}
+
+pub(super) fn meta<T: DeserializeOwned>(database: &Database, name: &str) -> Result<Option<T>> {
+    let row = match read(database)?.open_table(META) {
+        Ok(meta) => meta.get(name).map_err(damaged)?,
+        Err(TableError::TableDoesNotExist(_)) => None,
+        Err(error) => return Err(damaged(error)),
+    };
+    row.map(|row| codec::decode(row.value()).map_err(damaged)).transpose()
+}
+
+fn required_meta<T: DeserializeOwned>(database: &Database, name: &str) -> Result<T> {
+    meta(database, name)?.ok_or_else(|| damaged(format!("`{name}` is missing")))
+}
+
+fn decode_row(format: RowFormat, round: Round, row: &[u8]) -> Result<Accepted> {
+    format
+        .decode(round, row)
+        .ok_or_else(|| damaged(format!("round {round} in `log.redb` is truncated or does not match its checksum")))
 }
 
 /// Loads the mirror of this epoch, without the journal.
@@ -132,6 +151,7 @@ pub(super) fn load(database: &Database, epoch: u64) -> Result<Mirror> {
     let mut mirror = Mirror {
         epoch,
         ballot: ballots.get(epoch).map_err(damaged)?.map_or(0, |ballot| ballot.value()),
+        row_format: row_format(database)?,
         ..Mirror::default()
     };
     for row in transaction.open_table(CHOSEN).map_err(damaged)?.range(..=epoch).map_err(damaged)? {
@@ -148,8 +168,8 @@ pub(super) fn load(database: &Database, epoch: u64) -> Result<Mirror> {
     let entries = transaction.open_table(ENTRIES).map_err(damaged)?;
     for row in entries.range((epoch, mirror.chosen + 1)..=(epoch, Round::MAX)).map_err(damaged)? {
         let (key, value) = row.map_err(damaged)?;
-        let (ballot, entry) = read_entry_row(value.value()).ok_or_else(|| damaged("a row is truncated"))?;
-        mirror.accepted.insert(key.value().1, (ballot, entry));
+        let Accepted { round, ballot, entry } = decode_row(mirror.row_format, key.value().1, value.value())?;
+        mirror.accepted.insert(round, (ballot, entry));
     }
     for row in transaction.open_table(PEERS).map_err(damaged)?.iter().map_err(damaged)? {
         let (peer, row) = row.map_err(damaged)?;
@@ -184,8 +204,7 @@ pub(super) fn read_rows(database: &Database, chosen: ChosenRows, bytes_max: usiz
     for (epoch, rounds) in chosen.spans {
         for row in entries.range((epoch, *rounds.start())..=(epoch, *rounds.end())).map_err(damaged)? {
             let (key, value) = row.map_err(damaged)?;
-            let (ballot, entry) = read_entry_row(value.value()).ok_or_else(|| damaged("a row is truncated"))?;
-            if !add(Accepted { round: key.value().1, ballot, entry }) {
+            if !add(decode_row(chosen.row_format, key.value().1, value.value())?) {
                 return Ok(rows);
             }
         }

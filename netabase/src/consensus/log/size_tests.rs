@@ -20,7 +20,7 @@ async fn the_file_of_a_pruned_log_stays_small() {
         let path = directory.path().join("log.redb");
         let file = std::fs::OpenOptions::new().read(true).write(true).create_new(true).open(&path).expect("a new file");
         let database = open_database(file_backend(file).unwrap()).unwrap();
-        let log = Log::open(LogFiles { database, journal: Arc::new(ForgetfulDisk::new()) }, OWNER).unwrap();
+        let log = Log::open_or_create(LogFiles { database, journal: Arc::new(ForgetfulDisk::new()) }, OWNER).unwrap();
         let rounds = 3 * BOUND / entry_bytes;
         let (mut pruned, mut most) = (0, 0);
         for round in 1..=rounds {

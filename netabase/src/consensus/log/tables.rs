@@ -1,37 +1,59 @@
 //! Writes the tables of `log.redb`: one transaction makes them equal to a mirror.
 
-use redb::{Database, Durability, ReadableTable, WriteTransaction};
+use redb::{Database, ReadableTable, WriteTransaction};
 
 use super::layout::{
-    Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, JournalMark, META, META_FORMAT, META_JOURNAL, PEERS, SEEN, entry_row,
-    read_entry_head,
+    BALLOTS, CHOSEN, ENTRIES, FORMAT, JournalMark, META, META_CLUSTER, META_FORMAT, META_INCARNATION, META_JOURNAL,
+    META_ROWS, PEERS, RowFormat, SEEN, read_entry_head,
 };
 use super::mirror::Mirror;
+use super::open::LogOwner;
 use super::request::Op;
+use crate::entropy;
 use crate::schema::codec;
+use crate::storage::catch_panic;
+
+/// Makes an empty file, or a log of an earlier format with this mirror, a closed log of the current format.
+pub(super) fn initialize(database: &Database, owner: LogOwner, mirror: Mirror) -> Result<(), redb::Error> {
+    let row_format = RowFormat { unchecked_through: mirror.end() };
+    let mark = JournalMark { id: u64::from_be_bytes(entropy::bytes()), generation: 0, is_open: false };
+    transact(database, mark, |transaction| {
+        let mut meta = transaction.open_table(META)?;
+        meta.insert(META_FORMAT, encode(&FORMAT)?.as_slice())?;
+        meta.insert(META_CLUSTER, encode(&owner.cluster)?.as_slice())?;
+        meta.insert(META_INCARNATION, encode(&owner.incarnation)?.as_slice())?;
+        meta.insert(META_ROWS, encode(&row_format)?.as_slice())?;
+        transaction.open_table(PEERS)?;
+        write(transaction, Mirror { row_format, ..mirror }, std::iter::empty()).map(drop)
+    })
+}
 
 /// Commits the mirror with this group applied, and returns it. `mark` names the groups of the journal that still count.
 pub(super) fn commit<'g>(
     database: &Database,
     before: Mirror,
     group: impl Iterator<Item = &'g Op>,
-    mark: Option<JournalMark>,
+    mark: JournalMark,
 ) -> Result<Mirror, redb::Error> {
-    let mut transaction = database.begin_write()?;
-    transaction.set_durability(Durability::Immediate)?;
-    let mirror = write(&transaction, before, group)?;
-    {
-        let mut meta = transaction.open_table(META)?;
-        match mark {
-            Some(mark) => {
-                meta.insert(META_FORMAT, encode(&FORMAT)?.as_slice())?;
-                meta.insert(META_JOURNAL, encode(&mark)?.as_slice())?
-            }
-            None => meta.remove(META_JOURNAL)?,
-        };
-    }
-    transaction.commit()?;
-    Ok(mirror)
+    transact(database, mark, |transaction| write(transaction, before, group))
+}
+
+fn transact<T>(
+    database: &Database,
+    mark: JournalMark,
+    change: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
+) -> Result<T, redb::Error> {
+    let commit = || {
+        let mut transaction = database.begin_write()?;
+        // This commits in two phases, so redb does not take a damaged commit for a torn one and roll it back. It also lets
+        // `salvage` open a file with a damaged page, which a full repair would refuse.
+        transaction.set_quick_repair(true);
+        let changed = change(&transaction)?;
+        transaction.open_table(META)?.insert(META_JOURNAL, encode(&mark)?.as_slice())?;
+        transaction.commit()?;
+        Ok(changed)
+    };
+    catch_panic("writing `log.redb`", || Ok(commit())).map_err(|panic| redb::Error::Corrupted(panic.to_string()))?
 }
 
 fn write<'g>(
@@ -71,10 +93,10 @@ fn write<'g>(
     raise(&mut transaction.open_table(BALLOTS)?, mirror.epoch, mirror.ballot)?;
     let mut entries = transaction.open_table(ENTRIES)?;
     let journaled = std::mem::take(&mut mirror.journaled);
-    for Accepted { round, ballot, entry } in journaled.into_iter().chain(mirror.accepted_from(0)) {
-        let stored = entries.get((mirror.epoch, round))?.and_then(|row| read_entry_head(row.value()));
-        if stored != Some((ballot, entry.id)) {
-            entries.insert((mirror.epoch, round), entry_row(ballot, &entry).as_slice())?;
+    for row in journaled.into_iter().chain(mirror.accepted_from(0)) {
+        let stored = entries.get((mirror.epoch, row.round))?.and_then(|stored| read_entry_head(stored.value()));
+        if stored != Some((row.ballot, row.entry.id)) {
+            entries.insert((mirror.epoch, row.round), mirror.row_format.encode(&row).as_slice())?;
         }
     }
     if let Some(through) = removed_through {
@@ -96,6 +118,6 @@ fn raise(table: &mut redb::Table<'_, u64, u64>, epoch: u64, number: u64) -> Resu
     Ok(())
 }
 
-pub(super) fn encode(value: &impl serde::Serialize) -> Result<Vec<u8>, redb::Error> {
+fn encode(value: &impl serde::Serialize) -> Result<Vec<u8>, redb::Error> {
     codec::encode(value).map_err(|error| redb::Error::Corrupted(error.to_string()))
 }

@@ -17,7 +17,7 @@ use tracing::Instrument as _;
 use super::copier::Copier;
 use super::file::LogFile;
 use super::journal::Journal;
-use super::layout::{JournalMark, JournalRecord};
+use super::layout::{JournalGroup, JournalRecord};
 use super::mirror::Mirror;
 use super::queue::{FailureKind, Queue, WriterStatus};
 use super::request::{Inbox, Op, Request};
@@ -40,7 +40,7 @@ pub(super) fn spawn(
     let (queue, mut inbox, status, alive) = Queue::new();
     let copier = Copier::new(queue.downgrade());
     let epoch = lock(&mirror).epoch;
-    let writer = Writer { copier, journal, file, mirror, size, epoch, installed_epoch: epoch, status };
+    let writer = Writer { copier, journal, file, mirror, size, epoch, status };
     tasks::spawn_thread("netabase-log", async move || {
         writer.run(&mut inbox).await;
         // Dropping the receiver would miss a request that is being sent, and its caller would wait forever.
@@ -59,8 +59,6 @@ pub(super) struct Writer {
     pub(super) mirror: Arc<Mutex<Mirror>>,
     size: Arc<Mutex<LogSize>>,
     pub(super) epoch: u64,
-    /// The last epoch that redb may name. A start would take the records of the journal for those of that epoch.
-    installed_epoch: u64,
     status: Arc<WriterStatus>,
 }
 
@@ -143,29 +141,19 @@ impl Writer {
         let has_copied = self.finish_copy().now_or_never().transpose()? == Some(true);
         // After a copy, few rows remain, so restart the ring now.
         if !(has_copied && self.journal.is_half_full())
-            && let Some(records) = self.journal_records(group)
-            && (records.is_empty() || self.journal.append(&records)?)
+            && let Some(journaled) = self.journal_group(group)
+            && self.journal.append(&journaled)?
         {
             self.copy_if_due(group.iter().filter_map(|request| request.op.pruned_round()).max())?;
-            return Ok(Committed::InJournal(records));
+            return Ok(Committed::InJournal(journaled.records));
         }
         self.finish_copy().await?;
-        for request in group {
-            if let Op::Install { epoch, .. } = request.op {
-                self.installed_epoch = self.installed_epoch.max(epoch.0);
-            }
-        }
-        let mark = self.journal.next_mark()?;
-        let mirror = self.commit_to_database(group, Some(mark))?;
-        self.journal.restart(mark);
+        let mirror = self.commit_to_database(group, true)?;
         Ok(Committed::InDatabase(Box::new(mirror)))
     }
 
     /// Returns `None` if the group must go to redb.
-    fn journal_records(&self, group: &[Request]) -> Option<Vec<JournalRecord>> {
-        if self.installed_epoch > self.epoch {
-            return None;
-        }
+    fn journal_group(&self, group: &[Request]) -> Option<JournalGroup> {
         let mirror = lock(&self.mirror);
         let mut records = Vec::with_capacity(group.len());
         // The last round in which an acceptance of this group may replace the one in the mirror.
@@ -184,18 +172,18 @@ impl Writer {
                     }
                     _ => JournalRecord::Chosen { round: *round, entry: entry.clone() },
                 },
-                Op::Prune { .. } if !self.copier.is_running() && self.journal.mark().is_some() => continue,
+                Op::Prune { .. } if !self.copier.is_running() => continue,
                 _ => return None,
             });
         }
-        (records.iter().map(JournalRecord::body_bytes).sum::<usize>() <= JOURNALED_BYTES_MAX).then_some(records)
+        Some(JournalGroup { epoch: self.epoch, records }).filter(|group| group.body_bytes() <= JOURNALED_BYTES_MAX)
     }
 
     /// Copies the rows from before the current group.
     fn copy_if_due(&mut self, prune: Option<Round>) -> Result<(), redb::Error> {
         let is_due = prune.is_some() || (self.journal.is_half_full() && !self.copier.is_running());
-        if let Some(mark) = self.journal.mark().filter(|_| is_due) {
-            self.copier.start(self.database()?, lock(&self.mirror).clone(), prune, mark);
+        if is_due {
+            self.copier.start(self.database()?, lock(&self.mirror).clone(), prune, self.journal.mark());
         }
         Ok(())
     }
@@ -207,9 +195,11 @@ impl Writer {
         Ok(true)
     }
 
-    fn commit_to_database(&self, group: &[Request], mark: Option<JournalMark>) -> Result<Mirror, redb::Error> {
+    fn commit_to_database(&mut self, group: &[Request], stays_open: bool) -> Result<Mirror, redb::Error> {
         let before = lock(&self.mirror).clone();
-        tables::commit(&*self.database()?, before, group.iter().map(|request| &request.op), mark)
+        let database = self.database()?;
+        let ops = group.iter().map(|request| &request.op);
+        self.journal.restart(stays_open, |mark| tables::commit(&database, before, ops, mark))
     }
 
     fn database(&self) -> Result<Arc<Database>, redb::Error> {
@@ -240,8 +230,8 @@ impl Writer {
     /// Moves the journal into redb, so that a closed log is one file. If that fails, the next start reads the journal.
     async fn close(mut self) -> Result<(), redb::Error> {
         self.finish_copy().await?;
-        if self.journal.mark().is_some() {
-            self.commit_to_database(&[], None)?;
+        if self.journal.mark().is_open {
+            self.commit_to_database(&[], false)?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! Invariants:
 //! - A node whose checksum differs from that of a majority of the voters records this durably and stops, even if it
 //!   leads.
+//! - So does a node whose rows do not match its own checksum, as soon as a majority runs without it.
 //! - Less than a majority never stops a node.
 //! - A node that is rebuilding its records reports no checksums, serves no rows and runs no Paxos instance until it has
 //!   finished.
@@ -33,6 +34,8 @@ pub(super) struct Integrity {
     differs: Option<Round>,
     /// Whether this node is replacing all its records.
     rebuilding: bool,
+    /// Whether the stored rows do not match their checksum.
+    is_store_damaged: bool,
 }
 
 impl Integrity {
@@ -84,6 +87,18 @@ impl Integrity {
     pub(super) fn contradicted_round(&self, context: &EpochContext) -> Option<Round> {
         let differs = |mine: &Checkpoint| self.agreed.get(&mine.round).is_some_and(|sum| *sum != mine.sum);
         self.checkpoints(context).into_iter().find(differs).map(|mine| mine.round)
+    }
+
+    pub(super) fn on_store_damaged(&mut self) {
+        self.is_store_damaged = !self.rebuilding;
+    }
+
+    /// Returns the current round if the store is damaged, and a majority of the voters runs without this node. Otherwise, stopping
+    /// would turn one wrong record into an outage.
+    pub(super) fn damaged_round(&self, context: &EpochContext, peers: &Peers) -> Option<Round> {
+        let voters = &context.config.voters;
+        let others = voters.iter().filter(|voter| peers.connected().contains_key(voter));
+        (self.is_store_damaged && others.count() >= voters.majority()).then(|| context.replica.applied())
     }
 
     /// The checksums that this node reports.

@@ -16,6 +16,8 @@ pub(crate) enum Control {
     ShutDown(#[expect(dead_code, reason = "only dropping it matters")] oneshot::Sender<()>),
     /// Check whether the cluster keeps a working majority without this member. The error names the reason if not.
     CheckLeave { leaving: PeerId, answer: oneshot::Sender<Result<()>> },
+    /// The stored rows do not match their checksum.
+    StoreDamaged,
 }
 
 /// The status that the consensus task publishes.

@@ -36,6 +36,7 @@ pub(super) fn status(node: &Node) -> Result<Status> {
     let eventual = eventual.filter(|_| failure.is_none());
     let role = if local_status.votes { Role::Voter } else { Role::Learner };
     Ok(Status {
+        damage: node.damage.to_vec(),
         failure: failure.map(|failure| failure.to_string()),
         leader: local_status.leader,
         members: with_roles(&voters, &replica.list()).into_iter().map(member).collect(),

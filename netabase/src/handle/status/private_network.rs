@@ -34,6 +34,7 @@ pub(super) fn status(node: &PrivateNode) -> Result<Status> {
         stuck: None,
     };
     Ok(Status {
+        damage: node.damage.to_vec(),
         applied_round: view.applied(),
         durable_round: records.durable_view().applied(),
         records: known(&node.catalog).map(record_status).collect(),

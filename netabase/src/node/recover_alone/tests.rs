@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::*;
+use crate::cluster::Epoch;
 use crate::command::{Action, Command, EntryId, Seal, SessionId, Write};
-use crate::consensus::{Installation, SnapshotFiles};
+use crate::consensus::{Log, LogOwner, SnapshotFiles};
 use crate::directory::Directory;
 use crate::machine::Roster;
 use crate::network::Identity;
@@ -88,7 +89,7 @@ impl Survivors {
         (1..=STORED).for_each(|round| drop(machine.apply(round, &entry(round)).expect("it is readable")));
         flush(&mut machine).expect("the disk works");
         drop(machine);
-        let log = Log::open(volume.open_log().expect("a database"), self.owner()).expect("the owner matches");
+        let log = Log::open_or_create(volume.open_log().expect("a database"), self.owner()).expect("the owner matches");
         (1..=CHOSEN).for_each(|round| log.chosen(round, entry(round)).expect("a queue"));
         for (round, entry) in accepted {
             log.accept(*round, BALLOT, entry.clone()).await.expect("the disk works");

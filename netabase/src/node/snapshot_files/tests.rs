@@ -80,7 +80,7 @@ fn snapshot() -> (SnapshotId, Vec<u8>, crate::machine::StateHash) {
 }
 
 fn open_log(volume: &dyn Volume) -> Log {
-    Log::open(volume.open_log().expect("a database"), OWNER).expect("the owner matches")
+    Log::open_or_create(volume.open_log().expect("a database"), OWNER).expect("the owner matches")
 }
 
 /// Closes the log and waits until its writer has released the disk, so that the next one can open it.

@@ -140,7 +140,7 @@ impl<S: Schema> Cluster<S> {
 
     /// Returns whether the cluster recovers by itself if a node loses its vote: there is no other fault, and three or more nodes
     /// vote, which include all voters.
-    fn can_spare_a_vote(&self) -> bool {
+    pub(super) fn can_spare_a_vote(&self) -> bool {
         let statuses: Vec<_> = self.hosts.iter().flat_map(|host| &host.node).map(|node| node.local_status()).collect();
         let voting = statuses.iter().filter(|status| status.votes).count();
         !self.has_faults && voting >= 3 && statuses.iter().all(|status| status.voters.len() == voting)
@@ -148,6 +148,8 @@ impl<S: Schema> Cluster<S> {
 
     /// Ends all faults of the network, the disks and the clocks, and starts each node that is down or has failed. A node that
     /// was removed from the cluster stays down. A frozen node continues by itself, after 3 seconds at most.
+    ///
+    /// A node that refuses to start after [`damage`](Self::damage) gets an empty directory, unless it is the only one.
     ///
     /// # Errors
     /// The error of a node's start.
@@ -177,12 +179,21 @@ impl<S: Schema> Cluster<S> {
             }
         }
         let deadline = Instant::now() + DEADLINE;
-        for node in 0..self.len() {
+        // A damaged node may need the others to start.
+        let mut nodes: Vec<usize> = (0..self.len()).collect();
+        nodes.sort_by_key(|node| self.hosts[*node].is_damaged);
+        for node in nodes {
+            let mut may_refetch = std::mem::take(&mut self.hosts[node].is_damaged) && self.len() > 1;
             loop {
                 match self.restart(node).await {
                     Ok(()) | Err(Error::Removed) => break,
                     // A node that joins needs other nodes, which may still be starting.
                     Err(Error::NoQuorum | Error::InvalidInvite { .. }) if Instant::now() < deadline => {}
+                    Err(error @ (Error::DataDirectory { .. } | Error::Quarantined { .. })) if may_refetch => {
+                        crate::testing::note(format_args!("node {node} gets an empty directory: {error}"));
+                        self.lose_directory(node);
+                        may_refetch = false;
+                    }
                     Err(error) => return Err(error),
                 }
                 sleep(Duration::from_millis(10)).await;

@@ -51,6 +51,18 @@ struct PageWrite {
 }
 
 impl Image {
+    /// Returns a synced image with this content.
+    #[cfg(feature = "paxos")]
+    pub(super) fn of(bytes: &[u8]) -> Self {
+        let mut image = Image::default();
+        image.set_len(bytes.len() as u64);
+        for (number, page) in bytes.chunks(PAGE_BYTES).enumerate().filter(|(_, page)| **page != [0; PAGE_BYTES]) {
+            image.write((number * PAGE_BYTES) as u64, page);
+        }
+        image.sync();
+        image
+    }
+
     pub(super) fn len(&self) -> u64 {
         self.cache_len
     }

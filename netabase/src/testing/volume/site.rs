@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{Disks, MountedDisks};
-use crate::storage::{CompactionFiles, Engine, RedbEngine, SpillFile, StoreError};
+use crate::directory::CHANGES;
+use crate::storage::{CompactionFiles, Engine, RedbEngine, SpillFile, StoreError, check_small_file};
 
 /// The disk of a file and the disk of its copy.
 #[derive(Debug)]
@@ -61,8 +62,6 @@ impl CompactionFiles for DiskSite {
     }
 }
 
-const CHANGES: &str = "changes";
-
 #[derive(Debug)]
 pub(super) struct SpillSite {
     pub(super) disks: Disks,
@@ -71,7 +70,9 @@ pub(super) struct SpillSite {
 
 impl SpillFile for SpillSite {
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        Ok(Arc::new(RedbEngine::open_backend(self.disks.mount_after(self.cuts).open_or_create(CHANGES)?)?))
+        let disk = self.disks.mount_after(self.cuts).open_or_create(CHANGES)?;
+        check_small_file(Arc::new(disk.clone()))?;
+        Ok(Arc::new(RedbEngine::open_backend(disk)?))
     }
 
     fn remove(&self) -> Result<(), StoreError> {

@@ -1,20 +1,21 @@
 //! Finds faults in the directory of a stopped node.
 
+use std::collections::BTreeSet;
+
 use super::cluster::full_disk;
 use crate::directory::LOW_WATER_BYTES;
-use crate::error::{Error, Result, repair_advice};
-use crate::node::{LockedDirectory, StoppedNode};
+use crate::error::{Error, REPAIR_EVENTUAL, Result, repair_advice, store_advice};
+use crate::node::{EVENTUAL_IS_OLDER, LockedDirectory, REFETCH_EVENTUAL, StoppedNode};
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::Survey;
 
 const REPAIR_CHANGES: &str =
     "Check the disk, and delete `changes.redb`. No record is lost, but watches cannot resume from the changes in it.";
-const REPAIR_LOG: &str = "Check the disk. If a majority of the voters runs without this node, move `log.redb` away and start it: it votes again after it has caught up. Otherwise, read about `recover_alone`.";
-const REPAIR_EVENTUAL: &str = "Check the disk. Move `eventual.redb` away and start the node: it fetches these records from the other nodes. Records that only this node had are lost, unless you restore a backup.";
+const REPAIR_METADATA: &str = "Check the disk, and start the node: it writes both files again from the intact one.";
 const REPAIR_OLD_COPY: &str = "Use the newest directory of this node, and never run two copies. With this one, the node votes only after it has caught up with a majority.";
 
 fn repair_store() -> String {
-    format!("{}.", repair_advice())
+    format!("{}.", store_advice())
 }
 
 /// Checks all files. Also returns the node, unless a file is damaged.
@@ -38,16 +39,19 @@ pub(super) fn examine(directory: LockedDirectory) -> Result<(Vec<Finding>, Optio
 
 /// Checks all files of an open node.
 pub(in crate::tools) fn damage(node: &StoppedNode) -> Result<Vec<Finding>> {
-    let findings = damaged_pages(&node.directory)?;
-    Ok(if findings.is_empty() { damaged_rows(node).into_iter().collect() } else { findings })
+    let mut findings = damaged_pages(&node.directory)?;
+    if findings.is_empty() {
+        findings.extend(damaged_rows(node));
+    }
+    findings.extend(of_stopped(node).into_iter().filter(|finding| finding.fault == Fault::DamagedFile));
+    Ok(findings)
 }
 
 fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
     let findings = directory.damaged_files()?.into_iter().map(|(name, reason)| {
         let advice = match name {
-            "log.redb" => REPAIR_LOG.to_owned(),
             "changes.redb" => REPAIR_CHANGES.to_owned(),
-            "eventual.redb" => REPAIR_EVENTUAL.to_owned(),
+            "eventual.redb" => format!("{REPAIR_EVENTUAL}."),
             _ => repair_store(),
         };
         Finding::new(Fault::DamagedFile, None, format!("The file `{name}` is damaged ({reason})."), advice)
@@ -71,9 +75,8 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
     let mut findings = Vec::from_iter(low.map(|_| full_disk(member, "this directory", low)));
     let Some(metadata) = &node.metadata else { return findings };
     let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));
-    let applied = node.applied();
-    match (metadata.quarantine, node.log_end) {
-        (Some(round), _) => report(
+    match metadata.quarantine {
+        Some(round) => report(
             Fault::QuarantinedNode,
             &format!(
                 "A majority of the voters held other records than this node at round {round}, so it does not start."
@@ -82,29 +85,65 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
                 "Check its disk and memory. Then start it with `rebuild({round})`, which fetches all records again."
             ),
         ),
-        _ if metadata.departed => report(
+        None if metadata.departed => report(
             Fault::RemovedNode,
             "This node was removed from its cluster.",
             "Start the node only with a new invite: without one, an empty directory may found a second cluster.",
         ),
-        (_, None) => report(
-            Fault::DamagedFile,
-            "The file `log.redb` or its `log.journal` is missing, unreadable, damaged, or belongs to another directory.",
-            REPAIR_LOG,
-        ),
-        (_, Some(end)) if end < applied => report(
-            Fault::OldCopy,
-            &format!("The file `log.redb` ends at round {end}, but the records are at round {applied}."),
-            REPAIR_OLD_COPY,
-        ),
-        (_, Some(end)) if end > applied => report(
-            Fault::UnappliedLog,
-            &format!("The node stopped during writes: its records are at round {applied}, and its log at round {end}."),
-            "Nothing is lost. Start the node, and it applies the rest.",
-        ),
-        _ => {}
+        None => {}
+    }
+    if node.directory.has_damaged_metadata() {
+        report(Fault::DamagedFile, "The file `node` or `node.copy` is missing or damaged.", REPAIR_METADATA);
+    }
+    if node.has_older_eventual_store() {
+        report(Fault::DamagedFile, &format!("The file {EVENTUAL_IS_OLDER}."), &format!("{REFETCH_EVENTUAL}."));
+    }
+    if metadata.quarantine.is_none() && !metadata.departed {
+        findings.extend(of_log(node));
     }
     findings
+}
+
+/// Checks the log as a start would, and compares it with the store.
+fn of_log(node: &StoppedNode) -> Option<Finding> {
+    let metadata = node.metadata.as_ref()?;
+    let finding =
+        |fault, problem: String, advice: &str| Some(Finding::new(fault, Some(metadata.peer), problem, advice));
+    let repair_log = format!(
+        "Check the disk, and keep both files. If a majority of the voters runs without this node, start it: it votes again \
+         after it has caught up. If it is the only voter, start it once with `recover_alone(\"{}\")`, which keeps the valid \
+         rounds.",
+        metadata.cluster()
+    );
+    let Some((log, mirror)) = node.log.as_ref().and_then(|log| Some((log, log.mirror()?))) else {
+        let reason = node.log.as_ref().and_then(|log| log.damage()).unwrap_or("the disk cannot read them");
+        return finding(
+            Fault::DamagedFile,
+            format!("The node cannot use `log.redb` and `log.journal`: {reason}."),
+            &repair_log,
+        );
+    };
+
+    let applied = node.applied();
+    let chosen = mirror.chosen();
+    if chosen < applied {
+        let problem = format!("The file `log.redb` ends at round {chosen}, but the records are at round {applied}.");
+        return finding(
+            Fault::OldCopy,
+            problem,
+            &format!("Use the newest files of this node, if you have them. {repair_log}"),
+        );
+    }
+    let valid: BTreeSet<u64> = log.rounds_after(applied).collect();
+    if let Some(missing) = (applied + 1..=chosen).find(|round| !valid.contains(round)) {
+        let problem = format!("The records are at round {applied}, but the log lacks round {missing}.");
+        return finding(Fault::DamagedFile, problem, &format!("{}.", repair_advice()));
+    }
+
+    let end = Some(mirror.end()).filter(|end| *end > applied)?;
+    let problem =
+        format!("The node stopped during writes: its records are at round {applied}, and its log at round {end}.");
+    finding(Fault::UnappliedLog, problem, "Nothing is lost. Start the node, and it applies the rest.")
 }
 
 /// Compares a directory with the running nodes.
@@ -127,7 +166,7 @@ pub(super) fn in_cluster(node: &StoppedNode, survey: &Survey) -> Vec<Finding> {
         ),
         Some(metadata) => {
             let is_later =
-                |(start, durable)| !metadata.starts.contains(&start) || node.log_end.is_some_and(|end| end < durable);
+                |(start, durable)| !metadata.starts.contains(&start) || node.log_end().is_some_and(|end| end < durable);
             let witness = survey.answers().find(|(_, health)| {
                 health.peers.iter().any(|peer| peer.peer == metadata.peer && peer.seen.is_some_and(is_later))
             });

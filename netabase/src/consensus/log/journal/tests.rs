@@ -2,6 +2,7 @@
 
 use redb::StorageBackend;
 
+use super::sector::SECTOR_BYTES;
 use super::{BLOCK_BYTES, RING_BYTES};
 use crate::command::Entry;
 use crate::consensus::fixture::{OWNER, accepted, entry_of, open_log};
@@ -135,22 +136,73 @@ async fn the_chosen_entry_stays_if_its_group_has_accepted_another_one() {
     assert_eq!(rows(&open_log(&disk.power_cut(Unsynced::Lost)), 1)[0].entry, entry(1, 100));
 }
 
-/// D9: only the last group may be invalid, since a power cut can tear it.
-#[tokio::test]
-async fn a_damaged_group_before_an_intact_one_is_detected() {
-    let disk = ForgetfulDisk::new();
-    let log = log_with_rounds(&disk, 0).await;
+/// Returns a log whose journal has one group for each of three rounds, at the blocks 1, 3 and 5.
+async fn log_with_three_groups(disk: &ForgetfulDisk) -> Log {
+    let log = log_with_rounds(disk, 0).await;
     for round in 1..=3 {
-        log.accept(round, BALLOT, entry(round, 100)).await.unwrap();
+        log.accept(round, BALLOT, entry(round, 5_000)).await.unwrap();
     }
-    for (group, at) in (0..3).flat_map(|group| [16, 24, 35, 100].map(|at| (group, at))) {
+    log
+}
+
+/// D9. Regression test: any damage to the end of the journal was taken for a torn write, and the node kept its vote.
+#[tokio::test]
+async fn damage_to_any_sector_is_detected_or_harmless() {
+    let disk = ForgetfulDisk::new();
+    let _log = log_with_three_groups(&disk).await;
+    let damages: [fn(&mut Vec<u8>, usize); 4] = [
+        |journal, at| journal[at + 200] ^= 1,
+        |journal, at| journal[at..at + SECTOR_BYTES].fill(0),
+        |journal, at| journal[at..].fill(0),
+        |journal, at| journal.truncate(at),
+    ];
+    for (at, damage) in (0..9 * BLOCK_BYTES).step_by(SECTOR_BYTES).flat_map(|at| damages.map(|damage| (at, damage))) {
         let mut journal = contents(&disk.journal());
-        journal[group * BLOCK_BYTES + at] ^= 1;
+        damage(&mut journal, at);
         match open_with_journal(&disk, &journal) {
-            Ok(log) if group == 2 => assert_eq!(rows(&log, 1), expected(1..=2, 100)),
-            opened => assert_damaged(opened, "does not match its checksum"),
+            Ok(log) => assert!(rows(&log, 1) == expected(1..=3, 5_000), "byte {at}"),
+            refused => {
+                assert!(at < 8 * BLOCK_BYTES, "byte {at} is unused");
+                assert_damaged(refused, "does not match its checksum");
+            }
         }
     }
+}
+
+/// A sector with its earlier content is a torn write only in the last group. Elsewhere, the disk has lost a synced write.
+#[tokio::test]
+async fn only_the_last_group_can_be_torn() {
+    let disk = ForgetfulDisk::new();
+    let log = log_with_three_groups(&disk).await;
+    let before = contents(&disk.journal());
+    for round in 4..=5 {
+        log.accept(round, BALLOT, entry(round, 5_000)).await.unwrap();
+    }
+    let with_old_sector = |block: usize| {
+        let sector = block * BLOCK_BYTES..block * BLOCK_BYTES + SECTOR_BYTES;
+        let mut journal = contents(&disk.journal());
+        journal[sector.clone()].copy_from_slice(&before[sector]);
+        open_with_journal(&disk, &journal)
+    };
+    for block in [7, 8] {
+        assert_damaged(with_old_sector(block), "does not match its checksum");
+        assert!(rows(&with_old_sector(block + 2).unwrap(), 1) == expected(1..=4, 5_000));
+    }
+}
+
+/// D9: one bit in the header of a redb file selects its previous commit, whose checksums are valid.
+#[tokio::test]
+async fn a_promise_is_not_rolled_back_silently() {
+    const PRIMARY_SLOT_AT: usize = 9;
+    let disk = ForgetfulDisk::new();
+    let log = log_with_rounds(&disk, 0).await;
+    log.promise(BALLOT + 1).await.unwrap();
+
+    let disk = disk.power_cut(Unsynced::Lost);
+    let mut database = contents(&disk);
+    database[PRIMARY_SLOT_AT] ^= 1;
+    disk.set_bytes(&database);
+    assert_damaged(Log::open(disk.open_log().unwrap(), OWNER), "`log.redb` is older");
 }
 
 /// D9: the two files must be of the same time.
@@ -159,10 +211,7 @@ async fn a_journal_that_is_missing_or_of_another_time_is_detected() {
     let disk = ForgetfulDisk::new();
     let log = log_with_rounds(&disk, 1).await;
     let earlier = disk.copy();
-    for round in 2..=3 {
-        log.barrier().await.unwrap();
-        vote(&log, round, 100).await.unwrap();
-    }
+    log.barrier().await.unwrap();
     assert_damaged(open_with_journal(&disk, &[]), "`log.journal` is missing");
     assert_damaged(open_with_journal(&disk, &contents(&disk.journal())[..BLOCK_BYTES]), "truncated");
     assert_damaged(open_with_journal(&disk, &contents(&earlier.journal())), "`log.journal` is older");

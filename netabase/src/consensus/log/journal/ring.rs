@@ -1,0 +1,125 @@
+//! Reads the file of the journal, and tells a torn write from damage.
+//!
+//! Take a group of generation 7 that was written over sectors of generation 6:
+//!
+//! ```text
+//! 7 7 7 7 7 7 7 7    complete
+//! 6 6 6 6 6 6 6 6    never written: the journal ends here
+//! 7 7 6 7 6 6 7 7    torn: its sync never returned, so it was never answered
+//! 7 7 ? 7 7 7 7 7    damaged: it may have been answered
+//! ? ? ? ? ? ? ? ?    damaged, zeroed or cut off: there may have been a group
+//! ```
+
+use std::ops::Range;
+
+use super::sector::{BLOCK_BYTES, Head, Label, PAYLOAD_BYTES, SECTOR_BYTES, Sector, SectorCodec, group_bytes};
+use crate::consensus::log::layout::{JournalGroup, JournalMark};
+use crate::consensus::log::open::{LogOwner, damaged};
+use crate::error::Result;
+use crate::schema::codec;
+
+/// The sectors of a file. Invalid ones are `None`.
+pub(in crate::consensus::log) struct Ring<'f>(Vec<Option<Sector<'f>>>);
+
+/// The generation that redb names.
+#[derive(Default)]
+pub(super) struct Contents {
+    /// The generation that the head confirms.
+    pub(super) confirmed: u64,
+    pub(super) groups: Vec<JournalGroup>,
+    /// Where the sectors with the payload of the last group are.
+    pub(super) last_group: Option<Range<usize>>,
+    pub(super) has_torn_tail: bool,
+}
+
+impl<'f> Ring<'f> {
+    pub(in crate::consensus::log) fn new(file: &'f [u8], owner: LogOwner) -> Self {
+        let codec = SectorCodec::new(owner);
+        let sectors = file.chunks_exact(SECTOR_BYTES).enumerate();
+        Ring(sectors.map(|(index, sector)| codec.decode(index * SECTOR_BYTES, sector)).collect())
+    }
+
+    /// Returns whether a log of the current format has written to this file.
+    pub(in crate::consensus::log) fn is_used(&self) -> bool {
+        self.0.iter().any(Option::is_some)
+    }
+
+    /// Returns the complete groups of all generations, also those after damage, in the order in which they were written.
+    pub(in crate::consensus::log) fn salvage(&self) -> Vec<JournalGroup> {
+        let mut labels: Vec<Label> =
+            self.labels(BLOCK_BYTES..usize::MAX).filter(|label| label.generation > 0).collect();
+        labels.sort_by_key(|label| (label.generation, label.start));
+        labels.dedup();
+        labels.into_iter().filter_map(|label| self.group(label)).collect()
+    }
+
+    /// Fails if something that was synced may be missing, here or in redb.
+    pub(super) fn read(&self, mark: JournalMark) -> Result<Contents> {
+        let mut contents = Contents { confirmed: self.check_generation(mark)?, ..Contents::default() };
+        let is_current = |label: &Label| label.generation == mark.generation;
+        let is_begun =
+            contents.confirmed == mark.generation || self.labels(0..usize::MAX).any(|label| is_current(&label));
+        if !mark.is_open || !is_begun {
+            return Ok(contents);
+        }
+
+        let mut end = BLOCK_BYTES;
+        let tail = loop {
+            let Some(label) = self.labels(end..end + BLOCK_BYTES).find(is_current) else {
+                break end..end + BLOCK_BYTES;
+            };
+            let place = end..end + group_bytes(label.payload_bytes);
+            let Some(group) = self.group(label) else { break place };
+            contents.groups.push(group);
+            contents.last_group = Some(payload_place(label));
+            end = place.end;
+        };
+
+        let is_unanswered = self.labels(tail).any(|label| !is_current(&label));
+        let remains: Vec<Label> = self.labels(end..usize::MAX).filter(is_current).collect();
+        if !is_unanswered || remains.iter().any(|label| label.start != end) {
+            return Err(damaged(format!("`log.journal` is truncated or does not match its checksum after byte {end}")));
+        }
+        Ok(Contents { has_torn_tail: !remains.is_empty(), ..contents })
+    }
+
+    /// Checks that both files are of the same time. Returns the generation that the head confirms.
+    fn check_generation(&self, mark: JournalMark) -> Result<u64> {
+        if self.labels(0..usize::MAX).any(|label| label.id != mark.id) {
+            return Err(damaged("`log.journal` belongs to another `log.redb`"));
+        }
+
+        // If the copies differ, their write was torn. Then each of them is true.
+        let head = self.sectors(0..BLOCK_BYTES).find_map(Head::decode);
+        let confirmed = head.map_or(0, |head| head.confirmed);
+        if confirmed > mark.generation || self.labels(0..usize::MAX).any(|label| label.generation > mark.generation) {
+            return Err(damaged("`log.redb` is older than `log.journal`"));
+        }
+        match head {
+            _ if !mark.is_open => Ok(confirmed),
+            None => Err(damaged("`log.journal` is missing, or its first block does not match its checksum")),
+            Some(head) if head.announced < mark.generation => Err(damaged("`log.journal` is older than `log.redb`")),
+            Some(_) => Ok(confirmed),
+        }
+    }
+
+    /// Returns `None` unless every sector with a part of the payload is valid.
+    fn group(&self, label: Label) -> Option<JournalGroup> {
+        let sectors = self.sectors(payload_place(label)).filter(|sector| sector.label == label);
+        let payload = sectors.map(|sector| sector.payload).collect::<Vec<_>>().concat();
+        codec::decode(payload.get(..label.payload_bytes)?).ok()
+    }
+
+    /// Returns the valid sectors in this part of the file.
+    fn sectors(&self, place: Range<usize>) -> impl Iterator<Item = Sector<'f>> {
+        self.0.iter().take(place.end / SECTOR_BYTES).skip(place.start / SECTOR_BYTES).flatten().copied()
+    }
+
+    fn labels(&self, place: Range<usize>) -> impl Iterator<Item = Label> {
+        self.sectors(place).map(|sector| sector.label)
+    }
+}
+
+fn payload_place(label: Label) -> Range<usize> {
+    label.start..label.start + label.payload_bytes.div_ceil(PAYLOAD_BYTES) * SECTOR_BYTES
+}

@@ -1,0 +1,40 @@
+//! Reads a redb file that may be damaged, without changing it and without checking its pages first.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use redb::{Builder, Database, StorageBackend};
+
+use super::{LOG_CACHE_BYTES, from_database};
+use crate::storage::catch_panic::catch_panic;
+use crate::storage::engine::StoreError;
+use crate::storage::read_only::ReadOnlyFile;
+
+/// Reads can panic, so they need `catch_panic`.
+#[derive(Debug)]
+pub(crate) struct UncheckedDatabase(Option<Database>);
+
+impl UncheckedDatabase {
+    pub(crate) fn open(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
+        let file = ReadOnlyFile::new(file)?;
+        let open = || Builder::new().set_cache_size(LOG_CACHE_BYTES).create_with_backend(file).map_err(from_database);
+        Ok(UncheckedDatabase(Some(catch_panic("opening the database", open)?)))
+    }
+}
+
+impl Deref for UncheckedDatabase {
+    type Target = Database;
+
+    fn deref(&self) -> &Database {
+        self.0.as_ref().expect("only `drop` takes the database")
+    }
+}
+
+impl Drop for UncheckedDatabase {
+    fn drop(&mut self) {
+        // redb commits when it closes, and that can panic on damaged pages.
+        let _ = catch_panic("closing the database", || {
+            self.0.take().map_or(Ok(()), Database::close).map_err(from_database)
+        });
+    }
+}

@@ -1,0 +1,135 @@
+//! Compares the stored rows with their checksum, a few at a time, while flushes continue.
+//!
+//! ```text
+//! │ rows that are in the sum of the pass │ rows that are still to be read │
+//!                                        ▲ cursor
+//! ```
+//! One snapshot for a whole pass would be simpler. But redb reuses no page while a snapshot needs it, so the file would grow with
+//! every flush. Instead, a write to a row up to the cursor corrects the sum.
+
+#[cfg(test)]
+mod tests;
+
+use std::ops::Bound;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+
+use super::engine::{Engine, NewRow, Snapshot, StoreError};
+use super::redb::row_bytes;
+use super::sum::Sum;
+use crate::sync::lock;
+
+/// An engine whose rows can be checked in steps.
+#[derive(Debug)]
+pub(crate) struct ScrubbedEngine {
+    engine: Arc<dyn Engine>,
+    /// `None` between passes. Writes and steps take turns with this lock.
+    pass: Mutex<Option<Pass>>,
+}
+
+#[derive(Debug, Default)]
+struct Pass {
+    /// The last key that was read. No key is empty.
+    cursor: Bytes,
+    sum: Sum,
+}
+
+/// The state of a pass after a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scrubbed {
+    Partly,
+    Completely,
+}
+
+impl ScrubbedEngine {
+    pub(super) fn new(engine: Arc<dyn Engine>) -> Arc<Self> {
+        Arc::new(ScrubbedEngine { engine, pass: Mutex::new(None) })
+    }
+
+    /// Reads about this many bytes. After the last step or an error, the next one begins a new pass.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`] if the rows do not match their checksum, or cannot be decoded.
+    pub(crate) fn step(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {
+        let mut running = lock(&self.pass);
+        let mut pass = running.take().unwrap_or_default();
+        let snapshot = self.engine.uncached_snapshot()?;
+
+        let after = pass.cursor.clone();
+        let lower = if after.is_empty() { Bound::Unbounded } else { Bound::Excluded(&after[..]) };
+        let mut bytes = 0;
+        for row in snapshot.scan(lower, Bound::Unbounded, false)? {
+            let (key, value) = row?;
+            if key <= pass.cursor {
+                return Err(StoreError::Damaged("its keys are out of order".into()));
+            }
+            if Sum::covers(&key) {
+                pass.sum.add(&key, &value);
+            }
+            bytes += row_bytes(&key, &value);
+            pass.cursor = key;
+            if bytes >= bytes_max {
+                *running = Some(pass);
+                return Ok(Scrubbed::Partly);
+            }
+        }
+
+        if pass.sum != Sum::stored(&*snapshot)? {
+            return Err(StoreError::Damaged("its rows do not match their checksum".into()));
+        }
+        Ok(Scrubbed::Completely)
+    }
+}
+
+impl Pass {
+    /// Corrects the sum for rows that are about to replace those of `before`.
+    fn follow(&mut self, before: &dyn Snapshot, rows: &[NewRow]) -> Result<(), StoreError> {
+        for (key, value) in rows.iter().filter(|(key, _)| *key <= self.cursor && Sum::covers(key)) {
+            if let Some(replaced) = before.get(key)? {
+                self.sum.subtract(key, &replaced);
+            }
+            if let Some(value) = value {
+                self.sum.add(key, value);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Engine for ScrubbedEngine {
+    fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        self.engine.snapshot()
+    }
+
+    fn write(&self, rows: &mut dyn Iterator<Item = NewRow>, sync: bool) -> Result<(), StoreError> {
+        let mut running = lock(&self.pass);
+        // A failed write ends the pass, since it is unknown which rows the file has then.
+        let Some(mut pass) = running.take() else { return self.engine.write(rows, sync) };
+
+        let rows: Vec<NewRow> = rows.collect();
+        pass.follow(&*self.engine.snapshot()?, &rows)?;
+        // The next step reads only synced rows.
+        self.engine.write(&mut rows.into_iter(), true)?;
+        *running = Some(pass);
+        Ok(())
+    }
+
+    #[cfg(feature = "paxos")]
+    fn can_spill(&self) -> bool {
+        self.engine.can_spill()
+    }
+
+    #[cfg(feature = "paxos")]
+    fn spill(&self, rows: &[(Bytes, Bytes)]) -> Result<bool, StoreError> {
+        self.engine.spill(rows)
+    }
+
+    fn live_bytes(&self) -> Option<u64> {
+        self.engine.live_bytes()
+    }
+
+    fn awaits_write(&self) -> bool {
+        self.engine.awaits_write()
+    }
+}

@@ -1,0 +1,40 @@
+//! The files of a node by their names, so that a test can damage them.
+
+use super::{Disks, Files, Names};
+use crate::directory::{JOURNAL, LOG};
+use crate::node::{JOURNAL_DAMAGED, LOG_DAMAGED};
+
+impl Files {
+    /// Returns all files except the small ones.
+    pub(super) fn disks(&self) -> Names {
+        let mut disks = self.folder.names.clone();
+        for (log, database, journal) in [(&self.log, LOG, JOURNAL), (&self.unusable_log, LOG_DAMAGED, JOURNAL_DAMAGED)]
+        {
+            disks.extend(log.iter().flat_map(|log| [(database, log.clone()), (journal, log.journal())]));
+        }
+        disks
+    }
+}
+
+impl Disks {
+    pub(crate) fn names(&self) -> Vec<&'static str> {
+        let files = self.files();
+        files.small.keys().copied().chain(files.disks().into_keys()).collect()
+    }
+
+    /// Returns `None` if there is no such file.
+    pub(crate) fn contents(&self, name: &str) -> Option<Vec<u8>> {
+        let files = self.files();
+        files.small.get(name).cloned().or_else(|| Some(files.disks().get(name)?.bytes()))
+    }
+
+    /// Replaces an existing file, or removes it with `None`. A disk keeps its faults, so it becomes an empty file instead.
+    pub(crate) fn set_contents(&self, name: &str, contents: Option<Vec<u8>>) {
+        let mut files = self.files();
+        if let Some((name, _)) = files.small.remove_entry(name) {
+            files.small.extend(contents.map(|contents| (name, contents)));
+        } else if let Some(disk) = files.disks().get(name) {
+            disk.set_bytes(&contents.unwrap_or_default());
+        }
+    }
+}
