@@ -5,13 +5,17 @@ export CARGO_INCREMENTAL=0
 
 step() { printf '\n== %s (%s s)\n' "$1" "$SECONDS"; }
 
-# Some tests run nodes on separate hosts, which are network namespaces, also behind NATs. They need root and the commands
-# `ip` and `nft`. Without root these tests are skipped.
-if [ "$(id -u)" = 0 ] && ! { command -v ip && command -v nft; } >/dev/null; then
-    step "install iproute2 and nftables"
-    apt-get update --quiet --quiet
-    apt-get install --quiet --quiet --yes --no-install-recommends iproute2 nftables
-fi
+# Some tests mount file systems, or run nodes in network namespaces, also behind NATs. Others encrypt and upload backups.
+require_root_and_tools() {
+    if [ "$(id -u)" != 0 ]; then
+        echo "the next tests mount file systems and create network namespaces: run $0 as root" >&2
+        exit 1
+    fi
+    if ! hash ip nft age rclone 2>/dev/null; then
+        apt-get update --quiet --quiet
+        apt-get install --quiet --quiet --yes --no-install-recommends iproute2 nftables age rclone
+    fi
+}
 
 # Warnings are allowed here: code that only one feature uses is dead without it.
 check_features() { # check_features FEATURES...

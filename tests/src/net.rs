@@ -16,7 +16,6 @@ mod nat;
 mod relay;
 
 use std::net::{Ipv4Addr, UdpSocket};
-use std::process::Command;
 
 pub use link::LinkConditions;
 use namespace::Namespace;
@@ -48,21 +47,14 @@ impl Net {
     /// Creates a network without hosts, and without delay or loss. `seed` determines which packets are lost or delayed.
     ///
     /// # Errors
-    /// If the relay cannot start.
+    /// If this process is not root, or the relay cannot start.
     pub fn new(seed: u64) -> Result<Self, TestError> {
+        if !rustix::process::geteuid().is_root() {
+            return Err(TestError("only root can create network namespaces: run this test as root".into()));
+        }
+
         Namespace::remove_stale();
         Ok(Net { relay: Relay::new(seed)?, namespaces: Vec::new() })
-    }
-
-    /// Returns whether this process can create network namespaces. Prints a note if not, so that a skipped test is visible.
-    #[must_use]
-    pub fn is_available() -> bool {
-        let is_installed = |command: &str| Command::new(command).arg("-V").output().is_ok();
-        let is_available = rustix::process::geteuid().is_root() && is_installed("ip") && is_installed("nft");
-        if !is_available {
-            println!("SKIPPED: run this test as root, and with the packages iproute2 and nftables, as CI does");
-        }
-        is_available
     }
 
     /// Adds a host that is connected to all others.

@@ -1,10 +1,9 @@
 //! Every file in `pass/` compiles and runs. Every file in `fail/` has one mistake and gives one error message.
 //!
-//! `TRYBUILD=overwrite cargo test -p netabase-ui-tests` updates the messages. Read them before you commit them. They
+//! `TRYBUILD=overwrite ui-tests/run` updates the messages. Read them before you commit them. They
 //! contain text of the compiler, so they are only compared with the toolchain `TOOLCHAIN`.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,15 +23,13 @@ fn accepted_code_compiles() {
 }
 
 #[test]
+#[ignore = "needs the version of rustc that wrote the messages: `ui-tests/run` runs it"]
 fn mistakes_give_the_expected_message() {
     let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let version = Command::new(compiler).arg("--version").output().expect("there is a compiler").stdout;
     let version = String::from_utf8_lossy(&version);
-    if version.split(' ').nth(1) != Some(TOOLCHAIN) {
-        // The test harness hides `println!` if a test passes, but not this.
-        let skipped = format!("the messages in `ui-tests/fail` are those of rustc {TOOLCHAIN}, not {}", version.trim());
-        return writeln!(std::io::stderr(), "SKIPPED: {skipped}").expect("the standard error is open");
-    }
+    assert_eq!(version.split(' ').nth(1), Some(TOOLCHAIN), "another rustc wrote the messages: run `ui-tests/run`");
+
     trybuild::TestCases::new().compile_fail("fail/*/*.rs");
 }
 

@@ -105,10 +105,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and iproute2: `.ci/run` runs it"]
     fn only_namespaces_of_ended_processes_are_removed() -> Result<(), TestError> {
-        if !crate::net::Net::is_available() {
-            return Ok(());
-        }
         // Linux assigns no process id this high.
         let stale = format!("{PREFIX}-{}-0-0", 1 << 23);
         ip(&["netns", "add", &stale])?;

@@ -59,27 +59,21 @@ async fn serve_console(inspector: Inspector) -> Result<String> {
     Ok(serve(Router::new().nest("/console", console.router())).await? + "/console")
 }
 
-/// Opens the console of a follower with this token. `None` if the tests run without a browser.
-async fn open_accounts(token: &str) -> Result<Option<(Browser, Cluster<Account>, Netabase<Account>)>> {
-    if crate::page().is_none() {
-        return Ok(None);
-    }
+/// Opens the console of a follower with this token.
+async fn open_accounts(token: &str) -> Result<(Browser, Cluster<Account>, Netabase<Account>)> {
     // The start of Chromium must not cause an election.
     let tuning = netabase::Tuning::default().heartbeat(Duration::from_millis(100), Duration::from_secs(3));
     let cluster = Cluster::<Account>::start(3).over_sockets().tuning(tuning).await?;
     let db = cluster.node((cluster.leader().await? + 1) % 3);
     db.put_records((0..60).map(|id| account(id, if id % 2 == 0 { "Paris" } else { "Rome" }))).await?;
-    Ok(Some((Browser::open(db.inspector()?, token).await?, cluster, db)))
+    Ok((Browser::open(db.inspector()?, token).await?, cluster, db))
 }
 
-/// Opens the console of one node without records. `None` if the tests run without a browser.
-async fn open_empty<S: netabase::Schema>() -> Result<Option<(Browser, Netabase<S>, TempDir)>> {
-    if crate::page().is_none() {
-        return Ok(None);
-    }
+/// Opens the console of one node without records.
+async fn open_empty<S: netabase::Schema>() -> Result<(Browser, Netabase<S>, TempDir)> {
     let dir = tempfile::tempdir()?;
     let db = Netabase::<S>::start().data_dir(dir.path()).await?;
-    Ok(Some((Browser::open(db.inspector()?, TOKEN).await?, db, dir)))
+    Ok((Browser::open(db.inspector()?, TOKEN).await?, db, dir))
 }
 
 impl Browser {
@@ -173,8 +167,9 @@ impl Browser {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn list_filter_and_page() -> Result {
-    let Some((mut browser, _cluster, _db)) = open_accounts(TOKEN).await? else { return Ok(()) };
+    let (mut browser, _cluster, _db) = open_accounts(TOKEN).await?;
     browser.sees("#types .count", "60").await?;
     browser.click("#types a").await?;
     assert_eq!(browser.listed_ids()?, Vec::from_iter(0..25));
@@ -203,8 +198,9 @@ async fn list_filter_and_page() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn edit() -> Result {
-    let Some((mut browser, _cluster, db)) = open_accounts(TOKEN).await? else { return Ok(()) };
+    let (mut browser, _cluster, db) = open_accounts(TOKEN).await?;
     browser.visit("/record?type=account&key=0").await?;
     browser.click("#edit").await?;
     browser.click("#as-json").await?;
@@ -233,8 +229,9 @@ async fn edit() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn live_update_and_failover() -> Result {
-    let Some((mut browser, mut cluster, db)) = open_accounts(TOKEN).await? else { return Ok(()) };
+    let (mut browser, mut cluster, db) = open_accounts(TOKEN).await?;
     browser.visit("/records?type=account").await?;
     browser.enter("search", "half typed")?;
     db.put_record(account(3, "<img src=x onerror=alert(1)>")).await?;
@@ -257,8 +254,9 @@ async fn live_update_and_failover() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn refused_without_a_token_and_across_origins() -> Result {
-    let Some((mut browser, _cluster, db)) = open_accounts("wrong").await? else { return Ok(()) };
+    let (mut browser, _cluster, db) = open_accounts("wrong").await?;
     browser.sees("form", "This token is wrong").await?;
     browser.visit("/records?type=account").await?;
     assert_eq!(browser.run("/account|Paris/.test(document.documentElement.outerHTML)")?, false);

@@ -11,8 +11,9 @@ use super::page_server::PageServer;
 use super::{BROWSER_KILLS, NOTES, count, failed, page};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_copy_keeps_its_records_when_the_browser_is_killed() -> Result<(), TestError> {
-    let Some(page) = page() else { return Ok(()) };
+    let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr()).map_err(failed)?.port();
     let start_line =

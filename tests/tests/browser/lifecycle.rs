@@ -23,9 +23,8 @@ struct Site {
 }
 
 impl Site {
-    /// Returns `None` if the page was not built.
-    async fn start() -> Result<Option<Self>, TestError> {
-        let Some(page) = page() else { return Ok(None) };
+    async fn start() -> Result<Self, TestError> {
+        let page = page();
         let dir = tempfile::tempdir().map_err(failed)?;
         let member = member(dir.path())?.await.map_err(failed)?;
         let mut invites = Vec::new();
@@ -33,7 +32,7 @@ impl Site {
             invites.push(invite(&member).await?);
         }
         let page = PageServer::start(page, invites)?;
-        Ok(Some(Site { chromium: Chromium::start(dir.path())?, page, member, _dir: dir }))
+        Ok(Site { chromium: Chromium::start(dir.path())?, page, member, _dir: dir })
     }
 
     fn open_tab(&mut self) -> Result<Tab, TestError> {
@@ -71,8 +70,9 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_frozen_tab_hands_over_its_copy_and_each_write_counts_once() -> Result<(), TestError> {
-    let Some(mut site) = Site::start().await? else { return Ok(()) };
+    let mut site = Site::start().await?;
     let (acknowledged, uncertain) = site.count_with_freezes(true)?;
     assert_eq!(uncertain, 0);
     wait_until(|| async { counted(&site.member, 0).await >= acknowledged }).await;
@@ -82,8 +82,9 @@ async fn a_frozen_tab_hands_over_its_copy_and_each_write_counts_once() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_frozen_tab_without_a_copy_hands_over_and_no_write_is_repeated() -> Result<(), TestError> {
-    let Some(mut site) = Site::start().await? else { return Ok(()) };
+    let mut site = Site::start().await?;
     let (acknowledged, uncertain) = site.count_with_freezes(false)?;
     let counted = counted(&site.member, 0).await;
     assert!(
@@ -94,8 +95,9 @@ async fn a_frozen_tab_without_a_copy_hands_over_and_no_write_is_repeated() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn calls_fail_while_the_owner_is_frozen_without_an_event() -> Result<(), TestError> {
-    let Some(mut site) = Site::start().await? else { return Ok(()) };
+    let mut site = Site::start().await?;
     let [owner, other, late] = [site.open_tab()?, site.open_tab()?, site.open_tab()?];
     let chromium = &mut site.chromium;
     chromium.evaluate(&owner, "document.addEventListener('freeze', (event) => event.stopImmediatePropagation())")?;
@@ -112,8 +114,9 @@ async fn calls_fail_while_the_owner_is_frozen_without_an_event() -> Result<(), T
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_page_learns_whether_the_browser_keeps_its_copy() -> Result<(), TestError> {
-    let Some(mut site) = Site::start().await? else { return Ok(()) };
+    let mut site = Site::start().await?;
     let tab = site.open_tab()?;
     let chromium = &mut site.chromium;
     assert_eq!(chromium.evaluate(&tab, "connectTo(true)")?, false);

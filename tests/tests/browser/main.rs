@@ -26,18 +26,15 @@ const NOTES: usize = 5;
 /// How often the browser is killed.
 const BROWSER_KILLS: usize = 5;
 
-/// Returns the folder with the web page. `None` if it was not built.
-fn page() -> Option<PathBuf> {
-    let page = std::env::var_os("NETABASE_BROWSER_PAGE").map(PathBuf::from);
-    if page.is_none() {
-        println!("SKIPPED: there is no web page; run `tests/browser/run`, as CI does");
-    }
-    page
+/// Returns the folder with the web page.
+fn page() -> PathBuf {
+    std::env::var_os("NETABASE_BROWSER_PAGE").expect("`tests/browser/run` builds the page, and runs this test").into()
 }
 
 #[test]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 fn a_web_page_continues_at_another_member() -> Result<(), TestError> {
-    let Some(page) = page() else { return Ok(()) };
+    let page = page();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let hosts = Host::on_loopback(NODES)?.into_iter().map(Host::websocket).collect();
     let mut cluster = Processes::start_on(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), dir.path(), hosts)?;
@@ -64,8 +61,9 @@ fn a_web_page_continues_at_another_member() -> Result<(), TestError> {
 }
 
 #[test]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 fn a_store_keeps_its_notes_when_the_browser_is_killed() -> Result<(), TestError> {
-    let Some(page) = page() else { return Ok(()) };
+    let page = page();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     // A store belongs to the address of the server.
     let page = PageServer::start(page, Vec::new())?;

@@ -34,8 +34,9 @@ pub(crate) async fn counted(member: &Netabase<Records>, tab: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_page_without_rust_uses_the_npm_package() -> Result<(), TestError> {
-    let Some(page) = page() else { return Ok(()) };
+    let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
     let member = member(dir.path())?.await.map_err(failed)?;
     let page = PageServer::start(page, vec![invite(&member).await?, invite(&member).await?])?;
@@ -44,8 +45,9 @@ async fn a_page_without_rust_uses_the_npm_package() -> Result<(), TestError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn other_tabs_continue_when_the_owner_of_the_database_ends() -> Result<(), TestError> {
-    let Some(page) = page() else { return Ok(()) };
+    let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
     let member = member(dir.path())?.await.map_err(failed)?;
     let page = PageServer::start(page, vec![invite(&member).await?])?;
@@ -89,8 +91,9 @@ async fn other_tabs_continue_when_the_owner_of_the_database_ends() -> Result<(),
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_page_counts_without_a_connection_and_after_a_reload() -> Result<(), TestError> {
-    let Some(page) = page() else { return Ok(()) };
+    let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
     let start = member(dir.path())?;
     let member = start.clone().await.map_err(failed)?;

@@ -15,10 +15,8 @@ const NODES: usize = 3;
 const CUT: Duration = Duration::from_secs(10);
 
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn a_disconnected_node_recovers_soon() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let cuts = std::env::var("NETABASE_CUTS").ok().and_then(|cuts| cuts.parse().ok()).unwrap_or(1);
     let (seed, mut random) = Random::from_environment();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;

@@ -38,10 +38,8 @@ fn add_hosts(net: &mut Net, hosts: usize) -> Result<Vec<Host>, TestError> {
 }
 
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn five_nodes_form_a_private_network_without_addresses() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir().map_err(failed)?;
     let mut net = Net::new(0)?;
     let key = NetworkKey::generate().map_err(failed)?;
@@ -66,10 +64,8 @@ fn five_nodes_form_a_private_network_without_addresses() -> Result<(), TestError
 }
 
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn a_cluster_forms_and_moves_although_all_its_addresses_are_useless() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir().map_err(failed)?;
     let mut net = Net::new(0)?;
     let mut cluster = Processes::start_on(binary(), dir.path(), add_hosts(&mut net, 1)?)?;
@@ -119,10 +115,8 @@ fn false_answer() -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn nodes_find_each_other_in_a_flood_of_false_answers() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir().map_err(failed)?;
     let mut net = Net::new(0)?;
     let hosts = add_hosts(&mut net, 3)?;

@@ -1,6 +1,6 @@
 //! Disk problems are reported and cause no damage, and the node recovers when the problem is solved.
 //!
-//! The tests mount real file systems. If that is not allowed, they print a note and do nothing.
+//! The tests mount real file systems, so they need root.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -17,15 +17,13 @@ const DEADLINE: Duration = Duration::from_secs(30);
 struct Mounted(tempfile::TempDir);
 
 impl Mounted {
-    fn of(mebibytes: u64) -> Option<Mounted> {
+    fn of(mebibytes: u64) -> Mounted {
         let dir = tempfile::tempdir().expect("a temporary directory can be created");
         let size = format!("size={mebibytes}m");
         let mount = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(dir.path()).output();
-        if mount.is_ok_and(|output| output.status.success()) {
-            return Some(Mounted(dir));
-        }
-        println!("SKIPPED: this user may not mount a file system");
-        None
+        let mount = mount.expect("`mount` is installed");
+        assert!(mount.status.success(), "`mount` failed: run this test as root. {mount:?}");
+        Mounted(dir)
     }
 
     fn path(&self) -> &Path {
@@ -73,8 +71,9 @@ async fn told(events: &mut Events, wanted: impl Fn(&Event) -> bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn writes_are_refused_while_the_disk_is_nearly_full() -> netabase::Result<()> {
-    let Some(disk) = Mounted::of(256) else { return Ok(()) };
+    let disk = Mounted::of(256);
     let dir = disk.path().join("node");
     let db = Netabase::<Note>::start().data_dir(&dir).await?;
     let mut events = db.events();
@@ -103,8 +102,9 @@ async fn writes_are_refused_while_the_disk_is_nearly_full() -> netabase::Result<
 }
 
 #[tokio::test]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn a_node_starts_on_a_full_disk_by_removing_its_reserve_file() -> netabase::Result<()> {
-    let Some(disk) = Mounted::of(256) else { return Ok(()) };
+    let disk = Mounted::of(256);
     let dir = disk.path().join("node");
     let db = Netabase::<Note>::start().data_dir(&dir).await?;
     db.put_record(Note::of(1)).await?;
@@ -141,8 +141,9 @@ async fn a_directory_with_one_record_takes_less_than_2_mb() -> netabase::Result<
 /// After a crash, the store lacks records that only the log holds. A shutdown writes them, which needs more space than
 /// a start.
 #[tokio::test]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn the_reserve_file_of_a_larger_store_suffices_for_a_start_and_a_shutdown() -> Result<(), TestError> {
-    let Some(disk) = Mounted::of(256) else { return Ok(()) };
+    let disk = Mounted::of(256);
     let mut node = Processes::start(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), disk.path(), 1)?;
     let reserve = node.dir(0).join("reserve");
     assert_eq!(node.ask(0, "fill 1 6000 1000")?, "ok");
@@ -159,8 +160,9 @@ async fn the_reserve_file_of_a_larger_store_suffices_for_a_start_and_a_shutdown(
 }
 
 #[tokio::test]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn a_read_only_directory_is_refused_and_not_changed() -> netabase::Result<()> {
-    let Some(disk) = Mounted::of(64) else { return Ok(()) };
+    let disk = Mounted::of(64);
     let (used, new) = (disk.path().join("used"), disk.path().join("new"));
     let db = Netabase::<Note>::start().data_dir(&used).await?;
     // The disk has less than 64 MiB free. The write succeeds only before the node checks the free space for the first

@@ -45,18 +45,19 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(300);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn writes_survive_network_faults_and_kills_with_wrong_clocks() -> Result<(), TestError> {
     run("with heartbeats that fit", SLOW_HEARTBEATS)
 }
 
 #[test]
-#[ignore = "takes long: `.ci/long` runs it"]
+#[ignore = "needs root, and takes long: `.ci/long` runs it"]
 fn writes_survive_network_faults_and_kills_over_quic() -> Result<(), TestError> {
     run("over QUIC", QUIC)
 }
 
 #[test]
-#[ignore = "takes long: `.ci/long` runs it"]
+#[ignore = "needs root, and takes long: `.ci/long` runs it"]
 fn writes_survive_bad_links_with_default_heartbeats() -> Result<(), TestError> {
     run("with default heartbeats", DEFAULT_HEARTBEATS)
 }
@@ -80,9 +81,6 @@ fn cluster(net: &Net, dir: &Path, settings: NodeSettings) -> Result<Processes, T
 }
 
 fn run(what: &str, settings: NodeSettings) -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let seconds = seconds();
     let (seed, random) = Random::from_environment();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
@@ -113,10 +111,8 @@ fn run(what: &str, settings: NodeSettings) -> Result<(), TestError> {
 
 /// All hosts get new addresses at the same time. The nodes get only the list of the new addresses.
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn writes_continue_after_all_addresses_changed() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let mut net = net(0)?;
     let mut cluster = cluster(&net, dir.path(), SLOW_HEARTBEATS)?;

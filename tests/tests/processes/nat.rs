@@ -61,10 +61,8 @@ impl Network {
 }
 
 #[test]
+#[ignore = "needs root, iproute2 and nftables: `.ci/run` runs it"]
 fn nodes_behind_nats_connect_directly_and_no_longer_need_the_relay() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let mut network = Network::start_private(NatMapping::EndpointIndependent)?;
     assert_eq!(network.nodes.ask(1, "put 1")?, "ok");
     network.nodes.wait_for("counted", "1")?;
@@ -80,10 +78,8 @@ fn nodes_behind_nats_connect_directly_and_no_longer_need_the_relay() -> Result<(
 
 /// The new process needs the same port, to which the kernel still counts the connections of the old one.
 #[test]
+#[ignore = "needs root, iproute2 and nftables: `.ci/run` runs it"]
 fn a_node_that_starts_again_connects_directly_again() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let mut network = Network::start_private(NatMapping::EndpointIndependent)?;
     network.wait_for_direct_connection()?;
     network.nodes.kill(1)?;
@@ -94,10 +90,8 @@ fn a_node_that_starts_again_connects_directly_again() -> Result<(), TestError> {
 
 /// The relay is a voter, too. Without it, the two others are still a majority if they are connected.
 #[test]
+#[ignore = "needs root, iproute2 and nftables: `.ci/run` runs it"]
 fn a_cluster_behind_nats_accepts_writes_after_its_relay_has_failed() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let mut network = Network::start(NatMapping::EndpointIndependent, Processes::start_on)?;
     assert_eq!(network.nodes.ask(1, "put 1")?, "ok");
     network.wait_for_direct_connection()?;
@@ -113,10 +107,8 @@ fn a_cluster_behind_nats_accepts_writes_after_its_relay_has_failed() -> Result<(
 }
 
 #[test]
+#[ignore = "needs root, iproute2 and nftables: `.ci/run` runs it"]
 fn nodes_use_the_relay_if_they_cannot_connect_directly() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let mut network = Network::start_private(NatMapping::Random)?;
     assert_eq!(network.nodes.ask(1, "put 1")?, "ok");
     network.nodes.wait_for("counted", "1")?;

@@ -66,11 +66,8 @@ impl Sockets {
 }
 
 #[test]
-#[ignore = "depends on real time: `.ci/long` runs it alone"]
+#[ignore = "needs root, and depends on real time: `.ci/long` runs it alone"]
 fn packets_are_delayed_as_configured() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let hosts = Sockets::new(1)?;
     let mut without_delay: Vec<Duration> = (0..20).map(|_| hosts.round_trip()).collect::<Result<_, _>>()?;
     hosts.net.conditions(LinkConditions { loss: 0, ..LinkConditions::BAD });
@@ -86,10 +83,8 @@ fn packets_are_delayed_as_configured() -> Result<(), TestError> {
 }
 
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn packets_are_lost_as_configured_and_determined_by_the_seed() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let heard = |seed| {
         let hosts = Sockets::new(seed)?;
         hosts.net.conditions(LinkConditions { loss: 50, ..LinkConditions::PERFECT });
@@ -120,10 +115,8 @@ fn packets_are_lost_as_configured_and_determined_by_the_seed() -> Result<(), Tes
 }
 
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn a_cut_affects_one_direction_until_it_is_healed() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let hosts = Sockets::new(1)?;
     let pairs = || (0..3).flat_map(|from| (0..3).filter(move |to| *to != from).map(move |to| (from, to)));
     for (from, to) in pairs() {
@@ -149,10 +142,8 @@ fn a_cut_affects_one_direction_until_it_is_healed() -> Result<(), TestError> {
 
 /// Two networks use the same addresses, but their hosts cannot reach each other.
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn two_networks_are_isolated_from_each_other() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let (one, other) = (Sockets::new(1)?, Sockets::new(1)?);
     assert!(one.passes(0, 1)?);
     assert_eq!(other.next(1), None);

@@ -26,13 +26,13 @@ fn this_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
 }
 
 #[test]
-#[ignore = "needs a binary of the last release: `.ci/long` runs it"]
+#[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
 fn the_last_release_is_upgraded_to_this_one() -> Result<(), TestError> {
     upgrade(&released(), 1, &Program::at(THIS_RELEASE), LEVEL)
 }
 
 #[test]
-#[ignore = "needs a binary of the last release: `.ci/long` runs it"]
+#[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
 fn the_last_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
     upgrade(&released(), 1, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
 }

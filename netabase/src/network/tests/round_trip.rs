@@ -47,10 +47,7 @@ async fn over_websocket_on_all_channels() {
 
 #[tokio::test]
 async fn peers_are_found_by_host_name() {
-    if tokio::net::lookup_host("localhost:0").await.is_err() {
-        println!("skipped: this system does not resolve `localhost`");
-        return;
-    }
+    assert!(tokio::net::lookup_host("localhost:0").await.is_ok(), "this system does not resolve `localhost`");
     let (a, b) = (Keypair::generate_ed25519(), Keypair::generate_ed25519());
     let peers = [(b.public().to_peer_id(), Vec::new())];
     let a = started(&a, &[TCP], &peers).await;

@@ -28,8 +28,9 @@ async fn store_samples(records: &JsonRecords) -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn find_an_issue_edit_it_and_follow_references() -> Result {
-    let Some((mut browser, db, _dir)) = open_empty::<Tracker>().await? else { return Ok(()) };
+    let (mut browser, db, _dir) = open_empty::<Tracker>().await?;
     let records = db.json()?;
     store_samples(&records).await?;
     browser.click("nav [href$=issue]").await?;
@@ -76,8 +77,9 @@ async fn find_an_issue_edit_it_and_follow_references() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn create_sort_download_and_remove() -> Result {
-    let Some((mut browser, db, _dir)) = open_empty::<Tracker>().await? else { return Ok(()) };
+    let (mut browser, db, _dir) = open_empty::<Tracker>().await?;
     let records = db.json()?;
     store_samples(&records).await?;
     browser.visit("/edit?type=issue").await?;
@@ -133,8 +135,9 @@ async fn create_sort_download_and_remove() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn data_cannot_disguise_itself() -> Result {
-    let Some((mut browser, db, _dir)) = open_empty::<Tracker>().await? else { return Ok(()) };
+    let (mut browser, db, _dir) = open_empty::<Tracker>().await?;
     let records = db.json()?;
     store_samples(&records).await?;
     let mut disguised = issue(1, 1, "a\u{202e}b\u{1b}c\u{85}<i>");

@@ -115,10 +115,8 @@ fn check_cases(browser: &mut Browser) -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn indexes_filters_and_scans_agree_on_a_node_a_client_and_a_directory() -> Result {
-    if crate::page().is_none() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir()?;
     let db = Netabase::<Items>::start().data_dir(dir.path()).listen("/ip4/127.0.0.1/tcp/0").await?;
     db.put_records((0..ITEMS).map(Indexed::new)).await?;
@@ -141,8 +139,9 @@ async fn indexes_filters_and_scans_agree_on_a_node_a_client_and_a_directory() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn a_scan_pauses_and_continues_without_a_gap() -> Result {
-    let Some((mut browser, db, _dir)) = open_empty::<Plain>().await? else { return Ok(()) };
+    let (mut browser, db, _dir) = open_empty::<Plain>().await?;
     let wanted = Vec::from_iter((0..30).chain([10_999]));
     let item = |id| Plain { title: if wanted.contains(&id) { "needle" } else { "hay" }.to_owned(), ..Plain::new(id) };
     db.put_records((0..11_000).map(item).collect::<Vec<_>>()).await?;
@@ -200,8 +199,9 @@ enum Library {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn keys_with_several_fields_nested_fields_and_lists_of_references() -> Result {
-    let Some((mut browser, db, _dir)) = open_empty::<Library>().await? else { return Ok(()) };
+    let (mut browser, db, _dir) = open_empty::<Library>().await?;
     let shelves = [("east", 1, "Maps", None), ("east", 2, "MAPS", Some(9.5)), ("eastern", 1, "Music", Some(10.1))];
     db.put_records(shelves.map(|(room, number, label, height)| {
         let place = height.map(|height| Place { city: "Oslo".into(), height });

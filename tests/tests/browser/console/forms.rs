@@ -96,8 +96,9 @@ async fn save_each(browser: &mut Browser, record_type: &str, count: usize) -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn an_unchanged_form_stores_the_same_record() -> Result {
-    let Some((mut browser, db, _dir)) = open_empty::<Samples>().await? else { return Ok(()) };
+    let (mut browser, db, _dir) = open_empty::<Samples>().await?;
     let texts = [
         "",
         " a ",
@@ -160,8 +161,9 @@ async fn an_unchanged_form_stores_the_same_record() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn a_new_record_keeps_its_inputs_after_an_error() -> Result {
-    let Some((mut browser, db, _dir)) = open_empty::<Samples>().await? else { return Ok(()) };
+    let (mut browser, db, _dir) = open_empty::<Samples>().await?;
     browser.visit("/edit?type=sample").await?;
     browser.enter("value/name", "new")?;
     browser.enter("value/large", " 9007199254740993 ")?;

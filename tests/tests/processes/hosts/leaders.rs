@@ -10,10 +10,8 @@ use super::{CALLERS, DEFAULT_HEARTBEATS, NODES, QUIC, SLOW_HEARTBEATS, cluster, 
 /// Regression test: the answer to a heartbeat counted only within 200 ms, whatever the election timeout. With a longer round
 /// trip, a leader replaced its healthy connections every 2 s, and could not confirm a read.
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn a_leader_keeps_its_role_with_a_round_trip_of_300_ms() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let net = net(0)?;
     let mut cluster = cluster(&net, dir.path(), SLOW_HEARTBEATS)?;
@@ -38,11 +36,8 @@ fn a_leader_keeps_its_role_with_a_round_trip_of_300_ms() -> Result<(), TestError
 /// On bad connections without other faults, the leader must keep its role if the heartbeats fit. Leader changes with
 /// the default heartbeats are only printed: in a short run there are too few for a check.
 #[test]
-#[ignore = "depends on real time: `.ci/long` runs it alone"]
+#[ignore = "needs root, and depends on real time: `.ci/long` runs it alone"]
 fn leaders_keep_their_role_on_bad_links_with_slow_heartbeats() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let duration = Duration::from_secs(seconds()) / 3;
     let (seed, _) = Random::from_environment();
     for (what, settings) in [
@@ -80,10 +75,8 @@ fn leaders_keep_their_role_on_bad_links_with_slow_heartbeats() -> Result<(), Tes
 
 /// The leader cannot receive, cannot send, or neither. The other nodes must continue without it.
 #[test]
+#[ignore = "needs root and iproute2: `.ci/run` runs it"]
 fn writes_continue_without_a_partly_disconnected_leader() -> Result<(), TestError> {
-    if !Net::is_available() {
-        return Ok(());
-    }
     let (seed, _) = Random::from_environment();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let net = net(seed)?;
