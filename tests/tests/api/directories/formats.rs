@@ -2,7 +2,7 @@
 //!
 //! The numbers of a release are read from its files. So only new fixtures make this test pass after a number has changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -36,6 +36,7 @@ const OPENED: &[&str] = &[
     "grown.tar.gz",
     "installing.tar.gz",
     "json.tar.gz",
+    "messages",
     "notes.tar.gz",
     "private.tar.gz",
     "published-value",
@@ -81,6 +82,9 @@ fn stored_numbers(release: &str) -> BTreeMap<&'static str, u32> {
     if backup.starts_with(b"netaback") {
         numbers.insert("backup", number_at(&backup, 8));
         snapshot = &backup[28..];
+    } else if let Some(streamed) = backup.strip_prefix(b"netabase backup, header last") {
+        numbers.insert("backup", number_at(&backup[backup.len() - 28..], 8));
+        snapshot = streamed;
     }
     numbers.extend([("snapshot", number_at(snapshot, 8)), ("rows", snapshot[16].into())]);
 
@@ -127,6 +131,28 @@ fn each_format_number_in_the_source_is_checked() {
             }
         }
     }
+}
+
+/// A released protocol level is final. The seeds of the fuzz target `peer_bytes` are samples of the commands and messages, and the
+/// fixture `messages` has those of a release.
+#[test]
+fn released_commands_and_messages_keep_their_bytes() {
+    let hexadecimal = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let current: BTreeSet<String> = netabase::fuzzing::seeds().iter().map(|seed| hexadecimal(&seed.bytes)).collect();
+
+    let mut compared = 0;
+    for release in releases() {
+        let Ok(messages) = fs::read_to_string(fixtures().join(&release).join("messages")) else { continue };
+        for line in messages.lines() {
+            let (name, bytes) = line.split_once(' ').expect("a line has a name and bytes");
+            assert!(
+                current.contains(bytes),
+                "{name} of {release} has changed: keep it, and give the new form a new protocol level and a new seed"
+            );
+            compared += 1;
+        }
+    }
+    assert!(compared > 0, "no release has the fixture `messages`");
 }
 
 #[test]
