@@ -1,6 +1,6 @@
 //! A member, a client with a copy, or a device of a private network, for the test `releases`.
 //!
-//! `.ci/released-node` also builds this file in a checkout of the last release. So it may only use what that release has, of
+//! `.ci/released-node` also builds this file in checkouts of the releases. So it may only use what ad177f5b has, of
 //! Netabase and of the test harness. It supports a part of the lines in `words`, and `level`.
 
 use std::process::ExitCode;
@@ -170,7 +170,7 @@ fn write<S: Records>(db: Netabase<S>, first: u64) -> (oneshot::Sender<()>, JoinH
     (stop, task)
 }
 
-/// Returns all protocol levels in a printed status, such as `Some(2) Some(1) 1`. The last release has no such fields.
+/// Returns all protocol levels in a printed status, such as `Some(2) Some(1) 1`. ad177f5b has no such fields.
 fn levels(status: &str) -> String {
     let values = status.split("protocol_level: ").skip(1).filter_map(|rest| rest.split([',', ' ']).next());
     values.collect::<Vec<_>>().join(" ")

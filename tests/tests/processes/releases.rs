@@ -1,8 +1,8 @@
 //! Netabase itself is upgraded, one process at a time and during writes. No acknowledged write is lost, and clients and
 //! devices with the old program keep working.
 //!
-//! The ignored tests start from a real binary of the last release, which `.ci/long` builds and names in
-//! `NETABASE_RELEASED_NODE`.
+//! The ignored tests start from a real binary of an earlier release. `.ci/long upgrade` builds each one, and passes its path in
+//! `NETABASE_RELEASED_NODE` and its protocol level in `NETABASE_RELEASED_LEVEL`.
 
 use std::path::Path;
 
@@ -20,6 +20,11 @@ fn released() -> String {
     std::env::var("NETABASE_RELEASED_NODE").expect("NETABASE_RELEASED_NODE has the output of `.ci/released-node`")
 }
 
+fn released_level() -> u8 {
+    let level = std::env::var("NETABASE_RELEASED_LEVEL").ok().and_then(|level| level.parse().ok());
+    level.expect("NETABASE_RELEASED_LEVEL has the protocol level of the released binary")
+}
+
 #[test]
 fn this_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
     upgrade(THIS_RELEASE, LEVEL, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
@@ -27,14 +32,14 @@ fn this_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
 
 #[test]
 #[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
-fn the_last_release_is_upgraded_to_this_one() -> Result<(), TestError> {
-    upgrade(&released(), 1, &Program::at(THIS_RELEASE), LEVEL)
+fn an_earlier_release_is_upgraded_to_this_one() -> Result<(), TestError> {
+    upgrade(&released(), released_level(), &Program::at(THIS_RELEASE), LEVEL)
 }
 
 #[test]
 #[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
-fn the_last_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
-    upgrade(&released(), 1, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
+fn an_earlier_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
+    upgrade(&released(), released_level(), &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
 }
 
 fn upgrade(old: &str, old_level: u8, new: &Program, new_level: u8) -> Result<(), TestError> {
@@ -52,7 +57,7 @@ fn upgrade_cluster(dir: &Path, old: &str, old_level: u8, new: &Program, new_leve
     load.replace(0, new)?;
     let announced = format!("Some({new_level})");
     load.wait_for_levels(0, |levels| levels.contains(&announced))?;
-    // Until the last node is upgraded, each one can return to the old program. But ad177f5b cannot read the journal.
+    // Until the last node is upgraded, each one can return to the old program, unless a file has a newer format.
     if old == THIS_RELEASE {
         load.replace(0, &Program::at(old))?;
     }
