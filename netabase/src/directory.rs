@@ -2,7 +2,6 @@
 //! `node/volume.rs` has the other files, which only members of a cluster need.
 
 use std::fmt::Debug;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +20,7 @@ use crate::storage::{
 use crate::system;
 use crate::system::space::free_bytes;
 use crate::tasks;
+use crate::system::access::create_private_directories;
 
 mod compaction_files;
 mod lock;
@@ -69,15 +69,14 @@ pub(crate) const REDB: &str = "store.redb";
 impl Directory {
     /// Opens the directory, and creates it if necessary.
     pub(crate) fn open(path: &Path, cache_bytes: usize) -> Result<Self> {
-        fs::create_dir_all(path).map_err(|source| Error::DataDirectory {
+        create_private_directories(path).map_err(|source| Error::DataDirectory {
             reason: format!(
                 "`{}` cannot be created: {source}; choose another directory with `data_dir`",
                 path.display()
             ),
         })?;
-        if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            sync_directory(parent)?;
-        }
+        // Another program may have created the directory without a sync.
+        system::sync_entry(path).map_err(|error| unsynced(system::directory_of(path), &error))?;
         let lock = lock(path).map_err(|error| in_directory(path, error.into_error()))?;
         let disk_full_policy = Arc::new(DiskFullPolicy::default());
         disk_full_policy.set_directory_lock(lock);
@@ -157,10 +156,17 @@ pub(crate) async fn wait_until_closed(disk_full_policy: &Arc<DiskFullPolicy>) {
     tasks::wait_for_threads(CLOSE_TIMEOUT, move || !disk_full_policy.has_open_files()).await;
 }
 
+#[cfg(feature = "paxos")]
 pub(crate) fn sync_directory(path: &Path) -> Result<()> {
-    system::sync_directory(path).map_err(|error| Error::DataDirectory {
-        reason: format!("`{}` cannot be synced: {error}; use a directory on a local disk", path.display()),
-    })
+    system::sync_directory(path).map_err(|error| unsynced(path, &error))
+}
+
+fn unsynced(path: &Path, error: &std::io::Error) -> Error {
+    let remedy = match error.kind() {
+        std::io::ErrorKind::PermissionDenied => "let this user read and write the data directory",
+        _ => "use a directory on a local disk",
+    };
+    Error::DataDirectory { reason: format!("`{}` cannot be synced: {error}; {remedy}", path.display()) }
 }
 
 /// Adds the path to an error of the data directory.

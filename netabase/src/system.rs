@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! system     syncs of files and directories, the priority of threads
-//! access     who may read keys and copies of records
+//! access     who may read keys, records and backups
 //! space      free and allocated disk space
 //! sockets    shared ports, and errors of sockets
 //! ```
@@ -16,7 +16,6 @@
 use std::io;
 use std::path::Path;
 
-#[cfg(feature = "handle")]
 pub(crate) mod access;
 #[cfg(feature = "native")]
 pub(crate) mod sockets;
@@ -62,9 +61,50 @@ pub(crate) fn sync_directory(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the directory entry of `path` durable.
+/// Makes the directory entry of `path` durable, as far as its directory allows that. That directory may belong to another user,
+/// or be on a network share.
 pub(crate) fn sync_entry(path: &Path) -> io::Result<()> {
-    sync_directory(directory_of(path))
+    let synced = match sync_directory(directory_of(path)) {
+        // Only a user who may list a directory can sync it. On file systems with a journal, a sync of a new file also commits its
+        // entry.
+        Err(error) if cfg!(unix) && error.kind() == io::ErrorKind::PermissionDenied => {
+            std::fs::File::open(path)?.sync_all()
+        }
+        synced => synced,
+    };
+    ignore_unsupported(synced)
+}
+
+/// Makes the contents of a file as durable as its file system allows. This is too weak for the files of a node.
+#[cfg(feature = "paxos")]
+pub(crate) fn sync_if_supported(file: &std::fs::File) -> io::Result<()> {
+    let synced = match file.sync_all() {
+        // On macOS, `std` uses `F_FULLFSYNC`, which SMB shares refuse. `fsync` still sends the data to the server.
+        #[cfg(unix)]
+        Err(error) if is_unsupported(&error) => rustix::fs::fsync(file).map_err(io::Error::from),
+        synced => synced,
+    };
+    ignore_unsupported(synced)
+}
+
+fn ignore_unsupported(synced: io::Result<()>) -> io::Result<()> {
+    synced.or_else(|error| if is_unsupported(&error) { Ok(()) } else { Err(error) })
+}
+
+/// Whether a sync has failed because the file system does not offer it, and not because data was lost.
+fn is_unsupported(error: &io::Error) -> bool {
+    /// The codes for which `std` has no kind.
+    const CODES: &[i32] = if cfg!(windows) {
+        // `ERROR_INVALID_FUNCTION` and `ERROR_NOT_SUPPORTED`
+        &[1, 50]
+    } else if cfg!(target_vendor = "apple") {
+        // `ENOTTY` and `ENOTSUP`
+        &[25, 45]
+    } else {
+        &[]
+    };
+    matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput)
+        || error.raw_os_error().is_some_and(|code| CODES.contains(&code))
 }
 
 /// Returns the directory that contains `path`.
@@ -91,6 +131,20 @@ pub(crate) fn lower_priority() {
         if let Err(error) = lowered {
             let thread = std::thread::current();
             tracing::debug!(%error, thread = thread.name(), "cannot lower the priority of a thread");
+        }
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sync_that_has_lost_data_stays_an_error() {
+        const EIO: i32 = 5;
+        const ENOSPC: i32 = 28;
+        for code in [EIO, ENOSPC] {
+            assert!(ignore_unsupported(Err(io::Error::from_raw_os_error(code))).is_err());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A file with records, and the copy that compaction writes next to it.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,6 +10,7 @@ use crate::storage::{CompactionFiles, DiskFullPolicy, Engine, OverflowFile, Redb
 use crate::sync::lock;
 use crate::system::space::{allocated_bytes, free_bytes};
 use crate::system::{CAN_REPLACE_OPEN_FILES, sync_directory, sync_file};
+use crate::system::access::create_private_file;
 
 /// A redb file in a directory that only this process has open.
 #[derive(Debug)]
@@ -54,7 +55,7 @@ impl CompactionFiles for DirectoryCompactionFiles {
 
     fn create_copy(&self) -> Result<Arc<dyn Engine>, StoreError> {
         self.remove();
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&self.copy)?;
+        let file = create_private_file(&self.copy)?;
         let in_use = Arc::new(AtomicBool::new(false));
         *lock(&self.in_use) = Arc::clone(&in_use);
         let file = OverflowFile::with_in_use_flag(file_backend(file)?, Arc::clone(&self.disk_full_policy), in_use);

@@ -8,13 +8,14 @@
 //!
 //! Grown and removed by `node/space.rs`. A start on a full disk removes it, too.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{JOURNAL, LOG, REDB};
 use crate::error::{Error, Result};
 use crate::system::space::{allocate, allocated_bytes};
+use crate::system::access::private_file;
 
 const NAME: &str = "reserve";
 /// The smallest size, and the step in which the file grows. A start needs half of it at most.
@@ -45,7 +46,7 @@ impl ReserveFile {
 
     fn reserve(&self, bytes: u64) -> io::Result<()> {
         let path = self.directory.join(NAME);
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&path)?;
+        let file = private_file().create(true).truncate(false).open(&path)?;
         let before = file.metadata()?.len();
         let allocated = allocate(&file, bytes);
         if !matches!(allocated, Ok(true)) {

@@ -19,8 +19,8 @@ use libp2p::{
 };
 
 use crate::Error;
-use crate::system::access::{create_private_file, exposed_mode};
-use crate::system::{directory_of, sync_directory, sync_entry};
+use crate::system::access::{create_private_directories, create_private_file, exposed_mode};
+use crate::system::{directory_of, sync_entry};
 
 const FILE: &str = "identity.key";
 const TEMPORARY_SUFFIX: &str = ".new";
@@ -147,7 +147,7 @@ impl Identity {
     fn create(&self, path: &Path) -> io::Result<()> {
         let encoded = self.keypair.to_protobuf_encoding().map_err(io::Error::other)?;
         let directory = directory_of(path);
-        fs::create_dir_all(directory)?;
+        create_private_directories(directory)?;
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(TEMPORARY_SUFFIX);
         // Left by a crash before the rename. No other node has seen that key.
@@ -159,7 +159,7 @@ impl Identity {
         file.write_all(&encoded)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;
-        sync_directory(directory)?;
+        sync_entry(path)?;
         // The directory itself may be new, so its parent is synced, too.
         if directory.parent().is_some() { sync_entry(directory) } else { Ok(()) }
     }

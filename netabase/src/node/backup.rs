@@ -1,11 +1,12 @@
 //! Writes a backup: the records of this node in one file or stream, while the node runs. `parts` has the format.
 //!
 //! Invariants:
-//! - A file under the requested name is complete, and both the file and its name are durable.
+//! - A file under the requested name is complete, and both the file and its name are durable if its file system has syncs.
+//! - On Unix, only its owner can read the file.
 //! - An existing file is never changed.
 //! - No file is left behind under another name.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,9 +15,12 @@ pub(crate) use self::parts::{BackupParts, BackupSource};
 pub(crate) use self::stream::{BackupStream, stream_failed};
 use crate::error::{Error, Result};
 use crate::storage::archive::{ArchiveError, RandomAccessFile};
-use crate::storage::{StoreError, file_backend};
-use crate::system::sync_entry;
+use crate::storage::StoreError;
+use crate::system::{sync_entry, sync_if_supported};
+use crate::system::access::{make_private, private_file};
+use self::file::BackupFile;
 
+mod file;
 mod parts;
 mod stream;
 
@@ -63,7 +67,8 @@ impl PartialBackup {
         let mut name = path.as_os_str().to_owned();
         name.push(".unfinished");
         let unfinished = PathBuf::from(name);
-        let open = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&unfinished);
+        let is_left_over = unfinished.exists();
+        let open = private_file().create(true).truncate(false).open(&unfinished);
         let file = open.map_err(|error| failed(path, error))?;
         file.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => {
@@ -73,18 +78,22 @@ impl PartialBackup {
         })?;
         // The other backup may have completed this file between the two calls.
         check_absent(path)?;
-        Ok(PartialBackup { file, path: unfinished })
+        let partial = PartialBackup { file, path: unfinished };
+        if is_left_over {
+            make_private(&partial.file).map_err(|error| failed(path, error))?;
+        }
+        Ok(partial)
     }
 
     /// Empties the file, and returns it for writing.
     pub(crate) fn open(&self, path: &Path) -> Result<RandomAccessFile> {
         let file = self.file.set_len(0).and_then(|()| self.file.try_clone()).map_err(|error| failed(path, error))?;
-        Ok(Arc::new(file_backend(file).map_err(StoreError::into_error)?))
+        Ok(Arc::new(BackupFile::new(file).map_err(StoreError::into_error)?))
     }
 
     /// Syncs the file and gives it its final name, unless another file has that name by now.
     pub(crate) fn finish(self, path: &Path) -> Result<()> {
-        self.file.sync_all().map_err(|error| failed(path, error))?;
+        sync_if_supported(&self.file).map_err(|error| failed(path, error))?;
         check_absent(path)?;
         fs::rename(&self.path, path).map_err(|error| failed(path, error))?;
         sync_entry(path).map_err(|error| failed(path, error))

@@ -29,6 +29,7 @@ use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
 use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend, layout};
 use crate::tasks;
+use crate::system::access::create_private_file;
 
 /// The kind of store in a restored directory.
 const KIND: StoreKind = StoreKind::Redb;
@@ -127,7 +128,7 @@ async fn make(
 
 fn receive(mut reader: Box<dyn Read + Send>, copy: &Path, is_awaited: &IsAwaited) -> Result<()> {
     let unwritten = |error| Error::storage(format!("`{}` cannot be written ({error})", copy.display()), error);
-    let (mut file, mut chunk) = (std::fs::File::create_new(copy).map_err(unwritten)?, Vec::new());
+    let (mut file, mut chunk) = (create_private_file(copy).map_err(unwritten)?, Vec::new());
     while is_awaited() {
         chunk.clear();
         let read = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);

@@ -22,7 +22,7 @@
 //! Invariant: every file that is created or renamed is synced, together with its directory, before the first vote
 //! (D14).
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -40,6 +40,7 @@ use crate::storage::{
     open_database,
 };
 use crate::system;
+use crate::system::access::{create_private_directories, private_file};
 
 /// The disk operations that a member of a cluster needs.
 pub(crate) trait Volume: Disk {
@@ -155,7 +156,7 @@ impl Directory {
     }
 
     fn open_or_create(&self, name: &str) -> Result<FileBackend, StoreError> {
-        file_backend(OpenOptions::new().read(true).write(true).create(true).truncate(false).open(self.file(name))?)
+        file_backend(private_file().create(true).truncate(false).open(self.file(name))?)
     }
 
     /// Does nothing if the file does not exist.
@@ -179,7 +180,7 @@ impl Directory {
     fn replace(&self, name: &str, new: &str, bytes: &[u8]) -> Result<()> {
         let write = || -> std::io::Result<()> {
             let new = self.file(new);
-            let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(&new)?;
+            let mut file = private_file().create(true).truncate(true).open(&new)?;
             file.write_all(bytes)?;
             file.sync_all()?;
             fs::rename(&new, self.file(name))
@@ -351,8 +352,8 @@ impl Volume for Directory {
     fn archive_cluster_files(&self, cluster: &str, metadata: &[u8]) -> Result<()> {
         let archive_path = self.file(&archive_name(cluster));
         let moved = || -> std::io::Result<()> {
-            fs::create_dir_all(&archive_path)?;
-            let mut metadata_file = File::create(archive_path.join(METADATA_FILE))?;
+            create_private_directories(&archive_path)?;
+            let mut metadata_file = private_file().create(true).truncate(true).open(archive_path.join(METADATA_FILE))?;
             metadata_file.write_all(metadata)?;
             metadata_file.sync_all()?;
             for entry in fs::read_dir(&self.path)? {

@@ -1,10 +1,11 @@
 //! Locks on files, which keep two processes out of one directory.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{File, TryLockError};
 use std::ops::Deref;
 use std::path::Path;
 
 use super::engine::StoreError;
+use crate::system::access::private_file;
 
 /// A file that is unlocked when it is dropped.
 ///
@@ -14,7 +15,7 @@ pub(crate) struct FileLock(pub(crate) File);
 
 /// Opens or creates a file, and locks it.
 pub(crate) fn lock_file(path: &Path) -> Result<FileLock, StoreError> {
-    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+    let file = private_file().create(true).truncate(false).open(path)?;
     match file.try_lock() {
         Ok(()) => Ok(FileLock(file)),
         Err(TryLockError::WouldBlock) => Err(StoreError::Locked),

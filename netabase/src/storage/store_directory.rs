@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use super::engine::StoreError;
 use super::file_lock::{FileLock, lock_file};
 use crate::system::{sync_directory, sync_entry, sync_file};
+use crate::system::access::{create_private_directories, create_private_directory};
 
 const LOCK: &str = "lock";
 
@@ -38,7 +39,7 @@ impl StoreDirectory {
         create: impl FnOnce(&Path) -> Result<(), StoreError>,
     ) -> Result<Self, StoreError> {
         check_contents(path, engine)?;
-        fs::create_dir_all(path)?;
+        create_private_directories(path)?;
         let lock = lock_file(&path.join(LOCK))?;
         let files = path.join(engine);
         if !files.try_exists()? {
@@ -47,6 +48,8 @@ impl StoreDirectory {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
                 _ => {}
             }
+            // The engine creates its files with the default mode, so this directory protects them.
+            create_private_directory(&unfinished)?;
             create(&unfinished)?;
             sync_all(&unfinished)?;
             fs::rename(&unfinished, &files)?;

@@ -137,6 +137,10 @@ impl<'r> Report<'r> {
 }
 
 fn create(path: &Path) -> Result<File> {
-    File::create_new(path)
+    let mut options = File::options();
+    // The rows are as secret as the records.
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create_new(true).open(path)
         .map_err(|error| Failure::Usage(format!("`--bad-rows` needs a new file: {}: {error}", path.display())))
 }

@@ -21,6 +21,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::ADDRESSES_MAX;
 use crate::entropy;
 use crate::network::{ClusterId, Identity};
+use crate::system::access::create_private_file;
 
 /// Prefix of the signed bytes, so that no other signature by this key can pass for that of the file.
 const SIGNED_AS: &[u8] = b"netabase members file v1\0";
@@ -88,7 +89,7 @@ impl MembersFile {
         // Several clients of a shared invite may write at the same time.
         let mut temporary = self.path.clone().into_os_string();
         temporary.push(format!(".{:016x}", u64::from_be_bytes(entropy::bytes())));
-        let written = File::create_new(&temporary)?.write_all(text.as_bytes());
+        let written = create_private_file(temporary.as_ref())?.write_all(text.as_bytes());
         written.and_then(|()| fs::rename(&temporary, &self.path)).inspect_err(|_| drop(fs::remove_file(&temporary)))
     }
 

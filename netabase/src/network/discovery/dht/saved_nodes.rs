@@ -4,13 +4,15 @@
 use std::{
     collections::BTreeSet,
     fs,
-    io::{self, Read},
+    io::{self, Read, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use tokio::time::Instant;
+
+use crate::system::access::private_file;
 
 /// The addresses in the file.
 const NODES_MAX: usize = 64;
@@ -78,7 +80,7 @@ fn read(path: &Path) -> String {
 /// Replaces the file. After a power failure it may be empty, which only costs a search through a bootstrap node.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     let temporary = path.with_extension("nodes.new");
-    fs::write(&temporary, text)?;
+    private_file().create(true).truncate(true).open(&temporary)?.write_all(text.as_bytes())?;
     fs::rename(temporary, path)
 }
 
