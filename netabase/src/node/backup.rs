@@ -11,6 +11,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub(super) use self::parts::LEFT_OUT;
 pub(crate) use self::parts::{BackupParts, BackupSource};
 pub(crate) use self::stream::{BackupStream, stream_failed};
 use crate::error::{Error, Result};

@@ -13,7 +13,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::backup::BackupParts;
+use super::backup::{BackupParts, LEFT_OUT};
 use super::consistency;
 use super::lost_votes::create_log;
 use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
@@ -27,15 +27,12 @@ use crate::machine::{Machine, Roster, RoundSource};
 use crate::network::Identity;
 use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
-use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend, layout};
+use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend};
 use crate::tasks;
 use crate::system::access::create_private_file;
 
 /// The kind of store in a restored directory.
 const KIND: StoreKind = StoreKind::Redb;
-
-/// The rows that a new cluster does not take over: sessions, which no client can continue, and the roster.
-const LEFT_OUT: &[u8] = &[layout::SPACE_SESSION, layout::SPACE_ROSTER];
 
 /// The copy of a backup that comes from a reader. Its hashes and its header are at its end, so it is stored before it is used.
 const RECEIVED: &str = "received.backup";
@@ -173,6 +170,7 @@ fn fill_replicated(
     is_awaited: &IsAwaited,
 ) -> Result<Store> {
     let unusable = |error: ArchiveError| unusable(backup, error);
+    // The backups of 0.1.2 and earlier contain these rows.
     let rows = begin(archive, backup, catalog)?.skipping_spaces(LEFT_OUT);
     let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
     let header = rows.into_engine(&*engine, RoundSource::Node.name().as_bytes(), &**is_awaited).map_err(unusable)?;

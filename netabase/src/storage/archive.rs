@@ -124,9 +124,20 @@ impl DurableState {
         file: &dyn StorageBackend,
         should_continue: &dyn Fn() -> bool,
     ) -> Result<WrittenArchive, ArchiveError> {
+        self.pack_without(&[], cluster, file, should_continue)
+    }
+
+    /// The same without the rows of some key spaces. The file is that of a store which never had them.
+    pub(crate) fn pack_without(
+        &self,
+        spaces: &[u8],
+        cluster: [u8; 16],
+        file: &dyn StorageBackend,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<WrittenArchive, ArchiveError> {
         let descriptor = self.base.get(&layout::meta_key(layout::META_DESCRIPTOR))?.unwrap_or_default().to_vec();
         let header =
-            Header { rows: layout::FORMAT, cluster, round: self.round, descriptor, sum: Sum::stored(&*self.base)? };
+            Header { rows: layout::FORMAT, cluster, round: self.round, descriptor, sum: self.sum_without(spaces)? };
         let expected = header.sum;
         let header = codec::encode(&header).map_err(|error| ArchiveError::Foreign(error.to_string()))?;
         let mut writer = ArchiveWriter::new(file);
@@ -140,7 +151,7 @@ impl DurableState {
             if !should_continue() {
                 return Err(ArchiveError::Stopped);
             }
-            if layout::is_meta(&key) {
+            if layout::is_meta(&key) || key.first().is_some_and(|space| spaces.contains(space)) {
                 continue;
             }
             writer.write(&length(key.len())?.to_be_bytes())?;
@@ -158,6 +169,18 @@ impl DurableState {
         writer.write(&END.to_be_bytes())?;
         writer.write(&rows.to_be_bytes())?;
         writer.finish(self.round)
+    }
+
+    /// Returns the stored checksum, less the rows of these key spaces.
+    fn sum_without(&self, spaces: &[u8]) -> Result<Sum, StoreError> {
+        let mut sum = Sum::stored(&*self.base)?;
+        for &space in spaces.iter().filter(|space| Sum::covers(&[**space])) {
+            for row in self.base.scan(Bound::Included(&[space]), Bound::Excluded(&[space + 1]), false)? {
+                let (key, value) = row?;
+                sum.subtract(&key, &value);
+            }
+        }
+        Ok(sum)
     }
 }
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use crate::machine::DurableState;
 use crate::network::ClusterId;
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
+use crate::storage::layout;
 
 const MAGIC: &[u8; 8] = b"netaback";
 /// Must be raised with every change of the format above.
@@ -23,6 +24,10 @@ const FORMAT: u32 = 1;
 const HEADER_BYTES: u64 = 8 + 4 + 8 + 8;
 /// Stands in the place of the header in a stream.
 pub(super) const STREAM_HEAD: &[u8; HEADER_BYTES as usize] = b"netabase backup, header last";
+
+/// The replicated rows that a new cluster does not take over: sessions, which no client can continue, and the roster. The roster
+/// is also secret, since the publisher key and the recall keys of the running cluster derive from it.
+pub(in crate::node) const LEFT_OUT: &[u8] = &[layout::SPACE_SESSION, layout::SPACE_ROSTER];
 
 /// The two kinds of records in a backup.
 #[derive(Debug)]
@@ -50,14 +55,14 @@ impl BackupParts<BackupSource> {
         should_continue: &dyn Fn() -> bool,
     ) -> Result<u64, ArchiveError> {
         let mut end = HEADER_BYTES;
-        let mut append = |part: &Option<BackupSource>| -> Result<u64, ArchiveError> {
+        let mut append = |part: &Option<BackupSource>, left_out: &[u8]| -> Result<u64, ArchiveError> {
             let Some((id, state)) = part else { return Ok(0) };
             let archive = FilePart::new(Arc::clone(file), end..u64::MAX);
-            let bytes = state.pack(id.0, &archive, should_continue)?.id.bytes;
+            let bytes = state.pack_without(left_out, id.0, &archive, should_continue)?.id.bytes;
             end += bytes;
             Ok(bytes)
         };
-        let lengths = [append(&self.replicated)?, append(&self.eventual)?].map(u64::to_be_bytes);
+        let lengths = [append(&self.replicated, LEFT_OUT)?, append(&self.eventual, &[])?].map(u64::to_be_bytes);
         let header = [&MAGIC[..], &FORMAT.to_be_bytes(), &lengths.concat()].concat();
         archive::write(&**file, 0, &header)?;
         Ok(end)
