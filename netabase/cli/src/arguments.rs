@@ -39,6 +39,9 @@ pub(crate) struct Options {
     /// A shared invite of the cluster, or a file that contains one. The members are then remembered in FILE.members
     #[arg(long, global = true, env = "NETABASE_INVITE", hide_env_values = true)]
     pub(crate) invite: Option<String>,
+    /// Remember the members in this file, for an invite that is not in a writable directory
+    #[arg(long, global = true, env = "NETABASE_MEMBERS_FILE", hide_env_values = true, value_name = "FILE")]
+    pub(crate) members_file: Option<PathBuf>,
     /// Also try this member, if those in the invite are down: /dns4/HOST/tcp/PORT/p2p/ID. Separate several by commas
     #[arg(
         long = "peer",
@@ -89,6 +92,9 @@ pub(crate) enum Command {
         backup: PathBuf,
         /// A directory that is empty or does not exist
         new_dir: PathBuf,
+        /// The key of the node that will run there, from `netabase keys` [default: a new key in the directory]
+        #[arg(long, value_name = "FILE")]
+        key: Option<PathBuf>,
     },
     /// Create a key for each founder of a new cluster, and print the list of founders
     Keys {

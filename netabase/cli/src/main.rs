@@ -11,10 +11,11 @@ mod records;
 mod selection;
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
-use netabase::Invite;
+use netabase::{Identity, Invite};
 use netabase::tools::{self, Inspector};
 use serde_json::json;
 
@@ -72,12 +73,14 @@ async fn run(command: Command, options: &Options) -> Result {
         }
         Command::Doctor if options.invite.is_none() && options.dir.is_none() => Err(no_source()),
         Command::Doctor => cluster::doctor(options).await,
-        Command::Restore { backup, new_dir } => {
+        Command::Restore { backup, new_dir, key } => {
+            let identity = key.as_deref().map(read_key).transpose()?;
             let progress = output::progress("restoring");
-            if is_standard_stream(&backup) {
-                tools::restore_from(std::io::stdin(), &new_dir).await?;
-            } else {
-                tools::restore(backup, &new_dir).await?;
+            match (is_standard_stream(&backup), identity) {
+                (true, Some(identity)) => tools::restore_from_as(std::io::stdin(), &new_dir, identity).await?,
+                (true, None) => tools::restore_from(std::io::stdin(), &new_dir).await?,
+                (false, Some(identity)) => tools::restore_as(backup, &new_dir, identity).await?,
+                (false, None) => tools::restore(backup, &new_dir).await?,
             }
             drop(progress);
             let dir = new_dir.display().to_string();
@@ -141,6 +144,14 @@ impl Session<'_> {
     }
 }
 
+/// Creates no key, since a mistyped name would then give the directory to a node that does not exist.
+fn read_key(path: &Path) -> Result<Identity> {
+    if matches!(path.try_exists(), Ok(false)) {
+        return Err(Failure::Usage(format!("the key `{}` does not exist: name a file that `netabase keys` has created", path.display())));
+    }
+    Ok(Identity::load_or_create_file(path)?)
+}
+
 /// Errors do not repeat the argument, which may be a secret.
 fn read_invite(argument: &str) -> Result<Invite> {
     if argument.trim_start().starts_with("netabase-invite-") {
@@ -152,9 +163,12 @@ fn read_invite(argument: &str) -> Result<Invite> {
         .parse()?)
 }
 
-/// Returns the invite with which to connect. If it is in a file, the members are remembered next to that.
+/// Returns the invite with which to connect. If it is in a file, the members are by default remembered next to that.
 fn cluster_invite(argument: &str, options: &Options) -> Result<Invite> {
     let invite = read_invite(argument)?.with_peers(options.peers.iter().filter(|peer| !peer.is_empty()))?;
+    if let Some(members_file) = &options.members_file {
+        return Ok(invite.with_members_file(members_file));
+    }
     // A pipe, such as `/dev/stdin`, has no directory.
     let Some(file) = std::fs::canonicalize(argument).ok().filter(|path| path.is_file()) else { return Ok(invite) };
     let mut members_file = file.into_os_string();

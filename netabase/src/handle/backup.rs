@@ -31,6 +31,8 @@ impl<S: Schema> Netabase<S> {
     /// writes of other nodes may be missing. In a [private network](crate::Start::private_network), the backup contains
     /// only such records.
     ///
+    /// The file is not encrypted. On Unix, only its owner can read it. It contains no keys, members or invites.
+    ///
     /// The file gets its name only when it is complete and synced; until then, the name ends in `.unfinished`. The
     /// node's stores cannot reuse the space of replaced records during the backup, so they may grow.
     ///
@@ -168,7 +170,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::Storage`] if the backup is damaged, or a file cannot be read or written.
     pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
         let catalog = Catalog::of::<S>()?;
-        restore(RestoreSource::File(backup.as_ref().to_owned()), data_dir.as_ref(), |_| Ok(catalog)).await
+        restore(RestoreSource::File(backup.as_ref().to_owned()), data_dir.as_ref(), None, |_| Ok(catalog)).await
     }
 
     /// Like [`restore`](Self::restore), but reads the backup from a reader, on a thread that may block. Both calls accept the
@@ -183,7 +185,7 @@ impl<S: Schema> Netabase<S> {
     /// Those of [`restore`](Self::restore), and [`Error::Storage`] if the reader fails or ends early.
     pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
         let catalog = Catalog::of::<S>()?;
-        restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), |_| Ok(catalog)).await
+        restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), None, |_| Ok(catalog)).await
     }
 }
 

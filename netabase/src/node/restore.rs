@@ -1,4 +1,4 @@
-//! Creates a new cluster of one from a backup: a new identity and a new cluster id, but the same records. If the backup
+//! Creates a new cluster of one from a backup: a new cluster id, but the same records. If the backup
 //! is from a private network, the directory belongs to no cluster.
 //!
 //! Invariants:
@@ -44,16 +44,18 @@ pub(crate) enum RestoreSource {
 }
 
 /// Creates the directory of a cluster of one that holds the records of the backup. `catalog` gets the file of the backup.
+/// Without an `identity`, the directory gets a new key.
 pub(crate) async fn restore(
     source: RestoreSource,
     directory: &Path,
+    identity: Option<Identity>,
     catalog: impl FnOnce(&Path) -> Result<Catalog> + Send + 'static,
 ) -> Result<()> {
     let (directory, (_caller, is_awaited)) = (directory.to_owned(), tasks::caller());
     // In a task, so that the directory is also removed if the caller is cancelled.
     let restored =
         tasks::spawn(
-            async move { restore_or_clear(source, &directory, Box::new(catalog), Arc::new(is_awaited)).await },
+            async move { restore_or_clear(source, &directory, identity, Box::new(catalog), Arc::new(is_awaited)).await },
         );
     restored.await.unwrap_or(Err(Error::ShutDown))
 }
@@ -65,6 +67,7 @@ type CatalogOf = Box<dyn FnOnce(&Path) -> Result<Catalog> + Send>;
 async fn restore_or_clear(
     source: RestoreSource,
     directory: &Path,
+    identity: Option<Identity>,
     catalog: CatalogOf,
     is_awaited: IsAwaited,
 ) -> Result<()> {
@@ -75,7 +78,7 @@ async fn restore_or_clear(
     // Again, now that no other restore and no node can use the directory.
     check_new(directory)?;
     clear(directory);
-    let made = make(source, directory, &volume, catalog, is_awaited).await;
+    let made = make(source, directory, identity, &volume, catalog, is_awaited).await;
     if made.is_err() {
         clear(directory);
         let _ = std::fs::remove_file(directory.join(LOCK));
@@ -89,6 +92,7 @@ async fn restore_or_clear(
 async fn make(
     source: RestoreSource,
     directory: &Path,
+    identity: Option<Identity>,
     volume: &Arc<dyn Volume>,
     catalog: CatalogOf,
     is_awaited: IsAwaited,
@@ -104,7 +108,7 @@ async fn make(
         catalog(&backup).map(|catalog| (backup, catalog))
     });
     let (backup, catalog) = opened.await??;
-    let identity = Identity::load_or_create(directory)?;
+    let identity = identity.map_or_else(|| Identity::load_or_create(directory), Ok)?;
     let founder = Founder { peer: identity.peer_id(), incarnation: Incarnation::new(&identity) };
     let incarnation = founder.incarnation;
     let genesis = Genesis::new(vec![founder], &catalog);

@@ -20,6 +20,7 @@ use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::storage::{StoreError, file_backend};
 use crate::tasks;
+use crate::network::Identity;
 
 impl Inspector {
     /// Writes a backup to a new file on this machine, as [`Netabase::backup`](crate::Netabase::backup) does. The node with the newest
@@ -111,13 +112,23 @@ impl Drop for RunningBackup<'_> {
 /// # Errors
 /// Those of that call.
 pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
-    // A wrong file must not cost the directory, which may exist already with its permissions.
-    let path = backup.as_ref().to_owned();
-    let catalog = tasks::spawn_blocking(move || catalog_of(&path)).await??;
-    node::restore(RestoreSource::File(backup.as_ref().to_owned()), data_dir.as_ref(), |_| Ok(catalog)).await
+    restore_file(backup.as_ref(), data_dir.as_ref(), None).await
 }
 
-/// The same from a reader, as [`Netabase::restore_from`](crate::Netabase::restore_from) does it.
+/// Like [`restore`], for a node that keeps its key apart from its directory. Start it with this
+/// [`identity`](crate::Start::identity). It then admits the other nodes in its list of [`founders`](crate::Start::founders), which
+/// start with empty directories.
+///
+/// # Cancel safety
+/// As for [`restore`].
+///
+/// # Errors
+/// Those of [`restore`].
+pub async fn restore_as(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>, identity: Identity) -> Result<()> {
+    restore_file(backup.as_ref(), data_dir.as_ref(), Some(identity)).await
+}
+
+/// Like [`restore`], but from a reader, as [`Netabase::restore_from`](crate::Netabase::restore_from) does it.
 ///
 /// # Cancel safety
 /// As for [`restore`]. A reader that blocks delays the end.
@@ -125,7 +136,25 @@ pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Re
 /// # Errors
 /// Those of that call.
 pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
-    node::restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), catalog_of).await
+    node::restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), None, catalog_of).await
+}
+
+/// Like [`restore_as`], but from a reader.
+///
+/// # Cancel safety
+/// As for [`restore_from`].
+///
+/// # Errors
+/// Those of [`restore_from`].
+pub async fn restore_from_as(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>, identity: Identity) -> Result<()> {
+    node::restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), Some(identity), catalog_of).await
+}
+
+async fn restore_file(backup: &Path, data_dir: &Path, identity: Option<Identity>) -> Result<()> {
+    // A wrong file must not cost the directory, which may exist already with its permissions.
+    let path = backup.to_owned();
+    let catalog = tasks::spawn_blocking(move || catalog_of(&path)).await??;
+    node::restore(RestoreSource::File(backup.to_owned()), data_dir, identity, |_| Ok(catalog)).await
 }
 
 fn catalog_of(path: &Path) -> Result<Catalog> {

@@ -40,7 +40,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-pub use self::backup::{restore, restore_from};
+pub use self::backup::{restore, restore_as, restore_from, restore_from_as};
 pub use self::doctor::diagnose;
 #[cfg(feature = "console")]
 pub(crate) use self::finding::short_id;
