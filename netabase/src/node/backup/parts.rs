@@ -60,7 +60,7 @@ impl BackupParts<BackupSource> {
         let mut append = |part: &Option<BackupSource>, left_out: &[u8]| -> Result<u64, ArchiveError> {
             let Some((id, state)) = part else { return Ok(0) };
             let archive = FilePart::new(Arc::clone(file), end..u64::MAX);
-            let bytes = state.pack_without(left_out, id.0, &archive, should_continue)?.id.bytes;
+            let bytes = state.pack_without(left_out, label(*id), &archive, should_continue)?.id.bytes;
             end += bytes;
             Ok(bytes)
         };
@@ -105,6 +105,12 @@ impl BackupParts<FilePart> {
         };
         Ok(BackupParts { replicated: part(HEADER_BYTES..middle), eventual: part(middle..end) })
     }
+}
+
+/// Returns the hash that stands for an id in a backup. The keys with which members find each other in a DHT derive from the id.
+fn label(id: ClusterId) -> [u8; 16] {
+    let hash = blake3::derive_key("netabase source of a backup v1", &id.0);
+    std::array::from_fn(|at| hash[at])
 }
 
 fn read<const N: usize>(file: &RandomAccessFile, at: u64) -> Result<[u8; N], ArchiveError> {

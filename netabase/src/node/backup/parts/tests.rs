@@ -37,8 +37,9 @@ fn written(parts: &BackupParts<BackupSource>) -> Vec<u8> {
 /// Checks a backup completely. Returns the ids of its parts.
 fn check(bytes: &[u8]) -> Result<[Option<u8>; 2], ArchiveError> {
     let BackupParts { replicated, eventual } = BackupParts::open(file_of(bytes))?;
+    let id_of = |found| (0..=u8::MAX).find(|id| label(ClusterId([*id; 16])) == found).expect("a known label");
     let id = |part: Option<FilePart>| {
-        part.map(|part| archive::check(&part, &ON).map(|header| header.cluster[0])).transpose()
+        part.map(|part| archive::check(&part, &ON).map(|header| id_of(header.cluster))).transpose()
     };
     Ok([id(replicated)?, id(eventual)?])
 }
