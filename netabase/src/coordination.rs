@@ -312,7 +312,7 @@ where
     /// [`Error::LockLost`] if the lease could not be renewed in time. Then `work` is dropped. If the first renewal fails, `work`
     /// does not start, and the error is that of [`renew`](Self::renew).
     pub async fn hold_while<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        let renewed = Instant::now();
+        let renewed = time::now();
         self.renew().await?;
         self.hold_since(renewed, work).await
     }
@@ -323,9 +323,9 @@ where
             loop {
                 let renew = async {
                     time::sleep(self.lease / 4).await;
-                    (Instant::now(), self.renew().await)
+                    (time::now(), self.renew().await)
                 };
-                match time::timeout(self.lease.saturating_sub(renewed.elapsed()), renew).await {
+                match time::timeout(self.lease.saturating_sub(time::now() - renewed), renew).await {
                     Ok((began, Ok(()))) => renewed = began,
                     Ok((_, Err(Error::LockLost { .. }))) | Err(_) => return self.token.lost(),
                     // There may be a leader again before the lease ends.

@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::network::{Channel, Network, RequestError};
 use crate::schema::codec;
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 
 /// The pause before a request is repeated.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -119,7 +119,7 @@ impl Shared {
         request: impl Fn() -> Request,
     ) -> Result<T, ReadFailure> {
         let _turn = self.asks.acquire().await.map_err(|_| ReadFailure::Ended)?;
-        let began = Instant::now();
+        let began = time::now();
         // An answer may take longer than the search for a member that gives one.
         let (deadline, mut is_behind) = (began + self.timeout.min(timeout), false);
         loop {
@@ -127,7 +127,7 @@ impl Shared {
             let Ok(member) = self.member_until(deadline).await else {
                 return Err(if self.has_ended() { ReadFailure::Ended } else { no_member });
             };
-            let left = (began + timeout).saturating_duration_since(Instant::now());
+            let left = (began + timeout).saturating_duration_since(time::now());
             is_behind = match self.ask(member, &request(), left).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) if self.is_retryable(member, &failure) => {
@@ -135,7 +135,7 @@ impl Shared {
                 }
                 Err(failure) => return Err(ReadFailure::Request(failure)),
             };
-            if Instant::now() >= deadline {
+            if time::now() >= deadline {
                 return Err(if is_behind { ReadFailure::OutdatedMembers } else { ReadFailure::NoMember });
             }
             time::sleep(RETRY_DELAY).await;

@@ -44,12 +44,12 @@ pub(crate) async fn ask_health(
     node: PeerId,
     connect_by: Instant,
 ) -> Result<Option<(Health, Duration)>> {
-    while !network.is_connected(node) && Instant::now() < connect_by {
+    while !network.is_connected(node) && time::now() < connect_by {
         time::sleep(RETRY_DELAY).await;
     }
-    let asked = Instant::now();
+    let asked = time::now();
     match ask_node(network, node, &Request::Tool(ToolRequest::Health), HEALTH_TIMEOUT).await {
         Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => Err(Error::NotAuthorized { reason }),
-        answer => Ok(answer.ok().map(|health| (health, asked.elapsed()))),
+        answer => Ok(answer.ok().map(|health| (health, time::now() - asked))),
     }
 }

@@ -21,7 +21,7 @@ use crate::machine::Recorded;
 use crate::network::Channel;
 use crate::schema::{After, KeyForm, Plan, RecordId, codec};
 use crate::storage::{Group, PageKeys};
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 
 /// How long a member may take to count or hash all rows.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
@@ -178,7 +178,7 @@ impl Shared {
     {
         let _turn = self.read_snapshots.acquire().await.map_err(|_| Error::ShutDown)?;
         for _ in 0..SNAPSHOT_RETRIES_MAX {
-            let deadline = Instant::now() + self.timeout;
+            let deadline = time::now() + self.timeout;
             let member = self.member_until(deadline).await?;
             match read(ReadSnapshot::new(Arc::clone(self), member)).await {
                 Ok(all) => return Ok(all),

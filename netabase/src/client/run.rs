@@ -66,7 +66,7 @@ impl PredictedRefusals {
     /// Notes that an expired record, which is removed soon, has refused a write. Returns whether the closure should run
     /// again then, instead of getting the refusal.
     pub(crate) fn awaits_expiry_removal(&mut self) -> bool {
-        let now = Instant::now();
+        let now = time::now();
         self.awaits_expiry_removal = now < *self.expiry_removal_deadline.get_or_insert(now + EXPIRY_REMOVAL_TIMEOUT);
         self.awaits_expiry_removal
     }
@@ -214,7 +214,7 @@ impl Run {
         let new = sent_writes.member.is_none();
         let member = match sent_writes.member {
             Some(member) => member,
-            None => self.shared.member_until(Instant::now() + self.shared.timeout).await?,
+            None => self.shared.member_until(time::now() + self.shared.timeout).await?,
         };
         sent_writes.member = Some(member);
         let writes: Vec<(Write, Option<Refusal>)> =
@@ -254,11 +254,11 @@ impl Run {
 
     /// Sends a step, and again while the member has no room for its lease.
     async fn ask<T: DeserializeOwned>(&self, member: CurrentMember, request: &Request) -> Result<T, RequestFailure> {
-        let deadline = Instant::now() + LEASE_TIMEOUT;
+        let deadline = time::now() + LEASE_TIMEOUT;
         loop {
             let answer = self.shared.ask(member, request, self.shared.timeout).await;
             let is_full = matches!(answer, Err(RequestFailure::ServerError(ServerError::Overloaded { .. })));
-            if !is_full || Instant::now() >= deadline {
+            if !is_full || time::now() >= deadline {
                 return answer;
             }
             time::sleep(RETRY_DELAY).await;

@@ -52,7 +52,7 @@ pub(crate) struct Client {
 impl Client {
     /// Starts a client and waits until a member accepts it. With a copy, it waits only at the first start.
     pub(crate) async fn connect(mut parts: ClientParts) -> Result<Arc<Client>> {
-        let (deadline, files) = (Instant::now() + parts.request_timeout, parts.files.take());
+        let (deadline, files) = (time::now() + parts.request_timeout, parts.files.take());
         let (ready, started) = oneshot::channel();
         let (stop, stopped) = oneshot::channel();
         // A copy that needs no member opens first. Otherwise it could miss the list of members, which it stores.
@@ -93,7 +93,7 @@ impl Client {
 
     /// Waits until a member accepts this client. Fails if none will, or at the deadline.
     async fn wait_until_accepted(&self, deadline: Instant) -> Result<()> {
-        let began = Instant::now();
+        let began = time::now();
         loop {
             match time::timeout(CHECK_INTERVAL, self.shared.member()).await {
                 Ok(member) => return member.map(drop),
@@ -103,10 +103,10 @@ impl Client {
                         error @ (Error::SchemaMismatch { .. }
                         | Error::Configuration { .. }
                         | Error::NotAuthorized { .. }),
-                    ) if began.elapsed() >= OTHERS_TIMEOUT => {
+                    ) if time::now() - began >= OTHERS_TIMEOUT => {
                         return Err(error);
                     }
-                    unavailable_error if Instant::now() >= deadline => {
+                    unavailable_error if time::now() >= deadline => {
                         return Err(unavailable_error.unwrap_or_else(|| self.unreachable_error()));
                     }
                     _ => {}

@@ -79,7 +79,7 @@ impl Watch {
             next: start,
             ready: VecDeque::new(),
             asking: None,
-            started: Instant::now(),
+            started: time::now(),
             ended: false,
             _slot: slot,
         };
@@ -111,7 +111,7 @@ impl Watch {
                 return Poll::Ready(None);
             }
             let asking = self.asking.get_or_insert_with(|| {
-                let wait = self.started.elapsed().clamp(WAIT_MIN, WAIT_MAX);
+                let wait = (time::now() - self.started).clamp(WAIT_MIN, WAIT_MAX);
                 Box::pin(ask(Arc::clone(&self.shared), self.plan.clone(), self.log, self.next.clone(), wait))
             });
             let answer = ready!(asking.as_mut().poll(cx));

@@ -15,7 +15,7 @@ use crate::cluster::client_message::{Request, WriteId};
 use crate::command::{Outcome, Write};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 
 /// How much longer a larger write may take, per byte: that is 1 Mbit/s.
 const TIME_PER_BYTE: Duration = Duration::from_micros(8);
@@ -44,7 +44,7 @@ impl Shared {
         let slot = self.write_slots.take().await?;
         let _sent = self.write_slots.reserve(bytes).await?;
         let sending = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
-        let deadline = Instant::now() + self.timeout + sending;
+        let deadline = time::now() + self.timeout + sending;
         loop {
             let member = self.member_until(deadline).await?;
             let request = |id| Request::Write { id, replaces, write: write.clone() };
@@ -56,7 +56,7 @@ impl Shared {
             };
             match answer {
                 Ok(outcome) => return Ok(outcome),
-                Err(failure) if self.is_retryable(member, &failure) && Instant::now() < deadline => {}
+                Err(failure) if self.is_retryable(member, &failure) && time::now() < deadline => {}
                 Err(failure) => return Err(into_error(failure)),
             }
             time::sleep(RETRY_DELAY).await;

@@ -94,7 +94,7 @@ impl Turns {
         if attempts.is_empty() {
             return;
         }
-        let (mut queues, now) = (lock(&self.queues), Instant::now());
+        let (mut queues, now) = (lock(&self.queues), time::now());
         queues.retain(|_, queue| queue.advance(now));
         for attempt in attempts {
             if attempt.had_conflict && queues.len() < QUEUES_MAX {
@@ -112,11 +112,11 @@ impl Turns {
     /// Waits for the sessions that are ahead of this one in the queue of a record. Sessions that enter it later do not count:
     /// clients do not wait, so their queue may never be empty.
     pub(super) async fn wait(&self, key: &RecordKey, session: Option<SessionId>) {
-        let began = Instant::now();
+        let began = time::now();
         let is_ahead = |(first, since): &(SessionId, Instant)| Some(*first) != session && *since <= began;
         let end = began + WAIT_MAX;
         loop {
-            let (changed, now) = (self.changed.notified(), Instant::now());
+            let (changed, now) = (self.changed.notified(), time::now());
             let deadline = lock(&self.queues).get_mut(key).and_then(|queue| {
                 (queue.advance(now) && queue.sessions.first().is_some_and(is_ahead)).then_some(queue.deadline)
             });

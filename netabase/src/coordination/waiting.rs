@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use super::{Lock, LockGuard, RETRY_INTERVAL, is_outage};
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 use crate::{Change, Changes, Error, Netabase, Query, Record as _, RecordOf, Result, Schema, entropy};
 
 const SEPARATOR: &str = "\0waiter ";
@@ -76,7 +76,7 @@ impl<S: Schema> Netabase<S> {
         if let Some(guard) = self.lock_if_next(name, holder, lease, None).await? {
             return Ok(Some(guard));
         }
-        let taken = Instant::now();
+        let taken = time::now();
         let ticket = match self.take_ticket(name, holder, ticket_lease).await {
             Ok(Some(ticket)) => Some(ticket),
             Err(Error::NotAuthorized { .. }) => None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::row::Vector;
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 /// The least time between two reports, except for the last one of a fetch.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -53,7 +53,7 @@ impl Progress {
         [above, arrived, goal]: [&Vector; 3],
         bytes: u64,
     ) -> Option<SyncProgress> {
-        let (mut last, now) = (self.lock(), Instant::now());
+        let (mut last, now) = (self.lock(), time::now());
         let earlier = last.take().filter(|fetch| fetch.progress.done < fetch.progress.total);
         let known = goal.count_common(above);
         let total = goal.count().saturating_sub(known).max(1);

@@ -23,7 +23,7 @@ use crate::error::Error;
 use crate::error::Result;
 use crate::schema::{After, Plan, Query, RecordOf, RecordVtable, Schema};
 use crate::storage::Pages;
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 #[cfg(feature = "client")]
 pub(super) use self::agreed::with_cascade;
@@ -115,7 +115,7 @@ impl Rest {
     async fn next_step(&self, origin: &Origin) -> Result<Step> {
         // A step without records never waits.
         tokio::task::coop::consume_budget().await;
-        let began = Instant::now();
+        let began = time::now();
         let limit = self.pace.records().min(self.plan.limit.unwrap_or(usize::MAX));
         let plan = Plan { limit: Some(limit), ..self.plan.clone() };
         let (rows, next): (Vec<_>, _) = match origin.of(&self.vtable) {
@@ -133,6 +133,6 @@ impl Rest {
         let left = self.plan.limit.map(|limit| limit.saturating_sub(rows.len()));
         self.plan.limit = if next.is_some() { left } else { Some(0) };
         self.plan.after = next;
-        self.pace.advance(began.elapsed());
+        self.pace.advance(time::now() - began);
     }
 }

@@ -18,6 +18,7 @@ use crate::error::Result;
 use crate::network::{Identity, NetworkLimits};
 use crate::node::{Limits, Options, Tuning};
 use crate::schema::{Catalog, Schema};
+use crate::tasks;
 
 /// The options of a node. Created by [`Netabase::start`]; await it to start the node.
 ///
@@ -170,7 +171,7 @@ impl<S: Schema> Start<S> {
     async fn run(self) -> Result<Netabase<S>> {
         self.options.check()?;
         let catalog = Catalog::of::<S>()?;
-        let node = start_node(self.options, catalog.clone()).await?;
+        let node = tasks::on_real_time(start_node(self.options, catalog.clone())).await?;
         Ok(Netabase {
             #[cfg(feature = "dht")]
             publishing: start_publishing(&node, catalog)?,

@@ -19,7 +19,7 @@ use crate::command::{Action, Applied, IdempotentRequest, RecordKey, Transaction}
 use crate::error::{Error, Result};
 use crate::schema::Schema;
 use crate::sync::lock;
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 
 /// How often the closure runs before the transaction fails with [`Error::Conflict`].
 const RUNS_MAX: u32 = 64;
@@ -188,10 +188,10 @@ where
             origin.submitter()?.wait_for_turn(key).await;
         }
         let run = Run::begin(origin, &predicted_refusals, generated_keys).await?;
-        let (began, _ends) = (Instant::now(), EndOnDrop(&run));
+        let (began, _ends) = (time::now(), EndOnDrop(&run));
         let result = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
         generated_keys = run.take_generated_keys();
-        let was_slow = began.elapsed() >= VIEW_LIFETIME;
+        let was_slow = time::now() - began >= VIEW_LIFETIME;
         let RunResult { mut transaction, again } = match run.end(result.is_ok(), name.is_some()).await {
             Ok(ended) => ended,
             Err(error) => return Err(result.err().unwrap_or(error)),

@@ -130,7 +130,7 @@ impl Network {
         silence_max: Duration,
         timeout: Duration,
     ) -> impl Future<Output = RequestResult> + Send + use<> {
-        let began = Instant::now();
+        let began = time::now();
         let (mut due, deadline) = (began + silence_max, began + timeout);
         let sent = self.transport.send(to, channel, payload, deadline);
         let transport = Arc::clone(&self.transport);
@@ -165,7 +165,7 @@ impl Network {
 
     /// Returns whether a part of a message has crossed the link to this peer within this time.
     pub(crate) fn has_moved_within(&self, peer: PeerId, time: Duration) -> bool {
-        self.transport.moved_at(peer).is_some_and(|at| at.elapsed() < time)
+        self.transport.moved_at(peer).is_some_and(|at| time::now() - at < time)
     }
 
     pub(crate) fn peer_id(&self) -> PeerId {

@@ -17,7 +17,7 @@ use crate::consensus::{Control, Replica, member_id, peer_of};
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes;
 use crate::tasks;
-use crate::tasks::time::Instant;
+use crate::tasks::time;
 
 /// How long objections of the leader are ignored: a new leader may object only because some members have not answered
 /// yet.
@@ -84,7 +84,7 @@ impl Node {
             let roster = replica.roster();
             roster.has_left(&id) && roster.epoch == local_status.epoch.0 && local_status.entered_by_majority
         });
-        let outcome = match tokio::time::timeout(self.request_timeout, done).await {
+        let outcome = match time::timeout(self.request_timeout, done).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(()),
             Err(_) => return Err(Error::Timeout),
@@ -94,8 +94,8 @@ impl Node {
 
     /// Asks the leader whether the cluster can continue without this member. Waits until there is a leader.
     async fn check_leave(&self, leaving: PeerId) -> Result<()> {
-        let began = Instant::now();
-        let mut interval = tokio::time::interval(RETRY_INTERVAL);
+        let began = time::now();
+        let mut interval = time::interval(RETRY_INTERVAL);
         loop {
             interval.tick().await;
             let (answer, answered) = oneshot::channel();
@@ -103,8 +103,8 @@ impl Node {
             let gone = || self.failure().unwrap_or(Error::ShutDown);
             asked.map_err(|_| gone())?;
             match tasks::answer(&self.control, answered).await.ok_or_else(gone)? {
-                Err(Error::NoQuorum) if began.elapsed() < self.request_timeout => {}
-                Err(Error::InvalidCall { .. }) if began.elapsed() < OBJECTION_GRACE_PERIOD => {}
+                Err(Error::NoQuorum) if time::now() - began < self.request_timeout => {}
+                Err(Error::InvalidCall { .. }) if time::now() - began < OBJECTION_GRACE_PERIOD => {}
                 verdict => return verdict,
             }
         }

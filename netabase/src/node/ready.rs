@@ -10,6 +10,7 @@ use crate::cluster::Role;
 use crate::command::{Action, Conversion};
 use crate::consensus::{LocalStatus, has_room_for_unreachable_voter, member_id};
 use crate::error::{Error, Result};
+use crate::tasks::time;
 
 /// How long the only voter may take to become leader; it needs one commit of its log.
 const LEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,7 +24,7 @@ impl Node {
     /// chosen, so reads would miss them.
     pub(super) async fn wait_until_leader(&self) -> Result<()> {
         let mut local_status = self.follow();
-        let waited = tokio::time::timeout(LEAD_TIMEOUT, local_status.wait_for(|local_status| local_status.leads)).await;
+        let waited = time::timeout(LEAD_TIMEOUT, local_status.wait_for(|local_status| local_status.leads)).await;
         match waited {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(self.failure().unwrap_or(Error::ShutDown)),
@@ -42,7 +43,7 @@ impl Node {
             let is_announced = roster.member(&me).is_none_or(|known| known.reads == newest);
             is_announced && newest.keys().all(|record| roster.readable(*record) <= versions.active(*record))
         };
-        let waited = tokio::time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_upgraded())).await;
+        let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_upgraded())).await;
         match waited {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(self.failure().unwrap_or(Error::ShutDown)),
@@ -120,7 +121,7 @@ impl Node {
     async fn current(&self) -> Result<()> {
         let mut local_status = self.follow();
         let led = local_status.wait_for(|local_status| local_status.leader.is_some());
-        let known = match tokio::time::timeout(LEADER_WAIT, led.map_ok(|local_status| local_status.known)).await {
+        let known = match time::timeout(LEADER_WAIT, led.map_ok(|local_status| local_status.known)).await {
             Ok(Ok(known)) => known,
             Ok(Err(_)) => return Err(self.reason_of_end().await),
             Err(_) => return Err(Error::NoQuorum),
@@ -151,7 +152,7 @@ impl Node {
             let node_events = local_status.wait_for(|now| progress(now) != before).map_ok(drop);
             // A snapshot may take any time: the member itself gives up if its peers do not answer.
             let progress_timeout = if before.3 { Duration::MAX } else { PROGRESS_TIMEOUT };
-            match tokio::time::timeout(progress_timeout, node_events).await {
+            match time::timeout(progress_timeout, node_events).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(self.reason_of_end().await),
                 Err(_) => return Err(Error::NoQuorum),

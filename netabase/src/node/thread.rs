@@ -274,7 +274,7 @@ impl Node {
             drop((replica, views, volume));
             self.eventual.iter().for_each(|eventual| eventual.release());
             // A read that still runs in another task can keep the file open for longer than this timeout.
-            let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
+            let _ = tasks::time::timeout(CLOSE_TIMEOUT, closed).await;
             // The last dropped store closes its file on a thread of its own.
             wait_until_closed(&self.disk_full_policy).await;
         }

@@ -7,7 +7,6 @@ use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
-pub(crate) use tokio::time;
 
 use super::Task;
 #[cfg(any(test, feature = "testing"))]
@@ -15,6 +14,9 @@ use super::simulated;
 use crate::error::{Error, Result};
 #[cfg(any(test, feature = "testing"))]
 use crate::simulated::{Host, World};
+
+pub(super) mod fallback;
+pub(crate) mod time;
 
 /// A thread that was started.
 #[derive(Debug)]
@@ -71,7 +73,7 @@ pub(crate) fn spawn_thread<F: Future<Output = ()> + 'static>(
     thread::Builder::new().name(name.into()).spawn(run).map(Thread::Real).map_err(failed)
 }
 
-/// Starts a task on the runtime of the caller. `None` if it panicked or was cancelled.
+/// Starts a task on the runtime of the caller, or on the fallback runtime. `None` if it panicked or was cancelled.
 pub(crate) fn spawn<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> impl Future<Output = Option<T>> + Send {
@@ -80,7 +82,7 @@ pub(crate) fn spawn<T: Send + 'static>(
     if let Some(world) = World::current() {
         return Task::Simulated(simulated::spawn(&world, task));
     }
-    Task::Real(tokio::spawn(task))
+    Task::Real(fallback::runtime().spawn(task))
 }
 
 /// Starts work that blocks its thread, such as disk access. It also ends if the future is dropped.
@@ -100,7 +102,7 @@ fn start_blocking(work: Box<dyn FnOnce() + Send>) {
     if let Some(world) = World::current() {
         return simulated::spawn_blocking(&world, work);
     }
-    drop(tokio::task::spawn_blocking(work));
+    drop(fallback::runtime().spawn_blocking(work));
 }
 
 /// The same for long work, such as copying the whole state. It gets a thread with low priority: a thread cannot raise its

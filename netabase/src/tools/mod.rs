@@ -85,7 +85,7 @@ impl Inspector {
         Inspector {
             records: JsonRecords::new(source.clone(), catalog),
             source,
-            connect_by: Instant::now() + CONNECT_WAIT,
+            connect_by: tasks::time::now() + CONNECT_WAIT,
         }
     }
 

@@ -12,7 +12,7 @@ use crate::cluster::tool_message::Health;
 use crate::error::{Error, Result};
 use crate::network::{ClusterId, Network};
 use crate::node::Node;
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 /// How long a new client waits for its connections to all nodes.
 pub(super) const CONNECT_WAIT: Duration = Duration::from_secs(3);
@@ -43,7 +43,7 @@ impl Survey {
     pub(super) async fn of_node(node: &Node) -> Result<Self> {
         node.failure().map_or(Ok(()), Err)?;
         let voters: Vec<PeerId> = node.local_status().voters.iter().copied().collect();
-        let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, Instant::now()).await?;
+        let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, time::now()).await?;
         if let Some(this_node) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
             this_node.health = Some(node.health()?);
         }

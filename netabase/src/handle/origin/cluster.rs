@@ -15,7 +15,7 @@ use crate::machine::{Recorded, recorded};
 #[cfg(feature = "paxos")]
 use crate::node::Node;
 use crate::schema::{Catalog, RecordId};
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 
 /// How long a call waits for the second protocol level. A new cluster activates it just after its start, and a client learns
 /// that from its next greeting.
@@ -69,10 +69,10 @@ impl Origin {
 
     /// Takes the next number for a generated key of the record type with this id and name.
     pub(in crate::handle) async fn take_number(&self, (record, name): (RecordId, &str)) -> Result<u64> {
-        let deadline = Instant::now() + LEVEL_TIMEOUT;
+        let deadline = time::now() + LEVEL_TIMEOUT;
         while self.active(RecordId::LEVEL)? < Some(Level::SECOND.number()) {
             self.confirm_reads().await?;
-            if Instant::now() >= deadline {
+            if time::now() >= deadline {
                 return Err(Error::UpgradePending { record: name.to_owned(), active: None });
             }
             time::sleep(LEVEL_POLL_INTERVAL).await;

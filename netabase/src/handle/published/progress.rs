@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::network::DhtHandle;
+use crate::tasks::time::timeout;
 
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 

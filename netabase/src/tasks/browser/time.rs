@@ -14,6 +14,10 @@ pub(crate) type Sleep = Delay;
 #[derive(Debug)]
 pub(crate) struct Elapsed;
 
+pub(crate) fn now() -> Instant {
+    Instant::now()
+}
+
 pub(crate) fn sleep(duration: Duration) -> Sleep {
     Delay::new(duration)
 }

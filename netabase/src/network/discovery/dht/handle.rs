@@ -14,6 +14,7 @@ use crate::{
     error::{Error, Result},
     network::dialer::FoundPeers,
 };
+use crate::tasks::time;
 
 /// Publishes and fetches records in the DHT. Cheap to clone, and does not keep the DHT node running.
 #[derive(Clone, Debug)]
@@ -157,7 +158,7 @@ impl DhtHandle {
             while found.changed().await.is_ok() {}
             Ok(())
         };
-        let is_complete = match tokio::time::timeout(timeout, search).await {
+        let is_complete = match time::timeout(timeout, search).await {
             Ok(ended) => ended.map(|()| true)?,
             Err(_elapsed) => false,
         };
