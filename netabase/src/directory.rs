@@ -18,9 +18,9 @@ use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError,
 };
 use crate::system;
+use crate::system::access::create_private_directories;
 use crate::system::space::free_bytes;
 use crate::tasks;
-use crate::system::access::create_private_directories;
 
 mod compaction_files;
 mod lock;

@@ -22,10 +22,10 @@ mod simulated;
 
 #[cfg(target_family = "wasm")]
 pub(crate) use self::browser::{Thread, spawn, spawn_blocking, spawn_thread, time};
-#[cfg(feature = "native")]
-pub(crate) use self::native::{fallback::on_real_time, wait_for_threads};
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use self::native::{Thread, spawn, spawn_blocking, spawn_thread, time};
+#[cfg(feature = "native")]
+pub(crate) use self::native::{fallback::on_real_time, wait_for_threads};
 #[cfg(feature = "paxos")]
 pub(crate) use self::native::{spawn_in_background, wait_for_progress};
 

@@ -18,9 +18,6 @@ const FORM_BYTES_MAX: usize = 64 << 20;
 
 impl Console {
     /// Returns the routes, for `Router::nest` or as a whole site. Starts a task that follows the cluster until they are dropped.
-    ///
-    /// # Panics
-    /// Outside of a tokio runtime.
     pub fn router<T>(self) -> Router<T> {
         let shared = Arc::new(Shared { monitor: Monitor::start(self.inspector.clone()), console: self });
         let file = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 use super::space::LOW_WATER_BYTES;
 use crate::storage::{CompactionFiles, DiskFullPolicy, Engine, OverflowFile, RedbEngine, StoreError, file_backend};
 use crate::sync::lock;
+use crate::system::access::create_private_file;
 use crate::system::space::{allocated_bytes, free_bytes};
 use crate::system::{CAN_REPLACE_OPEN_FILES, sync_directory, sync_file};
-use crate::system::access::create_private_file;
 
 /// A redb file in a directory that only this process has open.
 #[derive(Debug)]

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use super::{JOURNAL, LOG, REDB};
 use crate::error::{Error, Result};
-use crate::system::space::{allocate, allocated_bytes};
 use crate::system::access::private_file;
+use crate::system::space::{allocate, allocated_bytes};
 
 const NAME: &str = "reserve";
 /// The smallest size, and the step in which the file grows. A start needs half of it at most.

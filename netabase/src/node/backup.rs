@@ -11,15 +11,15 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use self::file::BackupFile;
 pub(super) use self::parts::LEFT_OUT;
 pub(crate) use self::parts::{BackupParts, BackupSource};
 pub(crate) use self::stream::{BackupStream, stream_failed};
 use crate::error::{Error, Result};
-use crate::storage::archive::{ArchiveError, RandomAccessFile};
 use crate::storage::StoreError;
-use crate::system::{sync_entry, sync_if_supported};
+use crate::storage::archive::{ArchiveError, RandomAccessFile};
 use crate::system::access::{make_private, private_file};
-use self::file::BackupFile;
+use crate::system::{sync_entry, sync_if_supported};
 
 mod file;
 mod parts;

@@ -28,8 +28,8 @@ use crate::network::Identity;
 use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
 use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend};
-use crate::tasks;
 use crate::system::access::create_private_file;
+use crate::tasks;
 
 /// The kind of store in a restored directory.
 const KIND: StoreKind = StoreKind::Redb;
@@ -53,10 +53,9 @@ pub(crate) async fn restore(
 ) -> Result<()> {
     let (directory, (_caller, is_awaited)) = (directory.to_owned(), tasks::caller());
     // In a task, so that the directory is also removed if the caller is cancelled.
-    let restored =
-        tasks::spawn(
-            async move { restore_or_clear(source, &directory, identity, Box::new(catalog), Arc::new(is_awaited)).await },
-        );
+    let restored = tasks::spawn(async move {
+        restore_or_clear(source, &directory, identity, Box::new(catalog), Arc::new(is_awaited)).await
+    });
     restored.await.unwrap_or(Err(Error::ShutDown))
 }
 

@@ -353,7 +353,8 @@ impl Volume for Directory {
         let archive_path = self.file(&archive_name(cluster));
         let moved = || -> std::io::Result<()> {
             create_private_directories(&archive_path)?;
-            let mut metadata_file = private_file().create(true).truncate(true).open(archive_path.join(METADATA_FILE))?;
+            let mut metadata_file =
+                private_file().create(true).truncate(true).open(archive_path.join(METADATA_FILE))?;
             metadata_file.write_all(metadata)?;
             metadata_file.sync_all()?;
             for entry in fs::read_dir(&self.path)? {

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use super::engine::StoreError;
 use super::file_lock::{FileLock, lock_file};
-use crate::system::{sync_directory, sync_entry, sync_file};
 use crate::system::access::{create_private_directories, create_private_directory};
+use crate::system::{sync_directory, sync_entry, sync_file};
 
 const LOCK: &str = "lock";
 

@@ -14,13 +14,13 @@ use crate::client::Shared;
 use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
 use crate::error::{Error, Result};
 use crate::handle::{Backup, JsonSource};
+use crate::network::Identity;
 use crate::node::backup::{self, BackupParts, BackupStream, PartialBackup};
 use crate::node::{self, RestoreSource, unusable_backup};
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::storage::{StoreError, file_backend};
 use crate::tasks;
-use crate::network::Identity;
 
 impl Inspector {
     /// Writes a backup to a new file on this machine, as [`Netabase::backup`](crate::Netabase::backup) does. The node with the newest
@@ -146,7 +146,11 @@ pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsR
 ///
 /// # Errors
 /// Those of [`restore_from`].
-pub async fn restore_from_as(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>, identity: Identity) -> Result<()> {
+pub async fn restore_from_as(
+    backup: impl Read + Send + 'static,
+    data_dir: impl AsRef<Path>,
+    identity: Identity,
+) -> Result<()> {
     node::restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), Some(identity), catalog_of).await
 }
 

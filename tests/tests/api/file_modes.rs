@@ -39,7 +39,8 @@ async fn new_files_are_for_their_owner_alone() -> Result {
         let root = tempfile::tempdir()?;
         let path = |name| root.path().join(name);
         Identity::load_or_create(path("keys/node"))?;
-        let db = Netabase::<Note>::start().data_dir(path("a/b/data")).store(store).listen("/ip4/127.0.0.1/tcp/0").await?;
+        let db =
+            Netabase::<Note>::start().data_dir(path("a/b/data")).store(store).listen("/ip4/127.0.0.1/tcp/0").await?;
         db.put_record(Note::of(1)).await?;
 
         db.backup(path("of-node")).await?;

@@ -31,7 +31,10 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("machine", &["schema", "command", "storage"]),
     ("network", &["clock", "entropy", "simulated", "system", "tasks"]),
     ("directory", &["storage", "system", "tasks"]),
-    ("cluster", &["clock", "entropy", "schema", "command", "storage", "machine", "network", "event", "system", "tasks"]),
+    (
+        "cluster",
+        &["clock", "entropy", "schema", "command", "storage", "machine", "network", "event", "system", "tasks"],
+    ),
     (
         "consensus",
         &[

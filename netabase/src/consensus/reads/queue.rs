@@ -12,7 +12,7 @@ use tokio::sync::{Notify, oneshot};
 use super::READERS_MAX;
 use crate::error::{Error, Result};
 use crate::network::Reply;
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 use crate::timing::Histogram;
 
 /// A reader that waits for a read index.
@@ -87,7 +87,7 @@ impl ReadQueue {
     pub(crate) async fn wait(&self) -> Option<Result<()>> {
         let _timer = self.timings().confirmations.start();
         let (answer, answered) = oneshot::channel();
-        let reader = PendingRead::Local { answer, until: Instant::now() + self.timeout };
+        let reader = PendingRead::Local { answer, until: time::now() + self.timeout };
         let first = {
             let mut queue = self.shared.readers();
             let readers = queue.as_mut()?;

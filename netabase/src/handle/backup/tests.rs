@@ -65,14 +65,8 @@ async fn a_backup_during_writes_has_the_state_of_its_round() {
     receipt = db.put_record(item(1_001)).await.expect("the write succeeds");
     assert!(receipt.round() > Some(backup.round));
 
-    let mut again = machine(Arc::new(MemoryEngine::default()));
     let log = cluster.replica(0).log();
-    let rows = log.read_chosen(1, usize::MAX).expect("the read succeeds");
-    for row in rows.iter().take_while(|row| row.round <= backup.round) {
-        again.apply(row.round, &row.entry).expect("the read succeeds");
-    }
-    assert_eq!(again.applied(), backup.round);
-    assert_eq!(hash_of(&path), again.state_hash().expect("the read succeeds"));
+    assert_eq!(hash_of(&path), expected(&log, backup.round));
     drop(log);
 
     let refused = db.backup(&path).await;

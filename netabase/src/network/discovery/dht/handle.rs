@@ -10,11 +10,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::limits::{PROVIDED_MAX, REQUESTS_MAX};
 use super::rendezvous::Rendezvous;
 use super::signed_value::{SignedValue, ValueKey};
+use crate::tasks::time;
 use crate::{
     error::{Error, Result},
     network::dialer::FoundPeers,
 };
-use crate::tasks::time;
 
 /// Publishes and fetches records in the DHT. Cheap to clone, and does not keep the DHT node running.
 #[derive(Clone, Debug)]
