@@ -1,4 +1,5 @@
-# Three nodes of the example `service` (examples/src/service.rs). Build an image that runs it, and name it below. Then:
+# Three nodes of the example `service` (examples/src/service.rs). Build an image that runs it and contains the command line
+# `netabase`, and name it below. Then:
 #
 #   founders=$(netabase keys keys \
 #       netabase-0=/dns4/netabase-0.netabase/tcp/4001 \
@@ -7,6 +8,9 @@
 #   kubectl create secret generic netabase-keys --from-file=keys
 #   kubectl create configmap netabase --from-literal=founders="$founders"
 #   kubectl apply -f kubernetes.yaml
+#   kubectl exec netabase-0 -- netabase status
+#
+# netabase/docs/deployment.md says how to add nodes and restore a backup.
 apiVersion: v1
 kind: Service
 metadata:
@@ -18,6 +22,16 @@ spec:
   selector: { app: netabase }
   ports:
     - { name: peers, port: 4001 }
+---
+# A drain evicts a pod only while all others are ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: netabase
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: netabase }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -36,6 +50,13 @@ spec:
     spec:
       # A node hands over its leadership, and writes what is in memory.
       terminationGracePeriodSeconds: 30
+      # Each pod needs its own machine, so that the loss of one leaves a majority. Remove this for a trial on a single machine.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app: netabase }
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -57,7 +78,11 @@ spec:
             - { name: NODE_DATA, value: /var/lib/netabase/data }
             - { name: NODE_LISTEN, value: /ip4/0.0.0.0/tcp/4001 }
             - { name: NODE_HEALTH, value: "0.0.0.0:8080" }
+            # The node writes this file, and the command line reads it.
+            - { name: NODE_ADMIN_INVITE, value: /run/netabase/admin.invite }
+            - { name: NETABASE_INVITE, value: /run/netabase/admin.invite }
           volumeMounts:
+            - { name: run, mountPath: /run/netabase }
             - { name: data, mountPath: /var/lib/netabase }
             # Each pod gets only its own key.
             - { name: keys, mountPath: /etc/netabase/node.key, subPathExpr: $(POD_NAME).key, readOnly: true }
@@ -74,6 +99,8 @@ spec:
             httpGet: { path: /livez, port: health }
             periodSeconds: 10
       volumes:
+        - name: run
+          emptyDir: { medium: Memory }
         - name: keys
           # With the default mode, 0644, everyone can read the key, and the node refuses it.
           secret: { secretName: netabase-keys, defaultMode: 0400 }

@@ -5,17 +5,26 @@
 //! export NODE_FOUNDERS=$(netabase keys keys node-0=/ip4/127.0.0.1/tcp/4001)
 //! export NODE_KEY=keys/node-0.key NODE_DATA=netabase-data/service
 //! export NODE_LISTEN=/ip4/127.0.0.1/tcp/4001 NODE_HEALTH=127.0.0.1:8080
+//! export NODE_ADMIN_INVITE=keys/admin.invite    # optional
 //! cargo run -p netabase-examples --bin service
 //! curl localhost:8080/readyz
+//! netabase --invite keys/admin.invite status
 //! ```
 
 mod stop_signal;
 
+use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use netabase::Identity;
 use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
+
+/// A copy of the invite in `NODE_ADMIN_INVITE` is of no use after this time.
+const INVITE_LIFETIME: Duration = Duration::from_secs(3_600);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 struct Account {
@@ -51,6 +60,9 @@ async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let stop_signal = stop_signal::listen()?;
     println!("serving the probes on {}", listener.local_addr()?);
     let probes: axum::Router = netabase::console::probes(db.inspector()?);
+    if let Some(path) = std::env::var_os("NODE_ADMIN_INVITE") {
+        tokio::spawn(renew_admin_invite(db.clone(), std::path::absolute(path)?));
+    }
     let mut events = db.events();
     tokio::select! {
         served = axum::serve(listener, probes) => served?,
@@ -61,4 +73,27 @@ async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let failure = db.failure();
     let stopped = db.shutdown().await;
     Ok(failure.map_or(stopped, Err)?)
+}
+
+/// Keeps a valid invite for the command line in this file. Only the user of this process can read it, who also has the node's key.
+async fn renew_admin_invite(db: Netabase<Account>, path: PathBuf) {
+    loop {
+        let delay = match write_admin_invite(&db, &path).await {
+            Ok(()) => INVITE_LIFETIME / 2,
+            Err(error) => {
+                tracing::warn!(%error, path = %path.display(), "cannot write NODE_ADMIN_INVITE; retrying");
+                RETRY_DELAY
+            }
+        };
+        tokio::time::sleep(delay).await;
+    }
+}
+
+async fn write_admin_invite(db: &Netabase<Account>, path: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    // The file has the mode 600. It comes first, so that a wrong path does not add an invite with each retry.
+    let mut file = tempfile::NamedTempFile::new_in(path.parent().ok_or("the path names no file")?)?;
+    let invite = db.shared_invite(Role::Admin, INVITE_LIFETIME).await?;
+    writeln!(file, "{invite}")?;
+    file.persist(path)?;
+    Ok(())
 }

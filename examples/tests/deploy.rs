@@ -91,3 +91,17 @@ async fn the_unit_sets_all_variables_and_its_program_stops_at_sigterm() -> Resul
     assert!(timeout(DEADLINE, process.wait()).await??.success());
     Ok(())
 }
+
+#[test]
+fn the_files_agree_on_their_paths() -> Result {
+    let invite = manifest_value("name: NODE_ADMIN_INVITE,", "value")?;
+    assert_eq!(manifest_value("name: NETABASE_INVITE,", "value")?, invite);
+    assert!(invite.starts_with(manifest_value("name: run,", "mountPath")?));
+    assert!(UNIT.contains(&format!("NODE_ADMIN_INVITE={invite}\n")));
+    assert!(include_str!("../deploy/netabase-backup.service").contains(&format!("--invite {invite} ")));
+
+    let data = manifest_value("name: NODE_DATA,", "value")?;
+    let key = manifest_value("name: NODE_KEY,", "value")?;
+    assert!(include_str!("../deploy/kubernetes-restore.yaml").contains(&format!("restore - {data} --key {key}\n")));
+    Ok(())
+}

@@ -15,8 +15,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
-use netabase::{Identity, Invite};
 use netabase::tools::{self, Inspector};
+use netabase::{Identity, Invite};
 use serde_json::json;
 
 use crate::arguments::{Arguments, Command, Inspect, Options, is_standard_stream};
@@ -147,7 +147,10 @@ impl Session<'_> {
 /// Creates no key, since a mistyped name would then give the directory to a node that does not exist.
 fn read_key(path: &Path) -> Result<Identity> {
     if matches!(path.try_exists(), Ok(false)) {
-        return Err(Failure::Usage(format!("the key `{}` does not exist: name a file that `netabase keys` has created", path.display())));
+        return Err(Failure::Usage(format!(
+            "the key `{}` does not exist: name a file that `netabase keys` has created",
+            path.display()
+        )));
     }
     Ok(Identity::load_or_create_file(path)?)
 }

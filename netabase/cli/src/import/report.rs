@@ -141,6 +141,9 @@ fn create(path: &Path) -> Result<File> {
     // The rows are as secret as the records.
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.write(true).create_new(true).open(path)
+    options
+        .write(true)
+        .create_new(true)
+        .open(path)
         .map_err(|error| Failure::Usage(format!("`--bad-rows` needs a new file: {}: {error}", path.display())))
 }

@@ -18,8 +18,11 @@ async fn an_invite_outlasts_the_nodes_that_it_names() -> Result {
     let (with_text, with_file) = (&cluster.cli, Cli { invite: Some(file.display().to_string()), dir: None });
     assert_eq!(with_file.json("members").await?.len(), 3);
     let (first, second) = (full_address(&cluster.nodes[0])?, full_address(&cluster.nodes[1])?);
+    let with_members_file = format!("count account --members-file {}", cluster.path("elsewhere").display());
+    with_text.text(&with_members_file).await?;
     cluster.stop(0).await?;
 
+    assert_eq!(with_text.text(&with_members_file).await?, "1");
     assert_eq!(with_file.text("count account").await?, "1");
     let failed = with_text.run("count account --timeout 300ms", "").await?;
     failed.assert_failure(4, first.split_once("/p2p/").ok_or("no id")?.0);

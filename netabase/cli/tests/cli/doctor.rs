@@ -178,14 +178,12 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn full_disk() -> Result {
     let disk = SmallDisk(tempfile::tempdir()?);
     let mount =
-        Command::new("mount").args(["-t", "tmpfs", "-o", "size=100m", "tmpfs"]).arg(disk.0.path()).output().await;
-    if !mount.is_ok_and(|mount| mount.status.success()) {
-        println!("SKIPPED: this user may not mount a file system");
-        return Ok(());
-    }
+        Command::new("mount").args(["-t", "tmpfs", "-o", "size=100m", "tmpfs"]).arg(disk.0.path()).output().await?;
+    assert!(mount.status.success(), "this user may not mount a file system: {mount:?}");
     let db = start::<Bank>(&disk.0.path().join("data")).await?;
     let cli = Cli::of(&db, Role::Admin).await?;
     expect(&cli, &[]).await?;
@@ -196,22 +194,23 @@ async fn full_disk() -> Result {
     expect(&Cli::in_dir(disk.0.path().join("data")), &["full-disk"]).await.map(drop)
 }
 
-/// Runs a node for `start_process`. Does nothing otherwise.
-#[tokio::test(flavor = "multi_thread")]
-async fn node_process() -> Result {
+/// In a process of `start_process`, runs its node and exits. A test that calls `start_process` begins with this.
+async fn run_node_if_child() -> Result {
     let Ok(options) = std::env::var("NETABASE_TEST_NODE") else { return Ok(()) };
     let (dir, invite, skew_s): (PathBuf, Invite, i64) = serde_json::from_str(&options)?;
     netabase::testing::skew_clock(skew_s);
     let db = start::<Bank>(&dir).join(invite).await?;
     eprintln!("{}", db.peer_id());
-    Ok(std::io::read_to_string(std::io::stdin()).map(drop)?)
+    std::io::read_to_string(std::io::stdin())?;
+    std::process::exit(0)
 }
 
 /// Starts a voter whose clock is ahead by this many seconds.
 async fn start_process(cluster: &Cluster, skew_s: i64) -> Result<(Child, PeerId)> {
     let options = json!([cluster.path("process"), cluster.nodes[0].invite(Role::Voter).await?, skew_s]);
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["--exact", "doctor::node_process", "--nocapture"]).env("NETABASE_TEST_NODE", options.to_string());
+    let test = std::thread::current().name().ok_or("the thread of the test has no name")?.to_owned();
+    command.args(["--exact", &test, "--nocapture"]).env("NETABASE_TEST_NODE", options.to_string());
     let mut process =
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
     let line = BufReader::new(process.stderr.take().ok_or("no output")?).lines().next_line().await?;
@@ -220,6 +219,7 @@ async fn start_process(cluster: &Cluster, skew_s: i64) -> Result<(Child, PeerId)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_clock() -> Result {
+    run_node_if_child().await?;
     let cluster = Cluster::start(2, 0).await?;
     let (_process, peer) = start_process(&cluster, -600).await?;
     expect_at(&cluster.cli, "wrong-clock", peer).await
@@ -227,6 +227,7 @@ async fn wrong_clock() -> Result {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_files_of_a_killed_node_are_not_damaged_and_stay_unchanged() -> Result {
+    run_node_if_child().await?;
     let cluster = Cluster::start(1, 10).await?;
     let (mut process, _) = start_process(&cluster, 0).await?;
     process.kill().await?;

@@ -135,6 +135,7 @@ impl Cli {
         command
             .args(arguments.split(' '))
             .env_remove("NETABASE_INVITE")
+            .env_remove("NETABASE_MEMBERS_FILE")
             .env_remove("NETABASE_PEERS")
             .envs(self.invite.iter().map(|invite| ("NETABASE_INVITE", invite)));
         if let Some(dir) = &self.dir {

@@ -76,6 +76,8 @@ async fn an_import_says_what_it_has_stored_and_can_skip_bad_rows() -> Result {
     assert!(skipped.output.starts_with("Stored 5 records: 3 new, 2 replaced. Refused 4 rows: see "), "{skipped:?}");
     assert!(skipped.errors.contains("line 9: `title` is \"a\": another `order` already has"), "{skipped:?}");
     assert_eq!(std::fs::read_to_string(site.path("rest"))?, bad.concat() + &line(6, "a"));
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(site.path("rest"))?) & 0o777, 0o600);
     assert_eq!(site.take_ids().await?, [1, 2, 3, 4, 5]);
     site.import(&skip, &input).await?.assert_failure(2, "needs a new file");
     assert!(site.take_ids().await?.is_empty());
