@@ -1,4 +1,4 @@
-//! Creates a new cluster of one from a backup: a new identity and a new cluster id, but the same records. If the backup
+//! Creates a new cluster of one from a backup: a new cluster id, but the same records. If the backup
 //! is from a private network, the directory belongs to no cluster.
 //!
 //! Invariants:
@@ -13,7 +13,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::backup::BackupParts;
+use super::backup::{BackupParts, LEFT_OUT};
 use super::consistency;
 use super::lost_votes::create_log;
 use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
@@ -27,14 +27,12 @@ use crate::machine::{Machine, Roster, RoundSource};
 use crate::network::Identity;
 use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
-use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend, layout};
+use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend};
+use crate::system::access::create_private_file;
 use crate::tasks;
 
 /// The kind of store in a restored directory.
 const KIND: StoreKind = StoreKind::Redb;
-
-/// The rows that a new cluster does not take over: sessions, which no client can continue, and the roster.
-const LEFT_OUT: &[u8] = &[layout::SPACE_SESSION, layout::SPACE_ROSTER];
 
 /// The copy of a backup that comes from a reader. Its hashes and its header are at its end, so it is stored before it is used.
 const RECEIVED: &str = "received.backup";
@@ -46,17 +44,18 @@ pub(crate) enum RestoreSource {
 }
 
 /// Creates the directory of a cluster of one that holds the records of the backup. `catalog` gets the file of the backup.
+/// Without an `identity`, the directory gets a new key.
 pub(crate) async fn restore(
     source: RestoreSource,
     directory: &Path,
+    identity: Option<Identity>,
     catalog: impl FnOnce(&Path) -> Result<Catalog> + Send + 'static,
 ) -> Result<()> {
     let (directory, (_caller, is_awaited)) = (directory.to_owned(), tasks::caller());
     // In a task, so that the directory is also removed if the caller is cancelled.
-    let restored =
-        tasks::spawn(
-            async move { restore_or_clear(source, &directory, Box::new(catalog), Arc::new(is_awaited)).await },
-        );
+    let restored = tasks::spawn(async move {
+        restore_or_clear(source, &directory, identity, Box::new(catalog), Arc::new(is_awaited)).await
+    });
     restored.await.unwrap_or(Err(Error::ShutDown))
 }
 
@@ -67,6 +66,7 @@ type CatalogOf = Box<dyn FnOnce(&Path) -> Result<Catalog> + Send>;
 async fn restore_or_clear(
     source: RestoreSource,
     directory: &Path,
+    identity: Option<Identity>,
     catalog: CatalogOf,
     is_awaited: IsAwaited,
 ) -> Result<()> {
@@ -77,7 +77,7 @@ async fn restore_or_clear(
     // Again, now that no other restore and no node can use the directory.
     check_new(directory)?;
     clear(directory);
-    let made = make(source, directory, &volume, catalog, is_awaited).await;
+    let made = make(source, directory, identity, &volume, catalog, is_awaited).await;
     if made.is_err() {
         clear(directory);
         let _ = std::fs::remove_file(directory.join(LOCK));
@@ -91,6 +91,7 @@ async fn restore_or_clear(
 async fn make(
     source: RestoreSource,
     directory: &Path,
+    identity: Option<Identity>,
     volume: &Arc<dyn Volume>,
     catalog: CatalogOf,
     is_awaited: IsAwaited,
@@ -106,7 +107,7 @@ async fn make(
         catalog(&backup).map(|catalog| (backup, catalog))
     });
     let (backup, catalog) = opened.await??;
-    let identity = Identity::load_or_create(directory)?;
+    let identity = identity.map_or_else(|| Identity::load_or_create(directory), Ok)?;
     let founder = Founder { peer: identity.peer_id(), incarnation: Incarnation::new(&identity) };
     let incarnation = founder.incarnation;
     let genesis = Genesis::new(vec![founder], &catalog);
@@ -127,7 +128,7 @@ async fn make(
 
 fn receive(mut reader: Box<dyn Read + Send>, copy: &Path, is_awaited: &IsAwaited) -> Result<()> {
     let unwritten = |error| Error::storage(format!("`{}` cannot be written ({error})", copy.display()), error);
-    let (mut file, mut chunk) = (std::fs::File::create_new(copy).map_err(unwritten)?, Vec::new());
+    let (mut file, mut chunk) = (create_private_file(copy).map_err(unwritten)?, Vec::new());
     while is_awaited() {
         chunk.clear();
         let read = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
@@ -172,6 +173,7 @@ fn fill_replicated(
     is_awaited: &IsAwaited,
 ) -> Result<Store> {
     let unusable = |error: ArchiveError| unusable(backup, error);
+    // The backups of 0.1.2 and earlier contain these rows.
     let rows = begin(archive, backup, catalog)?.skipping_spaces(LEFT_OUT);
     let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
     let header = rows.into_engine(&*engine, RoundSource::Node.name().as_bytes(), &**is_awaited).map_err(unusable)?;

@@ -16,13 +16,20 @@ use std::sync::Arc;
 use crate::machine::DurableState;
 use crate::network::ClusterId;
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
+use crate::storage::layout;
 
 const MAGIC: &[u8; 8] = b"netaback";
+/// The beginning of a file that the program `age` has encrypted.
+const AGE_MAGIC: &[u8; 19] = b"age-encryption.org/";
 /// Must be raised with every change of the format above.
 const FORMAT: u32 = 1;
 const HEADER_BYTES: u64 = 8 + 4 + 8 + 8;
 /// Stands in the place of the header in a stream.
 pub(super) const STREAM_HEAD: &[u8; HEADER_BYTES as usize] = b"netabase backup, header last";
+
+/// The replicated rows that a new cluster does not take over: sessions, which no client can continue, and the roster. The roster
+/// is also secret, since the publisher key and the recall keys of the running cluster derive from it.
+pub(in crate::node) const LEFT_OUT: &[u8] = &[layout::SPACE_SESSION, layout::SPACE_ROSTER];
 
 /// The two kinds of records in a backup.
 #[derive(Debug)]
@@ -50,14 +57,14 @@ impl BackupParts<BackupSource> {
         should_continue: &dyn Fn() -> bool,
     ) -> Result<u64, ArchiveError> {
         let mut end = HEADER_BYTES;
-        let mut append = |part: &Option<BackupSource>| -> Result<u64, ArchiveError> {
+        let mut append = |part: &Option<BackupSource>, left_out: &[u8]| -> Result<u64, ArchiveError> {
             let Some((id, state)) = part else { return Ok(0) };
             let archive = FilePart::new(Arc::clone(file), end..u64::MAX);
-            let bytes = state.pack(id.0, &archive, should_continue)?.id.bytes;
+            let bytes = state.pack_without(left_out, label(*id), &archive, should_continue)?.id.bytes;
             end += bytes;
             Ok(bytes)
         };
-        let lengths = [append(&self.replicated)?, append(&self.eventual)?].map(u64::to_be_bytes);
+        let lengths = [append(&self.replicated, LEFT_OUT)?, append(&self.eventual, &[])?].map(u64::to_be_bytes);
         let header = [&MAGIC[..], &FORMAT.to_be_bytes(), &lengths.concat()].concat();
         archive::write(&**file, 0, &header)?;
         Ok(end)
@@ -75,6 +82,9 @@ impl BackupParts<FilePart> {
         if read(&file, 0)? == *archive::MAGIC {
             // Before backups contained eventually consistent records, they had the format of a snapshot file.
             return Ok(BackupParts { replicated: part(0..bytes), eventual: None });
+        }
+        if read(&file, 0)? == *AGE_MAGIC {
+            return Err(ArchiveError::Foreign("it is encrypted: pass it through `age --decrypt` first".into()));
         }
         let is_stream = read(&file, 0)? == *STREAM_HEAD;
         let (header, end) = if is_stream { (bytes - HEADER_BYTES, bytes - HEADER_BYTES) } else { (0, bytes) };
@@ -95,6 +105,12 @@ impl BackupParts<FilePart> {
         };
         Ok(BackupParts { replicated: part(HEADER_BYTES..middle), eventual: part(middle..end) })
     }
+}
+
+/// Returns the hash that stands for an id in a backup. The keys with which members find each other in a DHT derive from the id.
+fn label(id: ClusterId) -> [u8; 16] {
+    let hash = blake3::derive_key("netabase source of a backup v1", &id.0);
+    std::array::from_fn(|at| hash[at])
 }
 
 fn read<const N: usize>(file: &RandomAccessFile, at: u64) -> Result<[u8; N], ArchiveError> {

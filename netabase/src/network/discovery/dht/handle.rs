@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::limits::{PROVIDED_MAX, REQUESTS_MAX};
 use super::rendezvous::Rendezvous;
 use super::signed_value::{SignedValue, ValueKey};
+use crate::tasks::time;
 use crate::{
     error::{Error, Result},
     network::dialer::FoundPeers,
@@ -157,7 +158,7 @@ impl DhtHandle {
             while found.changed().await.is_ok() {}
             Ok(())
         };
-        let is_complete = match tokio::time::timeout(timeout, search).await {
+        let is_complete = match time::timeout(timeout, search).await {
             Ok(ended) => ended.map(|()| true)?,
             Err(_elapsed) => false,
         };
