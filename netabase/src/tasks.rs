@@ -21,11 +21,13 @@ mod native;
 mod simulated;
 
 #[cfg(target_family = "wasm")]
-pub(crate) use self::browser::{Thread, spawn, spawn_blocking, spawn_thread, time};
+pub(crate) use self::browser::{Thread, on_real_time, spawn, spawn_blocking, spawn_thread, time};
+#[cfg(all(not(target_family = "wasm"), any(feature = "native", feature = "client")))]
+pub(crate) use self::native::fallback::on_real_time;
+#[cfg(feature = "native")]
+pub(crate) use self::native::wait_for_threads;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use self::native::{Thread, spawn, spawn_blocking, spawn_thread, time};
-#[cfg(feature = "native")]
-pub(crate) use self::native::{fallback::on_real_time, wait_for_threads};
 #[cfg(feature = "paxos")]
 pub(crate) use self::native::{spawn_in_background, wait_for_progress};
 

@@ -7,9 +7,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use crate::storage::{FileLock, StoreError, lock_file};
+use crate::tasks::time;
 
 /// The name of the locked file.
 pub(crate) const LOCK: &str = "lock";
@@ -24,8 +23,8 @@ pub(super) fn lock(directory: &Path) -> Result<FileLock, StoreError> {
 
 /// Waits until the directory is unlocked, or until a timeout.
 pub(crate) async fn wait_until_unlocked(directory: &Path) {
-    let deadline = Instant::now() + UNLOCK_TIMEOUT;
-    while matches!(lock(directory), Err(StoreError::Locked)) && Instant::now() < deadline {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+    let deadline = time::now() + UNLOCK_TIMEOUT;
+    while matches!(lock(directory), Err(StoreError::Locked)) && time::now() < deadline {
+        time::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -295,8 +295,8 @@ impl<S: Schema> Connect<S> {
                     invite.check_now()?;
                 }
                 let temporary_network = NetworkSource::dialling(sockets.clone());
-                let admission =
-                    request_admission(temporary_network, &invite, identity.peer_id(), &catalog, None).await?;
+                let admission = request_admission(temporary_network, &invite, identity.peer_id(), &catalog, None);
+                let admission = crate::tasks::on_real_time(Box::pin(admission)).await?;
                 ClientTarget::of(admission.genesis.cluster, &admission.peers, &invite)
             }
         };

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::level::Level;
 use crate::sync::lock;
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 /// A request that waits for its substream.
 #[derive(Debug)]
@@ -290,7 +290,7 @@ impl Transport for Directory {
     fn report_bad_message(&self, peer: &PeerId, reason: RefusalReason) {
         self.refusals.count(reason);
         if let Some(peer_limits) = self.peer_limits(*peer) {
-            peer_limits.count_bad_message(Instant::now());
+            peer_limits.count_bad_message(time::now());
         }
     }
 
@@ -301,7 +301,7 @@ impl Transport for Directory {
     fn record_answer(&self, peer: &PeerId, answered: bool) {
         if let Some(peer) = self.peers().get(peer) {
             let mut since = lock(&peer.silent_since);
-            *since = if answered { None } else { since.or_else(|| Some(Instant::now())) };
+            *since = if answered { None } else { since.or_else(|| Some(time::now())) };
         }
     }
 

@@ -52,3 +52,8 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 ) -> impl Future<Output = Result<T>> + Send {
     std::future::ready(Ok(work()))
 }
+
+/// A web page always runs on real time.
+pub(crate) fn on_real_time<F: Future>(future: F) -> F {
+    future
+}

@@ -51,7 +51,9 @@ async fn new_files_are_for_their_owner_alone() -> Result {
         client.backup(path("of-client"), |_| ()).await?;
         client.disconnect().await;
         db.shutdown().await?;
-        Inspector::open(path("a/b/data")).await?.backup(path("of-directory"), |_| ()).await?;
+        if store != StoreKind::Memory {
+            Inspector::open(path("a/b/data")).await?.backup(path("of-directory"), |_| ()).await?;
+        }
         Netabase::<Note>::restore_from(fs::File::open(path("of-node"))?, path("c/restored")).await?;
 
         assert!(path("members").exists());

@@ -15,7 +15,7 @@ type Result = std::result::Result<(), Box<dyn std::error::Error>>;
 const HOUR: Duration = Duration::from_secs(3_600);
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Uses two nodes and a client from their start to their shutdown.
+/// Uses two nodes and two clients from their start to their shutdown.
 async fn use_a_cluster(after_start: impl FnOnce()) -> Result {
     let root = tempfile::tempdir()?;
     let start = |name| Netabase::<Note>::start().data_dir(root.path().join(name)).listen("/ip4/127.0.0.1/tcp/0");
@@ -23,8 +23,10 @@ async fn use_a_cluster(after_start: impl FnOnce()) -> Result {
     after_start();
     let learner = start("learner").join(db.invite(Role::Learner).await?).await?;
     let client = Netabase::<Note>::connect(db.shared_invite(Role::Client, HOUR).await?).await?;
+    let invite = db.invite(Role::Client).await?;
+    let member = Netabase::<Note>::connect(invite).identity(netabase::Identity::generate()).await?;
 
-    for (id, handle) in (0..).zip([&db, &learner, &client]) {
+    for (id, handle) in (0..).zip([&db, &learner, &client, &member]) {
         let mut changes = handle.watch(Note::all()).await?;
         handle.put_record(Note::of(id)).await?;
         changes.next().await.ok_or("the watch has ended")??;
@@ -37,7 +39,7 @@ async fn use_a_cluster(after_start: impl FnOnce()) -> Result {
 
     db.backup(root.path().join("backup")).await?;
     Netabase::<Note>::restore(root.path().join("backup"), root.path().join("restored")).await?;
-    for handle in [client, learner, db] {
+    for handle in [member, client, learner, db] {
         handle.shutdown().await?;
     }
     Ok(())

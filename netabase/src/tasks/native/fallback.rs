@@ -5,10 +5,9 @@
 //!
 //! The first such caller starts the runtime. Its one thread lasts as long as the process.
 
-use std::future::{pending, poll_fn};
+use std::future::pending;
 use std::sync::LazyLock;
 
-use futures::future::BoxFuture;
 use tokio::runtime::{Builder, EnterGuard, Handle};
 
 static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
@@ -48,9 +47,9 @@ fn has_real_clock() -> bool {
 }
 
 /// Gives a future a runtime on real time for all that it does, including its sockets.
-#[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a node opens sockets on the caller's thread"))]
-pub(crate) fn on_real_time<T>(mut future: BoxFuture<'_, T>) -> impl Future<Output = T> {
-    poll_fn(move |context| {
+#[cfg(any(feature = "native", feature = "client"))]
+pub(crate) fn on_real_time<F: Future + ?Sized>(mut future: std::pin::Pin<Box<F>>) -> impl Future<Output = F::Output> {
+    std::future::poll_fn(move |context| {
         let _runtime = enter_if_needed();
         future.as_mut().poll(context)
     })
