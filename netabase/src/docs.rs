@@ -22,6 +22,11 @@ for (const link of document.querySelectorAll('.docblock a[href]')) {
 pages! {
     tutorial: "tutorial.md",
     everyday: "everyday.md",
+    transactions: "transactions.md" needs "coordination",
+    watches: "watches.md",
+    sql: "sql.md",
+    shop: "shop.md" needs "http",
+    backend: "backend.md" needs "testing",
     modelling: "modelling.md" needs "search",
     schema_changes: "schema-changes.md",
     types: "types.md",
