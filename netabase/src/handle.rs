@@ -1,5 +1,11 @@
 //! The handle: how a program uses a running node, or a cluster to which it is connected as a client.
 //!
+//! ```text
+//! Netabase<S> ── types to bytes ─▶ Origin ─┬─ reads ─▶ a view of the local records, or the node of a client
+//!                                          ├─ writes ─▶ Submitter ─▶ log
+//!                                          └─ eventually consistent writes ─▶ the local copy, or the node of a client
+//! ```
+//!
 //! Invariants:
 //! - A write returns after it is applied where the handle reads, so a handle always reads its own writes.
 //! - A local read on a node completes without waiting.
@@ -160,15 +166,19 @@ use crate::schema::Schema;
 ///
 /// - Get a handle: [`start`](Self::start) a node, or [`connect`](Self::connect) to a cluster.
 /// - Read: [`get_record`](Self::get_record), [`get_records`](Self::get_records), [`query`](Self::query),
-///   [`first`](Self::first), [`page`](Self::page), [`count`](Self::count), and [`stream`](Self::stream) for results that do not fit into
-///   memory.
-/// - Write: [`put_record`](Self::put_record), [`insert_record`](Self::insert_record),
+///   [`first`](Self::first), [`page`](Self::page), [`count`](Self::count), [`count_by`](Self::count_by), and
+///   [`stream`](Self::stream) for results that do not fit into memory.
+/// - Write: [`put_record`](Self::put_record), [`insert_record`](Self::insert_record), [`create_record`](Self::create_record),
 ///   [`update_record`](Self::update_record), [`remove_record`](Self::remove_record), and
-///   [`put_records`](Self::put_records) for many records.
+///   [`put_records`](Self::put_records) and [`remove_records`](Self::remove_records) for many records.
 /// - Read and write several records at one moment: [`transaction`](Self::transaction).
 /// - Read the latest writes of all nodes: [`linearizable`](Self::linearizable).
 /// - Repeat a write safely after an error: [`request_id`](Self::request_id).
-/// - Follow changes: [`watch`](Self::watch) for records, [`events`](Self::events) for the cluster.
+/// - Follow changes: [`watch`](Self::watch) for records, [`live`](Self::live) for the result of a query,
+///   [`events`](Self::events) for the cluster.
+/// - Work without the record types: `json`, with the cargo feature of that name.
+/// - Keep some scopes on a device: [`subscribe`](Self::subscribe), [`scopes`](Self::scopes),
+///   [`refused_writes`](Self::refused_writes).
 /// - Manage the cluster: [`invite`](Self::invite), [`revoke`](Self::revoke), [`remove_member`](Self::remove_member),
 ///   [`status`](Self::status).
 /// - Keep copies: [`backup`](Self::backup) and [`restore`](Self::restore).

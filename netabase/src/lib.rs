@@ -50,7 +50,8 @@
 //! - **Node**: a program that stores all records of the cluster. A *voter* also takes part in decisions; a *learner* does
 //!   not. See [`Role`].
 //! - **Invite**: one line of text that admits one new node or client. See [`Netabase::invite`].
-//! - **Client**: a program that uses the cluster without storing any of its data. See [`Netabase::connect`].
+//! - **Client**: a program that uses the cluster through one of its nodes. It stores no records, unless it keeps a copy
+//!   of eventually consistent ones. See [`Netabase::connect`].
 //!
 //! # Reading and writing
 //!

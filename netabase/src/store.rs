@@ -207,7 +207,10 @@ impl<S: Schema> Store<S> {
         iter::from_fn(read_page).flatten().map(|row| R::__decode(&row?.value))
     }
 
-    /// Returns the number of records that a query selects, without reading their values.
+    /// Returns the number of records that a query selects.
+    ///
+    /// It reads the records only if their type has a `ttl`, the query has a condition, or a record can occur twice in the
+    /// selection.
     ///
     /// # Errors
     /// [`Error::Storage`] if the disk cannot be read.

@@ -1,4 +1,5 @@
-//! The connection of a handle that holds no data. It works through one member of the cluster at a time.
+//! The connection of a client, which works through one node of the cluster at a time. It stores no records, unless it keeps a
+//! copy of the eventually consistent ones, or of some of their scopes.
 //!
 //! ```text
 //! handle ─▶ Shared ─┬─ reads, watches, transactions ─▶ member, as single requests with an answer

@@ -1,4 +1,4 @@
-//! The client server: serves handles that hold no data and work through this member.
+//! The client server: serves the clients that work through this member.
 //!
 //! ```text
 //! client ─▶ network ─▶ ClientServer (own thread) ─┬─▶ views, hub: reads, watches

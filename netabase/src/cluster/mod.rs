@@ -6,7 +6,9 @@
 //!                      └─ on a client ─▶ client server of a member ─▶ its Relay ─▶ consensus
 //! ```
 //!
-//! Nothing here decides on the order of writes: the module `consensus` does that, and runs only on members.
+//! Invariants:
+//! - A command keeps its number when it is sent again, so it is applied once.
+//! - Nothing here decides on the order of writes: the module `consensus` does that, and runs only on members.
 //!
 //! A program that only forms private networks has only the events, the roles and the source of its network.
 

@@ -22,7 +22,8 @@
 //! - Nothing that a peer sends causes a panic, and a refused row changes nothing.
 //! - Whether a row is refused does not depend on the record types of the program (`local_copy/unread.rs`).
 //!
-//! `tests/tests/simulation/sync_model.rs` checks the protocol in every order of messages.
+//! `tests/tests/simulation/sync_model.rs` checks a separate model of the protocol, with three peers and up to three writes. The
+//! model has no scopes, checkpoints, audits or merged fields.
 
 mod audit;
 mod checkpoint;

@@ -73,7 +73,8 @@ pub struct Connect<S: Schema> {
 }
 
 impl<S: Schema> Netabase<S> {
-    /// Connects to a cluster as a client, which stores no data. Await the returned [`Connect`] to get the handle.
+    /// Connects to a cluster as a client, which stores no records unless you set [`Connect::data_dir`].
+    /// Await the returned [`Connect`] to get the handle.
     ///
     /// The handle reads and writes like that of a node, through a member of the cluster. If this member fails, the
     /// client continues at another one: each write happens once, watches miss nothing, and transactions run again.

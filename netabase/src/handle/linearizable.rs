@@ -136,7 +136,7 @@ impl<S: Schema> Linearizable<S> {
         self.read(move |db| db.first(query))
     }
 
-    /// Returns the number of records that a query selects, without reading the records.
+    /// Returns the number of records that a query selects, like [`Netabase::count`].
     ///
     /// # Errors
     /// As for [`Linearizable::query`].

@@ -103,6 +103,8 @@ impl<S: Schema> Netabase<S> {
     /// All records are read at the same moment, and returned in one `Vec`. Use [`stream`](Self::stream) if they may not
     /// fit into memory. To read page by page, use [`page`](Self::page).
     ///
+    /// On a node, the call itself reads the records. So a long scan blocks the calling thread, and no timeout can end it.
+    ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};
@@ -188,7 +190,10 @@ impl<S: Schema> Netabase<S> {
         })
     }
 
-    /// Returns the number of records that a query selects, without reading the records.
+    /// Returns the number of records that a query selects.
+    ///
+    /// It reads the records only if their type has a `ttl`, the query has a condition, or a record can occur twice in the
+    /// selection. On a node, it runs on the calling thread, like [`query`](Self::query).
     ///
     /// ```
     /// # use netabase::prelude::*;

@@ -6,8 +6,11 @@
 //! machine --draft, install--> [ active overlay ] --begin_flush--> [ flushing overlay ] --Flush::run--> engine
 //! readers <------- View ----- [ active | flushing | base snapshot ]            (one immutable value, shared)
 //! ```
-//! The machine is the only writer. Readers take the newest [`View`] from [`Views`], on any thread; reading a view takes
-//! no lock.
+//! Readers take the newest [`View`] from [`Views`], on any thread; reading a view takes no lock.
+//!
+//! Invariants:
+//! - The machine is the only writer.
+//! - A view never changes, and shows only whole rounds.
 
 #[cfg(feature = "client")]
 pub(crate) mod archive;

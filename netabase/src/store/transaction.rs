@@ -88,7 +88,7 @@ impl<S: Schema> StoreTx<'_, S> {
         Ok(self.query(query.limit(1))?.pop())
     }
 
-    /// Returns the number of records that a query selects, without reading their values.
+    /// Returns the number of records that a query selects, like [`Store::count`](super::Store::count).
     ///
     /// # Errors
     /// As for [`Store::count`].
