@@ -4,8 +4,8 @@
 
 /// Declares a module for each page. Its examples are doc tests, if the cargo features that they need are on.
 macro_rules! pages {
-    ($($module:ident: $file:literal $(needs $feature:literal)?,)*) => {$(
-        #[cfg(any(not(doctest), all(feature = "paxos" $(, feature = $feature)?)))]
+    ($($module:ident: $file:literal $(needs $feature:literal)*,)*) => {$(
+        #[cfg(any(not(doctest), all(feature = "paxos" $(, feature = $feature)*)))]
         #[doc = include_str!(concat!("../docs/", $file))]
         // Makes a link to another page point to the module of that page.
         #[doc = r"
@@ -47,7 +47,7 @@ pages! {
     recovery: "recovery.md",
     upgrades: "upgrades.md",
     networking: "networking.md" needs "dht",
-    monitoring: "monitoring.md",
+    monitoring: "monitoring.md" needs "metrics" needs "http",
     sizing: "sizing.md",
     scaling: "scaling.md",
     failures: "failures.md",
