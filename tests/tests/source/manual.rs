@@ -33,12 +33,26 @@ fn each_page_is_listed_and_compiled() {
     }
 }
 
+/// rustdoc hides a line that starts with `# `, but a reader of the Markdown file sees it.
 #[test]
-fn the_files_on_the_paths_exist() {
-    let page = read(&root().join(MANUAL).join("paths.md"));
-    let files: Vec<&str> = page.split('`').filter(|code| code.ends_with(".rs")).collect();
-    let missing: Vec<_> = files.iter().filter(|file| !root().join("netabase/src").join(file).exists()).collect();
-    assert!(!files.is_empty() && missing.is_empty(), "paths.md names {missing:?}");
+fn examples_have_no_hidden_lines() {
+    for page in markdown_files(&root().join(MANUAL)) {
+        let text = read(&page);
+        let examples = text.split("```").skip(1).step_by(2).filter(|block| block.starts_with("rust"));
+        let hidden = examples.flat_map(str::lines).find(|line| line.split_whitespace().next() == Some("#"));
+        assert_eq!(hidden, None, "{} hides a line: show the whole example", page.display());
+    }
+}
+
+#[test]
+fn the_named_source_files_exist() {
+    let exists = |file: &str| root().join("netabase/src").join(file).exists() || root().join(file).exists();
+    for name in ["paths.md", "architecture.md", "dependencies.md"] {
+        let page = read(&root().join(MANUAL).join(name));
+        let files: Vec<&str> = page.split('`').filter(|code| code.ends_with(".rs")).collect();
+        let missing: Vec<_> = files.iter().filter(|file| !exists(file)).collect();
+        assert!(!files.is_empty() && missing.is_empty(), "{name} names {missing:?}");
+    }
 }
 
 #[test]
