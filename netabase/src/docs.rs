@@ -4,8 +4,8 @@
 
 /// Declares a module for each page. Its examples are doc tests, if the cargo features that they need are on.
 macro_rules! pages {
-    ($($module:ident: $file:literal $(needs $feature:literal)?,)*) => {$(
-        #[cfg(any(not(doctest), all(feature = "paxos" $(, feature = $feature)?)))]
+    ($($module:ident: $file:literal $(needs $feature:literal)*,)*) => {$(
+        #[cfg(any(not(doctest), all(feature = "paxos" $(, feature = $feature)*)))]
         #[doc = include_str!(concat!("../docs/", $file))]
         // Makes a link to another page point to the module of that page.
         #[doc = r"
@@ -22,6 +22,11 @@ for (const link of document.querySelectorAll('.docblock a[href]')) {
 pages! {
     tutorial: "tutorial.md",
     everyday: "everyday.md",
+    transactions: "transactions.md" needs "coordination",
+    watches: "watches.md",
+    sql: "sql.md",
+    shop: "shop.md" needs "http",
+    backend: "backend.md" needs "testing",
     modelling: "modelling.md" needs "search",
     schema_changes: "schema-changes.md",
     types: "types.md",
@@ -43,7 +48,8 @@ pages! {
     damage: "damage.md",
     upgrades: "upgrades.md",
     networking: "networking.md" needs "dht",
-    monitoring: "monitoring.md",
+    monitoring: "monitoring.md" needs "metrics" needs "http",
+    encryption: "encryption.md",
     sizing: "sizing.md",
     scaling: "scaling.md",
     failures: "failures.md",
@@ -60,6 +66,7 @@ pages! {
     architecture: "architecture.md",
     paths: "paths.md",
     consensus: "consensus.md",
+    dependencies: "dependencies.md",
     membership: "membership.md",
     state: "state.md",
     storage: "storage.md",
