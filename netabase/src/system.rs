@@ -107,6 +107,13 @@ fn is_unsupported(error: &io::Error) -> bool {
         || error.raw_os_error().is_some_and(|code| CODES.contains(&code))
 }
 
+/// Returns whether a read has failed because of the medium, and not for a passing reason such as too many open files.
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    const ERROR_CRC: i32 = 23;
+    error.raw_os_error() == Some(if cfg!(windows) { ERROR_CRC } else { EIO })
+}
+
 /// Returns the directory that contains `path`.
 pub(crate) fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))

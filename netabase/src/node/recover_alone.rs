@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::rounds::OldLogs;
 use super::assemble::founding_roster;
+use super::backup::LEFT_OUT;
 use super::join::voters_that_answer;
 use super::lost_votes::{UnusableLog, create_log, is_log_older, open_log, start_log_at_store};
 use super::metadata::{NodeMetadata, Recovery};
@@ -34,13 +35,11 @@ use crate::machine::{Machine, Roster};
 use crate::network::Identity;
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::ArchiveError;
-use crate::storage::{Engine, Store, StoreError, StoreKind, Sum, layout};
+use crate::storage::{Engine, Store, StoreError, StoreKind, Sum};
 use crate::{entropy, tasks};
 
 /// Distinguishes this marker from that of a snapshot installation.
 pub(super) const MAGIC: &[u8; 8] = b"netalone";
-/// The rows that the new cluster does not take over: sessions, which no client can continue, and the roster.
-const DISCARDED_SPACES: [u8; 2] = [layout::SPACE_SESSION, layout::SPACE_ROSTER];
 /// How much is copied in one step.
 const BATCH_BYTES: usize = 8 << 20;
 /// How much may wait in memory before a flush.
@@ -395,7 +394,7 @@ fn flush(machine: &mut Machine) -> Result<()> {
 fn discard_old_rows(engine: &dyn Engine) -> Result<(), StoreError> {
     let snapshot = engine.snapshot()?;
     let (mut gone, mut sum) = (Vec::new(), Sum::stored(&*snapshot)?);
-    for space in DISCARDED_SPACES {
+    for &space in LEFT_OUT {
         for row in snapshot.scan(Bound::Included(&[space]), Bound::Excluded(&[space + 1]), false)? {
             let (key, value) = row?;
             if Sum::covers(&key) {

@@ -87,8 +87,9 @@ impl LockedDirectory {
 
     /// Returns whether only one of the two metadata files is intact. Directories of earlier releases have no copy.
     pub(crate) fn has_damaged_metadata(&self) -> bool {
-        let is_intact = |name| matches!(self.read(name), Ok(Some(file)) if checked_body(&file).is_some());
-        self.path.join(METADATA_COPY).exists() && is_intact(METADATA_FILE) != is_intact(METADATA_COPY)
+        let Ok(Some(copy)) = self.read(METADATA_COPY) else { return false };
+        let file = self.read(METADATA_FILE).ok().flatten();
+        checked_body(&copy).is_none() || intact_metadata(file.clone(), Some(copy)) != file
     }
 
     /// Returns `None` if the directory belongs to no cluster.

@@ -13,7 +13,7 @@ use crate::machine::Roster;
 use crate::network::Identity;
 use crate::node::Node;
 use crate::schema::{Record, RecordId};
-use crate::storage::Rows;
+use crate::storage::{Rows, layout};
 use crate::testing::fixture::Item;
 use crate::testing::{Disks, Fabric, Fuse, Unsynced};
 

@@ -93,7 +93,7 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
         None => {}
     }
     if node.directory.has_damaged_metadata() {
-        report(Fault::DamagedFile, "The file `node` or `node.copy` is missing or damaged.", REPAIR_METADATA);
+        report(Fault::DamagedFile, "The file `node` or `node.copy` is missing, damaged or old.", REPAIR_METADATA);
     }
     if node.has_older_eventual_store() {
         report(Fault::DamagedFile, &format!("The file {EVENTUAL_IS_OLDER}."), &format!("{REFETCH_EVENTUAL}."));

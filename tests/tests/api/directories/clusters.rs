@@ -15,6 +15,7 @@ async fn use_cluster(cluster: PathBuf) -> Result<()> {
     let nodes = start_nodes(&cluster, &["a", "b", "c"]).await?;
     for db in &nodes {
         compare(db, &[]).await?;
+        assert_eq!(db.status().await?.damage, [""; 0]);
     }
     for (id, db) in (100..).zip(&nodes) {
         write(db, id).await?;
@@ -66,6 +67,32 @@ async fn a_stopped_cluster_of_founders_opens() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_cluster_of_founders_opens() {
     for_each_release("founded-killed", use_cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_node_detects_that_its_journal_is_lost() {
+    for_each_release("founded-killed", |cluster| async move {
+        let had_journal = fs::remove_file(cluster.join("a/log.journal")).is_ok();
+        let nodes = start_nodes(&cluster, &["a", "b", "c"]).await?;
+        assert_eq!(nodes[0].status().await?.damage.len(), usize::from(had_journal));
+        compare(&nodes[0], &[]).await?;
+        stop(nodes).await
+    })
+    .await;
+}
+
+/// The recovery reads the log in the format of its release.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_node_recovers_alone() {
+    for_each_release("founded-killed", |cluster| async move {
+        let start = Netabase::<Bank>::start().data_dir(cluster.join("a"));
+        let refusal = start.clone().recover_alone("unknown").await.expect_err("the id is wrong").to_string();
+        let db = start.recover_alone(refusal.split('"').nth(1).expect("the error names the cluster")).await?;
+        assert!(db.status().await?.recovery.is_some_and(|recovery| !recovery.without_log));
+        compare(&db, &[]).await?;
+        db.shutdown().await
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
