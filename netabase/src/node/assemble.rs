@@ -100,9 +100,14 @@ impl NodeParts {
             (None, None) => return Err(Error::ShutDown),
         };
         let installing = snapshot_files::resume(&*self.volume, self.store)?;
-        let store = self.open_store(&metadata, damage)?;
+        // A rebuild replaces the store, and serves nothing from it.
+        if !self.rebuild.is_some_and(|round| metadata.needs_rebuild(round)) {
+            check_pages(&*self.volume, REDB, &store_advice())?;
+        }
+        let store = Store::open(self.volume.open_store(self.store)?)?;
+        consistency::check_member(&*self.volume, &store, &self.catalog)?;
         let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
-        let metadata = match self.rebuild {
+        let mut metadata = match self.rebuild {
             // A new directory fetches all records anyway.
             Some(round) if is_new => NodeMetadata { rebuilt: round, ..metadata },
             Some(round) if metadata.needs_rebuild(round) => self.mark_for_rebuild(metadata, round, &machine)?,
@@ -110,34 +115,33 @@ impl NodeParts {
         };
         let owner = metadata.log_owner();
         if is_new {
+            self.check_eventual_store(&mut metadata, damage)?;
             return Ok(OpenedDirectory {
                 admitted,
                 ..self.create_directory(metadata.with_new_start(), owner, machine)?
             });
         }
         // Before the format of the log rises: an earlier release must refuse the directory, and not take the log for a lost one.
-        let metadata = metadata.with_new_start();
         metadata.write(&*self.volume)?;
-        self.open_existing(metadata, owner, machine, installing, damage)
+        let mut opened = self.open_existing(metadata, owner, machine, installing, damage)?;
+
+        // After the log: a start that fails there has no status, so it must leave this damage for the next one to report.
+        self.check_eventual_store(&mut opened.metadata, damage)?;
+        opened.metadata = opened.metadata.with_new_start();
+        opened.metadata.write(&*self.volume)?;
+        Ok(opened)
     }
 
-    /// Opens the replicated records, and checks that `eventual.redb` belongs to them.
-    fn open_store(&self, metadata: &NodeMetadata, damage: &DamageReports) -> Result<Store> {
-        // A rebuild replaces the store, and serves nothing from it.
-        if !self.rebuild.is_some_and(|round| metadata.needs_rebuild(round)) {
-            check_pages(&*self.volume, REDB, &store_advice())?;
+    /// Reports an `eventual.redb` that has missed a start, and counts this one.
+    fn check_eventual_store(&self, metadata: &mut NodeMetadata, damage: &DamageReports) -> Result<()> {
+        if self.catalog.only_eventual()?.is_none() {
+            return Ok(());
         }
-        let mut store = Store::open(self.volume.open_store(self.store)?)?;
-        consistency::check_member(&*self.volume, &store, &self.catalog)?;
-
-        if self.catalog.only_eventual()?.is_some() {
-            let mut eventual = Store::open(self.volume.open_eventual_store()?)?;
-            if eventual_starts::is_older(&store, Some(&eventual))? {
-                damage.report(format!("{EVENTUAL_IS_OLDER}. {REFETCH_EVENTUAL}"));
-            }
-            eventual_starts::count_start(&mut store, &mut eventual)?;
+        let mut eventual = Store::open(self.volume.open_eventual_store()?)?;
+        if eventual_starts::is_older(metadata, Some(&eventual))? {
+            damage.report(format!("{EVENTUAL_IS_OLDER}. {REFETCH_EVENTUAL}"));
         }
-        Ok(store)
+        eventual_starts::count_start(metadata, &mut eventual)
     }
 
     /// Returns the metadata of a directory that was used before. Fails if the directory belongs to another node or

@@ -28,8 +28,8 @@ const MAGIC: &[u8; 8] = b"netabase";
 const HASH_BYTES: usize = 32;
 /// Must be raised with every change of [`StoredMetadata`], and of the log: an older program takes a newer log for a lost one.
 const FORMAT: u32 = 8;
-/// The formats from this one on have the same contents, and differ only in the log next to them.
-const OLDEST_EQUAL_VERSION: u32 = 6;
+/// These lack the last field of [`NodeMetadata`], and differ only in the log next to them.
+const FORMATS_WITHOUT_EVENTUAL_STARTS: [u8; 2] = [6, 7];
 /// How many starts are remembered. A peer that last saw an older start takes the directory for an old copy, and the
 /// node loses its vote for one epoch.
 const STARTS_MAX: usize = 1_024;
@@ -75,6 +75,8 @@ pub(crate) struct NodeMetadata {
     /// The cluster to which this node belongs instead. The next start sets the files of this cluster aside, and
     /// rejoins.
     pub(crate) superseded: Option<Admission>,
+    /// How many starts `eventual.redb` has counted at least.
+    pub(crate) eventual_starts: u64,
 }
 
 impl StoredMetadata {
@@ -101,10 +103,14 @@ impl StoredMetadata {
         let Some(body) = checked_body(bytes) else {
             return Err(damaged_directory("its file `node` is damaged, or was not written by Netabase"));
         };
-        codec::decode::<(u32, StoredMetadata)>(body)
-            .ok()
-            .filter(|(format, _)| (OLDEST_EQUAL_VERSION..=FORMAT).contains(format))
-            .map(|(_, stored)| stored)
+        let decode = |body: &[u8]| codec::decode::<(u32, StoredMetadata)>(body).ok();
+        // bincode encodes a small number, such as the format or the missing 0, as one byte.
+        let stored = if body.first().is_some_and(|format| FORMATS_WITHOUT_EVENTUAL_STARTS.contains(format)) {
+            decode(body).or_else(|| decode(&[body, &[0]].concat()))
+        } else {
+            decode(body).filter(|(format, _)| *format == FORMAT)
+        };
+        stored.map(|(_, stored)| stored)
             .or_else(|| format_5::decode_metadata(body).map(|metadata| StoredMetadata::Used(Box::new(metadata))))
             .ok_or_else(|| Error::DataDirectory {
                 reason: "its file `node` has a format that this program cannot read: use the version of Netabase that wrote it".into(),
@@ -162,6 +168,7 @@ impl NodeMetadata {
             quarantine: None,
             rebuilt: 0,
             superseded: None,
+            eventual_starts: 0,
         }
     }
 
@@ -244,6 +251,7 @@ impl NodeMetadata {
     pub(crate) fn recovered(mut self, before: &NodeMetadata, recovery: Recovery) -> Self {
         self.left = before.left.iter().copied().chain([before.cluster()]).collect();
         self.recovery = Some(recovery);
+        self.eventual_starts = before.eventual_starts;
         self.rebuilt = before.quarantine.unwrap_or_default().max(before.rebuilt);
         self
     }

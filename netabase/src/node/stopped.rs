@@ -241,8 +241,8 @@ impl StoppedNode {
     }
 
     pub(crate) fn has_older_eventual_store(&self) -> bool {
-        let is_older = |replicated| matches!(eventual_starts::is_older(replicated, self.eventual.as_ref()), Ok(true));
-        self.replicated.as_ref().is_some_and(is_older)
+        let is_older = |metadata| matches!(eventual_starts::is_older(metadata, self.eventual.as_ref()), Ok(true));
+        self.metadata.as_ref().is_some_and(is_older)
     }
 
     pub(crate) fn roster(&self) -> Result<Roster> {

@@ -57,7 +57,7 @@ pub(crate) const META_DESCRIPTOR: &str = "descriptor";
 pub(crate) const META_CHECKED_BUILD: &str = "checked build";
 /// codec(whether each record type is eventually consistent), in the replicated store of a node, a `Store`, and the copy of a client.
 pub(crate) const META_CONSISTENCY: &str = "consistency";
-/// The number of starts as BE8, in both stores of a member with eventually consistent records.
+/// The number of starts as BE8, in the `eventual.redb` of a member.
 #[cfg(feature = "paxos")]
 pub(crate) const META_STARTS: &str = "starts";
 /// codec(the last change row of this store that is in `changes.redb`): see the module `spill`.

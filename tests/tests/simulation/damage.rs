@@ -149,11 +149,9 @@ fn a_single_node_has_every_write_or_reports_the_damage() {
             cluster.crash_all(Unsynced::Torn { seed: random.next_number() }).await;
             let files = damage(&mut cluster, 0, &mut random);
 
-            let mut has_reported = false;
             while let Err(error) = cluster.restart(0).await {
                 note(&error);
                 assert!(matches!(error, Error::DataDirectory { .. }), "{error}");
-                has_reported = true;
                 let advice = error.to_string();
                 if advice.contains("move `eventual.redb` away") {
                     cluster.damage(0, "eventual.redb", Damage::Missing, &mut random);
@@ -174,7 +172,7 @@ fn a_single_node_has_every_write_or_reports_the_damage() {
 
             let db = cluster.node(0);
             history.check_notes(&db).await?;
-            has_reported |= !db.status().await?.damage.is_empty();
+            let has_reported = !db.status().await?.damage.is_empty();
             for memo in std::mem::take(&mut history.memos) {
                 let is_excused = has_reported && files.contains(&"eventual.redb");
                 assert!(is_excused || db.get_record::<Memo>(memo.id).await?.is_some(), "{memo:?} is lost");
