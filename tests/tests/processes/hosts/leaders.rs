@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use netabase_tests::net::{LinkConditions, Net};
+use netabase_tests::net::LinkConditions;
 use netabase_tests::{Random, TestError};
 
 use super::{CALLERS, DEFAULT_HEARTBEATS, NODES, QUIC, SLOW_HEARTBEATS, cluster, net, seconds};
