@@ -3,10 +3,10 @@
 use std::process::Command;
 
 #[test]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 fn users_share_boards_and_work_offline() {
-    let page =
-        std::env::var_os("NETABASE_BOARD_PAGE").expect("`tests/browser/run` builds the page, and runs this test");
+    let Some(page) = std::env::var_os("NETABASE_BOARD_PAGE") else {
+        return println!("SKIPPED: there is no web page; run `tests/browser/run`, as CI does");
+    };
     let steps = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/browser/board/steps.mjs");
     let status = Command::new("node").args([steps, env!("CARGO_BIN_EXE_netabase-board")]).arg(page).status();
     assert!(status.expect("Node.js is installed").success(), "a step has failed: see the output above");
