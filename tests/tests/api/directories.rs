@@ -66,22 +66,20 @@ fn unpack(release: &str, name: &str) -> Option<TempDir> {
     Some(directory)
 }
 
-/// Runs the test with this fixture of each release that has it, all at the same time.
+/// Runs the test with this fixture of each release that has it. The runs take turns: dozens of nodes at once would
+/// delay each other's heartbeats on a busy machine.
 async fn for_each_release<F>(name: &'static str, test: impl Fn(PathBuf) -> F)
 where
     F: Future<Output = Result<()>> + Send + 'static,
 {
-    let mut runs = JoinSet::new();
+    let mut runs = 0;
     for release in releases() {
         let Some(directory) = unpack(&release, name) else { continue };
-        let run = tokio::spawn(test(directory.path().into()));
-        runs.spawn(async move {
-            let result = run.await;
-            assert!(matches!(result, Ok(Ok(()))), "`{name}` of {release}: {result:?}");
-            drop(directory);
-        });
+        let result = tokio::spawn(test(directory.path().into())).await;
+        assert!(matches!(result, Ok(Ok(()))), "`{name}` of {release}: {result:?}");
+        runs += 1;
     }
-    assert!(!runs.join_all().await.is_empty(), "no release has the fixture `{name}`");
+    assert!(runs > 0, "no release has the fixture `{name}`");
 }
 
 fn read_text(path: &Path) -> String {
