@@ -159,7 +159,7 @@ async fn the_service_grows_loses_its_disks_and_is_restored() -> Result {
     // The nightly backup.
     site.run("age-keygen -o backup.key; age-keygen -y backup.key > backup.recipients").await?;
     site.run("BACKUP_REMOTE=store BACKUP_KEEP=30d BACKUP_RECIPIENTS=backup.recipients netabase-backup").await?;
-    let backed_up = site.run("netabase export").await?;
+    let backed_up = site.run("netabase query account --json").await?;
     assert_eq!(backed_up.lines().count(), 2);
 
     // Growth from three nodes to five.
@@ -193,7 +193,7 @@ async fn the_service_grows_loses_its_disks_and_is_restored() -> Result {
     assert!(!site.try_run("netabase count account --timeout 1s").await?.status.success(), "an old invite works");
     site.invite_admin().await?;
     site.wait_for_voters(5).await?;
-    assert_eq!(site.run("netabase export").await?, backed_up);
+    assert_eq!(site.run("netabase query account --json").await?, backed_up);
 
     // The removal of the last node.
     site.run(&format!("netabase remove {}", site.founders.rsplit('/').next().ok_or("no id")?)).await?;
