@@ -13,10 +13,10 @@ pub(crate) use self::reserve_file::ReserveFile;
 pub(crate) use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 #[cfg(feature = "paxos")]
 pub(crate) use self::spill_file::CHANGES;
-use crate::error::{Error, REPAIR_EVENTUAL, Result};
+use crate::error::{Error, Result};
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError,
-    check_small_file, read_file,
+    check_small_file, file_backend, prefer_newest_commit, read_file,
 };
 use crate::system;
 use crate::system::access::create_private_directories;
@@ -112,21 +112,30 @@ impl Directory {
         Ok(CompactingEngine::new(Arc::new(engine), Box::new(files), self.compact_limits))
     }
 
-    pub(crate) fn with_path(&self, error: Error) -> Error {
-        match error {
-            Error::DataDirectory { reason } => {
-                Error::DataDirectory { reason: format!("{}: {reason}", self.path.display()) }
-            }
-            other => other,
+    /// No log repeats the writes of this file, so it must not open as an earlier or an empty one.
+    fn check_eventual_file(&self) -> Result<(), StoreError> {
+        if !self.file(EVENTUAL).is_file() {
+            return Ok(());
         }
+        let file = std::fs::File::options().read(true).write(true).open(self.file(EVENTUAL))?;
+        if file.metadata()?.len() == 0 {
+            return Err(StoreError::Damaged("the file is empty".into()));
+        }
+
+        let file = Arc::new(file_backend(file)?);
+        prefer_newest_commit(&*file)?;
+        check_small_file(file)
+    }
+
+    pub(crate) fn with_path(&self, error: Error) -> Error {
+        in_directory(&self.path, error)
     }
 }
 
 impl Disk for Directory {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
-        check_pages(self, EVENTUAL, REPAIR_EVENTUAL).map_err(|error| self.with_path(error))?;
-        let engine = self.open_redb_file([EVENTUAL, EVENTUAL_COMPACT]);
-        Ok(engine.map_err(|error| self.with_path(error.into_error()))?)
+        let engine = self.check_eventual_file().and_then(|()| self.open_redb_file([EVENTUAL, EVENTUAL_COMPACT]));
+        Ok(engine.map_err(|error| self.with_path(error.in_eventual_store()))?)
     }
 
     fn has_eventual_store(&self) -> bool {
@@ -154,12 +163,9 @@ impl Disk for Directory {
     }
 }
 
-/// Fails with this advice if a redb file has a damaged page. Large files are left to the check in the background.
-pub(crate) fn check_pages(disk: &dyn Disk, name: &str, advice: &str) -> Result<()> {
-    disk.read_file(name).and_then(check_small_file).map_err(|error| match error {
-        StoreError::Damaged(what) => Error::DataDirectory { reason: format!("`{name}` is damaged ({what}). {advice}") },
-        other => other.into_error(),
-    })
+/// Fails if `store.redb` has a damaged page. A large file is left to the check in the background.
+pub(crate) fn check_store(disk: &dyn Disk) -> Result<()> {
+    disk.read_file(REDB).and_then(check_small_file).map_err(StoreError::in_replicated_store)
 }
 
 /// Resolves when the files are closed, so that another node can open them.
@@ -183,8 +189,11 @@ fn unsynced(path: &Path, error: &std::io::Error) -> Error {
 
 /// Adds the path to an error of the data directory.
 pub(crate) fn in_directory(path: &Path, error: Error) -> Error {
+    let prefix = format!("`{}`: ", path.display());
     match error {
-        Error::DataDirectory { reason } => Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()) },
+        Error::DataDirectory { reason } if !reason.starts_with(&prefix) => {
+            Error::DataDirectory { reason: prefix + &reason }
+        }
         other => other,
     }
 }

@@ -354,8 +354,8 @@ pub enum Error {
     /// A majority of the voters holds other records than this node, or its records do not match their checksum. Its disk or
     /// memory must have changed some, so the node has stopped and its records can no longer be read.
     #[error(
-        "a majority of the voters held other records than this node at round {round}, so the node stopped: check its \
-         disk and memory, then start it with `rebuild({round})` to fetch all records again"
+        "the records of this node differed from their checksum or from those of a majority of the voters at round {round}, \
+         so the node stopped: check its disk and memory, then start it with `rebuild({round})` to fetch all records again"
     )]
     Quarantined {
         /// The round at which the difference was detected. The damage itself may be older.

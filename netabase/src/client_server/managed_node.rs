@@ -15,6 +15,8 @@ use crate::storage::archive::RandomAccessFile;
 /// The calls that need the whole node.
 pub(crate) trait ManagedNode: Send + Sync {
     fn health(&self) -> Result<Health>;
+    /// Returns the problem and its remedy, if the check in the background has found damaged rows.
+    fn damaged_rows(&self) -> Option<String>;
     fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>>;
     fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>>;
     fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>>;

@@ -63,7 +63,11 @@ impl ClientRequestHandler {
                 tracing::info!(%admin, %member, "an admin removes a member");
                 send(reply, node.remove_member(member).await.map_err(admin_error));
             }
-            AdminRequest::Verify => send(reply, self.verify().await),
+            AdminRequest::Verify => match node.damaged_rows() {
+                // The cache may still have the intact rows.
+                Some(damage) => send(reply, Ok(Some(damage))),
+                None => send(reply, self.verify().await),
+            },
             AdminRequest::BeginBackup => {
                 let begun = node.begin_backup().await.map_err(admin_error);
                 send(reply, begun.and_then(|(round, write)| self.backup.begin(admin, write).map(|()| round)));

@@ -72,7 +72,7 @@ pub(crate) struct Health {
     pub(crate) has_leader: bool,
     pub(crate) votes: bool,
     pub(crate) applied: Round,
-    /// The round at which the voters' records differed without a majority.
+    /// The round at which the voters' records differed without a majority, or the current one if its own rows are damaged.
     pub(crate) differs: Option<Round>,
     /// Whether it refuses writes for lack of space.
     pub(crate) is_disk_full: bool,

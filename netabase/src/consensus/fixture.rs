@@ -11,7 +11,8 @@ use crate::command::{BatchBuilder, Command, Entry, EntryId};
 use crate::network::ClusterId;
 use crate::testing::ForgetfulDisk;
 
-pub(super) const OWNER: LogOwner = LogOwner { cluster: ClusterId([1; 16]), incarnation: Incarnation([2; 16]) };
+pub(super) const OWNER: LogOwner =
+    LogOwner { cluster: ClusterId([1; 16]), incarnation: Incarnation([2; 16]), generation_min: 0 };
 
 /// Returns a no-op whose id is `n`.
 pub(super) fn entry(n: u64) -> Entry {

@@ -24,8 +24,8 @@ pub(crate) fn damaged_directory(problem: &str) -> Error {
 /// Returns what to do with a damaged store.
 pub(crate) fn store_advice() -> String {
     format!(
-        "{}. Without one, `netabase --dir DIR export` prints the readable records, of which some may be wrong. Then move the \
-         store away and start the node: it builds the store again if its log still has every round",
+        "First move the store away and start the node: it builds the store again if its log still has every round. If \
+         that fails, put the store back. {}. Without one, try `netabase --dir DIR export`, whose records may be wrong",
         repair_advice()
     )
 }
@@ -40,5 +40,5 @@ pub(crate) fn lost_log_advice(cluster: impl std::fmt::Display) -> String {
 
 /// What to do with a damaged `eventual.redb`.
 pub(crate) const REPAIR_EVENTUAL: &str = "Check the disk. Stop the node, move `eventual.redb` away and start it: it fetches \
-    these records from the other nodes. Records that only this node had are lost, unless you restore a backup, or first save \
-    the readable ones with `netabase --dir DIR export`";
+    these records from the other nodes. Records that only this node had are lost, unless you restore a backup, or can first \
+    save them with `netabase --dir DIR export`";

@@ -88,6 +88,11 @@ impl EventualRecords {
         self.views.view()
     }
 
+    /// Returns whether the check in the background has found that the rows do not match their checksum.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.scrubbed.upgrade().is_some_and(|engine| engine.has_found_damage())
+    }
+
     /// Returns the random id of this copy, which cursors of watches contain.
     pub(crate) fn copy(&self) -> ClusterId {
         self.copy

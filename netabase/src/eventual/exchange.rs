@@ -23,7 +23,7 @@ use futures::stream::FuturesUnordered;
 use libp2p::PeerId;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
-use super::audit::{Audit, AuditInbound, AuditedRevivals};
+use super::audit::{Audit, AuditInbound, AuditedRevivals, RowCheck};
 use super::committer::{EventualRecords, PushResult};
 use super::fetch_error::FetchError;
 use super::local_copy::{load_vector, load_vector_and_rest, start_session};
@@ -74,6 +74,7 @@ pub(super) struct ExchangeParts {
     pub(super) audited_revivals: Arc<AuditedRevivals>,
     /// Locked by each audit that reads on another thread.
     pub(super) reads: Arc<RwLock<()>>,
+    pub(super) row_check: RowCheck,
     pub(super) progress: Arc<Progress>,
     pub(super) event_bus: Arc<EventBus<Event>>,
 }
@@ -208,6 +209,11 @@ impl ExchangeParts {
                 }
                 Request::Compare { vector } => self.answer_comparison(from, vector, &Vector::default(), reply),
                 Request::CompareWithout { vector, pushing } => self.answer_comparison(from, vector, &pushing, reply),
+                Request::Fetch { .. } | Request::Resume { .. } | Request::Continue { .. }
+                    if self.records.is_damaged() =>
+                {
+                    reply.refuse("the `eventual.redb` of this node is damaged, so it serves no records");
+                }
                 Request::Fetch { id, above, dropped } => {
                     sessions.remove(&from);
                     sessions.extend(self.start_session(from, id, [&above, &dropped], None, reply, behind));

@@ -146,6 +146,7 @@ impl EventualStore {
                 pushing: Default::default(),
                 audited_revivals: Arc::clone(&exchanged.audited_revivals),
                 reads: Arc::default(),
+                row_check: Default::default(),
                 progress: Arc::clone(&exchanged.progress),
                 event_bus,
             };

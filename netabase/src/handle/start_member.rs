@@ -220,7 +220,9 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
         read_used_metadata(&*volume).map_err(in_directory)?;
     }
     let is_known = options.identity.is_some() || Identity::is_in(&options.data_dir);
-    let identity = options.load_identity()?;
+    // A new key cannot be that of a used directory. The start then fails, and must not leave it there.
+    let has_lost_key = !is_known && read_used_metadata(&*volume).is_ok();
+    let identity = if has_lost_key { Identity::generate() } else { options.load_identity()? };
     let sockets = options.sockets(identity.peer_id())?;
     if let Some(invite) = &options.cluster.join {
         sockets.search_for(invite.cluster());

@@ -22,7 +22,6 @@ use crate::Error;
 use crate::system::access::{create_private_directories, create_private_file, exposed_mode};
 use crate::system::{directory_of, sync_entry};
 
-const FILE: &str = "identity.key";
 const TEMPORARY_SUFFIX: &str = ".new";
 /// Layout of an incarnation: random bytes up to here, then the mark of the key, then a tag that authenticates both.
 pub(crate) const RANDOM_BYTES: usize = 6;
@@ -51,6 +50,9 @@ pub struct Identity {
 }
 
 impl Identity {
+    /// The name of the key in a data directory.
+    pub(crate) const FILE: &str = "identity.key";
+
     /// Generates a new identity. It is not stored.
     #[must_use]
     pub fn generate() -> Self {
@@ -64,7 +66,7 @@ impl Identity {
     /// # Errors
     /// As for [`load_or_create_file`](Self::load_or_create_file).
     pub fn load_or_create(directory: impl AsRef<Path>) -> Result<Self, Error> {
-        Identity::load_or_create_file(directory.as_ref().join(FILE))
+        Identity::load_or_create_file(directory.as_ref().join(Identity::FILE))
     }
 
     /// Loads the identity from this file, such as one that `netabase keys` has created. Creates the file and its directory if they
@@ -108,7 +110,7 @@ impl Identity {
 
     /// Whether `directory` contains an identity.
     pub(crate) fn is_in(directory: &Path) -> bool {
-        directory.join(FILE).exists()
+        directory.join(Identity::FILE).exists()
     }
 
     /// Makes an incarnation from random bytes. It also holds a mark of the key, which is the same in every incarnation,
@@ -261,7 +263,7 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let directory = tempfile::tempdir().unwrap();
         Identity::load_or_create(directory.path()).unwrap();
-        let path = directory.path().join(FILE);
+        let path = directory.path().join(Identity::FILE);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
         assert!(reason(Identity::load_or_create(directory.path())).contains("chmod 600"));
@@ -272,17 +274,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let whole = {
             Identity::load_or_create(directory.path()).unwrap();
-            fs::read(directory.path().join(FILE)).unwrap()
+            fs::read(directory.path().join(Identity::FILE)).unwrap()
         };
         let mut flipped = whole.clone();
         flipped[40] ^= 1;
         for damaged in [Vec::new(), whole[..whole.len() - 1].to_vec(), flipped, vec![7; 4096]] {
-            fs::write(directory.path().join(FILE), &damaged).unwrap();
+            fs::write(directory.path().join(Identity::FILE), &damaged).unwrap();
             assert!(reason(Identity::load_or_create(directory.path())).contains("damaged"));
-            assert_eq!(fs::read(directory.path().join(FILE)).unwrap(), damaged);
+            assert_eq!(fs::read(directory.path().join(Identity::FILE)).unwrap(), damaged);
         }
-        fs::remove_file(directory.path().join(FILE)).unwrap();
-        fs::create_dir(directory.path().join(FILE)).unwrap();
+        fs::remove_file(directory.path().join(Identity::FILE)).unwrap();
+        fs::create_dir(directory.path().join(Identity::FILE)).unwrap();
         reason(Identity::load_or_create(directory.path()));
     }
 

@@ -28,8 +28,8 @@ use crate::consensus::{
     Addresses, ConsensusTask, ConsensusTaskParts, EpochConfig, EpochContext, IdentityStore, Installation, Log,
     LogOwner, ReadQueue, Replica, Report, add_missing, incarnations_in, member_id, voters_of,
 };
-use crate::directory::{FULL_BYTES, JOURNAL, REDB, check_pages};
-use crate::error::{Error, Result, damaged_directory, lost_log_advice, store_advice};
+use crate::directory::{FULL_BYTES, JOURNAL, check_store};
+use crate::error::{Error, Result, damaged_directory, lost_log_advice};
 use crate::machine::{Machine, Roster};
 use crate::network::{Identity, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::schema::Catalog;
@@ -102,7 +102,7 @@ impl NodeParts {
         let installing = snapshot_files::resume(&*self.volume, self.store)?;
         // A rebuild replaces the store, and serves nothing from it.
         if !self.rebuild.is_some_and(|round| metadata.needs_rebuild(round)) {
-            check_pages(&*self.volume, REDB, &store_advice())?;
+            check_store(&*self.volume)?;
         }
         let store = Store::open(self.volume.open_store(self.store)?)?;
         consistency::check_member(&*self.volume, &store, &self.catalog)?;
@@ -128,7 +128,6 @@ impl NodeParts {
         // After the log: a start that fails there has no status, so it must leave this damage for the next one to report.
         self.check_eventual_store(&mut opened.metadata, damage)?;
         opened.metadata = opened.metadata.with_new_start();
-        opened.metadata.write(&*self.volume)?;
         Ok(opened)
     }
 
@@ -198,7 +197,7 @@ impl NodeParts {
 
     /// Replays the chosen rounds, starts the network and builds the member.
     pub(super) async fn member(mut self, opened: OpenedDirectory) -> Result<BuiltNode> {
-        let OpenedDirectory { metadata, log, machine, installing, votes_reset, is_new, admitted } = opened;
+        let OpenedDirectory { mut metadata, log, machine, installing, votes_reset, is_new, admitted } = opened;
         if let Some(Installation { round, .. }) = installing {
             // The last step of an installation that a crash interrupted (D10). The marker may be removed only after it.
             start_log_at_store(&log, &machine, round).await?;
@@ -241,6 +240,13 @@ impl NodeParts {
             replica.enter(entered.clone());
             entered
         };
+
+        // If the disk is full or has failed, the member handles that.
+        metadata.log_generation = log.next_generation().await.unwrap_or(metadata.log_generation);
+        metadata.has_key_file =
+            self.volume.read_file(Identity::FILE).is_ok_and(|file| file.len().is_ok_and(|bytes| bytes > 0));
+        metadata.write(&*self.volume)?;
+
         let addresses = self.addresses(&metadata);
         self.temporary_networks.search_for(metadata.cluster());
         let (network, events) = self.connect(addresses.members(&roster)).await?;

@@ -13,7 +13,6 @@ use crate::error::REPAIR_EVENTUAL;
 use crate::event::EventBus;
 use crate::storage::{Scrubbed, ScrubbedEngine, StoreError};
 use crate::sync::lock;
-use crate::system::is_bad_sector;
 use crate::tasks::{self, time, time::Instant};
 
 /// The first pass begins soon, since a start does not check a large store.
@@ -72,8 +71,7 @@ async fn scrub(engine: impl Fn() -> Option<Arc<ScrubbedEngine>>, interval: Durat
         match step {
             Ok(Scrubbed::Partly) => pause = (began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX),
             Ok(Scrubbed::Completely) => tracing::debug!("the stored rows match their checksum"),
-            Err(StoreError::Damaged(what) | StoreError::Foreign(what)) => on_damage(what),
-            Err(StoreError::Io(error)) if is_bad_sector(&error) => on_damage(error.to_string()),
+            Err(StoreError::Damaged(what)) => on_damage(what),
             Err(error) => tracing::error!(%error, "cannot read the stored rows: check the disk"),
         }
     }

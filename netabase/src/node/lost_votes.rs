@@ -38,7 +38,7 @@ impl NodeParts {
             Err(UnusableLog::Gone(reason)) => {
                 self.reset_votes(&mut metadata, alone, &reason, damage)?;
                 self.volume.rename_unusable_log()?;
-                (self.new_log(owner)?, true)
+                (self.new_log(metadata.log_owner())?, true)
             }
             Err(UnusableLog::Failed(error)) => return Err(error),
         };

@@ -52,7 +52,7 @@ impl ManagedNode for Node {
             has_leader: status.working_leader().is_some(),
             votes: status.votes,
             applied: replica.applied(),
-            differs: status.differs,
+            differs: status.differs.or_else(|| self.damaged_rows().map(|_| replica.applied())),
             is_disk_full: status.full || free_bytes.is_some_and(|free| free < LOW_WATER_BYTES),
             free_bytes,
             store_bytes,
@@ -60,6 +60,13 @@ impl ManagedNode for Node {
             schema: self.catalog.summary(),
             peers: replica.list().into_iter().filter(|peer| *peer != self.peer_id).map(peer).collect(),
         })
+    }
+
+    fn damaged_rows(&self) -> Option<String> {
+        let (replica, eventual) = self.status_sources().ok()?;
+        let store = replica.machine().scrubbed().upgrade()?;
+        let is_damaged = store.has_found_damage() || eventual.is_some_and(|exchanged| exchanged.records.is_damaged());
+        self.damage.to_vec().pop().filter(|_| is_damaged)
     }
 
     fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>> {

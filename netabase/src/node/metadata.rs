@@ -28,8 +28,8 @@ const MAGIC: &[u8; 8] = b"netabase";
 const HASH_BYTES: usize = 32;
 /// Must be raised with every change of [`StoredMetadata`], and of the log: an older program takes a newer log for a lost one.
 const FORMAT: u32 = 8;
-/// These lack the last field of [`NodeMetadata`], and differ only in the log next to them.
-const FORMATS_WITHOUT_EVENTUAL_STARTS: [u8; 2] = [6, 7];
+/// These lack the last three fields of [`NodeMetadata`], and differ only in the log next to them.
+const SHORTER_FORMATS: [u8; 2] = [6, 7];
 /// How many starts are remembered. A peer that last saw an older start takes the directory for an old copy, and the
 /// node loses its vote for one epoch.
 const STARTS_MAX: usize = 1_024;
@@ -77,6 +77,10 @@ pub(crate) struct NodeMetadata {
     pub(crate) superseded: Option<Admission>,
     /// How many starts `eventual.redb` has counted at least.
     pub(crate) eventual_starts: u64,
+    /// The generation of the log at the last start.
+    pub(crate) log_generation: u64,
+    /// Whether the directory had an `identity.key` at the last start.
+    pub(crate) has_key_file: bool,
 }
 
 impl StoredMetadata {
@@ -104,9 +108,9 @@ impl StoredMetadata {
             return Err(damaged_directory("its file `node` is damaged, or was not written by Netabase"));
         };
         let decode = |body: &[u8]| codec::decode::<(u32, StoredMetadata)>(body).ok();
-        // bincode encodes a small number, such as the format or the missing 0, as one byte.
-        let stored = if body.first().is_some_and(|format| FORMATS_WITHOUT_EVENTUAL_STARTS.contains(format)) {
-            decode(body).or_else(|| decode(&[body, &[0]].concat()))
+        // bincode encodes the format as one byte, and each 0 and `false` of the missing fields.
+        let stored = if body.first().is_some_and(|format| SHORTER_FORMATS.contains(format)) {
+            decode(body).or_else(|| decode(&[body, &[0; 3]].concat()))
         } else {
             decode(body).filter(|(format, _)| *format == FORMAT)
         };
@@ -169,6 +173,8 @@ impl NodeMetadata {
             rebuilt: 0,
             superseded: None,
             eventual_starts: 0,
+            log_generation: 0,
+            has_key_file: false,
         }
     }
 
@@ -203,7 +209,7 @@ impl NodeMetadata {
     }
 
     pub(crate) fn log_owner(&self) -> LogOwner {
-        LogOwner { cluster: self.cluster(), incarnation: self.incarnation }
+        LogOwner { cluster: self.cluster(), incarnation: self.incarnation, generation_min: self.log_generation }
     }
 
     /// Returns the id of the vote log in which this node votes.
@@ -219,6 +225,7 @@ impl NodeMetadata {
     /// Records that the vote state was lost, and that the node votes in `vote_log` from now on.
     pub(crate) fn votes_reset(mut self, vote_log: VoteLogId, reason: &str) -> Self {
         self.resets = vote_log.resets;
+        self.log_generation = 0;
         self.reset_votes = Some(reason.to_owned());
         self
     }

@@ -29,8 +29,8 @@ use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::cluster::{Founder, Genesis, Incarnation, Round, TemporaryNetworks};
 use crate::command::{BatchBuilder, Entry, EntryIds};
 use crate::consensus::{Addresses, Installation, member_id, voters_of};
-use crate::directory::{REDB, check_pages};
-use crate::error::{Error, Result, store_advice};
+use crate::directory::check_store;
+use crate::error::{Error, Result};
 use crate::machine::{Machine, Roster};
 use crate::network::Identity;
 use crate::schema::{Catalog, codec};
@@ -149,7 +149,7 @@ fn latest_roster(
     catalog: Catalog,
     kind: StoreKind,
 ) -> Result<Arc<Roster>> {
-    check_pages(volume, REDB, &store_advice())?;
+    check_store(volume)?;
     let mut machine = Machine::open(Store::open(volume.open_store(kind)?)?, catalog, founding_roster(metadata))?;
     // Without a flush, the store stays unchanged. The node held the same rounds in memory before it crashed.
     OldLogs::read(volume, metadata)?.apply(&mut machine, usize::MAX, |entry| entry.is_chosen)?;

@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use super::backup::{BackupParts, LEFT_OUT};
 use super::consistency;
+use super::eventual_starts::count_start;
 use super::lost_votes::create_log;
 use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
 use super::volume::{ReplacedStore, Volume};
 use crate::cluster::{Founder, Genesis, Incarnation};
-use crate::consensus::LogOwner;
 use crate::directory::{Directory, LOCK};
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
@@ -111,8 +111,7 @@ async fn make(
     let founder = Founder { peer: identity.peer_id(), incarnation: Incarnation::new(&identity) };
     let incarnation = founder.incarnation;
     let genesis = Genesis::new(vec![founder], &catalog);
-    let metadata = NodeMetadata::new(genesis, incarnation, identity.peer_id(), Vec::new());
-    let owner = LogOwner { cluster: metadata.cluster(), incarnation };
+    let mut metadata = NodeMetadata::new(genesis, incarnation, identity.peer_id(), Vec::new());
     let (files, copy) = (Arc::clone(volume), directory.join(RECEIVED));
     let filled = tasks::spawn_blocking(move || {
         // A copy that remains does no harm.
@@ -122,7 +121,10 @@ async fn make(
         return volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?);
     };
     let failure = "the consensus log of the new directory cannot be written: check the disk";
-    create_log(&**volume, owner, round, failure).await?;
+    create_log(&**volume, metadata.log_owner(), round, failure).await?;
+    if volume.has_eventual_store() {
+        count_start(&mut metadata, &mut Store::open(volume.open_eventual_store()?)?)?;
+    }
     metadata.write(&**volume)
 }
 

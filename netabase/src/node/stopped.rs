@@ -22,7 +22,7 @@ use crate::consensus::SalvagedLog;
 use crate::directory::{CHANGES, EVENTUAL, JOURNAL, LOCK, LOG, REDB};
 use crate::error::{Error, Result, damaged_directory};
 use crate::machine::{Roster, Versions};
-use crate::network::ClusterId;
+use crate::network::{ClusterId, Identity};
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
 use crate::storage::{
     Engine, FileLock, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine, Store, StoreError, Sum, View, layout,
@@ -119,12 +119,14 @@ impl LockedDirectory {
 
     fn open_redb(&self, name: &str) -> Result<Option<Store>> {
         let path = self.path.join(name);
-        path.exists().then(|| self.open_store(open_read_only(&path))).transpose()
+        let with_advice =
+            if name == EVENTUAL { StoreError::in_eventual_store } else { StoreError::in_replicated_store };
+        path.exists().then(|| self.open_store(open_read_only(&path).map_err(with_advice)?)).transpose()
     }
 
-    fn open_store(&self, engine: Result<Arc<dyn Engine>, StoreError>) -> Result<Store> {
+    fn open_store(&self, engine: Arc<dyn Engine>) -> Result<Store> {
         let changes = Box::new(ReadOnlyChanges(self.path.join(CHANGES)));
-        Store::open(engine.and_then(|engine| SpillingEngine::open(engine, changes)).map_err(StoreError::into_error)?)
+        Store::open(SpillingEngine::open(engine, changes).map_err(StoreError::into_error)?)
     }
 
     /// sled and fjall change their files when they open them, so they get a copy.
@@ -149,7 +151,7 @@ impl LockedDirectory {
                 .map(|engine| Arc::new(engine) as _),
             _ => Err(StoreError::Foreign(format!("`{name}` needs the cargo feature of its engine"))),
         };
-        Ok(Some((self.open_store(engine)?, copy)))
+        Ok(Some((self.open_store(engine.map_err(StoreError::in_replicated_store)?)?, copy)))
     }
 
     fn unreadable(&self, name: &str, error: io::Error) -> Error {
@@ -238,6 +240,15 @@ impl StoppedNode {
     /// Returns the last round in the log. `None` if there is no intact log.
     pub(crate) fn log_end(&self) -> Option<Round> {
         Some(self.log.as_ref()?.mirror()?.end())
+    }
+
+    /// Returns why the key that the directory had at its last start cannot be used.
+    pub(crate) fn key_problem(&self) -> Option<String> {
+        self.metadata.as_ref().filter(|metadata| metadata.has_key_file)?;
+        if !Identity::is_in(&self.directory.path) {
+            return Some("it is missing".into());
+        }
+        Identity::load_or_create(&self.directory.path).err().map(|error| error.to_string())
     }
 
     pub(crate) fn has_older_eventual_store(&self) -> bool {

@@ -271,7 +271,7 @@ impl Volume for Directory {
         };
         let spilling = |engine| SpillingEngine::open(engine, self.spill_file());
         let engine = if kind == StoreKind::Memory { engine } else { engine.and_then(spilling) };
-        engine.map_err(|error| self.with_path(error.into_error()))
+        engine.map_err(|error| self.with_path(error.in_replicated_store()))
     }
 
     fn open_snapshot_file(&self, side: SnapshotFile) -> Result<RandomAccessFile, StoreError> {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk_full::FailedSync;
-use crate::error::{Error, damaged_directory};
+use crate::error::{Error, REPAIR_EVENTUAL, damaged_directory, store_advice};
 
 /// One ordered map of rows, on disk or in memory.
 pub(crate) trait Engine: Send + Sync + Debug {
@@ -107,6 +107,25 @@ impl StoreError {
         match self {
             StoreError::Foreign(what) => StoreError::Damaged(what),
             other => other,
+        }
+    }
+
+    /// Like [`into_error`](Self::into_error), with the advice for the store of a member.
+    pub(crate) fn in_replicated_store(self) -> Error {
+        self.with_advice("the store", &store_advice())
+    }
+
+    /// The same for `eventual.redb`.
+    pub(crate) fn in_eventual_store(self) -> Error {
+        self.with_advice("`eventual.redb`", REPAIR_EVENTUAL)
+    }
+
+    fn with_advice(self, name: &str, advice: &str) -> Error {
+        match self {
+            StoreError::Damaged(what) => {
+                Error::DataDirectory { reason: format!("{name} is damaged ({what}). {advice}") }
+            }
+            other => other.into_error(),
         }
     }
 

@@ -78,7 +78,7 @@ pub(crate) use patch::{Base, Patch};
 pub(crate) use patched::PatchedEngine;
 #[cfg(feature = "native")]
 pub(crate) use read_only::{check_small_file, read_file};
-pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database};
+pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database, prefer_newest_commit};
 pub(crate) use scan::Scan;
 pub(crate) use scrub::{Scrubbed, ScrubbedEngine};
 #[cfg(test)]

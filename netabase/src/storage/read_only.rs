@@ -19,7 +19,7 @@ use crate::sync::lock;
 
 const BLOCK_BYTES: usize = 4_096;
 /// Checking a larger file would delay a start by seconds, during which the cluster lacks a voter.
-const CHECKED_BYTES_MAX: u64 = 256 << 20;
+pub(super) const CHECKED_BYTES_MAX: u64 = 256 << 20;
 
 /// Opens a file for reading. A missing file reads like an empty one.
 pub(crate) fn read_file(path: &Path) -> Result<Arc<dyn StorageBackend>, StoreError> {

@@ -23,6 +23,7 @@ use redb::{
     StorageBackend, StorageError, Table, TableDefinition, TableHandle,
 };
 
+pub(crate) use self::newest_commit::prefer_newest_commit;
 use self::shared_file::SharedFile;
 pub(crate) use self::unchecked::UncheckedDatabase;
 use super::catch_panic::catch_panic;
@@ -390,5 +391,6 @@ fn from_redb(error: impl Into<redb::Error>) -> StoreError {
 mod damage;
 #[cfg(all(test, unix, feature = "client"))]
 mod growth;
+mod newest_commit;
 mod shared_file;
 mod unchecked;

@@ -11,6 +11,7 @@
 mod tests;
 
 use std::ops::Bound;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use super::engine::{Engine, NewRow, Snapshot, StoreError};
 use super::redb::row_bytes;
 use super::sum::Sum;
 use crate::sync::lock;
+use crate::system::is_bad_sector;
 
 /// An engine whose rows can be checked in steps.
 #[derive(Debug)]
@@ -26,6 +28,7 @@ pub(crate) struct ScrubbedEngine {
     engine: Arc<dyn Engine>,
     /// `None` between passes. Writes and steps take turns with this lock.
     pass: Mutex<Option<Pass>>,
+    has_found_damage: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +47,12 @@ pub(crate) enum Scrubbed {
 
 impl ScrubbedEngine {
     pub(super) fn new(engine: Arc<dyn Engine>) -> Arc<Self> {
-        Arc::new(ScrubbedEngine { engine, pass: Mutex::new(None) })
+        Arc::new(ScrubbedEngine { engine, pass: Mutex::new(None), has_found_damage: AtomicBool::new(false) })
+    }
+
+    /// Returns whether a step has found damage.
+    pub(crate) fn has_found_damage(&self) -> bool {
+        self.has_found_damage.load(Ordering::Relaxed)
     }
 
     /// Reads about this many bytes. After the last step or an error, the next one begins a new pass.
@@ -52,6 +60,15 @@ impl ScrubbedEngine {
     /// # Errors
     /// [`StoreError::Damaged`] if the rows do not match their checksum, or cannot be decoded.
     pub(crate) fn step(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {
+        let step = self.read_next(bytes_max).map_err(|error| match error {
+            StoreError::Io(error) if is_bad_sector(&error) => StoreError::Damaged(error.to_string()),
+            other => other.of_own_file(),
+        });
+        self.has_found_damage.fetch_or(matches!(step, Err(StoreError::Damaged(_))), Ordering::Relaxed);
+        step
+    }
+
+    fn read_next(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {
         let mut running = lock(&self.pass);
         let mut pass = running.take().unwrap_or_default();
         let snapshot = self.engine.uncached_snapshot()?;

@@ -14,17 +14,17 @@ use super::Random;
 use super::disk::Fuse;
 use super::{ForgetfulDisk, Unsynced};
 use crate::consensus::LogFiles;
-use crate::directory::{Disk, EVENTUAL, REDB as STORE, ReserveFile, check_pages};
+use crate::directory::{Disk, EVENTUAL, REDB as STORE, ReserveFile};
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::error::Error;
-use crate::error::{REPAIR_EVENTUAL, Result};
+use crate::error::Result;
 use crate::node::{
     MARKER, METADATA_COPY, METADATA_FILE, ReplacedStore, SnapshotFile, Volume, intact_metadata, load_snapshot,
 };
 use crate::storage::archive::RandomAccessFile;
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, MemoryEngine, OverflowFile, RedbEngine,
-    SpillingEngine, StoreError, StoreKind,
+    SpillingEngine, StoreError, StoreKind, check_small_file, prefer_newest_commit,
 };
 
 /// The files of a node: the node metadata file and the marker of a snapshot installation, which are replaced
@@ -461,7 +461,11 @@ impl Volume for MountedDisks {
 
 impl Disk for MountedDisks {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
-        check_pages(self, EVENTUAL, REPAIR_EVENTUAL)?;
+        let check = |file: RandomAccessFile| {
+            prefer_newest_commit(&*file)?;
+            check_small_file(file)
+        };
+        self.read_file(EVENTUAL).and_then(check).map_err(StoreError::in_eventual_store)?;
         Ok(self.open_redb_file(EVENTUAL, EVENTUAL_COMPACT).map_err(StoreError::into_error)?)
     }
 

@@ -14,7 +14,7 @@ use crate::cluster::Invite;
 use crate::error::{Error, Result};
 use crate::node::LockedDirectory;
 use crate::schema::Catalog;
-use crate::tasks::{self, time::Instant};
+use crate::tasks::{self, time};
 
 /// Examines the cluster of an invite, the directory of a stopped node, or both, which also shows whether they belong together.
 /// Returns the faults, the most urgent one first. Reads all files of the directory.
@@ -65,5 +65,5 @@ async fn survey(invite: &Invite, timeout: Duration) -> Result<Result<Survey, Fin
         }
         client => client?,
     };
-    Survey::of_client(&client.shared, Instant::now() + CONNECT_WAIT).await.map(Ok)
+    Survey::of_client(&client.shared, time::now() + CONNECT_WAIT).await.map(Ok)
 }

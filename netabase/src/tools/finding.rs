@@ -30,7 +30,7 @@ pub enum Fault {
     DamagedFile,
     /// A node has stopped, because a majority of the voters held other records.
     QuarantinedNode,
-    /// The voters hold different records, and no majority agrees.
+    /// The voters hold different records, and no majority agrees. Or a running node has damaged records.
     RecordsDiffer,
     /// A node refuses writes for lack of space.
     FullDisk,

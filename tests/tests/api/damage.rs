@@ -1,12 +1,14 @@
 //! Damage to the real files of a single node: what the doctor and the start say, and what a recovery keeps.
 
 use std::fs;
+use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use netabase::tools::{Fault, diagnose};
-use netabase::{Netabase, Recovery, Start};
-use netabase_tests::Note;
+use netabase::{Netabase, NetabaseSchema, Recovery, Role, Start, Tuning};
+use netabase_tests::{Note, wait_until};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -19,6 +21,20 @@ fn start(dir: &Path) -> Start<Note> {
 
 fn note(id: u64) -> Note {
     Note { text: format!("<note {id}>{}", "x".repeat(300)), ..Note::of(id) }
+}
+
+/// Changes the first bit of this text wherever the file has it.
+fn change_text(path: &Path, text: &str) -> Result {
+    let bytes = fs::read(path)?;
+    let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
+    assert!(!places.is_empty());
+
+    let mut file = fs::File::options().write(true).open(path)?;
+    for at in places {
+        file.seek(SeekFrom::Start(at as u64))?;
+        file.write_all(&[bytes[at] ^ 1])?;
+    }
+    Ok(())
 }
 
 /// A stopped node with notes, and the files that it had before them.
@@ -54,16 +70,8 @@ impl Site {
         Ok(())
     }
 
-    /// Changes a bit wherever the file has this note.
     fn change_note(&self, name: &str, id: u64) -> Result {
-        let text = format!("<note {id}>");
-        let mut file = fs::read(self.dir.path().join(name))?;
-        let places: Vec<usize> = (0..file.len()).filter(|at| file[*at..].starts_with(text.as_bytes())).collect();
-        assert!(!places.is_empty());
-        for at in places {
-            file[at] ^= 1;
-        }
-        Ok(fs::write(self.dir.path().join(name), file)?)
+        change_text(&self.dir.path().join(name), &format!("<note {id}>"))
     }
 
     /// Checks that the doctor and the start both give this advice.
@@ -137,4 +145,80 @@ async fn either_metadata_file_restores_the_other() -> Result {
         check_and_stop(start(site.dir.path()).await?, NOTES).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_store_and_a_log_from_before_the_last_start_are_detected() -> Result {
+    let site = Site::new().await?;
+    ["log.redb", "log.journal", "store.redb"].iter().try_for_each(|name| site.put_back(name))?;
+    assert!(site.recover(0).await?.without_log);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lost_key_is_reported_and_not_replaced() -> Result {
+    let site = Site::new().await?;
+    let key = site.dir.path().join("identity.key");
+    fs::remove_file(&key)?;
+    site.advises("`netabase backup` and `netabase restore`").await?;
+    assert!(!key.exists());
+    Ok(())
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+struct Memo {
+    #[netabase(key)]
+    id: u64,
+    text: String,
+}
+
+fn memo(id: u64) -> Memo {
+    Memo { id, text: format!("<memo {id}>{}", "x".repeat(10_000)) }
+}
+
+#[tokio::test]
+async fn eventual_records_that_are_lost_after_a_restore_are_reported() -> Result {
+    let root = TempDir::new()?;
+    let [first, backup, restored] = ["first", "backup", "restored"].map(|name| root.path().join(name));
+    let db = Netabase::<Memo>::start().data_dir(first).await?;
+    db.put_record(memo(1)).await?;
+    db.backup(&backup).await?;
+    db.shutdown().await?;
+    Netabase::<Memo>::restore(&backup, &restored).await?;
+
+    fs::write(restored.join("eventual.redb"), [])?;
+    let start = || Netabase::<Memo>::start().data_dir(&restored);
+    assert!(start().await.is_err_and(|error| error.to_string().contains("move `eventual.redb` away")));
+    fs::remove_file(restored.join("eventual.redb"))?;
+    let db = start().await?;
+    assert_eq!(db.status().await?.damage.len(), 1);
+    Ok(db.shutdown().await?)
+}
+
+/// Regression test: of two values for one write, an audit chose the greater one, and so copied the damage to the intact node.
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_audit_spreads_no_damage_and_the_doctor_reports_it() -> Result {
+    let root = TempDir::new()?;
+    let start = |name| Netabase::<Memo>::start().data_dir(root.path().join(name)).listen("/ip4/127.0.0.1/tcp/0");
+    let tuning = Tuning::default().cache_bytes(0).scrub_interval(Duration::from_secs(3));
+    let damaged = start("damaged").tuning(tuning).await?;
+    let intact = start("intact").join(damaged.invite(Role::Learner).await?).await?;
+    damaged.put_records((0..3).map(memo)).await?;
+    wait_until(async || matches!(intact.get_record::<Memo>(2).await, Ok(Some(_)))).await;
+    change_text(&root.path().join("damaged/eventual.redb"), "<memo 1>")?;
+    assert!(damaged.get_record::<Memo>(1).await? != Some(memo(1)));
+
+    for db in [&damaged, &intact] {
+        assert_eq!(db.audit().await?.compared.len(), 1);
+        assert!(intact.get_record::<Memo>(1).await? == Some(memo(1)));
+    }
+
+    wait_until(async || damaged.status().await.is_ok_and(|status| !status.damage.is_empty())).await;
+    let invite = intact.shared_invite(Role::Admin, Duration::from_secs(3_600)).await?;
+    let findings = diagnose(Some(&invite), None, Duration::from_secs(10)).await?;
+    assert!(findings.iter().any(|finding| finding.fault == Fault::RecordsDiffer), "{findings:?}");
+    intact.shutdown().await?;
+    Ok(damaged.shutdown().await?)
 }

@@ -1,6 +1,7 @@
 //! Prepares each fault for real, and expects `doctor` to name it and no other one.
 
 use std::fs;
+use std::io::{Seek, SeekFrom, Write};
 use std::time::Instant;
 
 use netabase::PeerId;
@@ -113,13 +114,16 @@ async fn old_copy() -> Result {
 
 /// Changes the email address of account 0 wherever a file contains it, as a faulty disk would.
 fn flip_bits(file: &Path) -> Result {
-    let mut bytes = fs::read(file)?;
+    let bytes = fs::read(file)?;
+    // In place, since a node may have the file open.
+    let mut file = fs::File::options().write(true).open(file)?;
     for at in 0..bytes.len() {
         if bytes[at..].starts_with(b"user-0@example") {
-            bytes[at + 7] ^= 1;
+            file.seek(SeekFrom::Start(at as u64 + 7))?;
+            file.write_all(&[bytes[at + 7] ^ 1])?;
         }
     }
-    Ok(fs::write(file, bytes)?)
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,24 +147,31 @@ async fn damaged_file() -> Result {
     Ok(())
 }
 
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn quarantined_node() -> Result {
-    let cluster = Cluster::start(3, 1).await?;
+    let cluster = Cluster::start(3, 200).await?;
+    cluster.nodes[2].caught_up().await?;
     cluster.stop(2).await?;
-    flip_bits(&cluster.path("2/store.redb"))?;
-    let damaged = start::<Bank>(&cluster.path(2)).await?;
+    let tuning = netabase::Tuning::default().cache_bytes(0).scrub_interval(Duration::ZERO);
+    let damaged = start::<Bank>(&cluster.path(2)).tuning(tuning).await?;
     expect(&cluster.cli, &[]).await?;
-    let verified: Value = serde_json::from_str(&cluster.cli.run("verify --json", "").await?.output)?;
-    assert_eq!(
-        (&verified["findings"][0]["member"], &verified["content_hash"]),
-        (&json!(damaged.peer_id()), &Value::Null)
-    );
 
-    // The first write makes the checksums differ. The nodes compare them every 1,024 rounds.
+    // The node keeps running while the cluster needs its vote.
+    cluster.stop(1).await?;
+    flip_bits(&cluster.path("2/store.redb"))?;
+    expect(&cluster.cli, &["records-differ", "missing-member"]).await?;
+    let verified: Value = serde_json::from_str(&cluster.cli.run("verify --json", "").await?.output)?;
+    let findings = verified["findings"].as_array().ok_or("no findings")?;
+    let is_found =
+        |finding: &Value| finding["fault"] == "damaged-file" && finding["member"] == json!(damaged.peer_id());
+    assert!(findings.iter().any(is_found) && verified["content_hash"].is_null(), "{verified}");
+
+    let _second = start::<Bank>(&cluster.path(1)).await?;
     let began = Instant::now();
     while damaged.failure().is_none() {
-        cluster.nodes[0].put_record(account(0)).await?;
-        assert!(began.elapsed() < 2 * DEADLINE, "the node was not quarantined");
+        assert!(began.elapsed() < DEADLINE, "the node was not quarantined");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert!(matches!(damaged.shutdown().await, Err(Error::Quarantined { .. })));
     let cli = Cli::in_dir(cluster.path(2));

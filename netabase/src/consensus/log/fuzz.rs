@@ -13,7 +13,7 @@ use crate::network::ClusterId;
 use crate::schema::codec;
 use crate::testing::ForgetfulDisk;
 
-const OWNER: LogOwner = LogOwner { cluster: ClusterId([1; 16]), incarnation: Incarnation([2; 16]) };
+const OWNER: LogOwner = LogOwner { cluster: ClusterId([1; 16]), incarnation: Incarnation([2; 16]), generation_min: 0 };
 
 /// A row; `table` selects its table.
 pub(crate) struct Row<'d> {

@@ -47,6 +47,7 @@ use tokio::sync::oneshot;
 use self::file::LogFile;
 pub(crate) use self::file::{LogFiles, NotLogged, Reopen};
 pub(crate) use self::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
+use self::layout::{JournalMark, META_JOURNAL};
 pub(crate) use self::mirror::Mirror;
 pub(crate) use self::open::LogOwner;
 use self::queue::Queue;
@@ -136,6 +137,13 @@ impl Log {
     /// Resolves when all earlier requests are durable in redb. So the store is never ahead of that file.
     pub(crate) fn barrier(&self) -> Durable {
         self.submit(Op::Barrier)
+    }
+
+    /// Begins a generation that no earlier copy of this log has, and returns it. `None` if the log cannot be written.
+    pub(crate) async fn next_generation(&self) -> Option<u64> {
+        self.barrier().await.ok()?;
+        let mark: JournalMark = open::meta(&*self.file.database().ok()?, META_JOURNAL).ok()??;
+        Some(mark.generation)
     }
 
     /// Resolves when it is durable that a vote of this peer was counted.

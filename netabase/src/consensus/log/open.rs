@@ -25,6 +25,8 @@ use crate::schema::codec;
 pub(crate) struct LogOwner {
     pub(crate) cluster: ClusterId,
     pub(crate) incarnation: Incarnation,
+    /// The log had this generation at the last start. With an earlier one, both of its files are old copies.
+    pub(crate) generation_min: u64,
 }
 
 /// Creates a log, unless the database has one.
@@ -60,7 +62,11 @@ pub(super) fn open_existing(
     if format < FORMAT {
         format_2::upgrade(database, &journal, owner)?;
     }
-    recover(database, journal, last_epoch(database)?)
+    let (mirror, journal) = recover(database, journal, last_epoch(database)?)?;
+    if journal.mark().generation < owner.generation_min {
+        return Err(foreign("its consensus log is older than its last start".into()));
+    }
+    Ok((mirror, journal))
 }
 
 pub(super) fn check_owner(database: &Database, owner: LogOwner) -> Result<()> {
@@ -118,6 +124,7 @@ fn stored_owner(database: &Database) -> Result<LogOwner> {
     Ok(LogOwner {
         cluster: required_meta(database, META_CLUSTER)?,
         incarnation: required_meta(database, META_INCARNATION)?,
+        generation_min: 0,
     })
 }
 

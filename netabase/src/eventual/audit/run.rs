@@ -17,7 +17,7 @@ use crate::eventual::message::{Answer, AuditAnswer, AuditRequest, KeyRange, Requ
 use crate::eventual::row::{Row, Vector};
 use crate::network::{Channel, RefusalReason};
 use crate::schema::codec;
-use crate::storage::View;
+use crate::storage::{Sum, View};
 use crate::tasks::spawn_blocking;
 use crate::tasks::time::{self, Instant};
 
@@ -153,9 +153,25 @@ impl ExchangeParts {
         };
         let Some(repaired) = repaired else { return Ok(AuditAnswer::Later) };
         let answered = request.clone();
-        let answer = self.read(move |view| answer(view, &answered, &vector, repaired)).await?;
+        let mut answer = self.read(move |view| answer(view, &answered, &vector, repaired)).await?;
+        let rows = match &mut answer {
+            AuditAnswer::Rows(page) => Some(&mut page.rows),
+            AuditAnswer::Repaired { rows, .. } => Some(rows),
+            _ => None,
+        };
+        if let Some(rows) = rows.filter(|rows| !rows.is_empty())
+            && !self.may_give_rows().await?
+        {
+            rows.clear();
+        }
         sessions.note_answer(request, &answer, started.elapsed());
         Ok(answer)
+    }
+
+    async fn may_give_rows(&self) -> Result<bool, AuditError> {
+        let (_caller, is_awaited) = crate::tasks::caller();
+        let check = self.read(move |view| Ok(Sum::of_view(view, &is_awaited)? == view.sum()));
+        Ok(!self.records.is_damaged() && self.row_check.is_intact(check).await?)
     }
 
     /// Reads on another thread, since this one also pushes new writes.
@@ -203,6 +219,9 @@ impl Audited<'_> {
 
 impl AuditedNodes for Audited<'_> {
     async fn ask(&self, request: AuditRequest) -> Result<AuditAnswer, AuditError> {
+        if matches!(request, AuditRequest::Repair { .. }) && !self.parts.may_give_rows().await? {
+            return Ok(AuditAnswer::Repaired { repaired: 0, rows: Vec::new() });
+        }
         until_ready(async || {
             let answer = self.ask_once(request.clone()).await?;
             Ok(Some(answer).filter(|answer| !matches!(answer, AuditAnswer::Later)))

@@ -7,10 +7,10 @@ use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::KeyRange;
 use crate::eventual::row::Content;
-use crate::storage::{Engine, Store, layout as store_layout};
+use crate::storage::{Engine, Rows as _, Store, Sum, layout as store_layout};
 
 /// Removes the rows of the records and contributions for which `is_lost` returns `true`, and returns their number. No node may
-/// have the file open. The index rows stay.
+/// have the file open. The index rows stay. The checksum matches the remaining rows, so only an audit finds the loss.
 pub(crate) fn lose_records(engine: Arc<dyn Engine>, mut is_lost: impl FnMut() -> bool) -> Result<u64> {
     let mut store = Store::open(engine)?;
     let (view, mut lost, mut rows) = (store.view(), 0, Vec::new());
@@ -27,6 +27,13 @@ pub(crate) fn lose_records(engine: Arc<dyn Engine>, mut is_lost: impl FnMut() ->
             rows.extend([layout::timestamp_key(row.record, &row.key), store_layout::record_key(row.record, &row.key)]);
         }
     }
-    store.write_rows_at_open(rows.into_iter().map(|row_key| (row_key, None)).collect())?;
+
+    let mut sum = store.sum();
+    for row_key in rows.iter().filter(|row_key| Sum::covers(row_key)) {
+        if let Some(value) = view.get(row_key)? {
+            sum.subtract(row_key, &value);
+        }
+    }
+    store.write_rows_at_open(rows.into_iter().map(|row_key| (row_key, None)).chain([sum.row()]).collect())?;
     Ok(lost)
 }

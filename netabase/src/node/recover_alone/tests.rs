@@ -69,7 +69,7 @@ impl Survivors {
     }
 
     fn owner(&self) -> LogOwner {
-        LogOwner { cluster: self.metadata.cluster(), incarnation: self.metadata.incarnation }
+        self.metadata.log_owner()
     }
 
     fn machine(&self, volume: &dyn Volume, founders: Roster) -> Machine {
@@ -128,7 +128,7 @@ impl Survivors {
         assert_eq!(metadata.genesis.founders, [Founder { peer: self.me, incarnation: metadata.incarnation }]);
         let machine = self.machine(&volume, founding_roster(&metadata));
         assert_eq!(**machine.roster(), founding_roster(&metadata), "the old roster is not kept");
-        let owner = LogOwner { cluster: metadata.cluster(), incarnation: metadata.incarnation };
+        let owner = metadata.log_owner();
         let log = Log::open(volume.open_log().expect("a database"), owner).expect("the owner matches");
         assert_eq!(log.durable(|log| (log.epoch(), log.chosen())), (Epoch(0), machine.applied()));
         assert_eq!(log.durable(|log| log.accepted_from(0).count()), 0);

@@ -12,7 +12,7 @@ use crate::testing::fixture::Item;
 use crate::testing::{Disks, ForgetfulDisk, Fuse, Unsynced};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
-const OWNER: LogOwner = LogOwner { cluster: CLUSTER, incarnation: Incarnation([2; 16]) };
+const OWNER: LogOwner = LogOwner { cluster: CLUSTER, incarnation: Incarnation([2; 16]), generation_min: 0 };
 /// The round of the snapshot; the receiver's last stored round; and a round above the snapshot for which it has voted.
 const SNAPSHOT: u64 = 12;
 const BEFORE: u64 = 3;

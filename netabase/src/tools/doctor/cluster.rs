@@ -87,10 +87,11 @@ fn of_node(node: &SurveyedNode, health: &Health) -> Vec<Finding> {
         ));
     }
     if let Some(round) = health.differs {
-        let problem =
-            format!("Node {id} found different records on the voters at round {round}, and no majority agrees.");
+        let problem = format!(
+            "Node {id} has damaged records at round {round}, or found that the voters differ and no majority agrees."
+        );
         let advice = format!(
-            "Find the nodes with wrong records by `netabase verify`, or else by their exports with `--dir`. Start them with `rebuild({round})`."
+            "Find the nodes with wrong records by `netabase verify`, or else by their exports with `--dir`. Unless `verify` names another remedy, start them with `rebuild({round})`."
         );
         findings.push(Finding::new(Fault::RecordsDiffer, member, problem, advice));
     }

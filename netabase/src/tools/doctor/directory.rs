@@ -25,7 +25,10 @@ pub(super) fn examine(directory: LockedDirectory) -> Result<(Vec<Finding>, Optio
         return Ok((findings, None));
     }
     match StoppedNode::open(directory) {
-        Ok(node) => Ok((damaged_rows(&node).into_iter().chain(of_stopped(&node)).collect(), Some(node))),
+        Ok(node) => Ok((
+            damaged_rows(&node).into_iter().chain(damaged_key(&node)).chain(of_stopped(&node)).collect(),
+            Some(node),
+        )),
         Err(Error::DataDirectory { reason }) => {
             let problem = format!("The directory cannot be opened: {reason}.");
             Ok((
@@ -59,6 +62,12 @@ fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
     Ok(findings.collect())
 }
 
+fn damaged_key(node: &StoppedNode) -> Option<Finding> {
+    let problem = format!("The file `identity.key` cannot be used ({}).", node.key_problem()?);
+    let advice = "Put a copy of the key back. Without one, replace this node by one with an empty directory and a new invite. If it is the only node, copy its records with `netabase backup` and `netabase restore`.";
+    Some(Finding::new(Fault::DamagedFile, None, problem, advice))
+}
+
 fn damaged_rows(node: &StoppedNode) -> Option<Finding> {
     let problem = match node.has_valid_checksum() {
         Ok(true) => return None,
@@ -79,7 +88,7 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
         Some(round) => report(
             Fault::QuarantinedNode,
             &format!(
-                "A majority of the voters held other records than this node at round {round}, so it does not start."
+                "The records of this node were damaged, or differed from those of a majority, at round {round}, so it does not start."
             ),
             &format!(
                 "Check its disk and memory. Then start it with `rebuild({round})`, which fetches all records again."
