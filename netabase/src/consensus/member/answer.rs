@@ -7,6 +7,7 @@ use super::ConsensusTask;
 use super::seal::objection_to_removing;
 use super::wire::{answer_heartbeat, answer_with};
 use crate::clock;
+use crate::cluster::client_message::ServerError;
 use crate::consensus::addresses::member_id;
 use crate::consensus::id::{Ballot, Incarnation};
 use crate::consensus::leadership::LeadershipRole;
@@ -20,6 +21,14 @@ use crate::network::{Channel, Inbound, NetworkEvent, RefusalReason, Reply};
 use crate::schema::codec;
 use crate::tasks;
 use crate::tasks::time::Instant;
+
+/// Answers a request that arrived before the client server ran. A refusal would become the error of the client's calls.
+fn send_client_elsewhere(reply: Reply) {
+    let answer: Result<(), ServerError> = Err(ServerError::Elsewhere { reason: "it is starting".into() });
+    if let Ok(bytes) = codec::encode(&answer) {
+        reply.send(bytes.into());
+    }
+}
 
 impl ConsensusTask {
     pub(super) fn on_event(&mut self, event: NetworkEvent) -> Result<()> {
@@ -42,13 +51,12 @@ impl ConsensusTask {
         let Inbound { from, channel, payload, reply, .. } = inbound;
         match channel {
             Channel::Heartbeat => self.on_pulse(from, &payload, reply)?,
+            Channel::Client => send_client_elsewhere(reply),
             _ if !self.peers.has_greeted(&from) => reply.refuse("send a greeting first"),
             Channel::Paxos => self.on_paxos(from, &payload, reply),
             Channel::Forward if !self.takes_part_in_log(&from) => reply.refuse("only nodes may propose commands"),
             Channel::Forward => self.on_forward(from, &payload, reply),
             Channel::Sync => self.on_sync(from, &payload, reply),
-            // The client server is not running yet. Requests of members never arrive on this channel.
-            Channel::Client => reply.refuse("this node does not serve clients yet"),
             Channel::Records => reply.refuse("this node does not exchange eventually consistent records"),
         }
         Ok(())
