@@ -76,7 +76,11 @@ pub(super) struct OpenedDirectory {
 
 impl NodeParts {
     /// Opens the files. Sends nothing to other nodes.
-    pub(super) fn open(&self, arrival: Option<BootstrapResult>, damage: &DamageReports) -> Result<OpenedDirectory> {
+    pub(super) async fn open(
+        &self,
+        arrival: Option<BootstrapResult>,
+        damage: &DamageReports,
+    ) -> Result<OpenedDirectory> {
         format_5::remove_reserve_file(&*self.volume)?;
         // Opening the files can require some free space, too.
         if self.volume.free_bytes().is_some_and(|free| free < FULL_BYTES)
@@ -107,7 +111,7 @@ impl NodeParts {
         let store = Store::open(self.volume.open_store(self.store)?)?;
         consistency::check_member(&*self.volume, &store, &self.catalog)?;
         let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
-        let mut metadata = match self.rebuild {
+        let metadata = match self.rebuild {
             // A new directory fetches all records anyway.
             Some(round) if is_new => NodeMetadata { rebuilt: round, ..metadata },
             Some(round) if metadata.needs_rebuild(round) => self.mark_for_rebuild(metadata, round, &machine)?,
@@ -115,7 +119,6 @@ impl NodeParts {
         };
         let owner = metadata.log_owner();
         if is_new {
-            self.check_eventual_store(&mut metadata, damage)?;
             return Ok(OpenedDirectory {
                 admitted,
                 ..self.create_directory(metadata.with_new_start(), owner, machine)?
@@ -123,12 +126,7 @@ impl NodeParts {
         }
         // Before the format of the log rises: an earlier release must refuse the directory, and not take the log for a lost one.
         metadata.write(&*self.volume)?;
-        let mut opened = self.open_existing(metadata, owner, machine, installing, damage)?;
-
-        // After the log: a start that fails there has no status, so it must leave this damage for the next one to report.
-        self.check_eventual_store(&mut opened.metadata, damage)?;
-        opened.metadata = opened.metadata.with_new_start();
-        Ok(opened)
+        self.open_existing(metadata.with_new_start(), owner, machine, installing, damage).await
     }
 
     /// Reports an `eventual.redb` that has missed a start, and counts this one.
@@ -196,7 +194,7 @@ impl NodeParts {
     }
 
     /// Replays the chosen rounds, starts the network and builds the member.
-    pub(super) async fn member(mut self, opened: OpenedDirectory) -> Result<BuiltNode> {
+    pub(super) async fn member(mut self, opened: OpenedDirectory, damage: &DamageReports) -> Result<BuiltNode> {
         let OpenedDirectory { mut metadata, log, machine, installing, votes_reset, is_new, admitted } = opened;
         if let Some(Installation { round, .. }) = installing {
             // The last step of an installation that a crash interrupted (D10). The marker may be removed only after it.
@@ -241,6 +239,8 @@ impl NodeParts {
             entered
         };
 
+        // After the replay: a start that fails has no status, so it must leave this damage for the next one to report.
+        self.check_eventual_store(&mut metadata, damage)?;
         // If the disk is full or has failed, the member handles that.
         metadata.log_generation = log.next_generation().await.unwrap_or(metadata.log_generation);
         metadata.has_key_file =

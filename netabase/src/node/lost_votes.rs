@@ -20,7 +20,7 @@ use crate::storage::{StoreError, StoreKind};
 
 impl NodeParts {
     /// Opens the log of a directory that was used before. A node that has lost its vote state gets a new `VoteLogId`.
-    pub(super) fn open_existing(
+    pub(super) async fn open_existing(
         &self,
         mut metadata: NodeMetadata,
         owner: LogOwner,
@@ -31,7 +31,11 @@ impl NodeParts {
         let alone = self.is_only_voter(&machine);
         let (log, votes_reset) = match self.open_log(owner) {
             Ok(log) if is_log_older(&log, machine.applied(), installing) && self.is_durable(self.store) => {
-                self.reset_votes(&mut metadata, alone, "its consensus log is older than its records", damage)?;
+                let reason = "its consensus log is older than its records";
+                if let Err(error) = self.reset_votes(&mut metadata, alone, reason, damage) {
+                    log.close().await;
+                    return Err(error);
+                }
                 (log, true)
             }
             Ok(log) => (log, false),
@@ -134,9 +138,7 @@ pub(super) async fn start_log_at_store(log: &Log, machine: &Machine, round: Roun
 pub(super) async fn create_log(volume: &dyn Volume, owner: LogOwner, round: Round, failure: &str) -> Result<()> {
     let log = Log::open_or_create(volume.open_log().map_err(StoreError::into_error)?, owner)?;
     let written = log.install(Epoch(0), round).await;
-    let closed = log.closed();
-    drop(log);
-    closed.await;
+    log.close().await;
     written.map_err(|_| Error::Storage { reason: failure.into(), source: None })
 }
 

@@ -215,9 +215,7 @@ async fn finish_installation(
     }
     start_log_at_store(&log, &machine, installation.round).await?;
 
-    let closed = log.closed();
-    drop(log);
-    closed.await;
+    log.close().await;
     snapshot_files::finish(volume)
 }
 

@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use libp2p::identity::Keypair;
 use tempfile::TempDir;
 
 use super::assemble::founding_roster;
@@ -242,13 +243,11 @@ impl StoppedNode {
         Some(self.log.as_ref()?.mirror()?.end())
     }
 
-    /// Returns why the key that the directory had at its last start cannot be used.
-    pub(crate) fn key_problem(&self) -> Option<String> {
-        self.metadata.as_ref().filter(|metadata| metadata.has_key_file)?;
-        if !Identity::is_in(&self.directory.path) {
-            return Some("it is missing".into());
-        }
-        Identity::load_or_create(&self.directory.path).err().map(|error| error.to_string())
+    /// Returns whether the key that the directory had at its last start is missing or damaged.
+    pub(crate) fn has_lost_key(&self) -> bool {
+        let is_valid = |key: Vec<u8>| Keypair::from_protobuf_encoding(&key).is_ok();
+        let had_key = self.metadata.as_ref().is_some_and(|metadata| metadata.has_key_file);
+        had_key && self.directory.read(Identity::FILE).is_ok_and(|key| !key.is_some_and(is_valid))
     }
 
     pub(crate) fn has_older_eventual_store(&self) -> bool {

@@ -342,11 +342,19 @@ async fn run(
     let catalog = node_parts.catalog.clone();
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
     let opened = match find_cluster(&mut node_parts).await {
-        Ok(arrival) => node_parts.open(arrival, &damage.reports),
+        Ok(arrival) => node_parts.open(arrival, &damage.reports).await,
         Err(error) => Err(error),
     };
     let built = match opened {
-        Ok(opened) => node_parts.member(opened).await,
+        Ok(opened) => {
+            let log_closed = opened.log.closed();
+            let built = node_parts.member(opened, &damage.reports).await;
+            if built.is_err() {
+                // Its writer still has to commit, and the caller may start again as soon as it receives the error.
+                let _ = tasks::time::timeout(CLOSE_TIMEOUT, log_closed).await;
+            }
+            built
+        }
         Err(error) => {
             // Close the directory first: the caller may try again as soon as it receives the error.
             drop(node_parts);

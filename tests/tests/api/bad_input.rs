@@ -51,6 +51,7 @@ async fn a_damaged_metadata_file_is_refused() -> netabase::Result<()> {
     let good = fs::read(&metadata).expect("the metadata file exists");
     let mut bad = good.clone();
     *bad.last_mut().expect("the file is not empty") ^= 1;
+    fs::remove_file(dir.path().join("node.copy")).expect("the copy can be removed");
     fs::write(&metadata, bad).expect("the file can be written");
     let message = refusal_message(dir.path()).await;
     assert!(message.contains("`node` is damaged") && message.contains("restore"), "{message}");

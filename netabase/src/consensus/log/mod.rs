@@ -258,6 +258,13 @@ impl Log {
         self.queue.ended()
     }
 
+    /// Drops this handle, and resolves when the file is closed.
+    pub(crate) async fn close(self) {
+        let closed = self.closed();
+        drop(self);
+        closed.await;
+    }
+
     fn submit(&self, op: Op) -> Durable {
         let (done, durable) = oneshot::channel();
         match self.queue.send(self.epoch, op, Some(done)) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use libp2p::PeerId;
+
 use super::cluster::full_disk;
 use crate::directory::LOW_WATER_BYTES;
 use crate::error::{Error, REPAIR_EVENTUAL, Result, repair_advice, store_advice};
@@ -20,8 +22,10 @@ fn repair_store() -> String {
 
 /// Checks all files. Also returns the node, unless a file is damaged.
 pub(super) fn examine(directory: LockedDirectory) -> Result<(Vec<Finding>, Option<StoppedNode>)> {
-    let findings = damaged_pages(&directory)?;
+    let mut findings = damaged_pages(&directory)?;
     if !findings.is_empty() {
+        let metadata = directory.metadata().ok().flatten();
+        findings.extend(metadata.and_then(|metadata| Some(quarantine(metadata.peer, metadata.quarantine?))));
         return Ok((findings, None));
     }
     match StoppedNode::open(directory) {
@@ -63,9 +67,9 @@ fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
 }
 
 fn damaged_key(node: &StoppedNode) -> Option<Finding> {
-    let problem = format!("The file `identity.key` cannot be used ({}).", node.key_problem()?);
+    let problem = "The file `identity.key` is missing or damaged.";
     let advice = "Put a copy of the key back. Without one, replace this node by one with an empty directory and a new invite. If it is the only node, copy its records with `netabase backup` and `netabase restore`.";
-    Some(Finding::new(Fault::DamagedFile, None, problem, advice))
+    node.has_lost_key().then(|| Finding::new(Fault::DamagedFile, None, problem, advice))
 }
 
 fn damaged_rows(node: &StoppedNode) -> Option<Finding> {
@@ -83,23 +87,14 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
     let low = node.directory.free_bytes().filter(|free| *free < LOW_WATER_BYTES);
     let mut findings = Vec::from_iter(low.map(|_| full_disk(member, "this directory", low)));
     let Some(metadata) = &node.metadata else { return findings };
+    findings.extend(metadata.quarantine.map(|round| quarantine(metadata.peer, round)));
     let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));
-    match metadata.quarantine {
-        Some(round) => report(
-            Fault::QuarantinedNode,
-            &format!(
-                "The records of this node were damaged, or differed from those of a majority, at round {round}, so it does not start."
-            ),
-            &format!(
-                "Check its disk and memory. Then start it with `rebuild({round})`, which fetches all records again."
-            ),
-        ),
-        None if metadata.departed => report(
+    if metadata.quarantine.is_none() && metadata.departed {
+        report(
             Fault::RemovedNode,
             "This node was removed from its cluster.",
             "Start the node only with a new invite: without one, an empty directory may found a second cluster.",
-        ),
-        None => {}
+        );
     }
     if node.directory.has_damaged_metadata() {
         report(Fault::DamagedFile, "The file `node` or `node.copy` is missing, damaged or old.", REPAIR_METADATA);
@@ -111,6 +106,15 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
         findings.extend(of_log(node));
     }
     findings
+}
+
+fn quarantine(member: PeerId, round: u64) -> Finding {
+    let problem = format!(
+        "The records of this node were damaged or differed from a majority at round {round}, so it does not start."
+    );
+    let advice =
+        format!("Check its disk and memory. Then start it with `rebuild({round})`, which fetches all records again.");
+    Finding::new(Fault::QuarantinedNode, Some(member), problem, advice)
 }
 
 /// Checks the log as a start would, and compares it with the store.
@@ -126,11 +130,8 @@ fn of_log(node: &StoppedNode) -> Option<Finding> {
     );
     let Some((log, mirror)) = node.log.as_ref().and_then(|log| Some((log, log.mirror()?))) else {
         let reason = node.log.as_ref().and_then(|log| log.damage()).unwrap_or("the disk cannot read them");
-        return finding(
-            Fault::DamagedFile,
-            format!("The node cannot use `log.redb` and `log.journal`: {reason}."),
-            &repair_log,
-        );
+        let fault = if reason.contains("is older than") { Fault::OldCopy } else { Fault::DamagedFile };
+        return finding(fault, format!("The node cannot use `log.redb` and `log.journal`: {reason}."), &repair_log);
     };
 
     let applied = node.applied();
