@@ -149,17 +149,19 @@ fn a_single_node_has_every_write_or_reports_the_damage() {
             cluster.crash_all(Unsynced::Torn { seed: random.next_number() }).await;
             let files = damage(&mut cluster, 0, &mut random);
 
-            while let Err(error) = cluster.restart(0).await {
+            let mut is_recovered = false;
+            let mut started = cluster.restart(0).await;
+            while let Err(error) = started {
                 note(&error);
                 assert!(matches!(error, Error::DataDirectory { .. }), "{error}");
                 let advice = error.to_string();
                 if advice.contains("move `eventual.redb` away") {
                     cluster.damage(0, "eventual.redb", Damage::Missing, &mut random);
+                    started = cluster.restart(0).await;
                 } else if advice.contains("start it once with `recover_alone") {
-                    cluster.recover_alone(0).await?;
-                    let recovery = cluster.node(0).status().await?.recovery.expect("the node was recovered");
-                    assert!(recovery.without_log);
-                    history.notes.retain(|(round, _)| *round < recovery.first_missing_round());
+                    assert!(!is_recovered, "the advice is a circle");
+                    is_recovered = true;
+                    started = cluster.recover_alone(0).await;
                 } else {
                     let has_lost_metadata = files.contains(&"node") && files.contains(&"node.copy");
                     assert!(
@@ -171,6 +173,11 @@ fn a_single_node_has_every_write_or_reports_the_damage() {
             }
 
             let db = cluster.node(0);
+            if is_recovered {
+                let recovery = db.status().await?.recovery.expect("the node was recovered");
+                assert!(recovery.without_log);
+                history.notes.retain(|(round, _)| *round < recovery.first_missing_round());
+            }
             history.check_notes(&db).await?;
             let has_reported = !db.status().await?.damage.is_empty();
             for memo in std::mem::take(&mut history.memos) {
