@@ -14,7 +14,7 @@
 //! - A program that announces nothing has the first level. So the first level needs no byte in the log or on the wire.
 //! - The active level of a cluster depends on the log alone, and never decreases.
 //! - A level is final once a release has it, since that release announces the level and could not read an addition. Levels 1 and 2
-//!   are final, so the next change needs level 3.
+//!   are final.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -30,7 +30,9 @@ impl Level {
     pub(crate) const FIRST: Level = Level(1);
     /// The leader converts rows for all nodes, and peers compare their record types before they exchange records.
     pub(crate) const SECOND: Level = Level(2);
-    const NEWEST: Level = Level::SECOND;
+    /// A removal is one decision at any size, and numbers are taken in blocks.
+    pub(crate) const THIRD: Level = Level(3);
+    const NEWEST: Level = Level::THIRD;
 
     /// Returns the level with this number. There is no level 0: that gives the first one.
     pub(crate) fn new(number: u8) -> Level {

@@ -177,6 +177,7 @@
 #[doc(hidden)]
 #[path = "private.rs"]
 pub mod __private;
+mod batch_size;
 mod clock;
 mod collections;
 mod command;

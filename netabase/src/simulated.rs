@@ -15,7 +15,7 @@ mod host;
 mod random;
 mod scheduler;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -41,6 +41,7 @@ pub(crate) struct World {
     started: Instant,
     random: RefCell<Random>,
     pub(crate) scheduler: Scheduler,
+    pub(crate) batch_size_max: Cell<usize>,
     /// A hash of everything that has happened.
     trace: RefCell<SipHasher13>,
     timeline: RefCell<Vec<(Duration, String)>>,
@@ -58,6 +59,7 @@ impl World {
                 started: Instant::now(),
                 scheduler: Scheduler::new(Random::new(random.next_number())),
                 random: RefCell::new(random),
+                batch_size_max: Cell::new(usize::MAX),
                 trace: RefCell::default(),
                 timeline: RefCell::default(),
             });

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::ask::into_error;
 use super::failure::{ReadFailure, RequestFailure};
 use super::shared::{CurrentMember, PendingGet, Shared};
+use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
     Confirmed, Count, Hash, LeaseRef, Page, Read, RecordedCall, Request, ServerError, Values, Welcome,
 };
@@ -271,6 +272,6 @@ pub(super) fn first_keys(keys: &[Bytes]) -> &[Bytes] {
         bytes += key.len();
         bytes <= KEYS_BYTES_MAX
     };
-    let fitting = keys.iter().take(KEYS_MAX).take_while(fits).count().max(1);
+    let fitting = keys.iter().take(batch_size(KEYS_MAX)).take_while(fits).count().max(1);
     &keys[..fitting.min(keys.len())]
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::access::Access;
+use crate::batch_size::batch_size;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::machine::{OpenTransaction, WriteRules};
@@ -79,7 +80,7 @@ pub(crate) fn readable_rows(
         if access.may_read(plan.record, &row.value) {
             bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
             rows.push(row);
-            if rows.len() < limit && (rows.len() == PAGE_ROWS || bytes >= PAGE_BYTES) {
+            if rows.len() < limit && (rows.len() == batch_size(PAGE_ROWS) || bytes >= PAGE_BYTES) {
                 return Ok((rows, true));
             }
         }

@@ -8,6 +8,7 @@ use super::lease::Lease;
 use super::serve::ClientRequestHandler;
 use super::transaction_run::{TransactionRun, Writes};
 use super::vtables::{record_vtable, vtable};
+use crate::batch_size::batch_size;
 use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
 use crate::command::{Refusal, Transaction, entry_bytes_max};
 use crate::machine::OpenTransaction;
@@ -99,7 +100,7 @@ impl ClientRequestHandler {
                     bytes += row.value.len();
                     values.push(row.value.clone());
                 }
-                values.len() < limit.min(PAGE_ROWS) && bytes < PAGE_BYTES
+                values.len() < limit.min(batch_size(PAGE_ROWS)) && bytes < PAGE_BYTES
             })?;
             let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
             run.add_bytes(range_bytes, entry_bytes_max(handler.parts.record_bytes_max))?;

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::filter::Filter;
 use super::{Event, PAGE_BYTES};
+use crate::batch_size::batch_size;
 use crate::error::{Error, Result};
 use crate::schema::{After, Plan};
 use crate::storage::{Change, ChangePosition, Changes, Rows as _, RowsExt, View};
@@ -88,7 +89,7 @@ impl Current {
                 page.push((at, (row.round, row.value)));
             }
             looked_at += 1;
-            if looked_at >= PAGE_ROWS || bytes >= PAGE_BYTES {
+            if looked_at >= batch_size(PAGE_ROWS) || bytes >= PAGE_BYTES {
                 over = false;
                 break;
             }

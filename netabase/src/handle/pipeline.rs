@@ -12,6 +12,7 @@ use super::Receipt;
 use super::encode::encode;
 use super::origin::Origin;
 use super::write::submit;
+use crate::batch_size::batch_size;
 use crate::collections::HashSet;
 use crate::command::Write;
 use crate::error::{Error, Result};
@@ -132,7 +133,8 @@ impl Pipeline {
     }
 
     fn can_start(&self, bytes: usize, bytes_max: usize) -> bool {
-        self.running.is_empty() || (self.running.len() < IN_FLIGHT_MAX && self.running_bytes + bytes <= bytes_max)
+        self.running.is_empty()
+            || (self.running.len() < batch_size(IN_FLIGHT_MAX) && self.running_bytes + bytes <= bytes_max)
     }
 
     fn push(

@@ -35,7 +35,7 @@ impl MutableState<'_, '_> {
     pub(super) fn execute(&mut self, action: &Action, log_position: LogPosition) -> Result<Outcome, Error> {
         let round = log_position.round;
         match action {
-            Action::Write(write) => return self.write(write, round, &mut { CascadeBudget::PER_COMMAND }),
+            Action::Write(write) => return self.write(write, round, &mut CascadeBudget::per_command()),
             Action::Transact(transaction) => return self.transact(transaction, log_position),
             Action::MembershipChange(change) => return self.change_membership(change, log_position),
             Action::Expire { now_ms } => {
@@ -103,7 +103,7 @@ impl MutableState<'_, '_> {
             return Ok(Err(Refusal::Conflict));
         }
         self.draft.begin();
-        let mut budget = CascadeBudget::PER_COMMAND;
+        let mut budget = CascadeBudget::per_command();
         let mut outcome = Ok(Applied::new(log_position.round, false));
         for write in &transaction.writes {
             match self.write(write, log_position.round, &mut budget)? {

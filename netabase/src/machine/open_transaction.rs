@@ -45,7 +45,7 @@ impl OpenTransaction {
             branch: TransactionView::new(view),
             read_set: ReadSet::default(),
             versions: None,
-            budget: CascadeBudget::PER_COMMAND,
+            budget: CascadeBudget::per_command(),
         }
     }
 

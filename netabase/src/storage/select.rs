@@ -19,6 +19,7 @@ use super::layout;
 use super::scan::Scan;
 use super::view::Rows;
 use crate::Error;
+use crate::batch_size::batch_size;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable, Selector, expiry_key, expiry_of_key};
 
 /// A query remembers the counted row of this many records, if they have this size.
@@ -274,7 +275,7 @@ pub(crate) struct Select<'a, R: ?Sized> {
 impl<R: Rows + ?Sized> Select<'_, R> {
     /// Limits how many rows the query skips, because the reader of a page waits for them, too.
     pub(crate) fn limited_to_page(self) -> Self {
-        self.skipping_at_most(PAGE_SKIPPED_MAX)
+        self.skipping_at_most(batch_size(PAGE_SKIPPED_MAX))
     }
 
     pub(crate) fn skipping_at_most(self, rows: usize) -> Self {

@@ -1,6 +1,7 @@
 //! Bulk writes: the records are written in parts, with one disk sync per part.
 
 use super::{Inner, Store, Writer, encode};
+use crate::batch_size::batch_size;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::receipt::Receipt;
@@ -8,7 +9,7 @@ use crate::schema::{Query, RecordId, RecordOf, Schema};
 use crate::storage::Pages;
 
 /// Limits of one part.
-const PART_RECORDS: u64 = 16_384;
+const PART_RECORDS: usize = 16_384;
 const PART_BYTES: usize = 16 << 20;
 const PART_PAGES: usize = 16;
 
@@ -77,7 +78,7 @@ impl Inner {
         let mut draft = writer.store.draft();
         let mut part = PartResult { done: 0, receipt: Receipt::nothing(), error: None, ended: false };
         let mut bytes = 0;
-        while part.done < PART_RECORDS && bytes < PART_BYTES {
+        while part.done < batch_size(PART_RECORDS) as u64 && bytes < PART_BYTES {
             let Some(record) = records.next() else {
                 part.ended = true;
                 break;

@@ -55,7 +55,7 @@ pub use fabric::Traffic;
 #[doc(hidden)]
 pub use own_process::in_own_process;
 #[cfg(feature = "paxos")]
-pub use simulation::{Run, Simulation, fault, note, now, spawn};
+pub use simulation::{Run, Simulation, fault, limit_batches, note, now, spawn};
 #[cfg(feature = "native")]
 pub use slow_link::SlowLink;
 #[cfg(any(all(test, feature = "paxos"), feature = "fuzzing"))]

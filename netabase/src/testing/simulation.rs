@@ -192,6 +192,15 @@ pub fn note(line: impl Display) {
     }
 }
 
+/// Limits the pages, parts and steps of the running [`Simulation`] to this many records, but at least 2. That also limits the
+/// cascades of a transaction. Call it before the first node starts.
+#[doc(hidden)]
+pub fn limit_batches(records: usize) {
+    if let Some(world) = World::current() {
+        world.batch_size_max.set(records.max(2));
+    }
+}
+
 /// Starts a task in the running [`Simulation`], or else with `tokio::spawn`. Resolves with `None` if that task has panicked.
 pub fn spawn<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,

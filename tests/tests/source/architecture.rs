@@ -14,6 +14,7 @@ use source::{Source, modules_declared, test_modules_declared};
 
 /// For each module of `netabase/src`, the modules that it may use in addition to `USED_BY_ALL`.
 const ALLOWED_USES: &[(&str, &[&str])] = &[
+    ("batch_size", &["simulated"]),
     ("clock", &["simulated"]),
     ("collections", &["simulated"]),
     ("entropy", &["simulated"]),
@@ -142,7 +143,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that all others may use.
-const USED_BY_ALL: &[&str] = &["collections", "error", "level", "sync", "timing"];
+const USED_BY_ALL: &[&str] = &["batch_size", "collections", "error", "level", "sync", "timing"];
 
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::super::versions::Versions;
 use crate::Error;
+use crate::batch_size::batch_size;
 use crate::collections::{HashSet, SortedMap};
 use crate::command::{RecordKey, Refusal};
 use crate::schema::{Catalog, IndexId, RecordId};
@@ -21,12 +22,15 @@ pub(crate) struct CascadeBudget {
 }
 
 impl CascadeBudget {
-    /// This is small, since a command delays all later ones.
-    pub(crate) const PER_COMMAND: CascadeBudget = CascadeBudget { records: 256, bytes: 4 << 20 };
     pub(crate) const UNLIMITED: CascadeBudget = CascadeBudget { records: usize::MAX, bytes: usize::MAX };
 
     /// What a refused cascade leaves. So a request with many of them is no more work than one.
     pub(crate) const NONE: CascadeBudget = CascadeBudget { records: 0, bytes: 0 };
+
+    /// This is small, since a command delays all later ones.
+    pub(crate) fn per_command() -> CascadeBudget {
+        CascadeBudget { records: batch_size(256), bytes: 4 << 20 }
+    }
 
     fn without(self, bytes: usize) -> Option<CascadeBudget> {
         Some(CascadeBudget { records: self.records.checked_sub(1)?, bytes: self.bytes.checked_sub(bytes)? })

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 
 use super::{Row, RowsExt};
 use crate::Error;
+use crate::batch_size::batch_size;
 use crate::schema::{After, Plan, RecordVtable};
 
 /// The maximum size of a page. A page always holds at least one record.
@@ -68,7 +69,7 @@ impl Pages {
         source: &S,
         vtable: &RecordVtable,
     ) -> Result<(), Error> {
-        let rows_max = self.left.min(PAGE_ROWS);
+        let rows_max = self.left.min(batch_size(PAGE_ROWS));
         self.plan.limit = Some(rows_max);
         let mut bytes = 0;
         let mut rows = source.select(&self.plan, vtable)?.limited_to_page();
