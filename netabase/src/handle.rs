@@ -6,6 +6,8 @@
 //!                                          └─ eventually consistent writes ─▶ the local copy, or the node of a client
 //! ```
 //!
+//! `backend.rs` has the traits behind an `Origin`.
+//!
 //! Invariants:
 //! - A write returns after it is applied where the handle reads, so a handle always reads its own writes.
 //! - A local read on a node completes without waiting.
@@ -13,22 +15,22 @@
 //!   an unmet bound once instead of twice.
 
 mod answer;
+pub(crate) mod backend;
 mod change;
 mod content_hash;
 mod create;
 mod encode;
 mod events;
-mod explain;
 #[cfg(feature = "json")]
 mod json;
 mod live;
 mod origin;
-mod page;
 mod pipeline;
 mod read;
 mod removal;
 mod status;
 mod stream;
+mod typed;
 mod watch;
 mod write;
 
@@ -41,17 +43,11 @@ mod idempotent;
 #[cfg(feature = "client")]
 mod linearizable;
 #[cfg(feature = "client")]
-mod own_error;
-#[cfg(feature = "client")]
-mod renewable;
-#[cfg(feature = "client")]
 mod scopes;
 #[cfg(feature = "client")]
 mod transaction;
 #[cfg(feature = "client")]
 mod tx;
-#[cfg(feature = "client")]
-mod update_queues;
 #[cfg(feature = "client")]
 mod updates;
 
@@ -61,8 +57,6 @@ mod audit;
 mod discover;
 #[cfg(feature = "native")]
 mod node_network;
-#[cfg(feature = "native")]
-mod private_network;
 #[cfg(feature = "dht")]
 mod published;
 #[cfg(feature = "native")]
@@ -79,12 +73,9 @@ mod member;
 #[cfg(feature = "metrics")]
 mod metrics;
 #[cfg(feature = "paxos")]
-mod start_member;
-#[cfg(feature = "paxos")]
 mod state_hash;
 
 use std::marker::PhantomData;
-use std::sync::Arc;
 
 use libp2p::PeerId;
 
@@ -92,11 +83,8 @@ pub use self::answer::Answer;
 pub use self::change::{Change, Cursor};
 pub use self::content_hash::ContentHash;
 pub use self::events::Events;
-pub use self::explain::QueryPlan;
 #[cfg(feature = "tools")]
 pub use self::json::CheckedRecord;
-#[cfg(feature = "tools")]
-pub(crate) use self::json::JsonSource;
 #[cfg(feature = "http")]
 pub(crate) use self::json::{Caller, CallerChanges, Condition, Operation, OperationKind, Rejection, Written};
 #[cfg(feature = "json")]
@@ -105,9 +93,6 @@ pub use self::json::{
 };
 pub use self::live::Live;
 pub(crate) use self::origin::Origin;
-pub use self::page::{Page, PageToken};
-#[cfg(feature = "dht")]
-use self::published::Progress;
 #[cfg(feature = "dht")]
 pub use self::published::PublishedRecords;
 pub use self::status::{MemberStatus, PeerStatus, RecordStatus, Status};
@@ -129,9 +114,8 @@ pub use self::{
 };
 #[cfg(feature = "native")]
 pub use self::{node_network::NodeNetwork, start::Start};
-#[cfg(feature = "client")]
-use crate::client::Client;
 use crate::error::Result;
+pub(crate) use crate::read::{Page, PageToken, QueryPlan};
 pub(crate) use crate::receipt::Receipt;
 use crate::schema::Schema;
 
@@ -192,9 +176,7 @@ pub struct Netabase<S: Schema> {
     pub(crate) origin: Origin,
     /// How far this node has published its records in the DHT. `None` if it does not publish any.
     #[cfg(feature = "dht")]
-    publishing: Option<Progress>,
-    #[cfg(feature = "client")]
-    update_queues: Arc<update_queues::UpdateQueues>,
+    publishing: Option<published::Progress>,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -203,8 +185,6 @@ impl<S: Schema> Clone for Netabase<S> {
         Netabase {
             #[cfg(feature = "dht")]
             publishing: self.publishing.clone(),
-            #[cfg(feature = "client")]
-            update_queues: Arc::clone(&self.update_queues),
             origin: self.origin.clone(),
             schema: PhantomData,
         }
@@ -218,18 +198,11 @@ impl<S: Schema> std::fmt::Debug for Netabase<S> {
 }
 
 impl<S: Schema> Netabase<S> {
-    #[cfg(feature = "client")]
-    pub(crate) fn of_client(client: Arc<Client>) -> Self {
-        Self::of(Origin::Client { client, linearizable: false })
-    }
-
     pub(crate) fn of(origin: impl Into<Origin>) -> Self {
         Netabase {
             origin: origin.into(),
             #[cfg(feature = "dht")]
             publishing: None,
-            #[cfg(feature = "client")]
-            update_queues: Arc::default(),
             schema: PhantomData,
         }
     }

@@ -188,6 +188,7 @@ mod error;
 mod level;
 mod machine;
 mod new_uuid;
+mod read;
 mod receipt;
 mod schema;
 mod storage;
@@ -257,6 +258,7 @@ pub mod requirement {
     };
 }
 
+pub use crate::read::{Page, PageToken, QueryPlan};
 pub use crate::receipt::Receipt;
 pub use crate::storage::StoreKind;
 pub use error::{Error, OrAbort, Result};
@@ -274,8 +276,8 @@ pub use crate::{
     cluster::{Event, Role, WriteRefusal},
     eventual::SyncProgress,
     handle::{
-        Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, Page, PageToken,
-        PeerStatus, QueryPlan, RecordStatus, Records, Status, Watch,
+        Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, PeerStatus, RecordStatus,
+        Records, Status, Watch,
     },
     network::{Identity, Refused},
 };

@@ -32,13 +32,10 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 pub use crate::machine::Verified;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, verify};
+use crate::read::{Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
-use crate::schema::{
-    Catalog, Generated, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, assert_no_merged_fields,
-};
-use crate::storage::{
-    self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views, groups,
-};
+use crate::schema::{Catalog, Generated, IntoKey, Key, Query, RecordId, RecordOf, Schema, assert_no_merged_fields};
+use crate::storage::{self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
@@ -154,8 +151,7 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// [`Error::Codec`] if the stored value cannot be decoded, [`Error::Storage`] if the disk cannot be read.
     pub fn get_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Result<Option<R>> {
-        let row = self.view().record(RecordId::of_member::<S, R>(), &R::__VTABLE, &key.into_key().to_bytes())?;
-        row.map(|(_, value)| R::__decode(&value)).transpose()
+        typed::get::<S, R>(&self.view(), &key.into_key())
     }
 
     /// Returns the records with these keys, in the order of the keys, with `None` for each missing record.
@@ -168,12 +164,7 @@ impl<S: Schema> Store<S> {
         &self,
         keys: impl IntoIterator<Item = impl IntoKey<R::Key>>,
     ) -> Result<Vec<Option<R>>> {
-        let (view, record) = (self.view(), RecordId::of_member::<S, R>());
-        let get = |key: R::Key| {
-            let row = view.record(record, &R::__VTABLE, &key.to_bytes())?;
-            row.map(|(_, value)| R::__decode(&value)).transpose()
-        };
-        keys.into_iter().map(|key| get(key.into_key())).collect()
+        typed::get_all::<S, R>(&self.view(), keys)
     }
 
     /// Returns the records that a query selects, in the order of the query.
@@ -183,7 +174,7 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// As for [`Store::get_record`].
     pub fn query<R: RecordOf<S>>(&self, query: Query<R>) -> Result<Vec<R>> {
-        self.view().select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
+        typed::query::<S, R>(&self.view(), &query)
     }
 
     /// Returns the first record that a query selects, or `None` if it selects none.
@@ -223,10 +214,28 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// [`Error::InvalidCall`] if the index does not begin with a `K`, or if there are more than 10,000 groups.
     pub fn count_by<K: Key, R: RecordOf<S>>(&self, query: Query<R>) -> Result<Vec<(K, u64)>> {
-        let (view, plan, vtable) = (self.view(), query.plan::<S>(), &R::__VTABLE);
-        Query::<R>::decode_groups(groups(&view, (&plan, vtable), &query.group_form::<K>()?, |it| {
-            view.count(it, vtable)
-        })?)
+        typed::count_by::<S, K, R>(&self.view(), &query)
+    }
+
+    /// Returns the first page of a query, or with the token of a page the next one.
+    ///
+    /// The `limit` of the query is the size of a page: at least 1, and by default 100. A token still works after the last
+    /// record of its page was changed or removed.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the token is damaged or belongs to another query; otherwise as for [`Store::query`].
+    pub fn page<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Result<Page<R>> {
+        typed::page::<S, R>(&self.view(), query, token.as_ref())
+    }
+
+    /// Returns which rows a query reads. Use it to check that a query has the right index.
+    ///
+    /// # Errors
+    /// As for [`Store::count`].
+    pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Result<QueryPlan> {
+        let plan = query.plan::<S>();
+        let rows = self.view().count(&QueryPlan::rows_of(&plan), &R::__VTABLE)?;
+        Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &query.form(), &plan, rows))
     }
 
     /// Stores a record and replaces the record with the same key, if there is one.
@@ -266,13 +275,7 @@ impl<S: Schema> Store<S> {
         key: impl IntoKey<R::Key>,
         change: impl FnOnce(&mut R),
     ) -> Result<Option<R>> {
-        let key = key.into_key();
-        self.transaction(|tx| {
-            let Some(record) = tx.get_record::<R>(key)? else { return Ok(None) };
-            let record = apply_change(record, change)?;
-            tx.put_record(record.__clone())?;
-            Ok(Some(record))
-        })
+        self.transaction(|tx| tx.update_record(key, change))
     }
 
     /// Removes the record with this key. [`Receipt::existed`] returns whether there was one.

@@ -13,8 +13,9 @@ use super::failure::{ReadFailure, RequestFailure};
 use super::shared::{CurrentMember, PendingGet, Shared};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
-    Confirmed, Count, Hash, LeaseRef, Page, Read, RecordedCall, Request, ServerError, Values, Welcome,
+    Confirmed, Count, Hash, LeaseRef, Page, Read, RecordedCall, Request, ServerError, Values, WatchedChange, Welcome,
 };
+use crate::cluster::tool_message::{Entries, ToolRequest};
 use crate::command::RequestId;
 use crate::entropy;
 use crate::error::{Error, Result};
@@ -167,6 +168,25 @@ impl Shared {
         Ok((applied, hash))
     }
 
+    pub(crate) async fn entries(&self, plan: &Plan) -> Result<Entries> {
+        self.check_index(plan)?;
+        let request = || Request::Tool(ToolRequest::Entries { seen: self.seen(), plan: plan.clone() });
+        let entries: Entries = self.read_long(request).await?;
+        self.raise_seen_round(entries.applied);
+        Ok(entries)
+    }
+
+    pub(crate) async fn history(
+        &self,
+        record: RecordId,
+        key: Option<Bytes>,
+        limit: usize,
+    ) -> Result<Vec<WatchedChange>> {
+        let limit = u32::try_from(limit).unwrap_or(u32::MAX);
+        self.read_long(|| Request::Tool(ToolRequest::History { seen: self.seen(), record, key: key.clone(), limit }))
+            .await
+    }
+
     /// Like `read`, for requests that read many rows.
     pub(super) async fn read_long<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
         self.read_within(LONG_TIMEOUT, request).await.map_err(|failure| self.read_error(failure))
@@ -261,7 +281,7 @@ impl Shared {
 }
 
 /// Returns the rest of a plan after a page with this many rows.
-pub(crate) fn rest(plan: Plan, rows: usize, next: &Option<After>) -> Plan {
+pub(super) fn rest(plan: Plan, rows: usize, next: &Option<After>) -> Plan {
     Plan { limit: plan.limit.map(|limit| limit.saturating_sub(rows)), after: next.clone(), ..plan }
 }
 

@@ -89,6 +89,8 @@ pub(crate) struct Run {
     shared: Arc<Shared>,
     predicted_refusals: Arc<Mutex<PredictedRefusals>>,
     id: u64,
+    /// The view at the member has at least this round.
+    seen_round: u64,
     state: Mutex<State>,
     /// One step at a time, since each continues where the previous one ended.
     sent_writes: tokio::sync::Mutex<SentWrites>,
@@ -126,12 +128,18 @@ impl Run {
             return Err(shared.end_error());
         }
         Ok(Run {
+            seen_round: shared.seen(),
             shared,
             predicted_refusals,
             id: u64::from_be_bytes(entropy::bytes()),
             state: Mutex::new(State { place, ..State::default() }),
             sent_writes: tokio::sync::Mutex::default(),
         })
+    }
+
+    /// Whether the client has seen a round that the view of this run may lack.
+    pub(crate) fn may_be_stale(&self) -> bool {
+        self.shared.seen() > self.seen_round
     }
 
     /// Ends a run that takes too long: if the closure continues to use it, the closure must run again.

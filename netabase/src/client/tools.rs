@@ -4,31 +4,12 @@ use bytes::Bytes;
 
 use super::read::first_keys;
 use super::shared::Shared;
-use crate::cluster::client_message::{Request, WatchedChange};
-use crate::cluster::tool_message::{Entries, ToolRequest};
+use crate::cluster::client_message::Request;
+use crate::cluster::tool_message::ToolRequest;
 use crate::error::{Error, Result};
-use crate::schema::{Plan, Question, RecordId};
+use crate::schema::{Question, RecordId};
 
 impl Shared {
-    pub(crate) async fn entries(&self, plan: &Plan) -> Result<Entries> {
-        self.check_index(plan)?;
-        let request = || Request::Tool(ToolRequest::Entries { seen: self.seen(), plan: plan.clone() });
-        let entries: Entries = self.read_long(request).await?;
-        self.raise_seen_round(entries.applied);
-        Ok(entries)
-    }
-
-    pub(crate) async fn history(
-        &self,
-        record: RecordId,
-        key: Option<Bytes>,
-        limit: usize,
-    ) -> Result<Vec<WatchedChange>> {
-        let limit = u32::try_from(limit).unwrap_or(u32::MAX);
-        self.read_long(|| Request::Tool(ToolRequest::History { seen: self.seen(), record, key: key.clone(), limit }))
-            .await
-    }
-
     /// Whether the member completes drafts, and makes up examples.
     pub(crate) fn completes_drafts(&self) -> bool {
         self.check_member_level().is_ok()

@@ -18,7 +18,7 @@ use super::monitor::{Monitor, State, Tone};
 use super::values::{escaped, prose};
 use super::{Console, Shared};
 use crate::error::{Error, Result};
-use crate::handle::{JsonRecords, JsonSource};
+use crate::handle::JsonRecords;
 
 /// The console, and the path under which it is mounted.
 pub(super) struct Site {
@@ -60,7 +60,7 @@ impl Site {
     }
 
     pub(super) fn is_directory(&self) -> bool {
-        matches!(self.console().inspector.source, JsonSource::Stopped(_))
+        self.console().inspector.stopped().is_some()
     }
 
     pub(super) fn check_editing(&self) -> Result<()> {

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 
-use crate::handle::{JsonSource, Origin};
+use crate::node::PrivateNode;
 use crate::tasks::time::timeout;
 use crate::tools::Inspector;
 
@@ -23,16 +23,17 @@ pub fn probes<T>(inspector: Inspector) -> Router<T> {
 }
 
 async fn live(State(inspector): State<Inspector>) -> (StatusCode, &'static str) {
-    answer(match &inspector.source {
-        JsonSource::Running(Origin::Client { client, .. }) => !client.shared.has_ended(),
-        JsonSource::Running(node) => node.status().await.is_ok_and(|status| status.failure.is_none()),
-        JsonSource::Stopped(_) => true,
-    })
+    if let Some(client) = inspector.backend.as_client() {
+        return answer(!client.shared.has_ended());
+    }
+    // The files of a stopped node stay readable.
+    let Ok(node) = inspector.running() else { return answer(true) };
+    answer(node.status().await.is_ok_and(|status| status.failure.is_none()))
 }
 
 async fn ready(State(inspector): State<Inspector>) -> (StatusCode, &'static str) {
     // A private network has no quorum.
-    if matches!(&inspector.source, JsonSource::Running(Origin::Private(_))) {
+    if inspector.backend.downcast::<PrivateNode>().is_some() {
         return live(State(inspector)).await;
     }
     answer(matches!(timeout(READY_TIMEOUT, inspector.catch_up()).await, Ok(Ok(()))))

@@ -1,19 +1,43 @@
 //! Writes to records on which the nodes agree: a majority of the voters decides each one.
 
+use std::sync::Arc;
+
+use super::Receipt;
+use super::idempotent;
 use super::origin::Origin;
-use super::transaction::{AttachRequestId, transact};
-use super::{Receipt, Tx};
-use crate::command::Write;
+use super::removal::with_cascade;
+use super::transaction::{Run, TransactOptions, transact};
+use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
-use crate::schema::{RecordVtable, Schema};
+use crate::schema::RecordVtable;
+
+/// Submits a write, and waits until it is applied here. With a request id, a repetition counts once.
+pub(super) async fn submit(
+    origin: &Origin,
+    vtable: &RecordVtable,
+    request: Option<RequestId>,
+    write: Write,
+) -> Result<Receipt> {
+    let submit = async |write| match request {
+        Some(request) => idempotent::submit(origin.clone(), request, vtable, write).await,
+        None => submit_unnamed(origin, vtable, write).await,
+    };
+    match &write {
+        // In a box, so that the future of a put stays small.
+        Write::Remove { record, key } => {
+            Box::pin(with_cascade(origin, (*record, key.clone()), || submit(write.clone()))).await
+        }
+        _ => submit(write).await,
+    }
+}
 
 /// Submits a write. Makes it in a transaction if an expired record is in the way, which no read returns, or if the rules for
 /// clients have allowed it for a record that has changed meanwhile.
-pub(super) async fn submit<S: Schema>(origin: &Origin, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
+async fn submit_unnamed(origin: &Origin, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
     match origin.submit(write.clone().into()).await {
-        Err(Error::Conflict) => write_in_transaction::<S>(origin, None, write).await,
+        Err(Error::Conflict) => write_in_transaction(origin, None, write).await,
         Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. }) if vtable.expires() => {
-            write_in_transaction::<S>(origin, None, write).await
+            write_in_transaction(origin, None, write).await
         }
         outcome => outcome.map(Receipt::of),
     }
@@ -21,12 +45,10 @@ pub(super) async fn submit<S: Schema>(origin: &Origin, vtable: &RecordVtable, wr
 
 /// Writes in a transaction, which runs again after a conflict, and for a limited time while an expired record prevents the
 /// write.
-pub(super) async fn write_in_transaction<S: Schema>(
-    origin: &Origin,
-    name: Option<AttachRequestId<'_, ()>>,
-    write: Write,
-) -> Result<Receipt> {
+pub(super) async fn write_in_transaction(origin: &Origin, request: Option<RequestId>, write: Write) -> Result<Receipt> {
     let write = &write;
-    let run = move |tx: Tx<S>| async move { tx.write(write.clone()) };
-    transact(origin, name, None, run).await.map(|(receipt, ())| receipt)
+    let closure = move |run: Arc<Run>| async move { run.write(write.clone()) };
+    transact(origin, TransactOptions { request, ..TransactOptions::default() }, closure)
+        .await
+        .map(|(receipt, ())| receipt)
 }

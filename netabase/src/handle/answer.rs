@@ -62,9 +62,17 @@ impl<T> Answer<T> {
     where
         T: 'static,
     {
+        self.and_then(|value| Ok(convert(value)))
+    }
+
+    /// Converts the result. If it is ready, that happens now and allocates nothing.
+    pub(crate) fn and_then<U>(self, convert: impl FnOnce(T) -> Result<U> + Send + 'static) -> Answer<U>
+    where
+        T: 'static,
+    {
         match self.0 {
-            Inner::Ready(result) => Answer(Inner::Ready(result.map(|result| result.map(convert)))),
-            Inner::Pending(future) => Answer::pending(async move { future.await.map(convert) }),
+            Inner::Ready(result) => Answer(Inner::Ready(result.map(|result| result.and_then(convert)))),
+            Inner::Pending(future) => Answer::pending(async move { future.await.and_then(convert) }),
         }
     }
 }

@@ -6,11 +6,11 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::Start;
-use super::read::get;
 use crate::client_server::{Rules, ScopeLimits, ScopeRule, User};
 use crate::collections::HashMap;
 use crate::error::Result;
 use crate::eventual::ScopeAccess;
+use crate::read::typed::get;
 use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
 use crate::storage::{RowsExt as _, View};
 

@@ -8,7 +8,6 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use super::Netabase;
-use super::origin::Origin;
 use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
 use crate::cluster::{Invite, NetworkSource, Role, request_admission};
 use crate::error::{Error, Result};
@@ -61,7 +60,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Connect<S: Schema> {
     invite: Invite,
     identity: Option<Identity>,
-    #[cfg(feature = "native")]
     identity_file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
     is_scoped: bool,
@@ -116,7 +114,6 @@ impl<S: Schema> Netabase<S> {
         Connect {
             invite,
             identity: None,
-            #[cfg(feature = "native")]
             identity_file: None,
             data_dir: None,
             is_scoped: false,
@@ -132,10 +129,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Has no effect on a node, which may access all records.
     pub fn set_token(&self, token: impl Into<String>) {
-        match &self.origin {
-            Origin::Client { client, .. } => client.shared.set_token(token.into()),
-            #[cfg(feature = "native")]
-            _ => {}
+        if let Some(client) = self.origin.backend().as_client() {
+            client.shared.set_token(token.into());
         }
     }
 }
@@ -227,10 +222,7 @@ impl<S: Schema> Connect<S> {
     }
 
     fn key_file(&self) -> Option<&Path> {
-        #[cfg(feature = "native")]
-        return self.identity_file.as_deref();
-        #[cfg(not(feature = "native"))]
-        None
+        self.identity_file.as_deref()
     }
 
     fn load_identity(&self, files: Option<&CopyFiles>) -> Result<Identity> {
@@ -304,7 +296,7 @@ impl<S: Schema> Connect<S> {
         let network_source = NetworkSource::dialling(sockets);
         let parts =
             ClientParts { catalog, identity, target, network_source, request_timeout, token, files, members_file };
-        Client::connect(parts).await.map(Netabase::of_client)
+        Client::connect(parts).await.map(Netabase::of)
     }
 }
 

@@ -39,8 +39,7 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// As for [`put_record`](Self::put_record). To repeat a call safely, make it in a transaction with a
-    /// [`request_id`](Self::request_id) that returns the key.
+    /// As for [`put_record`](Self::put_record). To repeat a call safely, use [`request_id`](Self::request_id).
     pub fn create_record<R: RecordOf<S> + Generated>(&self, mut record: R) -> Answer<(Receipt, R)> {
         let (origin, id) = (self.origin.clone(), RecordId::of_member::<S, R>());
         Answer::pending(async move {
@@ -48,7 +47,7 @@ impl<S: Schema> Netabase<S> {
                 let key = new_key(&origin, (id, R::__NAME), Generator::of(&R::Key::form())).await?;
                 record = with_key(record, &key)?;
                 let write = Write::Insert { record: id, value: encode::<S, R>(&origin, &record)? };
-                match submit::<S>(origin.clone(), R::__VTABLE, None, write).await {
+                match submit(origin.clone(), &R::__VTABLE, None, write).await {
                     // Another caller has chosen this key itself.
                     Err(Error::AlreadyExists { .. }) => {}
                     stored => return stored.map(|receipt| (receipt, record)),

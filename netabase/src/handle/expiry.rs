@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::tx::{Run, Tx};
+use super::Tx;
+use super::transaction::Run;
 use crate::clock::{skew_clock, skew_thread_clock};
 use crate::command::Write;
 use crate::error::{Error, Result};
@@ -200,9 +201,9 @@ fn clients_do_not_read_expired_records_without_a_leader() {
             let insert = Write::Insert { record: RecordId::named("login"), value };
             let run = Run::begin(&client.origin, &predicted_refusals, Default::default()).await.unwrap();
             let tx = Tx::<Login>::of(Arc::clone(&run));
-            tx.write(insert).unwrap();
+            run.write(insert).unwrap();
             assert!(matches!(tx.get_record::<Login>(id).await, Err(Error::Conflict)), "the closure must run again");
-            assert!(run.end(true, false).await.unwrap().again);
+            assert!(run.snapshot.end(true, false).await.unwrap().again);
             assert_eq!(lock(&predicted_refusals).take_awaits_expiry_removal(), again, "login {id}");
         }
         cluster.restart(1).await.unwrap();

@@ -12,13 +12,12 @@ use serde::de::DeserializeOwned;
 use super::agreed_write::write_in_transaction;
 use super::encode::{check_size, encode};
 use super::origin::Origin;
-use super::own_error::OwnError;
-use super::transaction::transact;
+use super::transaction::{OwnError, Run, TransactOptions, transact};
 use super::{Answer, Netabase, Receipt, Tx};
-use crate::command::{Action, IdempotentRequest, RecordKey, RequestId, Transaction, VALUE_BYTES_MAX, Write};
+use crate::command::{Action, RecordKey, RequestId, Transaction, VALUE_BYTES_MAX, Write};
 use crate::error::{Error, Result};
 use crate::machine::Recorded;
-use crate::schema::{Agreed, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, codec};
+use crate::schema::{Agreed, Generated, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, codec, with_key};
 
 /// Writes with a request id: each one happens once, however often the call is repeated. Created by
 /// [`Netabase::request_id`].
@@ -81,6 +80,22 @@ impl<S: Schema> Idempotent<S> {
         self.write::<R>(value.map(|value| Write::Insert { record: RecordId::of_member::<S, R>(), value }))
     }
 
+    /// Stores a record under a new key, like [`Netabase::create_record`].
+    ///
+    /// A repetition stores nothing, and returns the record that you pass with the key of the first call.
+    ///
+    /// # Errors
+    /// As for [`Netabase::create_record`]. If the write may have happened, repeat the call under the same id.
+    pub fn create_record<R: RecordOf<S> + Agreed + Generated>(&self, record: R) -> Answer<(Receipt, R)> {
+        let named = self.clone();
+        Answer::pending(async move {
+            // Only the key is stored for repetitions, because a record can exceed 4 KiB.
+            let create = |tx: Tx<S>| tx.create_record(record.__clone()).map(|created| created.key().to_bytes());
+            let (receipt, key) = named.transaction(create).await?;
+            Ok((receipt, with_key(record, &key)?))
+        })
+    }
+
     /// Removes the record with this key, like [`Netabase::remove_record`].
     ///
     /// # Errors
@@ -104,7 +119,8 @@ impl<S: Schema> Idempotent<S> {
         let (origin, request, key) = (self.origin.clone(), self.request, key.into_key());
         Answer::pending(async move {
             let (key, change) = (&key, &change);
-            let run = |tx: Tx<S>| async move { Ok(tx.update_record::<R>(key.clone(), change).await?.is_some()) };
+            let run =
+                |run| async move { Ok(Tx::<S>::of(run).update_record::<R>(key.clone(), change).await?.is_some()) };
             let updated = (RecordId::of_member::<S, R>(), key.to_bytes().into());
             transact_once(&origin, request, Some(&updated), run).await.map(|(receipt, found)| found.then_some(receipt))
         })
@@ -159,7 +175,7 @@ impl<S: Schema> Idempotent<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Serialize + DeserializeOwned + Send,
     {
-        transact_once(&self.origin, self.request, None, run).await
+        transact_once(&self.origin, self.request, None, move |untyped| run(Tx::of(untyped))).await
     }
 
     /// Like [`transaction`](Self::transaction), for a closure with your own error type.
@@ -182,47 +198,39 @@ impl<S: Schema> Idempotent<S> {
 
     fn write<R: RecordOf<S>>(&self, write: Result<Write>) -> Answer<Receipt> {
         match write {
-            Ok(write) => {
-                Answer::pending(super::write::submit::<S>(self.origin.clone(), R::__VTABLE, Some(self.request), write))
-            }
+            Ok(write) => super::write::submit(self.origin.clone(), &R::__VTABLE, Some(self.request), write),
             Err(error) => Answer::ready(Err(error)),
         }
     }
 }
 
 /// Submits a write with a request id.
-pub(super) async fn submit<S: Schema>(
-    origin: Origin,
-    request: RequestId,
-    vtable: RecordVtable,
-    write: Write,
-) -> Result<Receipt> {
+pub(super) async fn submit(origin: Origin, request: RequestId, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
     let name = request.returning(Bytes::new());
     if vtable.expires() {
-        match write_in_transaction::<S>(&origin, Some(&|()| Ok(name.clone())), write.clone()).await {
+        match write_in_transaction(&origin, Some(request), write.clone()).await {
             // The first call may have succeeded, and its record now refuses this one. The log has its outcome.
             Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. } | Error::MissingReference { .. }) => {}
             outcome => return outcome,
         }
     }
-    let transaction = Transaction { name: Some(name.clone()), reads: Vec::new(), writes: vec![write.clone()] };
+    let transaction = Transaction { name: Some(name), reads: Vec::new(), writes: vec![write.clone()] };
     match origin.submit(Action::Transact(Arc::new(transaction))).await {
         // The rules for clients have allowed it for a record that has changed meanwhile.
-        Err(Error::Conflict) => write_in_transaction::<S>(&origin, Some(&|()| Ok(name.clone())), write).await,
+        Err(Error::Conflict) => write_in_transaction(&origin, Some(request), write).await,
         outcome => outcome.map(Receipt::of),
     }
 }
 
 /// Runs the closure, unless the outcome of an earlier call under this id is known: then returns that.
-pub(super) async fn transact_once<S, T, F, Fut>(
+pub(super) async fn transact_once<T, F, Fut>(
     origin: &Origin,
     request: RequestId,
     updated: Option<&RecordKey>,
     closure: F,
 ) -> Result<(Receipt, T)>
 where
-    S: Schema,
-    F: Fn(Tx<S>) -> Fut + Send,
+    F: Fn(Arc<Run>) -> Fut + Send,
     Fut: Future<Output = Result<T>> + Send,
     T: Serialize + DeserializeOwned + Send,
 {
@@ -234,8 +242,16 @@ where
     if let Some(stored_outcome) = stored_outcome(origin, request).await? {
         return stored_outcome;
     }
-    let name = |value: &T| request_returning(request, value);
-    match transact(origin, Some(&name), updated, closure).await {
+
+    let storing = move |run: Arc<Run>| {
+        let returned = closure(Arc::clone(&run));
+        async move {
+            let value = returned.await?;
+            run.store_result(encode_result(&value)?);
+            Ok(value)
+        }
+    };
+    match transact(origin, TransactOptions { request: Some(request), updated, is_confirmed: true }, storing).await {
         Err(error) if error.may_have_happened() || matches!(error, Error::NoQuorum) => Err(error),
         // Another call under this id may have been faster. Then this closure has read its writes, or its return value
         // was not stored. In both cases the stored outcome is the right one.
@@ -252,10 +268,12 @@ async fn stored_outcome<T: DeserializeOwned>(
     origin: &Origin,
     request: RequestId,
 ) -> Result<Option<Result<(Receipt, T)>>> {
-    let Some(Recorded { outcome, value, .. }) = origin.recorded(request).await? else { return Ok(None) };
+    let Some(Recorded { outcome, value, .. }) = origin.in_cluster("request_id")?.recorded(request).await? else {
+        return Ok(None);
+    };
     let receipt = match outcome {
         Ok(applied) => Receipt::of(applied),
-        Err(refusal) => return Ok(Some(Err(refusal.into_error(&origin.catalog()?)))),
+        Err(refusal) => return Ok(Some(Err(refusal.into_error(origin.catalog()?)))),
     };
     let value = codec::decode(&value).map_err(|error| Error::Codec {
         record: type_name::<T>().to_owned(),
@@ -266,12 +284,12 @@ async fn stored_outcome<T: DeserializeOwned>(
     Ok(Some(Ok((receipt, value))))
 }
 
-/// Creates the request id that is sent with this return value.
-fn request_returning<T: Serialize>(request: RequestId, value: &T) -> Result<IdempotentRequest> {
+/// Encodes the return value that is stored under a request id.
+fn encode_result<T: Serialize>(value: &T) -> Result<Bytes> {
     let value = codec::encode(value)
         .map_err(|error| Error::Codec { record: type_name::<T>().to_owned(), reason: error.to_string() })?;
     if value.len() <= VALUE_BYTES_MAX {
-        return Ok(request.returning(value));
+        return Ok(value.into());
     }
     Err(Error::TransactionTooLarge {
         reason: format!(

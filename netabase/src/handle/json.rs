@@ -11,6 +11,8 @@ mod query;
 mod scopes;
 mod write;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde_json::Value;
 
@@ -22,15 +24,17 @@ pub use self::live::JsonLive;
 pub use self::query::JsonQuery;
 #[cfg(feature = "tools")]
 pub use self::write::CheckedRecord;
-use super::Netabase;
-use super::origin::{Origin, RecordsOrigin};
+use super::backend::{Backend, RecordSource};
+use super::origin::Origin;
+use super::{Answer, Netabase};
 use crate::command::RequestId;
 use crate::error::{Error, Result};
+use crate::read::StoredType;
 use crate::schema::{
     self, Catalog, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor, key_from_json,
     key_to_json, unreadable_value,
 };
-use crate::storage::{RowsExt, View};
+use crate::tasks;
 
 /// Reads and writes records as JSON, by the stored name of their type. Returned by [`Netabase::json`]. Needs the cargo feature `json`.
 ///
@@ -105,23 +109,9 @@ use crate::storage::{RowsExt, View};
 /// `unreadable`, which says why, and `bytes`. You can store such an object again.
 #[derive(Clone, Debug)]
 pub struct JsonRecords {
-    source: JsonSource,
+    backend: Arc<dyn Backend>,
     pub(crate) catalog: Catalog,
     request: Option<RequestId>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) enum JsonSource {
-    Running(Origin),
-    #[cfg(feature = "tools")]
-    Stopped(std::sync::Arc<crate::node::StoppedNode>),
-}
-
-/// The place from which the records of one type are read.
-enum Reader {
-    View(View),
-    #[cfg(feature = "client")]
-    Member(crate::client::MemberReader),
 }
 
 /// A record type of the schema.
@@ -165,7 +155,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::Codec`] if the schema cannot be used.
     pub fn json(&self) -> Result<JsonRecords> {
-        Ok(JsonRecords::new(JsonSource::Running(self.origin.clone()), Catalog::of::<S>()?))
+        Ok(JsonRecords::new(self.origin.0.clone(), Catalog::of::<S>()?))
     }
 }
 
@@ -173,11 +163,7 @@ impl JsonRecords {
     /// Returns the progress of the last long fetch, as [`Netabase::sync_progress`] does.
     #[must_use]
     pub fn sync_progress(&self) -> Option<crate::SyncProgress> {
-        match &self.source {
-            JsonSource::Running(origin) => origin.exchanged("sync_progress").ok()?.progress(),
-            #[cfg(feature = "tools")]
-            JsonSource::Stopped(_) => None,
-        }
+        self.origin().ok()?.exchanged("sync_progress").ok()?.progress()
     }
 
     /// Names the next write, as [`Netabase::request_id`] does: a repetition under the same id returns the outcome of the first
@@ -220,6 +206,20 @@ impl JsonRecords {
         Ok(value.map(|value| record_type.descriptor.to_json(&value)))
     }
 
+    /// Returns the records with these keys, all of one moment, as [`Netabase::get_records`] does.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// Those of [`get_record`](Self::get_record).
+    pub async fn get_records(&self, record_type: &str, keys: &[Value]) -> Result<Vec<Option<Value>>> {
+        let record_type = self.record_type(record_type)?;
+        let keys = keys.iter().map(|key| record_type.key(key)).collect::<Result<_>>()?;
+        let values = self.source(record_type).get_all(record_type.stored_type(), keys).await?;
+        Ok(values.into_iter().map(|value| Some(record_type.descriptor.to_json(&value?))).collect())
+    }
+
     /// Returns the records that a query selects, as [`Netabase::query`] does.
     ///
     /// # Cancel safety
@@ -230,37 +230,47 @@ impl JsonRecords {
     pub async fn query(&self, record_type: &str, query: &JsonQuery) -> Result<Vec<Value>> {
         let record_type = self.record_type(record_type)?;
         let plan = query.plan(record_type, self.read_version(record_type)?)?;
-        let to_json = |value: &Bytes| record_type.descriptor.to_json(value);
-        match self.reader(record_type)? {
-            Reader::View(view) => view.select(&plan, record_type.vtable)?.map(|row| Ok(to_json(&row?.value))).collect(),
-            #[cfg(feature = "client")]
-            Reader::Member(client) => Ok(client.query(plan).await?.iter().map(to_json).collect()),
-        }
+        let values = self.source(record_type).query(plan, record_type.vtable).await?;
+        Ok(values.into_iter().map(|value| record_type.descriptor.to_json(&value)).collect())
     }
 
-    pub(crate) fn new(source: JsonSource, catalog: Catalog) -> Self {
-        JsonRecords { source, catalog, request: None }
+    /// Returns the first record that a query selects, as [`Netabase::first`] does.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// Those of [`query`](Self::query).
+    pub async fn first(&self, record_type: &str, query: &JsonQuery) -> Result<Option<Value>> {
+        Ok(self.query(record_type, &query.clone().limit(1)).await?.pop())
+    }
+
+    pub(crate) fn new(backend: Arc<dyn Backend>, catalog: Catalog) -> Self {
+        JsonRecords { backend, catalog, request: None }
     }
 
     /// Returns the running node or client, which writes and watches need.
-    fn origin(&self) -> Result<&Origin> {
-        match &self.source {
-            JsonSource::Running(origin) => Ok(origin),
-            #[cfg(feature = "tools")]
-            JsonSource::Stopped(_) => Err(crate::node::StoppedNode::read_only_error()),
-        }
+    fn origin(&self) -> Result<Origin> {
+        Arc::clone(&self.backend).running()
     }
 
-    fn reader(&self, record_type: RecordType<'_>) -> Result<Reader> {
-        match &self.source {
-            JsonSource::Running(origin) => match origin.of(record_type.vtable) {
-                RecordsOrigin::Local(node) => node.view_of(record_type.vtable).map(Reader::View),
-                #[cfg(feature = "client")]
-                RecordsOrigin::Member(client) => Ok(Reader::Member(client)),
-            },
-            #[cfg(feature = "tools")]
-            JsonSource::Stopped(node) => node.view(record_type.vtable.eventual).map(Reader::View),
+    fn source(&self, record_type: RecordType<'_>) -> &dyn RecordSource {
+        self.backend.records(record_type.vtable)
+    }
+
+    /// Makes a read that may pass over all records. If they are in this process, it runs on a thread that may block.
+    async fn read_long<T: Send + 'static>(
+        &self,
+        vtable: &'static RecordVtable,
+        read: impl FnOnce(&dyn RecordSource) -> Answer<T> + Send + 'static,
+    ) -> Result<T> {
+        let source = self.backend.records(vtable);
+        if source.local().is_none() {
+            return read(source).await;
         }
+
+        let backend = Arc::clone(&self.backend);
+        tasks::spawn_blocking(move || read(backend.records(vtable))).await?.await
     }
 
     fn record_type(&self, name: &str) -> Result<RecordType<'_>> {
@@ -274,11 +284,7 @@ impl JsonRecords {
 
     /// Returns the version in which records of this type are written.
     fn written_version<'s>(&self, record_type: RecordType<'s>) -> Result<&'s VersionDescriptor> {
-        let active = match &self.source {
-            JsonSource::Running(origin) => origin.active(record_type.id)?,
-            #[cfg(feature = "tools")]
-            JsonSource::Stopped(_) => Some(record_type.vtable.version),
-        };
+        let active = self.backend.active(record_type.id)?;
         let versions = &record_type.descriptor.versions;
         let written = active.and_then(|active| versions.iter().find(|known| known.version == active));
         let newest = versions.last().filter(|_| record_type.vtable.eventual);
@@ -295,17 +301,17 @@ impl JsonRecords {
     }
 
     async fn stored(&self, record_type: RecordType<'_>, key: Vec<u8>) -> Result<Option<Bytes>> {
-        match self.reader(record_type)? {
-            Reader::View(view) => Ok(view.record(record_type.id, record_type.vtable, &key)?.map(|(_, value)| value)),
-            #[cfg(feature = "client")]
-            Reader::Member(client) => client.get(record_type.id, key).await,
-        }
+        self.source(record_type).get(record_type.stored_type(), key).await
     }
 }
 
 impl<'s> RecordType<'s> {
     fn newest(&self) -> Result<&'s VersionDescriptor> {
         self.descriptor.versions.last().ok_or_else(|| invalid("the schema is empty".to_owned()))
+    }
+
+    fn stored_type(&self) -> StoredType {
+        StoredType { id: self.id, vtable: self.vtable }
     }
 
     /// Returns the bytes of a whole key.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::origin::Origin;
 use super::{Answer, Netabase, Page, PageToken, Records};
 use crate::error::Error;
 use crate::schema::{Agreed, IntoKey, Key, Query, RecordOf, Schema};
@@ -158,7 +157,12 @@ impl<S: Schema> Linearizable<S> {
     /// # Errors
     /// As for [`Linearizable::get_record`].
     pub fn stream<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<Records<R>> {
-        self.read(move |db| Answer::ready(Ok(db.stream(query))))
+        let db = self.0.clone();
+        Answer::pending(async move {
+            // One confirmation covers all pages.
+            db.origin.confirm_reads().await?;
+            Ok(db.stream(query))
+        })
     }
 
     /// Returns a page of the records that a query selects, like [`Netabase::page`].
@@ -171,17 +175,13 @@ impl<S: Schema> Linearizable<S> {
 
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&Netabase<S>) -> Answer<T> + Send + 'static) -> Answer<T> {
         let mut db = self.0.clone();
-        match &mut db.origin {
-            // The member confirms and reads in one request.
-            Origin::Client { linearizable, .. } => {
-                *linearizable = true;
-                read(&db)
-            }
-            #[cfg(feature = "native")]
-            _ => Answer::pending(async move {
-                db.origin.confirm_reads().await?;
-                read(&db).await
-            }),
+        if let Some(origin) = db.origin.in_cluster("linearizable").ok().and_then(|cluster| cluster.linearizable()) {
+            db.origin = origin;
+            return read(&db);
         }
+        Answer::pending(async move {
+            db.origin.confirm_reads().await?;
+            read(&db).await
+        })
     }
 }

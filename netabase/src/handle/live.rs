@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures::Stream;
 
 use super::origin::Origin;
-use super::watch::{Source, WatchOrigin};
+use super::watch::Source;
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
 use crate::event::Start;
@@ -51,7 +51,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Those of a [`watch`](Self::watch).
     pub fn live<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Live<R>> {
-        LiveValues::start(&self.origin, query.plan::<S>(), R::__VTABLE)
+        LiveValues::start(&self.origin, query.plan::<S>(), &R::__VTABLE)
             .map(|values| Live { values, record: PhantomData })
     }
 }
@@ -97,6 +97,7 @@ impl<R: Record> fmt::Debug for Live<R> {
 pub(super) struct LiveValues {
     origin: Origin,
     plan: Plan,
+    vtable: &'static RecordVtable,
     selector: Selector,
     changes: Source,
     /// Whether a change may have affected the last result.
@@ -108,17 +109,18 @@ pub(super) struct LiveValues {
 }
 
 impl LiveValues {
-    pub(super) fn start(origin: &Origin, plan: Plan, vtable: RecordVtable) -> Answer<LiveValues> {
-        let selector = match Selector::new(&plan, &vtable) {
+    pub(super) fn start(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Answer<LiveValues> {
+        let selector = match Selector::new(&plan, vtable) {
             Ok(selector) => selector,
             Err(error) => return Answer::ready(Err(error)),
         };
         let watched = Plan { limit: None, reverse: false, after: None, ..plan.clone() };
-        let (changes, origin) =
-            (WatchOrigin::of(origin, &vtable).start(watched, vtable, Start::Now, None), origin.clone());
-        changes.map(|changes| LiveValues {
+        let changes = origin.records(vtable).watch(vtable).start(watched, Start::Now, None);
+        let origin = origin.clone();
+        changes.map(move |changes| LiveValues {
             origin,
             plan,
+            vtable,
             selector,
             changes,
             is_stale: true,
@@ -145,7 +147,7 @@ impl LiveValues {
             if !self.is_stale {
                 return Poll::Pending;
             }
-            self.reading = Some(self.origin.query(self.plan.clone(), &self.selector.vtable));
+            self.reading = Some(self.origin.records(self.vtable).query(self.plan.clone(), self.vtable));
         }
     }
 

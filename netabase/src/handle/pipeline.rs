@@ -42,7 +42,7 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
         let value = encode::<S, R>(origin, &record)?;
         Ok((record.key().to_bytes(), value.len(), value))
     });
-    let put = |value| submit::<S>(origin.clone(), R::__VTABLE, None, Write::Put { record: record_id, value });
+    let put = |value| submit(origin.clone(), &R::__VTABLE, None, Write::Put { record: record_id, value });
     run_all(origin, writes, put).await
 }
 

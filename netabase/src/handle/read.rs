@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use super::origin::RecordsOrigin;
-use super::{Answer, Netabase};
-use crate::error::{Error, Result};
-use crate::schema::{IntoKey, Key, Query, RecordId, RecordOf, Schema};
-use crate::storage::{RowsExt, View};
+use super::{Answer, Netabase, Page, PageToken, QueryPlan, typed};
+use crate::error::Error;
+use crate::schema::{IntoKey, Key, Query, RecordOf, Schema};
 use crate::tasks::time;
 
 impl<S: Schema> Netabase<S> {
@@ -40,19 +38,7 @@ impl<S: Schema> Netabase<S> {
     /// - On a client also [`Error::NoQuorum`](crate::Error::NoQuorum) or [`Error::Network`](crate::Error::Network) if
     ///   no member can answer, and [`Error::Removed`](crate::Error::Removed).
     pub fn get_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Option<R>> {
-        match self.origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(records) => {
-                Answer::ready(records.read(&R::__VTABLE, |view| get::<S, R>(view, &key.into_key())))
-            }
-            #[cfg(feature = "client")]
-            RecordsOrigin::Member(client) => {
-                let key = key.into_key().to_bytes();
-                Answer::pending(async move {
-                    let value = client.get(RecordId::of_member::<S, R>(), key).await?;
-                    value.map(|value| R::__decode(&value)).transpose()
-                })
-            }
-        }
+        typed::get::<S, R>(self.origin.records(&R::__VTABLE), &key.into_key())
     }
 
     /// Returns the records with these keys, in the order of the keys, with `None` for each missing record.
@@ -81,21 +67,7 @@ impl<S: Schema> Netabase<S> {
         &self,
         keys: impl IntoIterator<Item = impl IntoKey<R::Key>>,
     ) -> Answer<Vec<Option<R>>> {
-        match self.origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(records) => {
-                Answer::ready(records.read(&R::__VTABLE, |view| {
-                    keys.into_iter().map(|key| get::<S, R>(view, &key.into_key())).collect()
-                }))
-            }
-            #[cfg(feature = "client")]
-            RecordsOrigin::Member(client) => {
-                let keys = keys.into_iter().map(|key| key.into_key().to_bytes()).collect();
-                Answer::pending(async move {
-                    let values = client.get_all(RecordId::of_member::<S, R>(), keys).await?;
-                    values.into_iter().map(|value| value.map(|value| R::__decode(&value)).transpose()).collect()
-                })
-            }
-        }
+        typed::get_all::<S, R>(self.origin.records(&R::__VTABLE), keys)
     }
 
     /// Returns the records that a query selects, in the order of the query.
@@ -132,18 +104,7 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::ConversionStuck`](crate::Error::ConversionStuck) if it cannot be built, and otherwise as for
     /// [`get_record`](Self::get_record).
     pub fn query<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Vec<R>> {
-        let plan = query.plan::<S>();
-        match self.origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(records) => Answer::ready(records.read(&R::__VTABLE, |view| {
-                view.select(&plan, &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
-            })),
-            #[cfg(feature = "client")]
-            RecordsOrigin::Member(client) => {
-                Answer::pending(
-                    async move { client.query(plan).await?.iter().map(|value| R::__decode(value)).collect() },
-                )
-            }
-        }
+        typed::query::<S, R>(self.origin.records(&R::__VTABLE), &query)
     }
 
     /// Returns the first record that a query selects, or `None` if it selects none.
@@ -167,8 +128,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As for [`query`](Self::query).
     pub fn first<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Option<R>> {
-        let found = self.query(query.limit(1));
-        Answer::pending(async move { Ok(found.await?.pop()) })
+        self.query(query.limit(1)).map(|mut found| found.pop())
     }
 
     /// Waits until this query can be answered: an index that a new version of the program adds is built in the background.
@@ -182,7 +142,7 @@ impl<S: Schema> Netabase<S> {
         let (origin, plan) = (self.origin.clone(), query.limit(1).plan::<S>());
         Answer::pending(async move {
             loop {
-                match origin.count(plan.clone(), &R::__VTABLE).await {
+                match origin.records(&R::__VTABLE).count(plan.clone(), &R::__VTABLE).await {
                     Err(Error::IndexNotReady { .. }) => time::sleep(INDEX_POLL_INTERVAL).await,
                     read => return read.map(drop),
                 }
@@ -213,13 +173,15 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As for [`query`](Self::query).
     pub fn count<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<u64> {
-        self.origin.count(query.plan::<S>(), &R::__VTABLE)
+        self.origin.records(&R::__VTABLE).count(query.plan::<S>(), &R::__VTABLE)
     }
 
     /// Counts the records of a query for each value of its index, in the order of the query. Values without records are left out.
     ///
     /// `K` is the type of the index, or that of its first fields. Without an index, the groups are those of the key. A `limit`
     /// limits the groups. A record with several values in the index counts once for each.
+    ///
+    /// A filter has no groups. To count within one, pass it to [`Query::and`].
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -243,15 +205,72 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] if the index does not begin with a `K`, or if there are more than 10,000 groups. Otherwise as for
     /// [`query`](Self::query).
     pub fn count_by<K: Key, R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Vec<(K, u64)>> {
-        let groups = query.group_form::<K>().map(|form| self.origin.groups(query.plan::<S>(), &R::__VTABLE, form));
-        Answer::pending(async move { Query::<R>::decode_groups(groups?.await?) })
+        typed::count_by::<S, K, R>(self.origin.records(&R::__VTABLE), &query)
+    }
+
+    /// Returns the first page of a query, or with the token of a page the next one.
+    ///
+    /// The `limit` of the query is the size of a page: at least 1, and by default 100. Each page is read at its own moment. A
+    /// token still works after the last record of its page was changed or removed.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64, #[netabase(index)] city: String }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+    /// db.put_records((0..30).map(|id| Account { id, city: "Paris".into() })).await?;
+    /// let query = Account::by_city("Paris").limit(20);
+    /// let first = db.page(query.clone(), None).await?;
+    /// let second = db.page(query, first.next).await?;
+    /// assert_eq!((second.records.len(), second.next), (10, None));
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the token is damaged or belongs to another query, and otherwise as for
+    /// [`query`](Self::query).
+    pub fn page<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Page<R>> {
+        let origin = self.origin.clone();
+        Answer::pending(async move { typed::page::<S, R>(origin.records(&R::__VTABLE), query, token.as_ref()).await })
+    }
+
+    /// Returns which rows a query reads: the rows that it reads in order, and the records that it looks up one by one.
+    ///
+    /// Use it to check that a query has the right index. The call counts the rows, but does not read the records.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64, #[netabase(index)] city: String }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+    /// db.put_record(Account { id: 7, city: "Paris".into() }).await?;
+    /// let explain = db.explain(Account::by_city("Paris").limit(10)).await?;
+    /// assert_eq!((explain.rows, explain.lookups), (1, 1));
+    /// assert_eq!(
+    ///     explain.to_string(),
+    ///     "`account` by index `city`, exactly \"Paris\", at most 10: 1 row of the index, and 1 lookup of records"
+    /// );
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`count`](Self::count).
+    pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<QueryPlan> {
+        let plan = query.plan::<S>();
+        let rows = self.origin.records(&R::__VTABLE).count(QueryPlan::rows_of(&plan), &R::__VTABLE);
+        Answer::pending(async move { Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &query.form(), &plan, rows.await?)) })
     }
 }
 
 /// How often the index is checked while it is being built.
 const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-pub(super) fn get<S: Schema, R: RecordOf<S>>(view: &View, key: &R::Key) -> Result<Option<R>> {
-    let value = view.record(RecordId::of_member::<S, R>(), &R::__VTABLE, &key.to_bytes())?;
-    value.map(|(_round, value)| R::__decode(&value)).transpose()
-}

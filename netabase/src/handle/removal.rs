@@ -15,14 +15,13 @@ mod pace;
 use futures::future::join_all;
 
 use self::pace::Pace;
-use super::origin::{Origin, RecordsOrigin};
+use super::origin::Origin;
 use super::{Answer, Netabase};
 use crate::command::Write;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
 use crate::schema::{After, Plan, Query, RecordOf, RecordVtable, Schema};
-use crate::storage::Pages;
 use crate::tasks::time::{self, Instant};
 
 #[cfg(feature = "client")]
@@ -66,12 +65,12 @@ impl<S: Schema> Netabase<S> {
 }
 
 /// Returns the number of records that the plan has selected.
-pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &RecordVtable) -> Result<u64> {
+pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Result<u64> {
     #[cfg(feature = "client")]
     if !vtable.eventual {
         return agreed::remove_all(origin, plan, vtable).await;
     }
-    let (mut rest, mut removed) = (Rest::new(plan, *vtable), 0);
+    let (mut rest, mut removed) = (Rest::new(plan, vtable), 0);
     while !rest.is_empty() {
         let step = rest.next_step(origin).await.map_err(|error| error.after_writes(removed))?;
         let remove = |(place, _): &(After, u64)| {
@@ -92,7 +91,7 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &RecordVtabl
 /// The records of a plan that are still to be removed.
 struct Rest {
     plan: Plan,
-    vtable: RecordVtable,
+    vtable: &'static RecordVtable,
     pace: Pace,
 }
 
@@ -104,7 +103,7 @@ struct Step {
 }
 
 impl Rest {
-    fn new(plan: Plan, vtable: RecordVtable) -> Rest {
+    fn new(plan: Plan, vtable: &'static RecordVtable) -> Rest {
         Rest { plan, vtable, pace: Pace::new() }
     }
 
@@ -118,13 +117,7 @@ impl Rest {
         let began = time::now();
         let limit = self.pace.records().min(self.plan.limit.unwrap_or(usize::MAX));
         let plan = Plan { limit: Some(limit), ..self.plan.clone() };
-        let (rows, next): (Vec<_>, _) = match origin.of(&self.vtable) {
-            RecordsOrigin::Local(records) => {
-                records.read(&self.vtable, |view| Pages::of(plan).read_keys(view, &self.vtable))?
-            }
-            #[cfg(feature = "client")]
-            RecordsOrigin::Member(reader) => reader.keys(plan).await?,
-        };
+        let (rows, next) = origin.records(self.vtable).keys(plan, self.vtable).await?;
         let last = rows.last().filter(|_| rows.len() == limit).map(|(place, _)| place.clone());
         Ok(Step { rows, next: next.or(last), began })
     }

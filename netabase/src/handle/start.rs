@@ -1,5 +1,9 @@
 //! The options of `start()`.
 
+#[cfg(feature = "paxos")]
+mod member;
+mod private_network;
+
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
 use std::path::Path;
@@ -9,9 +13,7 @@ use futures::future::BoxFuture;
 
 #[cfg(feature = "dht")]
 use super::published::start_publishing;
-#[cfg(feature = "paxos")]
-use super::start_member::start_member;
-use super::{Netabase, Origin, private_network};
+use super::{Netabase, Origin};
 #[cfg(not(feature = "paxos"))]
 use crate::error::Error;
 use crate::error::Result;
@@ -188,7 +190,7 @@ fn start_node(options: Options, catalog: Catalog) -> BoxFuture<'static, Result<O
         }
         #[cfg(feature = "paxos")]
         {
-            Ok(start_member(options, catalog).await?.into())
+            Ok(member::start_member(options, catalog).await?.into())
         }
         #[cfg(not(feature = "paxos"))]
         {

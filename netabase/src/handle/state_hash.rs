@@ -5,10 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Netabase;
-use super::origin::InCluster;
 use crate::error::Result;
 use crate::schema::Schema;
-use crate::tasks;
 
 /// A hash of all replicated data, and the round up to which it covers the data. Returned by
 /// [`Netabase::state_hash`](crate::Netabase::state_hash).
@@ -49,17 +47,8 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::Storage`](crate::Error::Storage) if the records cannot be read, and otherwise as for
     /// [`status`](Self::status).
     pub async fn state_hash(&self) -> Result<StateHash> {
-        let node = match self.origin.in_cluster("state_hash")? {
-            InCluster::Member(node) => node,
-            InCluster::Client(client) => {
-                let (round, hash) = client.state_hash().await?;
-                return Ok(StateHash { round, hash });
-            }
-        };
-        let state = node.replica()?.machine().state();
-        let round = state.applied();
-        let hash = tasks::spawn_blocking(move || state.hash()).await??;
-        Ok(StateHash { round, hash: hash.into() })
+        let (round, hash) = self.origin.in_cluster("state_hash")?.state_hash().await?;
+        Ok(StateHash { round, hash })
     }
 }
 

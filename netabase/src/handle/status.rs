@@ -11,11 +11,11 @@ use crate::schema::{Catalog, RecordId};
 
 mod calls;
 #[cfg(feature = "client")]
-mod client;
+pub(super) mod client;
 #[cfg(feature = "paxos")]
-mod cluster;
+pub(super) mod cluster;
 #[cfg(feature = "native")]
-mod private_network;
+pub(super) mod private_network;
 
 /// The current state of a node and its cluster, from the view of this node. Returned by
 /// [`Netabase::status`](crate::Netabase::status).

@@ -15,12 +15,10 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream};
 
 use super::Netabase;
-use super::origin::{LocalRecords, Origin, RecordsOrigin};
-#[cfg(feature = "client")]
-use crate::client::{MemberReader, rest};
+use super::backend::Part;
+use super::origin::Origin;
 use crate::error::Result;
 use crate::schema::{Plan, Query, Record, RecordOf, RecordVtable, Schema};
-use crate::storage::Pages;
 
 /// The records that a query selects, one after the other. Created by [`Netabase::stream`].
 ///
@@ -71,11 +69,7 @@ impl<S: Schema> Netabase<S> {
 
 impl<R: Record> Records<R> {
     pub(super) fn new(origin: &Origin, plan: Plan) -> Self {
-        let pages = match origin.of(&R::__VTABLE) {
-            RecordsOrigin::Local(records) => local_pages(records, plan, R::__VTABLE),
-            #[cfg(feature = "client")]
-            RecordsOrigin::Member(reader) => member_pages(reader, plan),
-        };
+        let pages = pages(origin.clone(), plan, &R::__VTABLE);
         Records { pages, page: VecDeque::new(), has_ended: false, record: PhantomData }
     }
 
@@ -91,42 +85,37 @@ impl<R: Record> Records<R> {
     }
 }
 
-/// Returns the pages of records in this process.
-fn local_pages(records: LocalRecords, plan: Plan, vtable: RecordVtable) -> BoxStream<'static, Page> {
-    let (mut pages, mut has_yielded) = (Pages::of(plan), true);
-    Box::pin(stream::poll_fn(move |cx| {
-        if pages.is_finished() {
-            return Poll::Ready(None);
+fn pages(origin: Origin, plan: Plan, vtable: &'static RecordVtable) -> BoxStream<'static, Page> {
+    let mut is_first = true;
+    Box::pin(stream::unfold(Some((origin, plan)), move |rest| {
+        let yields = !std::mem::take(&mut is_first);
+        async move {
+            let (origin, plan) = rest?;
+            // A local read never waits, so a loop over a long stream would block its thread.
+            if yields {
+                yield_once().await;
+            }
+
+            let part = origin.records(vtable).values(plan.clone(), vtable).await;
+            let Part { rows, next } = part.unwrap_or_else(|error| Part { rows: vec![Err(error)], next: None });
+            let limit = plan.limit.map(|limit| limit.saturating_sub(rows.len()));
+            let rest = next.map(|after| (origin, Plan { limit, after: Some(after), ..plan }));
+            Some((rows.into(), rest))
         }
-        // Yield once per page. Nothing else here waits, so a loop over a long stream would block its thread.
-        if !std::mem::replace(&mut has_yielded, true) {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        has_yielded = false;
-        Poll::Ready(Some(match records.read(&vtable, |view| Ok(pages.read(view, &vtable))) {
-            Ok(rows) => rows.into_iter().map(|row| row.map(|row| row.value)).collect(),
-            Err(error) => VecDeque::from([Err(error)]),
-        }))
     }))
 }
 
-/// Returns the pages that a client fetches from a member.
-#[cfg(feature = "client")]
-fn member_pages(reader: MemberReader, plan: Plan) -> BoxStream<'static, Page> {
-    Box::pin(stream::unfold((reader, Some(plan)), |(mut reader, plan)| async move {
-        let plan = plan?;
-        let (page, remaining_plan): (Page, _) = match reader.page(plan.clone()).await {
-            Ok((values, next)) => {
-                let remaining_plan = next.is_some().then(|| rest(plan, values.len(), &next));
-                (values.into_iter().map(Ok).collect(), remaining_plan)
-            }
-            Err(error) => (VecDeque::from([Err(error)]), None),
-        };
-        // Later pages are never older than the first one.
-        reader.linearizable = false;
-        Some((page, (reader, remaining_plan)))
-    }))
+/// Lets other tasks run, on any executor.
+async fn yield_once() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 impl<R: Record> Stream for Records<R> {

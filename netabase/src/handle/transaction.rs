@@ -1,38 +1,20 @@
-//! Runs the closure of a transaction, again after each conflict, and commits what it wrote.
-//!
-//! Invariants:
-//! - No write is sent before the closure has returned `Ok`.
-//! - A run that ended in a conflict changes nothing.
-//! - The next run reads at least the writes that caused the conflict, because this node has applied them.
+//! Transactions: the typed calls over the untyped loop in `retry.rs`.
+
+mod own_error;
+mod renewable;
+mod retry;
+mod run;
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use super::origin::Origin;
-use super::own_error::OwnError;
-use super::renewable::RenewableReads;
-use super::tx::{self, GeneratedKeys, Run, VIEW_LIFETIME};
-use super::{Netabase, Receipt, Tx};
-use crate::client::nesting::{is_nested, with_nesting};
-use crate::client::{PredictedRefusals, RunResult};
-use crate::command::{Action, Applied, IdempotentRequest, RecordKey, Transaction};
+pub(super) use self::own_error::OwnError;
+pub(super) use self::retry::TransactOptions;
+use self::retry::{Closure, run_to_end};
+pub(super) use self::run::{Run, Snapshot};
+use super::{Netabase, Origin, Receipt, Tx};
 use crate::error::{Error, Result};
 use crate::schema::Schema;
 use crate::sync::lock;
-use crate::tasks::time;
-
-/// How often the closure runs before the transaction fails with [`Error::Conflict`].
-const RUNS_MAX: u32 = 64;
-/// How many runs in a row may exceed the time limit. A single one may be due to a pause of the process.
-const SLOW_RUNS_MAX: u32 = 2;
-/// How often the writes of one run are sent again because a lock that it has checked was renewed.
-const RENEWALS_MAX: u32 = 8;
-/// The maximum pause after the first conflict. It doubles with each conflict, up to [`PAUSE_MAX`]. The actual pause is
-/// a random part of it.
-const PAUSE: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(64);
-/// The pause before the closure runs again if an expired record prevents one of its writes.
-const EXPIRY_REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
 impl<S: Schema> Netabase<S> {
     /// Runs a closure that reads and writes several records at one moment, or not at all. Returns the value of the
@@ -74,6 +56,12 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Which records it reads
+    /// A transaction that calls a write, an update or a removal takes every write into account that any node had acknowledged
+    /// before the call. This also holds if the write is refused, the update finds nothing, or the closure then aborts. Such a run
+    /// has nothing to commit, so the call waits like a [linearizable](Self::linearizable) read. If the cluster has newer
+    /// writes than the run has seen, the closure runs again. Without a majority, the call fails with [`Error::NoQuorum`].
+    ///
     /// # Limits
     /// - A transaction that only reads needs no consensus: it reads this node's records as of one moment.
     /// - One run can read for 5 seconds. After that, its next read or write makes the closure run again, once.
@@ -105,7 +93,7 @@ impl<S: Schema> Netabase<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Send,
     {
-        transact(&self.origin, None, None, run).await
+        transact(&self.origin, TransactOptions::default(), move |untyped| run(Tx::of(untyped))).await
     }
 
     /// Like [`transaction`](Self::transaction), for a closure with your own error type.
@@ -155,120 +143,28 @@ impl<S: Schema> Netabase<S> {
     }
 }
 
-/// Attaches the request id to a transaction, together with the return value of its closure, which is stored with it.
-pub(super) type AttachRequestId<'a, T> = &'a (dyn Fn(&T) -> Result<IdempotentRequest> + Send + Sync);
-
-/// Runs the closure until its writes are committed or cannot be. `name` is set for a call with a request id.
-///
-/// `updated` is set if the closure only updates this record. Then conflicts do not count, so the call never fails because of
-/// other writers.
-pub(super) async fn transact<S, T, F, Fut>(
+/// Runs the closure until its writes are committed or cannot be. Returns the value of its last run.
+pub(super) async fn transact<T, F, Fut>(
     origin: &Origin,
-    name: Option<AttachRequestId<'_, T>>,
-    updated: Option<&RecordKey>,
+    options: TransactOptions<'_>,
     closure: F,
 ) -> Result<(Receipt, T)>
 where
-    S: Schema,
-    F: Fn(Tx<S>) -> Fut + Send,
+    F: Fn(Arc<Run>) -> Fut + Send,
     Fut: Future<Output = Result<T>> + Send,
     T: Send,
 {
-    let mut pause = PAUSE;
-    let predicted_refusals: Arc<Mutex<PredictedRefusals>> = Arc::default();
-    let (mut conflicts, mut slow_runs, mut generated_keys) = (0, 0, GeneratedKeys::default());
-    // The only record that the closure reads, if that is known.
-    let mut contended = updated.cloned();
-    let _place = match updated {
-        Some(key) => origin.submitter()?.turns.wait_in_session(key, is_nested()).await,
-        None => None,
-    };
-    while conflicts < RUNS_MAX {
-        if let Some(key) = &contended {
-            origin.submitter()?.wait_for_turn(key).await;
-        }
-        let run = Run::begin(origin, &predicted_refusals, generated_keys).await?;
-        let (began, _ends) = (time::now(), EndOnDrop(&run));
-        let result = origin.until_shutdown(run_closure(&run, closure(Tx::of(Arc::clone(&run))))).await?;
-        generated_keys = run.take_generated_keys();
-        let was_slow = time::now() - began >= VIEW_LIFETIME;
-        let RunResult { mut transaction, again } = match run.end(result.is_ok(), name.is_some()).await {
-            Ok(ended) => ended,
-            Err(error) => return Err(result.err().unwrap_or(error)),
-        };
-        slow_runs = if again && was_slow { slow_runs + 1 } else { 0 };
-        if slow_runs == SLOW_RUNS_MAX {
-            return Err(Error::TransactionTooSlow { limit: VIEW_LIFETIME });
-        }
-        if !again {
-            let value = result?;
-            transaction.name = name.map(|name| name(&value)).transpose()?;
-            // A call with a request id is sent even if it writes nothing, because its return value must be stored.
-            if transaction.writes.is_empty() && name.is_none() {
-                return Ok((Receipt::nothing(), value));
-            }
-            tx::check_size(origin, transaction.bytes())?;
-            if contended.is_none() {
-                contended = transaction.only_read();
-                if let Some(key) = &contended {
-                    origin.submitter()?.wait_for_turn(key).await;
-                }
-            }
-            let renewable_reads = std::mem::take(&mut *lock(&run.renewable_reads));
-            match commit(origin, Arc::new(transaction), &renewable_reads).await {
-                Ok(applied) => return Ok((Receipt::of(applied), value)),
-                Err(Error::Conflict) if updated.is_some() => continue,
-                Err(Error::Conflict) => {}
-                // The write was valid when the closure ran, so run it again: the write then returns this error there. A
-                // call with a request id has its final outcome.
-                Err(
-                    Error::UniqueViolation { .. }
-                    | Error::AlreadyExists { .. }
-                    | Error::MissingReference { .. }
-                    | Error::StillReferenced { .. },
-                ) if name.is_none() => {}
-                Err(error) => return Err(error),
-            }
-        }
-        if lock(&predicted_refusals).take_awaits_expiry_removal() {
-            // Not counted as a conflict. This ends, too: after a while, the write returns its refusal to the closure.
-            time::sleep(EXPIRY_REMOVAL_PAUSE).await;
-            continue;
-        }
-        conflicts += 1;
-        time::sleep(pause.mul_f64(crate::entropy::fraction())).await;
-        pause = (pause * 2).min(PAUSE_MAX);
-    }
-    Err(Error::Conflict)
-}
+    let last_value = &Mutex::new(None);
+    let untyped: Closure<'_> = Box::new(move |run| {
+        let returned = closure(run);
+        Box::pin(async move {
+            let value = returned.await?;
+            *lock(last_value) = Some(value);
+            Ok(())
+        })
+    });
 
-/// Submits a transaction, and again while its only conflicts are renewals.
-async fn commit(origin: &Origin, mut transaction: Arc<Transaction>, reads: &RenewableReads) -> Result<Applied> {
-    for _ in 0..=RENEWALS_MAX {
-        let outcome = origin.submit(Action::Transact(Arc::clone(&transaction))).await;
-        if !matches!(outcome, Err(Error::Conflict)) || !reads.renew(origin, &mut transaction).await {
-            return outcome;
-        }
-    }
-    Err(Error::Conflict)
-}
-
-/// Runs the closure to its end. Releases its view if that takes too long.
-async fn run_closure<T>(run: &Run, closure: impl Future<Output = Result<T>>) -> Result<T> {
-    let mut closure = std::pin::pin!(with_nesting(true, closure));
-    tokio::select! {
-        biased;
-        result = &mut closure => return result,
-        () = time::sleep(VIEW_LIFETIME) => run.release(),
-    }
-    closure.await
-}
-
-/// Frees what a run holds, even if a task of the application still has a clone of its `Tx`.
-struct EndOnDrop<'r>(&'r Run);
-
-impl Drop for EndOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.abandon();
-    }
+    let receipt = run_to_end(origin, options, untyped).await?;
+    let value = lock(last_value).take().expect("a transaction succeeds only after its closure did");
+    Ok((receipt, value))
 }

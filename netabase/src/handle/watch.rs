@@ -10,12 +10,12 @@ use std::task::{Context, Poll};
 
 use futures::Stream;
 
-pub(super) use self::source::{Source, WatchOrigin};
+pub(super) use self::source::{Feed, Source, StartWatch};
 use super::change::{Change, Cursor};
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
 use crate::event::Start;
-use crate::schema::{Agreed, Plan, Query, Record, RecordOf, RecordVtable, Schema};
+use crate::schema::{Agreed, Plan, Query, Record, RecordOf, Schema};
 use crate::storage::ChangePosition;
 
 impl<S: Schema> Netabase<S> {
@@ -64,9 +64,8 @@ impl<S: Schema> Netabase<S> {
     /// - On a client also [`Error::Overloaded`] if it has too many watches, and [`Error::NoQuorum`] or
     ///   [`Error::Network`] if no member can answer.
     pub fn watch<R: RecordOf<S>>(&self, query: Query<R>) -> Watch<R> {
-        let origin = WatchOrigin::of(&self.origin, &R::__VTABLE);
-        let (plan, vtable) = (query.plan::<S>(), R::__VTABLE);
-        Watch { origin, plan, vtable, starts: Vec::new(), cursor: None, record: PhantomData }
+        let origin = self.origin.records(&R::__VTABLE).watch(&R::__VTABLE);
+        Watch { origin, plan: query.plan::<S>(), starts: Vec::new(), cursor: None, record: PhantomData }
     }
 }
 
@@ -76,9 +75,8 @@ impl<S: Schema> Netabase<S> {
 /// Dropping the future ends the watch, also at the member of a client.
 #[must_use = "await this to start the watch"]
 pub struct Watch<R: Record> {
-    origin: WatchOrigin,
+    origin: StartWatch,
     plan: Plan,
-    vtable: RecordVtable,
     starts: Vec<Start>,
     /// The cursor after which the watch starts.
     cursor: Option<Cursor>,
@@ -185,8 +183,8 @@ impl<R: Record> IntoFuture for Watch<R> {
             Ok(start) => start,
             Err(error) => return Answer::ready(Err(error)),
         };
-        let Watch { origin, plan, vtable, cursor, .. } = self;
-        origin.start(plan, vtable, start, cursor).map(|source| Changes { source, record: PhantomData })
+        let Watch { origin, plan, cursor, .. } = self;
+        origin.start(plan, start, cursor).map(|source| Changes { source, record: PhantomData })
     }
 }
 

@@ -6,10 +6,9 @@ use super::encode::{check_size, encode};
 use super::origin::Origin;
 use super::pipeline::put_all;
 use super::{Answer, Netabase, Receipt};
-#[cfg(feature = "client")]
-use super::{agreed_write, idempotent, removal::with_cascade};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
+use crate::read::StoredType;
 use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, apply_change, merge};
 
 impl<S: Schema> Netabase<S> {
@@ -219,40 +218,33 @@ impl<S: Schema> Netabase<S> {
 
     fn write<R: RecordOf<S>>(&self, write: Result<Write>) -> Answer<Receipt> {
         match write {
-            Ok(write) => Answer::pending(submit::<S>(self.origin.clone(), R::__VTABLE, None, write)),
+            Ok(write) => submit(self.origin.clone(), &R::__VTABLE, None, write),
             Err(error) => Answer::ready(Err(error)),
         }
     }
 }
 
 /// Submits a write, and waits until it is durable and applied here. With a request id, a repetition counts once.
-#[cfg_attr(
-    not(feature = "client"),
-    expect(
-        unused_variables,
-        clippy::extra_unused_type_parameters,
-        reason = "only records that need consensus use them"
-    )
-)]
-pub(super) async fn submit<S: Schema>(
+pub(super) fn submit(
     origin: Origin,
-    vtable: RecordVtable,
+    vtable: &'static RecordVtable,
+    request: Option<RequestId>,
+    write: Write,
+) -> Answer<Receipt> {
+    // The box keeps the code of the future in this crate.
+    Answer::pending(run_write(origin, vtable, request, write))
+}
+
+#[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "all records are eventually consistent"))]
+async fn run_write(
+    origin: Origin,
+    vtable: &'static RecordVtable,
     request: Option<RequestId>,
     write: Write,
 ) -> Result<Receipt> {
     #[cfg(feature = "client")]
     if !vtable.eventual {
-        let submit = async |write| match request {
-            Some(request) => idempotent::submit::<S>(origin.clone(), request, vtable, write).await,
-            None => agreed_write::submit::<S>(&origin, &vtable, write).await,
-        };
-        return match &write {
-            // In a box, so that the future of a put stays small.
-            Write::Remove { record, key } => {
-                Box::pin(with_cascade(&origin, (*record, key.clone()), || submit(write.clone()))).await
-            }
-            _ => submit(write).await,
-        };
+        return super::agreed_write::submit(&origin, vtable, request, write).await;
     }
     // Only a member that breaks the protocol returns `None` here.
     origin.write_eventual(request, None, write).await?.map(Receipt::local).ok_or(Error::ConnectionLost)
@@ -266,7 +258,7 @@ async fn update_eventual<S: Schema, R: RecordOf<S>>(
 ) -> Result<Option<(Receipt, R)>> {
     let (record_id, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
     loop {
-        let Some(before) = origin.eventual_value(record_id, &R::__VTABLE, &key).await? else { return Ok(None) };
+        let Some(before) = origin.get(StoredType::of::<S, R>(), key.clone()).await? else { return Ok(None) };
         let (record, value) =
             merge::update(&before, |record| apply_change(record, change), |record| encode::<S, R>(origin, record))?;
         if let Some(applied) =

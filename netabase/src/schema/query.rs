@@ -21,6 +21,8 @@ use crate::error::{Error, Result};
 #[must_use = "a query reads nothing until you pass it to `db.query(..)`"]
 pub struct Query<R: Record> {
     search: Search,
+    /// The filter with which the query begins, or the index in which it selects missing values. Neither sorts the records.
+    scanned: Option<IndexId>,
     limit: Option<usize>,
     reverse: bool,
     start: Option<Start>,
@@ -37,7 +39,7 @@ enum Start {
 
 impl<R: Record> Query<R> {
     fn new(search: Search) -> Self {
-        Query { search, limit: None, reverse: false, start: None, record: PhantomData }
+        Query { search, scanned: None, limit: None, reverse: false, start: None, record: PhantomData }
     }
 
     pub(crate) fn all() -> Self {
@@ -57,13 +59,16 @@ impl<R: Record> Query<R> {
     pub fn __index<P>(index: &'static str, selection: impl IntoSelection<P>) -> Self {
         let (id, vtable) = (IndexId::named(index), &R::__VTABLE);
         if selection.is_missing() {
-            return Query::new(Search::missing_in(id));
+            return Query { scanned: Some(id), ..Query::new(Search::missing_in(id)) };
         }
         let mut search = Search::new(Some(id), selection.into_selection());
         if let Some(known) = vtable.indexes.iter().chain(vtable.filters).find(|it| it.name == index && it.is_computed) {
             search = search.by_words(&(known.form)());
         }
-        Query::new(if vtable.filters.iter().any(|filter| filter.name == index) { search.by_scan() } else { search })
+        if vtable.filters.iter().any(|filter| filter.name == index) {
+            return Query { scanned: Some(id), ..Query::new(search.by_scan()) };
+        }
+        Query::new(search)
     }
 
     /// Returns only the records that another query also selects: `Issue::by_project(7).and(Issue::by_priority(3..))`.
@@ -123,6 +128,17 @@ impl<R: Record> Query<R> {
 
     /// Returns the layout of `K`, if the query can be grouped by it.
     pub(crate) fn group_form<K: Key>(&self) -> Result<KeyForm> {
+        // With a `u64` filter `owner` and a `u64` key, the caller would take the keys for owners.
+        let scanned = self.scanned.and_then(|id| R::__VTABLE.index_or_filter(id));
+        if let Some(scanned) = scanned.filter(|scanned| (scanned.form)().begins_with(&K::form())) {
+            let reason = format!(
+                "the query reads no index rows of `{}`, so it cannot group by it: begin with the values of an index or with \
+                 `all()`, and pass this query to `and`",
+                scanned.name
+            );
+            return Err(Error::InvalidCall { call: "count_by", reason });
+        }
+
         if self.form().begins_with(&K::form()) {
             return Ok(K::form());
         }

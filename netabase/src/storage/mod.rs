@@ -83,7 +83,9 @@ pub(crate) use scan::Scan;
 pub(crate) use scrub::{Scrubbed, ScrubbedEngine};
 #[cfg(test)]
 pub(crate) use select::PAGE_SKIPPED_MAX;
-pub(crate) use select::{Group, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups, not_in_index};
+pub(crate) use select::{
+    Group, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups, groups_of_values, not_in_index,
+};
 #[cfg(feature = "sled")]
 pub(crate) use sled::SledEngine;
 #[cfg(feature = "paxos")]

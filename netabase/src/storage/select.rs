@@ -11,7 +11,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-pub(crate) use self::groups::{Group, groups};
+pub(crate) use self::groups::{Group, groups, groups_of_values};
 pub(crate) use self::pages::{PAGE_BYTES, PAGE_ROWS, PAGE_SKIPPED_MAX, PageKeys, Pages};
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;

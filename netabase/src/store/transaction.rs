@@ -11,7 +11,8 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
-use crate::schema::{Generated, Generator, IntoKey, Key, Query, RecordId, RecordOf, Schema, with_key};
+use crate::read::{Page, PageToken, typed};
+use crate::schema::{Generated, Generator, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, with_key};
 use crate::storage::{Draft, Pages, RowsExt};
 
 /// A running transaction of a [`Store`]: it reads its own writes, and others see them only after it has committed.
@@ -66,9 +67,19 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::get_record`].
     pub fn get_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Result<Option<R>> {
-        let row =
-            self.draft.borrow().record(RecordId::of_member::<S, R>(), &R::__VTABLE, &key.into_key().to_bytes())?;
-        row.map(|(_, value)| R::__decode(&value)).transpose()
+        typed::get::<S, R>(&*self.draft.borrow(), &key.into_key())
+    }
+
+    /// Returns the records with these keys, in the order of the keys, with `None` for each missing record.
+    ///
+    /// # Errors
+    /// As for [`Store::get_record`].
+    pub fn get_records<R: RecordOf<S>>(
+        &self,
+        keys: impl IntoIterator<Item = impl IntoKey<R::Key>>,
+    ) -> Result<Vec<Option<R>>> {
+        // The iterator may write to this transaction, so the draft is borrowed for one key at a time.
+        keys.into_iter().map(|key| self.get_record(key)).collect()
     }
 
     /// Returns the records that a query selects, in the order of the query.
@@ -76,8 +87,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::query`].
     pub fn query<R: RecordOf<S>>(&self, query: Query<R>) -> Result<Vec<R>> {
-        let draft = self.draft.borrow();
-        draft.select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
+        typed::query::<S, R>(&*self.draft.borrow(), &query)
     }
 
     /// Returns the first record that a query selects, or `None` if it selects none.
@@ -94,6 +104,37 @@ impl<S: Schema> StoreTx<'_, S> {
     /// As for [`Store::count`].
     pub fn count<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
         self.draft.borrow().count(&query.plan::<S>(), &R::__VTABLE)
+    }
+
+    /// Counts the records of a query for each value of its index, like [`Store::count_by`].
+    ///
+    /// # Errors
+    /// As for [`Store::count_by`].
+    pub fn count_by<K: Key, R: RecordOf<S>>(&self, query: Query<R>) -> Result<Vec<(K, u64)>> {
+        typed::count_by::<S, K, R>(&*self.draft.borrow(), &query)
+    }
+
+    /// Returns a page of the records that a query selects, like [`Store::page`].
+    ///
+    /// # Errors
+    /// As for [`Store::page`].
+    pub fn page<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Result<Page<R>> {
+        typed::page::<S, R>(&*self.draft.borrow(), query, token.as_ref())
+    }
+
+    /// Changes the record with this key and returns the new record, or `None` if there is none.
+    ///
+    /// # Errors
+    /// As for [`Store::update_record`]. A failed call changes nothing in the transaction.
+    pub fn update_record<R: RecordOf<S>>(
+        &self,
+        key: impl IntoKey<R::Key>,
+        change: impl FnOnce(&mut R),
+    ) -> Result<Option<R>> {
+        let Some(record) = self.get_record::<R>(key)? else { return Ok(None) };
+        let record = apply_change(record, change)?;
+        self.put_record(record.__clone())?;
+        Ok(Some(record))
     }
 
     /// Stores a record and replaces the record with the same key, if there is one.

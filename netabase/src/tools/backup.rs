@@ -13,7 +13,7 @@ use super::survey::Survey;
 use crate::client::Shared;
 use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
 use crate::error::{Error, Result};
-use crate::handle::{Backup, JsonSource};
+use crate::handle::Backup;
 use crate::network::Identity;
 use crate::node::backup::{self, BackupParts, BackupStream, PartialBackup};
 use crate::node::{self, RestoreSource, unusable_backup};
@@ -33,7 +33,7 @@ impl Inspector {
     /// Those of that call, and [`Error::NotAuthorized`] unless this is an admin or a directory.
     pub async fn backup(&self, path: impl AsRef<Path>, progress: impl Fn(u64)) -> Result<Backup> {
         let path = path.as_ref().to_owned();
-        if let JsonSource::Stopped(node) = &self.source {
+        if let Some(node) = &self.stopped() {
             let (round, node) = (node.applied(), Arc::clone(node));
             let (_caller, is_awaited) = tasks::caller();
             let bytes =
@@ -57,7 +57,7 @@ impl Inspector {
     /// # Errors
     /// Those of [`backup`](Self::backup) and of [`Netabase::backup_to`](crate::Netabase::backup_to).
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W, progress: impl Fn(u64)) -> Result<(Backup, W)> {
-        let (round, (writer, bytes)) = if let JsonSource::Stopped(node) = &self.source {
+        let (round, (writer, bytes)) = if let Some(node) = &self.stopped() {
             let (round, node, (_caller, is_awaited)) = (node.applied(), Arc::clone(node), tasks::caller());
             (round, tasks::spawn_blocking(move || backup::write_to(&node.backup_parts(), writer, &is_awaited)).await??)
         } else {

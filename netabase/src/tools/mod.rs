@@ -54,7 +54,8 @@ use crate::cluster::tool_message::AdminRequest;
 use crate::cluster::{Invite, NetworkSource, Role};
 use crate::error::{Error, Result};
 pub use crate::handle::CheckedRecord;
-use crate::handle::{JsonRecords, JsonSource, Netabase, Origin};
+use crate::handle::backend::Backend;
+use crate::handle::{JsonRecords, Netabase, Origin};
 use crate::network::Sockets;
 use crate::node::{LockedDirectory, StoppedNode};
 pub use crate::schema::ValueType;
@@ -64,7 +65,7 @@ use crate::tasks::{self, time::Instant};
 /// A cluster or a stopped node, as a tool uses it. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Inspector {
-    pub(crate) source: JsonSource,
+    pub(crate) backend: Arc<dyn Backend>,
     records: JsonRecords,
     /// Until then, a node without a connection may only be slow to connect.
     connect_by: Instant,
@@ -76,15 +77,15 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::Codec`] if the schema cannot be used.
     pub fn inspector(&self) -> Result<Inspector> {
-        Ok(Inspector::new(JsonSource::Running(self.origin.clone()), Catalog::of::<S>()?))
+        Ok(Inspector::new(self.origin.0.clone(), Catalog::of::<S>()?))
     }
 }
 
 impl Inspector {
-    fn new(source: JsonSource, catalog: Catalog) -> Self {
+    fn new(backend: Arc<dyn Backend>, catalog: Catalog) -> Self {
         Inspector {
-            records: JsonRecords::new(source.clone(), catalog),
-            source,
+            records: JsonRecords::new(Arc::clone(&backend), catalog),
+            backend,
             connect_by: tasks::time::now() + CONNECT_WAIT,
         }
     }
@@ -103,7 +104,7 @@ impl Inspector {
         client.shut_down().await;
         let catalog = Catalog::described(description.descriptor, &description.eventual);
         let client = connect(invite, catalog.clone(), timeout).await?;
-        Ok(Inspector::new(JsonSource::Running(Origin::Client { client, linearizable: false }), catalog))
+        Ok(Inspector::new(Origin::from(client).0, catalog))
     }
 
     /// Opens the directory of a stopped node. Changes no file in it. The node cannot start until the inspector is dropped.
@@ -117,7 +118,7 @@ impl Inspector {
         let directory = LockedDirectory::open(data_dir.as_ref())?;
         let node = tasks::spawn_blocking(move || StoppedNode::open(directory)).await??;
         let catalog = node.catalog.clone();
-        Ok(Inspector::new(JsonSource::Stopped(Arc::new(node)), catalog))
+        Ok(Inspector::new(Arc::new(node), catalog))
     }
 
     /// Returns the records. In a directory, they cannot be written or watched.
@@ -135,16 +136,13 @@ impl Inspector {
     /// # Errors
     /// [`Error::NoQuorum`], or [`Error::DataDirectory`] if the node was killed or its records are wrong.
     pub async fn catch_up(&self) -> Result<()> {
-        match &self.source {
-            JsonSource::Running(origin) => origin.confirm_reads().await,
-            JsonSource::Stopped(node) => {
-                let is_stale = |finding: &Finding| {
-                    matches!(finding.fault, Fault::UnappliedLog | Fault::QuarantinedNode | Fault::DamagedFile)
-                };
-                let finding = doctor::of_stopped(node).into_iter().find(is_stale);
-                finding.map_or(Ok(()), |finding| Err(Error::DataDirectory { reason: finding.to_string() }))
-            }
-        }
+        let Some(node) = self.stopped() else { return self.running()?.confirm_reads().await };
+
+        let is_stale = |finding: &Finding| {
+            matches!(finding.fault, Fault::UnappliedLog | Fault::QuarantinedNode | Fault::DamagedFile)
+        };
+        let finding = doctor::of_stopped(&node).into_iter().find(is_stale);
+        finding.map_or(Ok(()), |finding| Err(Error::DataDirectory { reason: finding.to_string() }))
     }
 
     /// Creates an invite as [`Netabase::invite`] does, or with a duration as [`Netabase::shared_invite`] does.
@@ -188,7 +186,7 @@ impl Inspector {
     /// # Cancel safety
     /// Once the future was polled, the connection ends, also if you drop the future.
     pub async fn disconnect(self) {
-        if let JsonSource::Running(Origin::Client { client, .. }) = &self.source {
+        if let Some(client) = self.backend.as_client() {
             client.shut_down().await;
         }
     }
@@ -200,13 +198,19 @@ impl Inspector {
     }
 
     fn client(&self) -> Result<&Shared> {
-        match &self.source {
-            JsonSource::Running(Origin::Client { client, .. }) => Ok(&client.shared),
-            JsonSource::Running(_) => Err(Error::NotAuthorized {
-                reason: "this call is for clients: on a node, use the methods of its handle".into(),
-            }),
-            JsonSource::Stopped(_) => Err(StoppedNode::read_only_error()),
-        }
+        self.running()?;
+        let client = self.backend.as_client().ok_or_else(|| Error::NotAuthorized {
+            reason: "this call is for clients: on a node, use the methods of its handle".into(),
+        })?;
+        Ok(&client.shared)
+    }
+
+    pub(crate) fn stopped(&self) -> Option<Arc<StoppedNode>> {
+        Arc::downcast(self.backend.clone()).ok()
+    }
+
+    pub(crate) fn running(&self) -> Result<Origin> {
+        Arc::clone(&self.backend).running()
     }
 }
 

@@ -8,7 +8,6 @@ use super::{Finding, Inspector, doctor};
 use crate::cluster::Role;
 use crate::consensus::{Addresses, member_id};
 use crate::error::Result;
-use crate::handle::{JsonSource, Origin};
 use crate::node::StoppedNode;
 
 /// The state of a cluster. Returned by [`Inspector::overview`].
@@ -66,15 +65,13 @@ impl Inspector {
     /// # Errors
     /// [`Error::NoQuorum`](crate::Error::NoQuorum) if a client reaches no member, or the reason why this node has stopped.
     pub async fn overview(&self) -> Result<Overview> {
-        match &self.source {
-            JsonSource::Stopped(node) => of_stopped(node),
-            JsonSource::Running(Origin::Client { client, .. }) => {
-                Survey::of_client(&client.shared, self.connect_by).await.map(of_survey)
-            }
-            JsonSource::Running(origin) => match origin.node("overview") {
-                Ok(node) => Survey::of_node(&node).await.map(of_survey),
-                Err(_) => Ok(Overview::default()),
-            },
+        if let Some(client) = self.backend.as_client() {
+            Survey::of_client(&client.shared, self.connect_by).await.map(of_survey)
+        } else if let Some(node) = self.backend.as_member() {
+            Survey::of_node(node).await.map(of_survey)
+        } else {
+            // A private network has no members.
+            self.stopped().map_or_else(|| Ok(Overview::default()), |node| of_stopped(&node))
         }
     }
 }

@@ -10,7 +10,7 @@ use super::survey::Survey;
 use super::{Fault, Finding, Inspector, doctor};
 use crate::cluster::tool_message::AdminRequest;
 use crate::error::Result;
-use crate::handle::{JsonQuery, JsonSource};
+use crate::handle::JsonQuery;
 use crate::tasks;
 
 /// The result of [`Inspector::verify`].
@@ -62,7 +62,7 @@ impl Inspector {
     }
 
     async fn check_stores(&self) -> Result<(usize, Vec<Finding>)> {
-        if let JsonSource::Stopped(node) = &self.source {
+        if let Some(node) = &self.stopped() {
             let node = Arc::clone(node);
             return Ok((1, tasks::spawn_blocking(move || doctor::damage(&node)).await??));
         }

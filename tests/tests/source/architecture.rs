@@ -116,6 +116,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "tasks",
         ],
     ),
+    ("read", &["schema", "storage"]),
     ("receipt", &["command"]),
     (
         "handle",
@@ -136,6 +137,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "node",
             "client",
             "new_uuid",
+            "read",
             "receipt",
             "tasks",
         ],

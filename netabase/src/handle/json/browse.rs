@@ -5,15 +5,14 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::query::stored_name;
-use super::{JsonQuery, JsonRecords, Reader, RecordType, invalid};
+use super::{JsonQuery, JsonRecords, RecordType, invalid};
 #[cfg(doc)]
 use crate::Netabase;
 use crate::error::Result;
-use crate::handle::page::PAGE_RECORDS;
 use crate::handle::{Page, PageToken, QueryPlan};
+use crate::read::PagePlan;
 use crate::schema::{After, EXPIRY, IndexDescriptor, KeyForm, Plan, key_from_text, key_to_json};
-use crate::storage::{Pages, RowsExt, groups};
-use crate::tasks;
+use crate::storage::Change;
 
 /// A record type. Returned by [`JsonRecords::types`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -155,8 +154,8 @@ impl JsonRecords {
     ) -> Result<Page<JsonEntry>> {
         let record_type = self.record_type(record_type)?;
         let plan = self.page_plan(record_type, query, token)?;
-        let (rows, after) = self.first_rows(record_type, &plan).await?;
-        record_type.page(plan, rows, after)
+        let part = self.source(record_type).entries(plan.clone(), record_type.vtable).await?;
+        record_type.page(plan, part.rows, part.next)
     }
 
     /// Returns a plan for one record more than the page has. That shows whether there is another page.
@@ -166,36 +165,8 @@ impl JsonRecords {
         query: &JsonQuery,
         token: Option<&PageToken>,
     ) -> Result<Plan> {
-        let mut plan = query.plan(record_type, self.read_version(record_type)?)?;
-        if let Some(token) = token {
-            plan.after = Some(token.position_in(&plan)?);
-        }
-        plan.limit = Some(plan.limit.unwrap_or(PAGE_RECORDS).max(1).saturating_add(1));
-        Ok(plan)
-    }
-
-    /// Returns the first records of a plan with their positions, and the position after which more may follow.
-    async fn first_rows(
-        &self,
-        record_type: RecordType<'_>,
-        plan: &Plan,
-    ) -> Result<(Vec<(After, Bytes)>, Option<After>)> {
-        // A local read never waits, so a loop over all pages would block its thread.
-        tokio::task::coop::consume_budget().await;
-        match self.reader(record_type)? {
-            Reader::View(view) => {
-                let mut pages = Pages::of(plan.clone());
-                let rows = pages.read(&view, record_type.vtable).into_iter();
-                let rows = rows.map(|row| row.map(|row| (row.place(), row.value))).collect::<Result<_>>()?;
-                Ok((rows, pages.next().cloned()))
-            }
-            #[cfg(feature = "client")]
-            Reader::Member(client) => {
-                let entries = client.shared.entries(plan).await?;
-                let after = entries.rows.last().filter(|_| entries.has_more).map(|(position, _)| position.clone());
-                Ok((entries.rows, after))
-            }
-        }
+        let plan = query.plan(record_type, self.read_version(record_type)?)?;
+        Ok(PagePlan::new(plan, token)?.plan)
     }
 
     /// Returns the number of records that a query selects, as [`Netabase::count`] does.
@@ -212,11 +183,7 @@ impl JsonRecords {
 
     async fn count_plan(&self, record_type: RecordType<'_>, plan: Plan) -> Result<u64> {
         let vtable = record_type.vtable;
-        match self.reader(record_type)? {
-            Reader::View(view) => tasks::spawn_blocking(move || view.count(&plan, vtable)).await?,
-            #[cfg(feature = "client")]
-            Reader::Member(client) => client.count(plan).await,
-        }
+        self.read_long(vtable, move |source| source.count(plan, vtable)).await
     }
 
     /// Counts the records for each value of the first `fields` of the index, as [`Netabase::count_by`] does. The value of
@@ -243,14 +210,7 @@ impl JsonRecords {
             _ => return Err(invalid(format!("groups can have 1 to {} fields here, not {fields}", all.len()))),
         };
         let grouped = form.clone();
-        let groups = match self.reader(record_type)? {
-            Reader::View(view) => {
-                tasks::spawn_blocking(move || groups(&view, (&plan, vtable), &grouped, |it| view.count(it, vtable)))
-                    .await??
-            }
-            #[cfg(feature = "client")]
-            Reader::Member(client) => client.groups(plan, grouped).await?,
-        };
+        let groups = self.read_long(vtable, move |source| source.groups(plan, vtable, grouped)).await?;
         let value =
             |group: &[u8]| key_to_json(&form, group).map_err(|error| record_type.codec_error(error.to_string()));
         groups.into_iter().map(|(group, records)| Ok((value(&group)?, records))).collect()
@@ -281,8 +241,9 @@ impl JsonRecords {
     /// Those of [`get_record`](Self::get_record), and [`Error::NotAuthorized`](crate::Error::NotAuthorized) if rules limit this client.
     pub async fn history(&self, record_type: &str, key: Option<&Value>, limit: usize) -> Result<Vec<JsonWrite>> {
         let record_type = self.record_type(record_type)?;
-        let (id, key) = (record_type.id, key.map(|key| record_type.key(key)).transpose()?.map(Bytes::from));
-        let write = |round, key: Bytes, before: Option<(u64, Bytes)>, after: Option<Bytes>| {
+        let stored = record_type.stored_type();
+        let key = key.map(|key| record_type.key(key)).transpose()?.map(Bytes::from);
+        let write = |(round, Change { key, before, after, .. })| {
             Ok(JsonWrite {
                 round,
                 key: record_type.key_to_json(&key)?,
@@ -290,20 +251,8 @@ impl JsonRecords {
                 previous: before.map(|(_, value)| record_type.descriptor.to_json(&value)),
             })
         };
-        match self.reader(record_type)? {
-            Reader::View(view) => {
-                let changes = tasks::spawn_blocking(move || view.history(id, key.as_deref(), limit)).await??;
-                changes
-                    .into_iter()
-                    .map(|(at, change)| write(at.round, change.key, change.before, change.after))
-                    .collect()
-            }
-            #[cfg(feature = "client")]
-            Reader::Member(client) => {
-                let changes = client.shared.history(id, key, limit).await?;
-                changes.into_iter().map(|change| write(change.round, change.key, change.before, change.after)).collect()
-            }
-        }
+        let changes = self.read_long(stored.vtable, move |source| source.history(stored, key, limit)).await?;
+        changes.into_iter().map(write).collect()
     }
 }
 

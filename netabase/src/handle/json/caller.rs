@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::operations::{Operation, OperationKind, Rejection, Written};
 pub(crate) use self::tag::{Condition, Tag};
-use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, JsonSource, Origin, RecordType};
+use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, RecordType};
 use crate::client_server::{Access, Rules, readable_count, readable_rows};
 use crate::error::{Error, Result};
 use crate::handle::{Cursor, Page, PageToken};
@@ -40,15 +40,12 @@ impl Caller {
     }
 
     pub(crate) fn rules(&self) -> Option<&Arc<Rules>> {
-        match &self.records.source {
-            JsonSource::Running(Origin::Member(node)) => node.client_rules.as_ref(),
-            _ => None,
-        }
+        self.records.backend.as_member()?.client_rules.as_ref()
     }
 
     /// Returns the user with this token. `None` if there are no rules, or if they refuse it.
     pub(crate) fn log_in(&self, token: &str) -> Option<Caller> {
-        let (rules, origin) = (self.rules()?, self.records.origin().ok()?.clone());
+        let (rules, origin) = (self.rules()?, self.records.origin().ok()?);
         let agreed = Arc::new(move || origin.node("with_client_rules")?.view());
         Some(Caller { access: Access::User(Arc::clone(rules), rules.user(token)?, agreed), ..self.clone() })
     }

@@ -13,7 +13,7 @@ use super::{JsonQuery, JsonRecords};
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
 use crate::handle::change::Cursor;
-use crate::handle::watch::{Source, WatchOrigin};
+use crate::handle::watch::Source;
 use crate::schema::{After, KeyForm, RecordDescriptor, key_to_json};
 use crate::storage::ChangePosition;
 
@@ -106,8 +106,7 @@ impl JsonRecords {
             }
             (Some(cursor), _) => Start::At(cursor.position().next()),
         };
-        let origin = WatchOrigin::of(self.origin()?, record_type.vtable);
-        let source = origin.start(plan, *record_type.vtable, start, after).await?;
+        let source = self.source(record_type).watch(record_type.vtable).start(plan, start, after).await?;
         Ok(JsonChanges { source, descriptor: record_type.descriptor.clone(), key: version.key.clone() })
     }
 }

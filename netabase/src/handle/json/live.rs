@@ -24,7 +24,7 @@ impl JsonRecords {
     pub async fn live(&self, record_type: &str, query: &JsonQuery) -> Result<JsonLive> {
         let record_type = self.record_type(record_type)?;
         let plan = query.plan(record_type, self.read_version(record_type)?)?;
-        let values = LiveValues::start(self.origin()?, plan, *record_type.vtable).await?;
+        let values = LiveValues::start(&self.origin()?, plan, record_type.vtable).await?;
         Ok(JsonLive { values, descriptor: record_type.descriptor.clone() })
     }
 }

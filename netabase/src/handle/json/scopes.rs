@@ -6,14 +6,13 @@ use serde_json::{Value, json};
 use super::{JsonRecords, invalid};
 use crate::error::{Error, Result};
 use crate::eventual::{Refused, ScopeState};
-use crate::handle::origin::Origin;
 use crate::handle::scopes::device;
 use crate::schema::{KeyForm, key_from_json, key_to_json};
 
 impl JsonRecords {
     /// Replaces the token of this client, as `Netabase::set_token` does.
     pub fn set_token(&self, token: impl Into<String>) {
-        if let Ok(Origin::Client { client, .. }) = self.origin() {
+        if let Some(client) = self.backend.as_client() {
             client.shared.set_token(token.into());
         }
     }
@@ -26,7 +25,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::subscribe`](crate::Netabase::subscribe).
     pub async fn subscribe(&self, scope: &Value) -> Result<()> {
-        device(self.origin()?, "subscribe")?.subscribe(self.encode_scope(scope)?).await
+        device(&self.origin()?, "subscribe")?.subscribe(self.encode_scope(scope)?).await
     }
 
     /// Removes the records of a scope from this device, as [`Netabase::unsubscribe`](crate::Netabase::unsubscribe) does.
@@ -37,7 +36,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`subscribe`](Self::subscribe).
     pub async fn unsubscribe(&self, scope: &Value) -> Result<()> {
-        device(self.origin()?, "unsubscribe")?.unsubscribe(self.encode_scope(scope)?).await
+        device(&self.origin()?, "unsubscribe")?.unsubscribe(self.encode_scope(scope)?).await
     }
 
     /// Returns the scopes of this device, as [`Netabase::scopes`](crate::Netabase::scopes) does. Each one is an object such as
@@ -49,7 +48,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`subscribe`](Self::subscribe).
     pub async fn scopes(&self) -> Result<Vec<Value>> {
-        let (scopes, form) = (device(self.origin()?, "scopes")?.scopes()?, self.scope_form()?);
+        let (scopes, form) = (device(&self.origin()?, "scopes")?.scopes()?, self.scope_form()?);
         let to_json = |(scope, state, unsent): (Bytes, ScopeState, u64)| {
             let scope = key_to_json(form, &scope)
                 .map_err(|error| Error::Codec { record: "scope".to_owned(), reason: error.to_string() })?;
@@ -84,7 +83,7 @@ impl JsonRecords {
             };
             Ok(json!({ "id": id, "key": key, "record": record, "reason": name, "message": reason.to_string() }))
         };
-        let refused = device(self.origin()?, "refused_writes")?.refused()?.into_iter();
+        let refused = device(&self.origin()?, "refused_writes")?.refused()?.into_iter();
         refused.filter(|refused| refused.record == record_type.id).map(to_json).collect()
     }
 
@@ -96,7 +95,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::dismiss_refused_write`](crate::Netabase::dismiss_refused_write).
     pub async fn dismiss_refused_write(&self, id: u64) -> Result<()> {
-        device(self.origin()?, "dismiss_refused_write")?.dismiss(id).await
+        device(&self.origin()?, "dismiss_refused_write")?.dismiss(id).await
     }
 
     /// Returns the form of the first key field of a scoped record type. Unlike that of its Rust type, it has the record's spelling.

@@ -3,8 +3,7 @@
 mod check;
 #[cfg(feature = "tools")]
 mod import;
-
-use std::any::Any;
+mod rust_types;
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -20,21 +19,9 @@ use crate::handle::encode::check_size;
 use crate::handle::pipeline::run_all;
 use crate::handle::removal::remove_all;
 use crate::handle::write::submit;
-use crate::schema::{Generator, RecordVtable, Schema};
+use crate::schema::Generator;
 #[cfg(doc)]
 use crate::{Error, Netabase};
-
-/// Stands for any schema: transactions of typed records need one.
-pub(super) enum AnySchema {}
-
-impl Schema for AnySchema {
-    type Key = ();
-    type LogEntry = crate::LogEntry<Self>;
-
-    const __RECORDS: &'static [RecordVtable] = &[];
-
-    fn __key(_: usize, _: &dyn Any) {}
-}
 
 impl JsonRecords {
     /// Stores a record, as [`Netabase::put_record`] does.
@@ -84,7 +71,7 @@ impl JsonRecords {
         let field =
             field.ok_or_else(|| invalid(format!("the key of `{name}` is not generated: put it into the record")))?;
         let fields = record.as_object_mut().ok_or_else(|| invalid(format!("a new `{name}` must be an object")))?;
-        let key = new_key(self.origin()?, (record_type.id, name), Generator::of(&newest.key)).await?;
+        let key = new_key(&self.origin()?, (record_type.id, name), Generator::of(&newest.key)).await?;
         fields.insert(field.clone(), record_type.key_to_json(&key)?);
         Ok(record)
     }
@@ -98,7 +85,7 @@ impl JsonRecords {
     /// Those of [`Netabase::remove_records`] and of [`query`](Self::query).
     pub async fn remove_records(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
         let record_type = self.record_type(record_type)?;
-        remove_all(self.origin()?, query.plan(record_type, self.read_version(record_type)?)?, record_type.vtable).await
+        remove_all(&self.origin()?, query.plan(record_type, self.read_version(record_type)?)?, record_type.vtable).await
     }
 
     /// Stores many records, as [`Netabase::put_records`] does. A request id has no effect on this call.
@@ -119,7 +106,7 @@ impl JsonRecords {
             let (records, name) = (JsonRecords { request: None, ..self.clone() }, record_type.vtable.name);
             async move { records.put(records.record_type(name)?, &record, key, value).await }
         };
-        run_all(self.origin()?, writes.into_iter(), put).await
+        run_all(&self.origin()?, writes.into_iter(), put).await
     }
 
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
@@ -146,7 +133,7 @@ impl JsonRecords {
     pub async fn remove_record(&self, record_type: &str, key: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let key = record_type.key(key)?;
-        check_size(self.origin()?, record_type.vtable.name, key.len())?;
+        check_size(&self.origin()?, record_type.vtable.name, key.len())?;
         self.submit(record_type, Write::Remove { record: record_type.id, key: key.into() }).await
     }
 
@@ -179,6 +166,6 @@ impl JsonRecords {
     }
 
     pub(super) async fn submit(&self, record_type: RecordType<'_>, write: Write) -> Result<Receipt> {
-        submit::<AnySchema>(self.origin()?.clone(), *record_type.vtable, self.request, write).await
+        submit(self.origin()?, record_type.vtable, self.request, write).await
     }
 }

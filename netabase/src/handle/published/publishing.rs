@@ -14,7 +14,7 @@
 //! - Each step reads a few records. No view and no node is held while this task waits.
 //! - A record that may have reached too few nodes is published again by the next walk, which then follows soon.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,7 +28,9 @@ use super::progress::{Progress, PublishedLog};
 use crate::collections::{HashMap, HashSet};
 use crate::error::{Error, Result};
 use crate::event::{Hub, PAGE_BYTES};
-use crate::handle::origin::{LocalRecords, Origin, RecordsOrigin};
+use crate::handle::backend::Running;
+use crate::handle::backend::local::LocalRecords;
+use crate::handle::origin::Origin;
 use crate::network::{CONTENT_BYTES_MAX, ClusterId, DhtHandle, SignedValue, Unsigned};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{ChangePosition, Changes, Pages, RowsExt};
@@ -54,16 +56,10 @@ pub(in crate::handle) fn start_publishing(node: &Origin, catalog: Catalog) -> Re
     let Some(dht) = node.network().dht().filter(|_| !types.is_empty()).cloned() else { return Ok(None) };
     let mut hubs: HashMap<ClusterId, Arc<Hub>> = HashMap::default();
     for vtable in types.values() {
-        let (hub, log) = records(node, vtable)?.changes_of(vtable);
+        let (hub, log) = records(node, vtable)?.changes_of(vtable)?;
         hubs.insert(log, hub);
     }
-    let node = match node {
-        #[cfg(feature = "paxos")]
-        Origin::Member(node) => downgrade(node, Origin::Member),
-        Origin::Private(node) => downgrade(node, Origin::Private),
-        #[cfg(feature = "client")]
-        Origin::Client { .. } => return Ok(None),
-    };
+    let node = Arc::downgrade(&node.0);
     let progress = Progress::new(hubs.into_values(), dht.clone());
     let publishing = Publishing { node, catalog, dht, types, progress: progress.clone() };
     tasks::spawn_thread("netabase-publish", async move || {
@@ -81,26 +77,14 @@ pub(in crate::handle) fn start_publishing(node: &Origin, catalog: Catalog) -> Re
     Ok(Some(progress))
 }
 
-/// Returns the node, unless its last handle was dropped.
-type WeakNode = Box<dyn Fn() -> Option<Origin> + Send + Sync>;
-
-fn downgrade<N: Send + Sync + 'static>(node: &Arc<N>, origin: fn(Arc<N>) -> Origin) -> WeakNode {
-    let node = Arc::downgrade(node);
-    Box::new(move || node.upgrade().map(origin))
-}
-
-fn records(node: &Origin, vtable: &RecordVtable) -> Result<LocalRecords> {
-    match node.of(vtable) {
-        RecordsOrigin::Local(records) => Ok(records),
-        // Clients publish nothing.
-        #[cfg(feature = "client")]
-        RecordsOrigin::Member(_) => Err(Error::ShutDown),
-    }
+fn records<'o>(node: &'o Origin, vtable: &RecordVtable) -> Result<&'o dyn LocalRecords> {
+    // Only clients have other records, and they publish nothing.
+    node.records(vtable).local().ok_or(Error::ShutDown)
 }
 
 struct Publishing {
     /// Does not keep the node running.
-    node: WeakNode,
+    node: Weak<dyn Running>,
     catalog: Catalog,
     dht: DhtHandle,
     /// The published types.
@@ -236,7 +220,7 @@ impl Publishing {
     }
 
     fn node(&self) -> Result<Origin> {
-        (self.node)().ok_or(Error::ShutDown)
+        self.node.upgrade().map(Origin).ok_or(Error::ShutDown)
     }
 
     /// Whether this node publishes the record at the moment, and not another member.

@@ -11,11 +11,11 @@ use crate::error::{Error, Result};
 use crate::handle::origin::Origin;
 use crate::schema::{Bounds, IndexId, Plan, RecordId, RecordVtable, Search};
 
-pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &RecordVtable) -> Result<u64> {
+pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Result<u64> {
     // Otherwise this node might not have all records that were acknowledged before the call.
     origin.confirm_reads().await?;
     let mut removal = Removal::new(origin);
-    removal.levels.push(Level { rest: Rest::new(plan, *vtable), parent: None, removed: 0 });
+    removal.levels.push(Level { rest: Rest::new(plan, vtable), parent: None, removed: 0 });
     removal.run().await.map_err(|error| error.after_writes(removal.removed))
 }
 
@@ -119,7 +119,7 @@ impl<'o> Removal<'o> {
             referrers = referrers.and_not(Search::new(None, key()));
         }
         self.levels.push(Level {
-            rest: Rest::new(referrers.into_plan(record, |_| None), *vtable),
+            rest: Rest::new(referrers.into_plan(record, |_| None), vtable),
             parent: Some(parent),
             removed: 0,
         });

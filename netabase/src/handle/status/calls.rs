@@ -3,9 +3,9 @@
 use super::Status;
 use crate::error::Result;
 use crate::eventual::SyncProgress;
+use crate::handle::Netabase;
 #[cfg(feature = "dht")]
 use crate::handle::published::Progress;
-use crate::handle::{Netabase, Origin};
 use crate::schema::Schema;
 
 impl<S: Schema> Netabase<S> {
@@ -48,18 +48,5 @@ impl<S: Schema> Netabase<S> {
     #[must_use]
     pub fn sync_progress(&self) -> Option<SyncProgress> {
         self.origin.exchanged("sync_progress").ok()?.progress()
-    }
-}
-
-impl Origin {
-    pub(crate) async fn status(&self) -> Result<Status> {
-        match self {
-            #[cfg(feature = "paxos")]
-            Origin::Member(node) => super::cluster::status(node),
-            #[cfg(feature = "native")]
-            Origin::Private(node) => super::private_network::status(node),
-            #[cfg(feature = "client")]
-            Origin::Client { client, .. } => super::client::status(&client.shared).await,
-        }
     }
 }

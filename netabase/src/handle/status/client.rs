@@ -11,7 +11,7 @@ use crate::level::Level;
 use crate::schema::RecordId;
 
 /// Returns the status that the member reports about itself and the cluster.
-pub(super) async fn status(client: &Shared) -> Result<Status> {
+pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
     let welcome = client.greet().await?;
     let nodes: Vec<PeerId> = welcome.members.iter().map(|(peer, _)| *peer).collect();
     let member = |(peer_id, role)| MemberStatus {

@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::schema::{Catalog, RecordId};
 
 /// Returns the status of a member.
-pub(super) fn status(node: &Node) -> Result<Status> {
+pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
     let (replica, eventual) = node.status_sources()?;
     let (failure, mut local_status) = (node.failure(), node.local_status());
     if failure.is_some() {

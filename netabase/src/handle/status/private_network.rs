@@ -21,7 +21,7 @@ fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<Vec<PeerStat
 }
 
 /// Returns the status of a node without a cluster.
-pub(super) fn status(node: &PrivateNode) -> Result<Status> {
+pub(in crate::handle) fn status(node: &PrivateNode) -> Result<Status> {
     let exchanged = node.eventual.exchanged()?;
     let records = &exchanged.records;
     let view = records.view();

@@ -1,12 +1,13 @@
 //! Counts the records of a plan for each value of its first fields.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
 
 use super::{RowsExt, damaged, layout};
 use crate::Error;
-use crate::schema::{Bounds, KeyForm, Plan, RecordVtable, successor};
+use crate::schema::{Bounds, IndexId, KeyForm, Plan, RecordVtable, successor};
 
 /// The limits of a result.
 const GROUPS_MAX: usize = 10_000;
@@ -46,10 +47,8 @@ pub(crate) fn groups<R: RowsExt + ?Sized>(
             bytes += group.len();
             groups.push((group, records));
         }
-        if groups.len() > GROUPS_MAX || bytes > GROUP_BYTES_MAX {
-            let reason = format!("it has more than {GROUPS_MAX} groups, or 1 MiB of them: add a `limit` or a range");
-            return Err(Error::InvalidCall { call: "query", reason });
-        }
+
+        check_size(groups.len(), bytes)?;
         // A bound that ends within a key may not exclude the rows of this group.
         match beyond.map(|beyond| rest.and(&beyond)).filter(|next| *next != rest) {
             Some(next) => rest = next,
@@ -57,4 +56,49 @@ pub(crate) fn groups<R: RowsExt + ?Sized>(
         }
     }
     Ok(groups)
+}
+
+/// Returns the same groups as [`groups`], from all values that the plan selects without its limit and its start.
+pub(crate) fn groups_of_values(
+    values: &[Bytes],
+    plan: &Plan,
+    vtable: &RecordVtable,
+    form: &KeyForm,
+) -> Result<Vec<Group>, Error> {
+    let bounds = plan.bounds();
+    let mut counts = BTreeMap::<Bytes, u64>::new();
+    for value in values {
+        let (stored, mut rows) =
+            vtable.stored_rows(value).map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
+        let keys = match plan.index {
+            None => vec![rows.key],
+            Some(id) => {
+                let position = stored.indexes.iter().position(|index| IndexId::named(index.name) == id);
+                position.map(|position| rows.index_keys.swap_remove(position)).unwrap_or_default()
+            }
+        };
+
+        // A record with the index keys ("a", 1) and ("a", 2) counts once for "a".
+        let selected = keys.iter().filter(|key| bounds.contains(key));
+        let distinct: BTreeSet<_> = selected.map(|key| &key[..form.length_in(key).unwrap_or(key.len())]).collect();
+        for group in distinct {
+            *counts.entry(Bytes::copy_from_slice(group)).or_default() += 1;
+        }
+    }
+
+    let mut groups = Vec::from_iter(counts);
+    if plan.reverse {
+        groups.reverse();
+    }
+    groups.truncate(plan.limit.unwrap_or(usize::MAX));
+    check_size(groups.len(), groups.iter().map(|(group, _)| group.len()).sum())?;
+    Ok(groups)
+}
+
+fn check_size(groups: usize, bytes: usize) -> Result<(), Error> {
+    if groups > GROUPS_MAX || bytes > GROUP_BYTES_MAX {
+        let reason = format!("it has more than {GROUPS_MAX} groups, or 1 MiB of them: add a `limit` or a range");
+        return Err(Error::InvalidCall { call: "query", reason });
+    }
+    Ok(())
 }

@@ -104,6 +104,6 @@ impl<S: Schema> Cluster<S> {
             files,
             members_file: None,
         };
-        Ok(Netabase::of_client(Client::connect(parts).await?))
+        Ok(Netabase::of(Client::connect(parts).await?))
     }
 }

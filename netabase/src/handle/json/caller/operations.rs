@@ -5,6 +5,8 @@
 //! - To a condition, a record that the caller may not read does not exist. But `If-None-Match: *` never replaces one.
 //! - The outcome under an idempotency key has a hash of the operations, so other operations never pass for a repetition.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,13 +14,11 @@ use serde_json::Value;
 use super::{Caller, Condition, Tag};
 use crate::command::{Refusal, RequestId, Write};
 use crate::error::{Error, Result};
-use crate::handle::Tx;
 use crate::handle::encode::check_size;
 use crate::handle::idempotent::transact_once;
-use crate::handle::json::write::AnySchema;
 use crate::handle::json::{RecordType, invalid};
 use crate::handle::removal::with_cascade;
-use crate::handle::transaction::transact;
+use crate::handle::transaction::{Run, TransactOptions, transact};
 use crate::schema::{RecordId, unreadable_value};
 
 #[derive(Debug, Serialize)]
@@ -142,7 +142,7 @@ impl Caller {
                 (key, Some(Write::Insert { record, value }))
             }
         };
-        check_size(self.records.origin()?, &operation.record_type, key.len())?;
+        check_size(&self.records.origin()?, &operation.record_type, key.len())?;
         Ok(Encoded { operation, record_type, key, write })
     }
 
@@ -211,15 +211,16 @@ impl Caller {
                 eventual.operation.record_type
             )));
         }
-        let origin = self.records.origin()?;
-        let closure = |tx| async move { self.apply(&tx, all).await.map(|()| Outcome::of(all, hash)) };
+        let origin = &self.records.origin()?;
+        let closure = |run: Arc<Run>| async move { self.apply(&run, all).await.map(|()| Outcome::of(all, hash)) };
         let attempt = || async {
             let (_, outcome) = match idempotency_key {
                 Some(key) => transact_once(origin, request_id(key), None, closure).await?,
                 None => {
                     // Otherwise a node that lags could refuse the current tag.
                     origin.confirm_reads().await?;
-                    transact(origin, None, None, closure).await?
+                    transact(origin, TransactOptions { is_confirmed: true, ..TransactOptions::default() }, closure)
+                        .await?
                 }
             };
             Ok(outcome)
@@ -235,20 +236,20 @@ impl Caller {
         }
     }
 
-    async fn apply(&self, tx: &Tx<AnySchema>, all: &[Encoded<'_>]) -> Result<()> {
+    async fn apply(&self, run: &Run, all: &[Encoded<'_>]) -> Result<()> {
         for (position, Encoded { operation, record_type, key, write, .. }) in all.iter().enumerate() {
             if !operation.condition.is_empty() {
-                let current = tx.run.get((record_type.id, record_type.vtable), key.clone(), Ok).await?;
+                let current = run.snapshot.get(record_type.stored_type(), key.clone()).await?;
                 let current = current.filter(|value| self.access.may_read(record_type.id, value));
                 if !operation.condition.holds(current.map(|value| Tag::of(&value))) {
                     return Err(Error::abort(Rejection::Unmet(position)));
                 }
             }
             let Some(write) = write else { continue };
-            if let Some(record) = tx.run.forbidden(&self.access, (record_type.vtable, key), write)? {
+            if let Some(record) = run.snapshot.forbidden(&self.access, (record_type.vtable, key), write)? {
                 return Err(self.not_allowed(record));
             }
-            tx.write(write.clone())?;
+            run.write(write.clone())?;
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ impl JsonRecords {
         records: &[Value],
         before: Option<&Value>,
     ) -> Result<Vec<Result<Checked>>> {
-        let (version, completes) = (self.written_version(record_type)?, self.completes_drafts()?);
+        let (version, completes) = (self.written_version(record_type)?, self.rust_types()?.completes_drafts());
         let draft = |record: &Value| {
             let draft = if completes && unreadable_value(record).is_none() {
                 version.to_draft(record, before, None).map_err(|reason| record_type.codec_error(reason))?.into()
@@ -105,32 +105,20 @@ impl JsonRecords {
         record_type: RecordType<'_>,
         version: &VersionDescriptor,
     ) -> Result<Option<Value>> {
-        let example = match self.origin()? {
-            _ if !self.completes_drafts()? => None,
-            #[cfg(feature = "client")]
-            crate::handle::origin::Origin::Client { client, .. } if !self.catalog.has_types() => {
-                client.shared.example(record_type.id, version.version).await?
-            }
-            _ => record_type.vtable.example(version.version),
-        };
+        let types = self.rust_types()?;
+        if !types.completes_drafts() {
+            return Ok(None);
+        }
+
+        let example = types.example(record_type.stored_type(), version.version).await?;
         Ok(example.and_then(|example| version.plain_to_json(&example).ok()))
     }
 
     fn within_limit(&self, record_type: RecordType<'_>, value: Bytes) -> Result<Bytes> {
         // The changes to merged fields have a limit of their own.
         let limited = record_type.newest()?.has_merged_fields().then(|| merge::plain(&value)).flatten();
-        check_size(self.origin()?, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;
+        check_size(&self.origin()?, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;
         Ok(value)
-    }
-
-    fn completes_drafts(&self) -> Result<bool> {
-        Ok(match self.origin()? {
-            #[cfg(feature = "client")]
-            crate::handle::origin::Origin::Client { client, .. } if !self.catalog.has_types() => {
-                client.shared.completes_drafts()
-            }
-            _ => true,
-        })
     }
 
     /// Asks about the values that are not refused yet. The others keep their refusals.
@@ -150,15 +138,9 @@ impl JsonRecords {
 
     /// Asks the Rust type about each value. A tool has to ask a member.
     async fn ask(&self, record_type: RecordType<'_>, question: Question, values: &[Bytes]) -> Result<Vec<Answer>> {
-        match self.origin()? {
-            #[cfg(feature = "client")]
-            crate::handle::origin::Origin::Client { client, .. } if !self.catalog.has_types() => {
-                client.shared.ask_type(record_type.id, question, values).await
-            }
-            _ => Ok(values.iter().map(|value| record_type.vtable.answer(question, value)).collect()),
-        }
+        self.rust_types()?.ask(record_type.stored_type(), question, values).await
     }
 }
 
 /// The answer of the Rust type, or why it refuses the value.
-type Answer = Result<Bytes, String>;
+pub(super) type Answer = Result<Bytes, String>;

@@ -5,19 +5,20 @@ use std::sync::{Mutex, Weak};
 use bytes::Bytes;
 use futures::future::{BoxFuture, WeakShared};
 
-use super::Receipt;
 use crate::collections::HashMap;
 use crate::command::RecordKey;
 use crate::error::{Error, Result};
+use crate::receipt::Receipt;
 
 /// Gets the stored value, and returns the new one, or `None` to write nothing.
 pub(super) type Update = dyn Fn(Option<&[u8]>) -> Result<Option<Bytes>> + Send + Sync;
 
 /// The newest batch of each record. Updates inside a transaction have batches of their own, because those must not wait for
 /// a place on a client.
-#[derive(Default)]
-pub(super) struct UpdateQueues(pub(super) Mutex<HashMap<(RecordKey, bool), NewestBatch>>);
+#[derive(Debug, Default)]
+pub(crate) struct UpdateQueues(pub(super) Mutex<HashMap<(RecordKey, bool), NewestBatch>>);
 
+#[derive(Debug)]
 pub(super) struct NewestBatch {
     pub(super) updates: Weak<Mutex<Updates>>,
     pub(super) outcome: Option<WeakShared<BoxFuture<'static, BatchOutcome>>>,

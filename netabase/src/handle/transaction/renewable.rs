@@ -10,11 +10,13 @@
 
 use std::sync::Arc;
 
-use super::origin::Origin;
-use super::tx::{Run, Tx};
+use super::Run;
 use crate::command::{Read, Transaction};
 use crate::error::Result;
-use crate::schema::{Key, RecordId, RecordOf, RecordVtable, Schema};
+use crate::handle::{Origin, Tx};
+use crate::read::StoredType;
+use crate::read::typed::decode_found;
+use crate::schema::{Key, RecordId, RecordOf, Schema};
 use crate::sync::lock;
 
 /// The renewable reads of one run.
@@ -26,8 +28,7 @@ pub(super) struct RenewableReads {
 }
 
 struct RenewableRead {
-    record: RecordId,
-    vtable: RecordVtable,
+    record: StoredType,
     key: Vec<u8>,
     condition: Condition,
 }
@@ -43,14 +44,15 @@ impl<S: Schema> Tx<S> {
         key: &R::Key,
         condition: impl Fn(&R) -> bool + Send + Sync + 'static,
     ) -> Result<Option<R>> {
-        let (record, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
-        let found = self.run.get((record, &R::__VTABLE), key.clone(), |value| R::__decode(&value)).await?;
+        let record = StoredType::of::<S, R>();
+        let key = key.to_bytes();
+        let found = decode_found::<R>(self.run.snapshot.get(record, key.clone()).await?)?;
         let mut renewable = lock(&self.run.renewable_reads);
         if found.as_ref().is_some_and(&condition) {
             let condition = Box::new(move |value: &[u8]| R::__decode(value).is_ok_and(|record| condition(&record)));
-            renewable.reads.push(RenewableRead { record, vtable: R::__VTABLE, key, condition });
+            renewable.reads.push(RenewableRead { record, key, condition });
         } else {
-            renewable.exclude(record, &key);
+            renewable.exclude(record.id, &key);
         }
         Ok(found)
     }
@@ -88,10 +90,10 @@ impl RenewableReads {
     async fn read_again(&self, origin: &Origin) -> Result<Vec<Read>> {
         let run = Run::begin(origin, &Arc::default(), Default::default()).await?;
         let mut are_met = true;
-        for RenewableRead { record, vtable, key, condition } in &self.reads {
-            are_met &= run.get((*record, vtable), key.clone(), Ok).await?.is_some_and(|value| condition(&value));
+        for RenewableRead { record, key, condition } in &self.reads {
+            are_met &= run.snapshot.get(*record, key.clone()).await?.is_some_and(|value| condition(&value));
         }
-        let ended = run.end(are_met, true).await?;
+        let ended = run.snapshot.end(are_met, true).await?;
         Ok(if are_met && !ended.again { ended.transaction.reads } else { Vec::new() })
     }
 }

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::ops::Bound;
 
-use super::{Answer, Netabase};
 use crate::error::counted;
-use crate::schema::{Bounds, Condition, KeyForm, Plan, Query, RecordOf, RecordVtable, Schema, shown, successor};
+use crate::schema::{Bounds, Condition, KeyForm, Plan, RecordVtable, shown, successor};
 
-/// Which rows a query reads. Returned by [`Netabase::explain`].
+/// Which rows a query reads. Returned by [`Netabase::explain`](crate::Netabase::explain) and
+/// [`Store::explain`](crate::store::Store::explain).
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct QueryPlan {
@@ -60,47 +60,13 @@ impl fmt::Display for QueryPlan {
     }
 }
 
-impl<S: Schema> Netabase<S> {
-    /// Returns which rows a query reads: the rows that it reads in order, and the records that it looks up one by one.
-    ///
-    /// Use it to check that a query has the right index. The call counts the rows, but does not read the records.
-    ///
-    /// ```
-    /// # use netabase::prelude::*;
-    /// # use serde::{Deserialize, Serialize};
-    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    /// # struct Account { #[netabase(key)] id: u64, #[netabase(index)] city: String }
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> netabase::Result<()> {
-    /// # let directory = tempfile::tempdir().expect("a temporary directory");
-    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
-    /// db.put_record(Account { id: 7, city: "Paris".into() }).await?;
-    /// let explain = db.explain(Account::by_city("Paris").limit(10)).await?;
-    /// assert_eq!((explain.rows, explain.lookups), (1, 1));
-    /// assert_eq!(
-    ///     explain.to_string(),
-    ///     "`account` by index `city`, exactly \"Paris\", at most 10: 1 row of the index, and 1 lookup of records"
-    /// );
-    /// # db.shutdown().await
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// As for [`count`](Self::count).
-    pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<QueryPlan> {
-        let plan = query.plan::<S>();
-        let rows = self.origin.count(QueryPlan::rows_of(&plan), &R::__VTABLE);
-        Answer::pending(async move { Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &query.form(), &plan, rows.await?)) })
-    }
-}
-
 impl QueryPlan {
     /// Returns a plan for the rows that this one reads. With conditions, its limit may not end it.
-    pub(super) fn rows_of(plan: &Plan) -> Plan {
+    pub(crate) fn rows_of(plan: &Plan) -> Plan {
         Plan { limit: plan.limit.filter(|_| plan.conditions.is_empty()), conditions: Vec::new(), ..plan.clone() }
     }
 
-    pub(super) fn new(record: &str, vtable: &RecordVtable, form: &KeyForm, plan: &Plan, rows: u64) -> Self {
+    pub(crate) fn new(record: &str, vtable: &RecordVtable, form: &KeyForm, plan: &Plan, rows: u64) -> Self {
         let name = |id| vtable.versions().find_map(|vtable| vtable.index_or_filter(id)).map(|index| index.name);
         let checked = Condition::leaves(&plan.conditions).into_iter();
         let mut conditions: Vec<_> = checked.map(|index| index.and_then(name).unwrap_or("key")).collect();
@@ -156,7 +122,7 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     use super::*;
-    use crate::schema::{Key, Record, leading, starts_with};
+    use crate::schema::{Key, Query, Record, leading, starts_with};
     use crate::{IntoSelection, NetabaseSchema};
 
     #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]

@@ -1,0 +1,125 @@
+//! The untyped core under all handles. Typed calls, JSON, HTTP and the tools only encode and decode.
+//!
+//! ```text
+//!                member   client   private node   stopped node
+//! Backend          x        x           x              x         reads, through a `RecordSource`
+//! Running          x        x           x                        the network, eventually consistent writes
+//! InCluster        x        x                                    agreed writes, transactions
+//! ```
+//! Invariants:
+//! - A read of records in this process goes directly to a view, and completes without waiting.
+//! - Everything here works on bytes.
+
+#[cfg(feature = "client")]
+mod client;
+#[cfg(feature = "client")]
+pub(super) mod cluster;
+pub(super) mod local;
+#[cfg(feature = "paxos")]
+mod member;
+#[cfg(feature = "native")]
+mod private_node;
+mod reads;
+#[cfg(feature = "tools")]
+mod stopped_node;
+
+use std::any::Any;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+pub(super) use self::reads::{Part, Reads, RecordSource};
+use super::{Origin, Status};
+use crate::cluster::Event;
+use crate::command::{Applied, RequestId, Write};
+use crate::error::{Error, Result};
+use crate::event::EventBus;
+use crate::eventual::ExchangedRecords;
+use crate::network::Network;
+use crate::schema::{RecordId, RecordVtable};
+
+/// A node or a client whose records can be read.
+pub(crate) trait Backend: Any + Debug + Send + Sync {
+    /// Returns where the records of this type are read.
+    fn records(&self, vtable: &RecordVtable) -> &dyn RecordSource;
+
+    /// Returns the version in which records of this type are written. `None` if they cannot be written yet.
+    fn active(&self, record: RecordId) -> Result<Option<u8>>;
+
+    /// Returns the running node or client, which writes and watches need.
+    #[cfg_attr(not(feature = "json"), allow(dead_code, reason = "a typed handle always has one"))]
+    fn running(self: Arc<Self>) -> Result<Origin>;
+}
+
+/// A backend with a network.
+pub(crate) trait Running: Backend {
+    /// Returns the main network.
+    fn network(&self) -> &Network;
+
+    fn event_bus(&self) -> &EventBus<Event>;
+
+    fn record_bytes_max(&self) -> usize;
+
+    /// Returns the eventually consistent records in this process, and their exchange with other nodes. Fails on a client without
+    /// a copy, which cannot do what `call` does.
+    fn exchanged(&self, call: &str) -> Result<ExchangedRecords>;
+
+    fn status(&self) -> BoxFuture<'_, Result<Status>>;
+
+    /// Stops the node, or disconnects the client.
+    fn shut_down(&self) -> BoxFuture<'_, Result<()>>;
+
+    fn is_client(&self) -> bool {
+        false
+    }
+
+    /// Makes a write to an eventually consistent record. With `replaced`, this must still be the stored value. Otherwise
+    /// changes nothing and returns `None`. With a copy in this process, repetitions with the same request id count once.
+    fn write_eventual(
+        &self,
+        request: Option<RequestId>,
+        replaced: Option<Bytes>,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Option<Applied>>> {
+        Box::pin(write_to_copy(self, request, replaced, write))
+    }
+
+    /// Fails on a node of a private network, which cannot do what `call` does.
+    #[cfg(feature = "client")]
+    fn in_cluster(&self, call: &str) -> Result<&dyn cluster::InCluster> {
+        Err(Error::NotAuthorized {
+            reason: format!("`{call}` needs a cluster, but this node was started with `private_network`"),
+        })
+    }
+
+    /// Returns the key pair with which all members of the network sign what they publish. Fails with `NoQuorum` while the members
+    /// have yet to agree on it.
+    #[cfg(feature = "dht")]
+    fn publisher(&self) -> Result<&crate::network::Publisher> {
+        Err(refused_on_client("publisher_id"))
+    }
+}
+
+impl dyn Backend {
+    /// Returns the backend if it is a `B`, for calls that only one kind of backend has.
+    pub(crate) fn downcast<B: Backend>(&self) -> Option<&B> {
+        (self as &dyn Any).downcast_ref()
+    }
+}
+
+async fn write_to_copy(
+    backend: &(impl Running + ?Sized),
+    request: Option<RequestId>,
+    replaced: Option<Bytes>,
+    write: Write,
+) -> Result<Option<Applied>> {
+    let records = backend.exchanged("write")?.records;
+    let outcome = records.write(request, replaced, write).await?;
+    outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
+}
+
+pub(super) fn refused_on_client(call: &str) -> Error {
+    Error::NotAuthorized { reason: format!("a client cannot call `{call}`: call it on a node") }
+}

@@ -1,0 +1,163 @@
+//! A client, which works through a member. It can have a copy of the eventually consistent records.
+
+mod reads;
+mod snapshot;
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use self::reads::RemoteRecords;
+use self::snapshot::RemoteSnapshot;
+use super::cluster::InCluster;
+use super::{Backend, RecordSource, Running, refused_on_client, write_to_copy};
+use crate::client::{Client, MemberReader, PredictedRefusals, Run};
+use crate::cluster::{Event, Submitter};
+use crate::command::{Applied, RequestId, Write};
+use crate::error::{Error, Result};
+use crate::event::EventBus;
+use crate::eventual::ExchangedRecords;
+use crate::handle::transaction::Snapshot;
+use crate::handle::updates::UpdateQueues;
+use crate::handle::{Origin, Status, status};
+use crate::machine::Recorded;
+use crate::network::Network;
+use crate::schema::{Catalog, RecordId, RecordVtable};
+
+#[derive(Debug)]
+struct ClientBackend {
+    client: Arc<Client>,
+    remote: RemoteRecords,
+    update_queues: UpdateQueues,
+}
+
+impl ClientBackend {
+    fn origin(client: Arc<Client>, linearizable: bool) -> Origin {
+        let remote = RemoteRecords(MemberReader { shared: Arc::clone(&client.shared), linearizable });
+        Origin(Arc::new(ClientBackend { client, remote, update_queues: UpdateQueues::default() }))
+    }
+}
+
+impl From<Arc<Client>> for Origin {
+    fn from(client: Arc<Client>) -> Self {
+        ClientBackend::origin(client, false)
+    }
+}
+
+impl dyn Backend {
+    pub(crate) fn as_client(&self) -> Option<&Client> {
+        self.downcast::<ClientBackend>().map(|backend| &*backend.client)
+    }
+}
+
+impl Backend for ClientBackend {
+    fn records(&self, vtable: &RecordVtable) -> &dyn RecordSource {
+        match self.client.shared.copy.get() {
+            Some(copy) if copy.stores(vtable) => &**copy,
+            _ => &self.remote,
+        }
+    }
+
+    fn active(&self, record: RecordId) -> Result<Option<u8>> {
+        Ok(self.client.shared.active(record))
+    }
+
+    fn running(self: Arc<Self>) -> Result<Origin> {
+        Ok(Origin(self))
+    }
+}
+
+impl Running for ClientBackend {
+    fn network(&self) -> &Network {
+        &self.client.shared.network
+    }
+
+    fn event_bus(&self) -> &EventBus<Event> {
+        &self.client.shared.event_bus
+    }
+
+    fn record_bytes_max(&self) -> usize {
+        self.client.shared.record_bytes_max()
+    }
+
+    fn exchanged(&self, call: &str) -> Result<ExchangedRecords> {
+        self.client.shared.copy.get().ok_or_else(|| refused_on_client(call))?.exchanged()
+    }
+
+    fn status(&self) -> BoxFuture<'_, Result<Status>> {
+        Box::pin(status::client::status(&self.client.shared))
+    }
+
+    fn shut_down(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async {
+            self.client.shut_down().await;
+            Ok(())
+        })
+    }
+
+    fn in_cluster(&self, _: &str) -> Result<&dyn InCluster> {
+        Ok(self)
+    }
+
+    fn is_client(&self) -> bool {
+        true
+    }
+
+    fn write_eventual(
+        &self,
+        request: Option<RequestId>,
+        replaced: Option<Bytes>,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Option<Applied>>> {
+        let shared = &self.client.shared;
+        if shared.stores(write.record()) {
+            return Box::pin(write_to_copy(self, request, replaced, write));
+        }
+        Box::pin(async move {
+            let outcome = shared.write(replaced, write).await?;
+            outcome.transpose().map_err(|refusal| refusal.into_error(&shared.catalog))
+        })
+    }
+}
+
+impl InCluster for ClientBackend {
+    fn submitter(&self) -> &Arc<Submitter> {
+        &self.client.shared.submitter
+    }
+
+    fn catalog(&self) -> &Catalog {
+        &self.client.shared.catalog
+    }
+
+    fn update_queues(&self) -> &UpdateQueues {
+        &self.update_queues
+    }
+
+    fn recorded(&self, id: RequestId) -> BoxFuture<'_, Result<Option<Recorded>>> {
+        Box::pin(self.client.shared.recorded(id))
+    }
+
+    fn confirm_reads(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.client.shared.confirm_reads())
+    }
+
+    fn linearizable(&self) -> Option<Origin> {
+        Some(ClientBackend::origin(Arc::clone(&self.client), true))
+    }
+
+    fn snapshot(&self, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {
+        Box::pin(async {
+            let run = Run::begin(Arc::clone(&self.client.shared), predicted_refusals).await?;
+            Ok(Box::new(RemoteSnapshot(Arc::new(run))) as _)
+        })
+    }
+
+    fn state_hash(&self) -> BoxFuture<'_, Result<(u64, [u8; 32])>> {
+        Box::pin(self.client.shared.state_hash())
+    }
+
+    fn ended(&self) -> BoxFuture<'_, Error> {
+        Box::pin(self.client.shared.ended())
+    }
+}

@@ -1,0 +1,141 @@
+//! Reads and watches of records that are in this process.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+
+use super::{Part, Reads, RecordSource};
+use crate::error::Result;
+use crate::event::{Event, Hub, Watcher};
+use crate::eventual::EventualStore;
+use crate::handle::Answer;
+use crate::handle::change::check_log;
+use crate::handle::watch::{Feed, Source, StartWatch};
+use crate::network::ClusterId;
+use crate::read::StoredType;
+use crate::schema::{After, KeyForm, Plan, RecordVtable};
+use crate::storage::{Change, ChangePosition, Group, PageKeys, Pages, RowsExt, View, groups};
+use crate::timing::Timer;
+
+/// The stores of a node, or the copy of a client.
+pub(crate) trait LocalRecords: Send + Sync {
+    /// Returns the newest view of the records of this type.
+    fn view_of(&self, vtable: &RecordVtable) -> Result<View>;
+
+    /// Returns the hub that delivers the changes of the records of this type, and the id of the log that numbers them.
+    fn changes_of(&self, vtable: &RecordVtable) -> Result<(Arc<Hub>, ClusterId)>;
+
+    /// Starts to measure a read, if there are metrics.
+    fn read_timer(&self) -> Option<Timer<'_>> {
+        None
+    }
+}
+
+impl LocalRecords for EventualStore {
+    fn view_of(&self, _: &RecordVtable) -> Result<View> {
+        self.view()
+    }
+
+    fn changes_of(&self, _: &RecordVtable) -> Result<(Arc<Hub>, ClusterId)> {
+        Ok(self.changes())
+    }
+}
+
+fn read<T>(records: &impl LocalRecords, vtable: &RecordVtable, read: impl FnOnce(&View) -> Result<T>) -> Answer<T> {
+    let _timer = records.read_timer();
+    Answer::ready(match records.view_of(vtable) {
+        Ok(ref view) => read(view),
+        Err(error) => Err(error),
+    })
+}
+
+fn value_in(view: &View, record: StoredType, key: &[u8]) -> Result<Option<Bytes>> {
+    Ok(view.record(record.id, record.vtable, key)?.map(|(_round, value)| value))
+}
+
+impl<L: LocalRecords> Reads for L {
+    fn get(&self, record: StoredType, key: Vec<u8>) -> Answer<Option<Bytes>> {
+        read(self, record.vtable, |view| value_in(view, record, &key))
+    }
+
+    fn get_all(&self, record: StoredType, keys: Vec<Vec<u8>>) -> Answer<Vec<Option<Bytes>>> {
+        read(self, record.vtable, |view| keys.iter().map(|key| value_in(view, record, key)).collect())
+    }
+
+    fn query(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
+        read(self, vtable, |view| view.select(&plan, vtable)?.map(|row| Ok(row?.value)).collect())
+    }
+
+    fn count(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<u64> {
+        read(self, vtable, |view| view.count(&plan, vtable))
+    }
+
+    fn groups(&self, plan: Plan, vtable: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
+        read(self, vtable, |view| groups(view, (&plan, vtable), &form, |group| view.count(group, vtable)))
+    }
+}
+
+impl<L: LocalRecords> RecordSource for L {
+    fn values(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<Result<Bytes>>> {
+        read(self, vtable, |view| {
+            let mut pages = Pages::of(plan);
+            let rows = pages.read(view, vtable).into_iter().map(|row| Ok(row?.value));
+            Ok(Part { rows: rows.collect(), next: pages.next().cloned() })
+        })
+    }
+
+    fn keys(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<PageKeys> {
+        read(self, vtable, |view| Pages::of(plan).read_keys(view, vtable))
+    }
+
+    fn entries(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<(After, Bytes)>> {
+        read(self, vtable, |view| {
+            let mut pages = Pages::of(plan);
+            let rows = pages.read(view, vtable).into_iter().map(|row| row.map(|row| (row.place(), row.value)));
+            Ok(Part { rows: rows.collect::<Result<_>>()?, next: pages.next().cloned() })
+        })
+    }
+
+    fn history(&self, record: StoredType, key: Option<Bytes>, limit: usize) -> Answer<Vec<(u64, Change)>> {
+        read(self, record.vtable, |view| {
+            let changes = view.history(record.id, key.as_deref(), limit)?;
+            Ok(changes.into_iter().map(|(position, change)| (position.round, change)).collect())
+        })
+    }
+
+    fn watch(&self, vtable: &'static RecordVtable) -> StartWatch {
+        let changes = self.changes_of(vtable);
+        StartWatch::new(move |plan, start, cursor_log| {
+            Answer::ready(changes.and_then(|(hub, log)| {
+                check_log(cursor_log.unwrap_or(log), log)?;
+                let watcher = Watcher::start(hub, &plan, *vtable, start)?;
+                Ok(Source::of(LocalFeed { watcher, log }))
+            }))
+        })
+    }
+
+    fn local(&self) -> Option<&dyn LocalRecords> {
+        Some(self)
+    }
+}
+
+#[derive(Debug)]
+struct LocalFeed {
+    watcher: Watcher,
+    log: ClusterId,
+}
+
+impl Feed for LocalFeed {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
+        self.watcher.poll_next(cx)
+    }
+
+    fn first_unread(&self) -> Option<ChangePosition> {
+        self.watcher.first_unread()
+    }
+
+    fn log(&self) -> ClusterId {
+        self.log
+    }
+}

@@ -1,0 +1,166 @@
+//! A member of a cluster in this process.
+
+mod snapshot;
+
+use std::sync::{Arc, Mutex};
+
+use futures::future::BoxFuture;
+
+use self::snapshot::LocalSnapshot;
+use super::cluster::InCluster;
+use super::local::LocalRecords;
+use super::{Backend, RecordSource, Running, refused_on_client};
+use crate::client::PredictedRefusals;
+use crate::cluster::{Event, Submitter};
+use crate::command::RequestId;
+use crate::error::{Error, Result};
+use crate::event::{EventBus, Hub};
+use crate::eventual::ExchangedRecords;
+use crate::handle::transaction::Snapshot;
+use crate::handle::updates::UpdateQueues;
+use crate::handle::{Origin, Status, status};
+use crate::machine::{Recorded, recorded};
+use crate::network::{ClusterId, Network};
+use crate::node::Node;
+use crate::schema::{Catalog, RecordId, RecordVtable};
+use crate::storage::{RowsExt, View};
+use crate::tasks;
+use crate::timing::Timer;
+
+#[derive(Debug)]
+struct MemberBackend {
+    node: Arc<Node>,
+    update_queues: UpdateQueues,
+}
+
+impl From<Arc<Node>> for Origin {
+    fn from(node: Arc<Node>) -> Self {
+        Origin(Arc::new(MemberBackend { node, update_queues: UpdateQueues::default() }))
+    }
+}
+
+impl dyn Backend {
+    pub(crate) fn as_member(&self) -> Option<&Arc<Node>> {
+        self.downcast::<MemberBackend>().map(|member| &member.node)
+    }
+}
+
+impl Origin {
+    /// Returns the node if it is a member of a cluster, which `call` needs.
+    pub(crate) fn node(&self, call: &str) -> Result<Arc<Node>> {
+        self.in_cluster(call)?;
+        self.backend().as_member().cloned().ok_or_else(|| refused_on_client(call))
+    }
+}
+
+impl LocalRecords for MemberBackend {
+    fn view_of(&self, vtable: &RecordVtable) -> Result<View> {
+        self.node.view_of(vtable)
+    }
+
+    fn changes_of(&self, vtable: &RecordVtable) -> Result<(Arc<Hub>, ClusterId)> {
+        Ok(self.node.changes_of(vtable))
+    }
+
+    fn read_timer(&self) -> Option<Timer<'_>> {
+        self.node.reads.timings().reads.start()
+    }
+}
+
+impl Backend for MemberBackend {
+    fn records(&self, _: &RecordVtable) -> &dyn RecordSource {
+        self
+    }
+
+    fn active(&self, record: RecordId) -> Result<Option<u8>> {
+        Ok(self.node.view()?.versions_of(record)?.map(|(_, active)| active))
+    }
+
+    fn running(self: Arc<Self>) -> Result<Origin> {
+        Ok(Origin(self))
+    }
+}
+
+impl Running for MemberBackend {
+    fn network(&self) -> &Network {
+        &self.node.network
+    }
+
+    fn event_bus(&self) -> &EventBus<Event> {
+        &self.node.event_bus
+    }
+
+    fn record_bytes_max(&self) -> usize {
+        self.node.record_bytes_max
+    }
+
+    fn exchanged(&self, _: &str) -> Result<ExchangedRecords> {
+        self.node.eventual()?.ok_or_else(|| Error::Configuration {
+            option: "schema",
+            reason: "it has no record with `consistency = \"eventual\"`".into(),
+        })
+    }
+
+    fn status(&self) -> BoxFuture<'_, Result<Status>> {
+        Box::pin(async { status::cluster::status(&self.node) })
+    }
+
+    fn shut_down(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.node.shut_down())
+    }
+
+    fn in_cluster(&self, _: &str) -> Result<&dyn InCluster> {
+        Ok(self)
+    }
+
+    #[cfg(feature = "dht")]
+    fn publisher(&self) -> Result<&crate::network::Publisher> {
+        self.node.agreed_publisher()
+    }
+}
+
+impl InCluster for MemberBackend {
+    fn submitter(&self) -> &Arc<Submitter> {
+        &self.node.submitter
+    }
+
+    fn catalog(&self) -> &Catalog {
+        &self.node.catalog
+    }
+
+    fn update_queues(&self) -> &UpdateQueues {
+        &self.update_queues
+    }
+
+    fn recorded(&self, id: RequestId) -> BoxFuture<'_, Result<Option<Recorded>>> {
+        Box::pin(async move { recorded(&self.node.view()?, id) })
+    }
+
+    fn confirm_reads(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.node.confirm_reads())
+    }
+
+    fn linearizable(&self) -> Option<Origin> {
+        None
+    }
+
+    fn snapshot(&self, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {
+        Box::pin(async { Ok(Box::new(LocalSnapshot::new(Arc::clone(&self.node), predicted_refusals)?) as _) })
+    }
+
+    fn state_hash(&self) -> BoxFuture<'_, Result<(u64, [u8; 32])>> {
+        Box::pin(async {
+            let state = self.node.replica()?.machine().state();
+            let round = state.applied();
+            let hash = tasks::spawn_blocking(move || state.hash()).await??;
+            Ok((round, hash.into()))
+        })
+    }
+
+    fn ended(&self) -> BoxFuture<'_, Error> {
+        Box::pin(async {
+            self.node.shutting_down().await;
+            Error::ShutDown
+        })
+    }
+}

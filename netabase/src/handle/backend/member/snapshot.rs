@@ -1,0 +1,155 @@
+//! The snapshot of a transaction on a member.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use crate::client::{PredictedRefusals, RunResult};
+use crate::command::{Read, Transaction, Write};
+use crate::error::{Error, Result};
+use crate::handle::Answer;
+use crate::handle::backend::Reads;
+use crate::handle::transaction::Snapshot;
+use crate::machine::{OpenTransaction, RefusedWrite};
+use crate::node::Node;
+use crate::read::StoredType;
+use crate::schema::{Plan, RecordVtable};
+use crate::sync::lock;
+
+pub(super) struct LocalSnapshot {
+    node: Arc<Node>,
+    /// The last round in the view.
+    round: u64,
+    state: Mutex<State>,
+}
+
+impl LocalSnapshot {
+    pub(super) fn new(node: Arc<Node>, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> Result<Self> {
+        let view = node.view()?;
+        let round = view.applied();
+        let state = State {
+            open_transaction: Some(OpenTransaction::new(view)),
+            reads: Vec::new(),
+            has_returned: false,
+            again: false,
+            predicted_refusals,
+            writes: Vec::new(),
+        };
+        Ok(LocalSnapshot { node, round, state: Mutex::new(state) })
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&mut OpenTransaction) -> Result<T>) -> Answer<T> {
+        Answer::ready(lock(&self.state).running().and_then(read))
+    }
+}
+
+impl Reads for LocalSnapshot {
+    fn get(&self, record: StoredType, key: Vec<u8>) -> Answer<Option<Bytes>> {
+        self.read(|transaction| transaction.get(record.id, record.vtable, &key))
+    }
+
+    fn get_all(&self, record: StoredType, keys: Vec<Vec<u8>>) -> Answer<Vec<Option<Bytes>>> {
+        self.read(|transaction| keys.iter().map(|key| transaction.get(record.id, record.vtable, key)).collect())
+    }
+
+    fn query(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
+        self.read(|transaction| transaction.query(&plan, vtable))
+    }
+}
+
+impl Snapshot for LocalSnapshot {
+    fn write(&self, write: Write) -> Result<()> {
+        let node = &self.node;
+        let mut state = lock(&self.state);
+        let written = state.running()?.write(&node.write_rules, &node.catalog, &write)?;
+        if let Err(RefusedWrite { refusal, blocked_by_expired }) = written {
+            let waits = blocked_by_expired && lock(&state.predicted_refusals).awaits_expiry_removal();
+            return Err(if waits { state.run_again() } else { refusal.into_error(&node.catalog) });
+        }
+
+        state.writes.push(write);
+        Ok(())
+    }
+
+    fn release(&self) {
+        lock(&self.state).release();
+    }
+
+    fn abandon(&self) {
+        lock(&self.state).end();
+    }
+
+    fn end(&self, _returned_ok: bool, _named: bool) -> BoxFuture<'_, Result<RunResult>> {
+        let mut state = lock(&self.state);
+        state.end();
+
+        let reads = std::mem::take(&mut state.reads);
+        let writes = std::mem::take(&mut state.writes);
+        let result = RunResult { transaction: Transaction { name: None, reads, writes }, again: state.again };
+        Box::pin(async { Ok(result) })
+    }
+
+    fn may_be_stale(&self) -> Result<bool> {
+        Ok(self.node.view()?.applied() > self.round)
+    }
+
+    #[cfg(feature = "http")]
+    fn forbidden(
+        &self,
+        access: &crate::client_server::Access,
+        written: (&RecordVtable, &[u8]),
+        write: &Write,
+    ) -> Result<Option<crate::schema::RecordId>> {
+        if access.is_unlimited() {
+            return Ok(None);
+        }
+        access.forbidden(lock(&self.state).running()?, &self.node.write_rules, written, write)
+    }
+}
+
+struct State {
+    /// `None` once the view has been released or the closure has returned.
+    open_transaction: Option<OpenTransaction>,
+    /// What was read from the view, after its release.
+    reads: Vec<Read>,
+    /// Whether the closure has returned.
+    has_returned: bool,
+    /// Whether the closure must run again: it needed the view after its release, or an expired record that is removed
+    /// soon prevented a write.
+    again: bool,
+    predicted_refusals: Arc<Mutex<PredictedRefusals>>,
+    writes: Vec<Write>,
+}
+
+impl State {
+    /// Releases the view. The reads stay, because the commit must check them.
+    fn release(&mut self) {
+        if let Some(open_transaction) = self.open_transaction.take() {
+            self.reads = open_transaction.into_reads();
+        }
+    }
+
+    fn end(&mut self) {
+        self.has_returned = true;
+        self.release();
+    }
+
+    /// Returns the rows to read and write. Fails if the closure has returned or the view was released.
+    fn running(&mut self) -> Result<&mut OpenTransaction> {
+        if self.has_returned {
+            return Err(Error::InvalidCall {
+                call: "transaction",
+                reason: "its `tx` was used after the closure had returned: await everything inside the closure".into(),
+            });
+        }
+        self.again |= self.open_transaction.is_none();
+        // The caller never gets this error: the closure runs again, whatever it returns.
+        self.open_transaction.as_mut().ok_or(Error::Conflict)
+    }
+
+    fn run_again(&mut self) -> Error {
+        (self.open_transaction, self.again) = (None, true);
+        Error::Conflict
+    }
+}

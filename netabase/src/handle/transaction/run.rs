@@ -1,0 +1,180 @@
+//! One run of the closure of a transaction, without the types of the user.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use super::renewable::RenewableReads;
+use crate::client::{PredictedRefusals, RunResult};
+use crate::command::{Write, entry_bytes_max};
+use crate::error::{Error, Result};
+use crate::handle::backend::Reads;
+use crate::handle::create::new_key;
+use crate::handle::{Answer, Origin};
+use crate::read::StoredType;
+use crate::schema::{Generator, Plan, RecordId, RecordVtable};
+use crate::sync::lock;
+
+/// How long the reads of one run can use the same view.
+pub(super) const VIEW_LIFETIME: Duration = Duration::from_secs(5);
+
+/// The records of one moment, with the writes of one run on top. It notes everything that is read.
+pub(crate) trait Snapshot: Reads {
+    /// Adds a write, or returns the refusal that it gets on these records.
+    fn write(&self, write: Write) -> Result<()>;
+
+    /// Releases the view. If the closure reads or writes afterwards, it must run again.
+    fn release(&self);
+
+    /// Ends the run without a result. Later reads and writes fail.
+    fn abandon(&self);
+
+    /// Ends the run after the closure has returned. A `named` call has a request id.
+    fn end(&self, returned_ok: bool, named: bool) -> BoxFuture<'_, Result<RunResult>>;
+
+    /// Whether a new snapshot could have rounds that this one lacks.
+    fn may_be_stale(&self) -> Result<bool>;
+
+    /// Returns the type of a record that this write may not change. A member decides that for a client.
+    #[cfg(feature = "http")]
+    fn forbidden(
+        &self,
+        _access: &crate::client_server::Access,
+        _written: (&RecordVtable, &[u8]),
+        _write: &Write,
+    ) -> Result<Option<RecordId>> {
+        Ok(None)
+    }
+}
+
+/// One run of the closure.
+pub(in crate::handle) struct Run {
+    pub(in crate::handle) origin: Origin,
+    pub(in crate::handle) snapshot: Box<dyn Snapshot>,
+    /// Whether the closure has called a write, an update or a removal, whatever the result.
+    has_called_write: AtomicBool,
+    /// The size of its writes so far.
+    write_bytes: AtomicUsize,
+    pub(super) renewable_reads: Mutex<RenewableReads>,
+    generated_keys: Mutex<GeneratedKeys>,
+    stored_result: Mutex<Bytes>,
+}
+
+/// The keys that the runs of a closure have generated. A client predicts a refusal only for the same write, so each run uses them
+/// again.
+#[derive(Default)]
+pub(in crate::handle) struct GeneratedKeys {
+    unused: VecDeque<(RecordId, Vec<u8>)>,
+    used: Vec<(RecordId, Vec<u8>)>,
+}
+
+impl Run {
+    pub(in crate::handle) async fn begin(
+        origin: &Origin,
+        predicted_refusals: &Arc<Mutex<PredictedRefusals>>,
+        generated_keys: GeneratedKeys,
+    ) -> Result<Arc<Run>> {
+        let snapshot = origin.in_cluster("transaction")?.snapshot(Arc::clone(predicted_refusals)).await?;
+        Ok(Arc::new(Run {
+            origin: origin.clone(),
+            snapshot,
+            has_called_write: AtomicBool::new(false),
+            write_bytes: AtomicUsize::new(0),
+            renewable_reads: Mutex::default(),
+            generated_keys: Mutex::new(generated_keys),
+            stored_result: Mutex::default(),
+        }))
+    }
+
+    pub(in crate::handle) async fn new_key(
+        &self,
+        record: RecordId,
+        name: &str,
+        generator: Generator,
+    ) -> Result<Vec<u8>> {
+        let earlier = {
+            let unused = &mut lock(&self.generated_keys).unused;
+            unused.iter().position(|(of, _)| *of == record).and_then(|position| unused.remove(position))
+        };
+        let key = match earlier {
+            Some((_, key)) => key,
+            None => new_key(&self.origin, (record, name), generator).await?,
+        };
+        lock(&self.generated_keys).used.push((record, key.clone()));
+        Ok(key)
+    }
+
+    /// Returns the keys for the next run.
+    pub(super) fn take_generated_keys(&self) -> GeneratedKeys {
+        let GeneratedKeys { unused, used } = std::mem::take(&mut *lock(&self.generated_keys));
+        GeneratedKeys { unused: used.into_iter().chain(unused).collect(), used: Vec::new() }
+    }
+
+    /// Adds a write, which later reads of the closure see. Returns the refusal that the write would get now.
+    pub(in crate::handle) fn write(&self, write: Write) -> Result<()> {
+        self.note_write_call();
+        let bytes = write.payload_bytes();
+        check_size(&self.origin, self.write_bytes.load(Ordering::Relaxed) + bytes)?;
+        self.snapshot.write(write)?;
+        self.write_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Notes a call that writes, or that would write if it found a record. The run must then act on current records.
+    pub(in crate::handle) fn note_write_call(&self) {
+        self.has_called_write.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_called_write(&self) -> bool {
+        self.has_called_write.load(Ordering::Relaxed)
+    }
+
+    /// Sets the encoded value that a repetition under the same request id returns.
+    pub(in crate::handle) fn store_result(&self, value: Bytes) {
+        *lock(&self.stored_result) = value;
+    }
+
+    pub(super) fn stored_result(&self) -> Bytes {
+        lock(&self.stored_result).clone()
+    }
+
+    /// Makes every later change of this record a conflict, even a renewal.
+    fn forbid_renewal(&self, record: StoredType, key: &[u8]) {
+        if record.vtable.expires() {
+            lock(&self.renewable_reads).exclude(record.id, key);
+        }
+    }
+}
+
+impl Reads for Run {
+    fn get(&self, record: StoredType, key: Vec<u8>) -> Answer<Option<Bytes>> {
+        self.forbid_renewal(record, &key);
+        self.snapshot.get(record, key)
+    }
+
+    fn get_all(&self, record: StoredType, keys: Vec<Vec<u8>>) -> Answer<Vec<Option<Bytes>>> {
+        keys.iter().for_each(|key| self.forbid_renewal(record, key));
+        self.snapshot.get_all(record, keys)
+    }
+
+    fn query(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
+        self.snapshot.query(plan, vtable)
+    }
+}
+
+/// Fails if a transaction of this size does not fit into a log entry.
+pub(super) fn check_size(origin: &Origin, bytes: usize) -> Result<()> {
+    let bytes_max = entry_bytes_max(origin.record_bytes_max());
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    Err(Error::TransactionTooLarge {
+        reason: format!(
+            "it takes {bytes} bytes, but a log entry holds only {bytes_max}: split it into several transactions"
+        ),
+    })
+}

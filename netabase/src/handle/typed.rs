@@ -1,0 +1,44 @@
+//! Typed reads over [`Reads`]. They only encode and decode.
+
+use super::Answer;
+use super::backend::Reads;
+use crate::read::typed::{decode_found, decode_values};
+use crate::read::{Page, PagePlan, PageToken, StoredType};
+use crate::schema::{IntoKey, Key, Query, RecordOf, Schema};
+
+pub(super) fn get<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, key: &R::Key) -> Answer<Option<R>> {
+    reads.get(StoredType::of::<S, R>(), key.to_bytes()).and_then(decode_found)
+}
+
+pub(super) fn get_all<S: Schema, R: RecordOf<S>>(
+    reads: &dyn Reads,
+    keys: impl IntoIterator<Item = impl IntoKey<R::Key>>,
+) -> Answer<Vec<Option<R>>> {
+    let keys = keys.into_iter().map(|key| key.into_key().to_bytes()).collect();
+    reads.get_all(StoredType::of::<S, R>(), keys).and_then(|values| values.into_iter().map(decode_found).collect())
+}
+
+pub(super) fn query<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, query: &Query<R>) -> Answer<Vec<R>> {
+    reads.query(query.plan::<S>(), &R::__VTABLE).and_then(decode_values)
+}
+
+pub(super) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
+    reads: &dyn Reads,
+    query: &Query<R>,
+) -> Answer<Vec<(K, u64)>> {
+    match query.group_form::<K>() {
+        Ok(form) => reads.groups(query.plan::<S>(), &R::__VTABLE, form).and_then(Query::<R>::decode_groups),
+        Err(error) => Answer::ready(Err(error)),
+    }
+}
+
+pub(super) fn page<S: Schema, R: RecordOf<S>>(
+    reads: &dyn Reads,
+    query: Query<R>,
+    token: Option<&PageToken>,
+) -> Answer<Page<R>> {
+    match PagePlan::of_query::<S, R>(query, token) {
+        Ok(page) => reads.query(page.plan.clone(), &R::__VTABLE).and_then(|values| page.decode(values)),
+        Err(error) => Answer::ready(Err(error)),
+    }
+}

@@ -1,0 +1,23 @@
+//! The parts of a read that do not depend on where the records are. The handle and the store without a node share them.
+
+mod explain;
+mod page;
+pub(crate) mod typed;
+
+pub use self::explain::QueryPlan;
+pub(crate) use self::page::PagePlan;
+pub use self::page::{Page, PageToken};
+use crate::schema::{RecordId, RecordOf, RecordVtable, Schema};
+
+/// A record type without its Rust type: the id of its rows, and the functions for its stored values.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredType {
+    pub(crate) id: RecordId,
+    pub(crate) vtable: &'static RecordVtable,
+}
+
+impl StoredType {
+    pub(crate) fn of<S: Schema, R: RecordOf<S>>() -> Self {
+        StoredType { id: RecordId::of_member::<S, R>(), vtable: &R::__VTABLE }
+    }
+}

@@ -1,0 +1,125 @@
+//! Pages of a query, and the tokens that lead from one page to the next.
+
+use std::fmt;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use data_encoding::BASE64URL_NOPAD;
+use serde::{Deserialize, Serialize};
+
+use super::typed::decode_values;
+use crate::error::{Error, Result};
+use crate::schema::{After, IndexId, Key, Plan, Query, Record, RecordId, RecordOf, Schema, Selector, codec};
+
+/// The size of a page if the query has no limit.
+const PAGE_RECORDS: usize = 100;
+
+/// A part of the result of a query. Returned by [`Netabase::page`](crate::Netabase::page) and
+/// [`Store::page`](crate::store::Store::page).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Page<R> {
+    /// The records, in the order of the query.
+    pub records: Vec<R>,
+    /// The token for the next page. `None` if this is the last one.
+    pub next: Option<PageToken>,
+}
+
+/// The position at which a [`Page`] has ended, as text that is safe in a URL.
+///
+/// A token is valid on every node and does not expire. It is not encrypted: it contains the key and the indexed value of the
+/// last record. A changed token cannot lead to records outside of the query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PageToken(String);
+
+/// The record type, the index and the direction: a position has a meaning only in this order.
+type Order = (RecordId, Option<IndexId>, bool);
+
+fn order(plan: &Plan) -> Order {
+    (plan.record, plan.index, plan.reverse)
+}
+
+impl PageToken {
+    /// Returns the token for the position after which the plan starts.
+    pub(crate) fn of(plan: &Plan) -> Option<PageToken> {
+        let bytes = codec::encode(&(order(plan), plan.after.as_ref()?)).expect("plain data always encodes");
+        Some(PageToken(BASE64URL_NOPAD.encode(&bytes)))
+    }
+
+    fn decode(&self) -> Result<(Order, After)> {
+        let bytes = BASE64URL_NOPAD.decode(self.0.as_bytes()).unwrap_or_default();
+        codec::decode(&bytes).map_err(|_| invalid("the token is damaged: pass it unchanged, or start without one"))
+    }
+
+    fn position_in(&self, plan: &Plan) -> Result<After> {
+        match self.decode()? {
+            (ours, after) if ours == order(plan) => Ok(after),
+            _ => Err(invalid("the token belongs to a query with another order: start without a token")),
+        }
+    }
+}
+
+fn invalid(reason: &str) -> Error {
+    Error::InvalidCall { call: "page", reason: reason.into() }
+}
+
+impl fmt::Display for PageToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl FromStr for PageToken {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let token = PageToken(text.to_owned());
+        token.decode()?;
+        Ok(token)
+    }
+}
+
+/// The read of one page.
+pub(crate) struct PagePlan {
+    /// Selects one record more than the page has. That record shows whether there is another page.
+    pub(crate) plan: Plan,
+    size: usize,
+}
+
+impl PagePlan {
+    pub(crate) fn new(mut plan: Plan, token: Option<&PageToken>) -> Result<Self> {
+        if let Some(token) = token {
+            plan.after = Some(token.position_in(&plan)?);
+        }
+
+        let size = plan.limit.unwrap_or(PAGE_RECORDS).max(1);
+        plan.limit = Some(size.saturating_add(1));
+        Ok(PagePlan { plan, size })
+    }
+
+    pub(crate) fn of_query<S: Schema, R: RecordOf<S>>(query: Query<R>, token: Option<&PageToken>) -> Result<Self> {
+        let mut page = PagePlan::new(query.plan::<S>(), token)?;
+        // A query that starts after a record outside of its index keeps the limit 0.
+        page.plan.limit = query.limit(page.size.saturating_add(1)).plan::<S>().limit;
+        Ok(page)
+    }
+
+    /// Makes the page from the values that the plan has selected.
+    pub(crate) fn decode<R: Record>(mut self, mut values: Vec<Bytes>) -> Result<Page<R>> {
+        if values.len() <= self.size {
+            return Ok(Page { records: decode_values(values)?, next: None });
+        }
+        values.truncate(self.size);
+
+        // Computed keys may differ from those with which the record is stored.
+        let index_key = Selector::new(&self.plan, &R::__VTABLE)?.counted_row(&values[self.size - 1])?;
+        let records: Vec<R> = decode_values(values)?;
+        let key = records[self.size - 1].key().to_bytes();
+        self.plan.after = Some(match index_key {
+            Some(index_key) => After::Row { index_key, key },
+            None => After::Key(key),
+        });
+        Ok(Page { records, next: PageToken::of(&self.plan) })
+    }
+}

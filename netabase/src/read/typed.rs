@@ -1,0 +1,53 @@
+//! Decodes stored values, and reads typed records from rows in this process.
+
+use bytes::Bytes;
+
+use super::{Page, PagePlan, PageToken};
+use crate::error::Result;
+use crate::schema::{IntoKey, Key, Query, Record, RecordId, RecordOf, Schema};
+use crate::storage::{RowsExt, groups};
+
+pub(crate) fn decode_found<R: Record>(value: Option<Bytes>) -> Result<Option<R>> {
+    value.map(|value| R::__decode(&value)).transpose()
+}
+
+/// Frees each value once it is decoded, so that a large result is not in memory twice.
+pub(crate) fn decode_values<R: Record>(values: Vec<Bytes>) -> Result<Vec<R>> {
+    values.into_iter().map(|value| R::__decode(&value)).collect()
+}
+
+pub(crate) fn get<S: Schema, R: RecordOf<S>>(rows: &impl RowsExt, key: &R::Key) -> Result<Option<R>> {
+    let row = rows.record(RecordId::of_member::<S, R>(), &R::__VTABLE, &key.to_bytes())?;
+    decode_found(row.map(|(_round, value)| value))
+}
+
+pub(crate) fn get_all<S: Schema, R: RecordOf<S>>(
+    rows: &impl RowsExt,
+    keys: impl IntoIterator<Item = impl IntoKey<R::Key>>,
+) -> Result<Vec<Option<R>>> {
+    keys.into_iter().map(|key| get::<S, R>(rows, &key.into_key())).collect()
+}
+
+pub(crate) fn query<S: Schema, R: RecordOf<S>>(rows: &impl RowsExt, query: &Query<R>) -> Result<Vec<R>> {
+    rows.select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
+}
+
+pub(crate) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
+    rows: &impl RowsExt,
+    query: &Query<R>,
+) -> Result<Vec<(K, u64)>> {
+    let vtable = &R::__VTABLE;
+    let form = query.group_form::<K>()?;
+    let groups = groups(rows, (&query.plan::<S>(), vtable), &form, |group| rows.count(group, vtable))?;
+    Query::<R>::decode_groups(groups)
+}
+
+pub(crate) fn page<S: Schema, R: RecordOf<S>>(
+    rows: &impl RowsExt,
+    query: Query<R>,
+    token: Option<&PageToken>,
+) -> Result<Page<R>> {
+    let page = PagePlan::of_query::<S, R>(query, token)?;
+    let values = rows.select(&page.plan, &R::__VTABLE)?.map(|row| Ok(row?.value)).collect::<Result<_>>()?;
+    page.decode(values)
+}
