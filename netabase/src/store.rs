@@ -12,6 +12,7 @@
 //! - After a failed disk write, the store refuses all writes, and readers see the last durable state.
 //! - There is one writer at a time. Readers do not wait for it.
 
+mod backup;
 mod batch;
 #[cfg(target_family = "wasm")]
 mod browser;

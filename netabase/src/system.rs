@@ -76,14 +76,13 @@ pub(crate) fn sync_entry(path: &Path) -> io::Result<()> {
 }
 
 /// Makes the contents of a file as durable as its file system allows. This is too weak for the files of a node.
-#[cfg(feature = "paxos")]
 pub(crate) fn sync_if_supported(file: &std::fs::File) -> io::Result<()> {
-    let synced = match file.sync_all() {
-        // On macOS, `std` uses `F_FULLFSYNC`, which SMB shares refuse. `fsync` still sends the data to the server.
-        #[cfg(unix)]
-        Err(error) if is_unsupported(&error) => rustix::fs::fsync(file).map_err(io::Error::from),
-        synced => synced,
-    };
+    let synced = file.sync_all();
+    // On macOS, `std` uses `F_FULLFSYNC`, which SMB shares refuse. `fsync` still sends the data to the server.
+    #[cfg(all(unix, feature = "native"))]
+    if synced.as_ref().is_err_and(is_unsupported) {
+        return ignore_unsupported(rustix::fs::fsync(file).map_err(io::Error::from));
+    }
     ignore_unsupported(synced)
 }
 

@@ -14,6 +14,7 @@
 
 #[cfg(feature = "client")]
 pub(crate) mod archive;
+pub(crate) mod backup_file;
 mod catch_panic;
 mod change;
 mod changes;

@@ -3,11 +3,12 @@
 //! On Windows, a new file inherits the access control list of its directory. `std` can neither read nor set such a list, so
 //! nothing is restricted or checked there.
 
-use std::fs::OpenOptions;
 #[cfg(feature = "handle")]
-use std::fs::{File, Metadata};
+use std::fs::Metadata;
+use std::fs::{File, OpenOptions};
+use std::io;
 #[cfg(any(feature = "handle", feature = "sled", feature = "fjall"))]
-use std::{io, path::Path};
+use std::path::Path;
 
 #[cfg(unix)]
 const FILE_MODE: u32 = 0o600;
@@ -28,12 +29,12 @@ pub(crate) fn create_private_file(path: &Path) -> io::Result<File> {
 }
 
 /// Restricts an existing file to its owner.
-#[cfg(all(feature = "paxos", unix))]
+#[cfg(unix)]
 pub(crate) fn make_private(file: &File) -> io::Result<()> {
     file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(FILE_MODE))
 }
 
-#[cfg(all(feature = "paxos", not(unix)))]
+#[cfg(not(unix))]
 pub(crate) fn make_private(_: &File) -> io::Result<()> {
     Ok(())
 }

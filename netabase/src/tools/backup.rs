@@ -42,7 +42,7 @@ impl Inspector {
         }
         let client = self.client()?;
         let unfinished = PartialBackup::create(&path)?;
-        let file = unfinished.open(&path)?;
+        let file: RandomAccessFile = Arc::new(unfinished.open(&path)?);
         let backup = self.receive(client, Arc::clone(&file), |error| backup::failed(&path, error), progress).await?;
         tasks::spawn_blocking(move || check(file, &path).and_then(|_| unfinished.finish(&path))).await??;
         Ok(backup)
