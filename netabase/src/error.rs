@@ -233,9 +233,11 @@ pub enum Error {
     ///
     /// The watch of a client also returns this error if the client had to change its member, and the records have
     /// `consistency = "eventual"`. It continues with the newest changes at the other member.
+    ///
+    /// Under `ClientRules`, it also does so if a change of the token or of the rights shows or hides watched records.
     #[error("{}: re-read the watched records", shown_missed(*missed))]
     Lagged {
-        /// The number of rounds whose changes were lost. 0 if it is unknown, after a client has changed its member.
+        /// The number of rounds whose changes were lost. 0 after a change of the member or of the rights of a client.
         missed: u64,
     },
 
@@ -499,7 +501,8 @@ fn shown_unknown(unknown: u64) -> String {
 
 fn shown_missed(missed: u64) -> String {
     if missed == 0 {
-        return "the client now uses another member, so the watch may have missed changes".to_owned();
+        return "the client now uses another member or has other rights, so the watch may have missed changes"
+            .to_owned();
     }
     format!("the watch was read too slowly, and the changes of {} were discarded", counted(missed, "round"))
 }

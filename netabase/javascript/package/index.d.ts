@@ -44,7 +44,7 @@ export interface Change<N extends Name> {
     cursor: string;
 }
 
-/** Some changes were missed, for example because another member is used now: read the records again. Later changes follow. */
+/** Some changes were missed, for example after a change of the member or the rights: read the records again. Later changes follow. */
 export interface Missed {
     missed: true;
 }

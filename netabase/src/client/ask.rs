@@ -91,10 +91,15 @@ impl Shared {
         peer: libp2p::PeerId,
         silence_max: Duration,
     ) -> Result<Welcome, RequestFailure> {
-        if self.copy.get().is_none() {
-            return self.ask_peer(peer, &self.hello(), silence_max).await;
-        }
-        self.ask_until_silent(peer, &self.hello(), silence_max).await
+        let token = self.token.text();
+        let hello = self.hello_with(token.clone());
+        let welcome = if self.copy.get().is_none() {
+            self.ask_peer(peer, &hello, silence_max).await?
+        } else {
+            self.ask_until_silent(peer, &hello, silence_max).await?
+        };
+        self.token.on_accepted(peer, &token);
+        Ok(welcome)
     }
 
     /// Sends a request that may take long on a slow link.

@@ -63,6 +63,11 @@ impl CommandSender {
             if let ConnectionState::At(member) = now
                 && delay.is_none()
             {
+                tokio::select! {
+                    biased;
+                    () = self.shared.token.accepted_by(member.peer) => {}
+                    () = self.shared.left(member) => continue,
+                }
                 if before != Some(member) {
                     before = Some(member);
                     self.shared.submitter.resend_all();

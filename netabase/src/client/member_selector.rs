@@ -43,6 +43,7 @@ pub(super) struct MemberSelector {
     events: mpsc::Receiver<NetworkEvent>,
     /// In the order in which they are tried. The member that was left last is at the end.
     members: Vec<PeerId>,
+    last_used: Option<PeerId>,
     connection_count: u64,
     /// The members and their addresses, as last received.
     known_members: Vec<(PeerId, Vec<Multiaddr>)>,
@@ -74,6 +75,7 @@ impl MemberSelector {
             shared,
             events,
             members,
+            last_used: None,
             connection_count: 0,
             known_members: Vec::new(),
             members_file,
@@ -93,6 +95,7 @@ impl MemberSelector {
                     self.use_member(peer, &welcome).await;
                     self.shared.event_bus.publish(&Event::Disconnected { peer });
                     self.move_to_end(peer);
+                    self.last_used = Some(peer);
                 }
                 None if self.shared.has_ended() => return,
                 None => {
@@ -131,6 +134,12 @@ impl MemberSelector {
                 ) => {}
                 Err(failure) => {
                     tracing::warn!(%peer, ?failure, "a member refuses this client");
+                    // With a new token, return to the member that has the earlier rights of the watches.
+                    if self.last_used == Some(peer)
+                        && matches!(failure, RequestFailure::ServerError(ServerError::NotAuthorized { .. }))
+                    {
+                        self.members.sort_by_key(|other| *other != peer);
+                    }
                     let removed = failure == RequestFailure::ServerError(ServerError::Removed);
                     if failure.is_permanent() {
                         self.on_permanent_refusal(peer, repeated_error(failure));
@@ -181,6 +190,7 @@ impl MemberSelector {
                     continue;
                 }
                 () = shared.leader_missing.notified() => true,
+                () = shared.token.new_for(peer) => false,
                 () = time::sleep(HELLO_EVERY) => false,
             };
             let welcome = tokio::select! {

@@ -32,6 +32,7 @@ mod read;
 mod run;
 mod shared;
 mod thread;
+mod token;
 #[cfg(feature = "json")]
 mod tools;
 mod watch;

@@ -10,6 +10,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
 use super::copy::KnownCluster;
 use super::failure::ReadFailure;
+use super::token::Token;
 use super::write_slots::WriteSlots;
 use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
 use crate::cluster::client_message::{Hello, Permission, Request, Welcome};
@@ -49,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) network: Network,
     pub(crate) target: ClientTarget,
     /// Identifies the user, for the rules of the cluster.
-    token: Mutex<String>,
+    pub(super) token: Token,
     pub(crate) catalog: Catalog,
     pub(crate) submitter: Arc<Submitter>,
     /// How long a call waits for an answer.
@@ -91,7 +92,7 @@ impl Shared {
             peer_id,
             network,
             target,
-            token: Mutex::new(token),
+            token: Token::new(token),
             submitter: Arc::new(Submitter::new(catalog.clone(), timeout)),
             catalog,
             timeout,
@@ -155,10 +156,15 @@ impl Shared {
         }
     }
 
+    /// Returns `false` if the current member is known to have a lower protocol level.
+    pub(super) fn member_supports(&self, level: Level) -> bool {
+        let ConnectionState::At(member) = *self.connection.borrow() else { return true };
+        self.network.level_with(member.peer).is_none_or(|supported| supported >= level)
+    }
+
     /// Fails if the member has the first protocol level.
     pub(super) fn check_member_level(&self) -> Result<()> {
-        let ConnectionState::At(member) = *self.connection.borrow() else { return Ok(()) };
-        if self.network.level_with(member.peer) != Some(Level::FIRST) {
+        if self.member_supports(Level::SECOND) {
             return Ok(());
         }
         let reason = "the member lacks conditions, groups and removal by query: update the nodes first".to_owned();
@@ -166,13 +172,16 @@ impl Shared {
     }
 
     pub(super) fn hello(&self) -> Request {
-        let token = lock(&self.token).clone();
+        self.hello_with(self.token.text())
+    }
+
+    pub(super) fn hello_with(&self, token: String) -> Request {
         Request::Hello(Hello { cluster: self.target.cluster, schema: self.catalog.summary(), token })
     }
 
-    /// Replaces the token from the next greeting on.
+    /// Replaces the token. Later calls wait until the member has accepted it.
     pub(crate) fn set_token(&self, token: String) {
-        *lock(&self.token) = token;
+        self.token.set(token);
     }
 
     /// Updates the state after a member has accepted this client.
@@ -215,14 +224,21 @@ impl Shared {
         self.end_error()
     }
 
-    /// Returns the member to use. Waits until there is one, unless the members refuse this client.
+    /// Returns the member to use. Waits until one has accepted the current token, unless the members refuse this client.
     pub(super) async fn member(&self) -> Result<CurrentMember> {
         let mut connection = self.connection.subscribe();
-        let found = connection.wait_for(|connection| *connection != ConnectionState::Looking).await;
-        match found.as_deref() {
-            Ok(ConnectionState::At(member)) => Ok(*member),
-            Ok(ConnectionState::Refused) => Err(self.submitter.no_quorum()),
-            _ => Err(self.end_error()),
+        loop {
+            let found = connection.wait_for(|connection| *connection != ConnectionState::Looking).await.map(|it| *it);
+            let member = match found {
+                Ok(ConnectionState::At(member)) => member,
+                Ok(ConnectionState::Refused) => return Err(self.submitter.no_quorum()),
+                _ => return Err(self.end_error()),
+            };
+            tokio::select! {
+                biased;
+                () = self.token.accepted_by(member.peer) => return Ok(member),
+                () = self.left(member) => {}
+            }
         }
     }
 

@@ -2,6 +2,8 @@
 //!
 //! Each member numbers the changes of eventually consistent records by itself. So after a change of the member, such a watch
 //! reports [`Error::Lagged`], and continues with the newest changes there.
+//!
+//! After a change of the token, a watch returns nothing that it has received before, until a member has checked it again.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,9 +18,11 @@ use super::WATCHES_MAX;
 use super::ask::into_error;
 use super::failure::RequestFailure;
 use super::shared::Shared;
-use crate::cluster::client_message::{Request, ServerError, Watched, WatchedChange};
+use crate::cluster::client_message::{Follower, Request, ServerError, TokenHash, WatchRequest, Watched, WatchedChange};
+use crate::entropy;
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
+use crate::level::Level;
 use crate::network::ClusterId;
 use crate::schema::Plan;
 use crate::storage::{Change, ChangePosition};
@@ -51,6 +55,9 @@ pub(crate) struct Watch {
     next: Start,
     ready: VecDeque<Result<Event>>,
     asking: Option<Asking>,
+    follower: Follower,
+    /// The token of the client when `asking` began.
+    token: TokenHash,
     started: Instant,
     ended: bool,
     _slot: OwnedSemaphorePermit,
@@ -67,10 +74,10 @@ impl Watch {
         shared.check_index(&plan)?;
         let slot = Arc::clone(&shared.watches).try_acquire_owned();
         let slot = slot.map_err(|_| Error::Overloaded { limit: WATCHES_MAX })?;
-        let ask = || {
-            let (plan, start) = (plan.clone(), start.clone());
-            Request::Watch { seen: shared.seen(), plan, log, start, wait_ms: 0 }
-        };
+        let token = shared.token.hash();
+        let follower = Follower { id: entropy::bytes(), notices: 0, token: None };
+        let first = WatchRequest { seen: 0, plan: plan.clone(), log, start: start.clone(), wait_ms: 0 };
+        let ask = || request(&shared, first.clone(), follower);
         let watched: Watched = shared.read(ask).await?;
         let mut watch = Watch {
             shared,
@@ -79,6 +86,8 @@ impl Watch {
             next: start,
             ready: VecDeque::new(),
             asking: None,
+            follower,
+            token,
             started: time::now(),
             ended: false,
             _slot: slot,
@@ -104,7 +113,9 @@ impl Watch {
     /// Returns the next event, or `None` at the end, like a watcher on a node.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
         loop {
-            if let Some(next) = self.ready.pop_front() {
+            self.follow_token();
+            let is_checked = self.follower.token == Some(self.token);
+            if is_checked && let Some(next) = self.ready.pop_front() {
                 return Poll::Ready(Some(next));
             }
             if self.ended {
@@ -112,22 +123,50 @@ impl Watch {
             }
             let asking = self.asking.get_or_insert_with(|| {
                 let wait = (time::now() - self.started).clamp(WAIT_MIN, WAIT_MAX);
-                Box::pin(ask(Arc::clone(&self.shared), self.plan.clone(), self.log, self.next.clone(), wait))
+                let wait_ms = if is_checked { u32::try_from(wait.as_millis()).unwrap_or(u32::MAX) } else { 0 };
+                let watch = WatchRequest {
+                    seen: 0,
+                    plan: self.plan.clone(),
+                    log: Some(self.log),
+                    start: self.next.clone(),
+                    wait_ms,
+                };
+                Box::pin(ask(Arc::clone(&self.shared), watch, self.follower))
             });
             let answer = ready!(asking.as_mut().poll(cx));
             self.asking = None;
             match answer {
                 Asked::Answered(answer) => self.on_answer(answer),
-                Asked::Refused(error) => self.ready.push_back(Err(error)),
+                Asked::Refused(error) => return Poll::Ready(Some(Err(error))),
                 Asked::ShutDown => self.ended = true,
             }
         }
     }
 
+    /// If the client has a new token, discards the unread changes, so that the next request gets them again.
+    fn follow_token(&mut self) {
+        let token = self.shared.token.hash();
+        if self.ended || std::mem::replace(&mut self.token, token) == token {
+            return;
+        }
+        self.asking = None;
+        while let Some(place) = self.ready.back().and_then(|last| last.as_ref().ok()?.change_position()) {
+            self.ready.pop_back();
+            self.next = Start::At(place);
+        }
+    }
+
     fn on_answer(&mut self, answer: Result<Watched>) {
+        // Current records can be left from before a change of the token. They stay if the rights are the same.
+        if !answer.as_ref().is_ok_and(|watched| watched.lagged.is_none() && watched.log == self.log) {
+            self.ready.retain(Result::is_err);
+        }
+        self.follower.token = Some(self.token);
+
         match answer {
             Ok(Watched { applied, log, events, next, lagged }) => {
                 self.shared.raise_seen_round(applied);
+                self.follower.notices += u64::from(lagged == Watched::RIGHTS_CHANGED);
                 if std::mem::replace(&mut self.log, log) != log {
                     self.ready.push_back(Err(Error::Lagged { missed: 0 }));
                 }
@@ -160,9 +199,18 @@ impl Watch {
     }
 }
 
+/// Returns the request for the current member, with the round that the client has seen by now.
+fn request(shared: &Shared, watch: WatchRequest, follower: Follower) -> Request {
+    let seen = shared.seen();
+    if shared.member_supports(Level::THIRD) {
+        return Request::Follow { watch: WatchRequest { seen, ..watch }, follower };
+    }
+    let WatchRequest { plan, log, start, wait_ms, .. } = watch;
+    Request::Watch { seen, plan, log, start, wait_ms }
+}
+
 /// Asks one member after the other, for as long as an outage takes.
-async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start, wait: Duration) -> Asked {
-    let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+async fn ask(shared: Arc<Shared>, watch: WatchRequest, follower: Follower) -> Asked {
     loop {
         let member = match time::timeout(shared.timeout, shared.member()).await {
             Ok(Ok(member)) => member,
@@ -173,8 +221,7 @@ async fn ask(shared: Arc<Shared>, plan: Plan, log: ClusterId, start: Start, wait
                 _ => continue,
             },
         };
-        let (plan, start) = (plan.clone(), start.clone());
-        let request = Request::Watch { seen: shared.seen(), plan, log: Some(log), start, wait_ms };
+        let request = request(&shared, watch.clone(), follower);
         match shared.ask(member, &request, WAIT_MAX + ANSWER_TIMEOUT).await {
             Ok(watched) => return Asked::Answered(Ok(watched)),
             Err(failure) if shared.is_retryable(member, &failure) => {}

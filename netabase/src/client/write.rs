@@ -7,14 +7,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 
 use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::cluster::client_message::{Request, WriteId};
-use crate::command::{Outcome, Write};
+use crate::cluster::Round;
+use crate::cluster::client_message::{Read, Request, WriteId};
+use crate::command::{Outcome, Refusal, Write};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
+use crate::level::Level;
+use crate::schema::Plan;
 use crate::tasks::time;
 
 /// How much longer a larger write may take, per byte: that is 1 Mbit/s.
@@ -41,16 +45,56 @@ impl Shared {
             return Err(Error::RecordTooLarge { record, bytes, bytes_max });
         }
         let replaces = replaced.map(|value| *blake3::hash(&value).as_bytes());
+        self.send_write(Level::FIRST, bytes, |id| Request::Write { id, replaces, write: write.clone() }).await
+    }
+
+    /// Fails if the rules refuse the removal of a record that the plan selects. A member below protocol level 3 cannot tell.
+    pub(crate) async fn check_removable(&self, plan: &Plan) -> Result<()> {
+        if !self.member_supports(Level::THIRD) {
+            return Ok(());
+        }
+        let read = Read::Removable { plan: plan.clone() };
+        let request = || Request::Read { seen: self.seen(), linearizable: false, view: None, read: read.clone() };
+        let (_, is_removable): (Round, bool) = self.read_long(request).await?;
+        if is_removable { Ok(()) } else { Err(Refusal::NotAllowed { record: plan.record }.into_error(&self.catalog)) }
+    }
+
+    /// Removes those of these records that the plan still selects, and counts them in `removed`, also before an error. A member
+    /// below protocol level 3 removes all of them, one by one.
+    pub(crate) async fn remove_selected(&self, plan: &Plan, keys: Vec<Bytes>, removed: &mut u64) -> Result<()> {
+        let bytes = keys.iter().map(Bytes::len).sum();
+        let request = |id| Request::Remove { id, plan: plan.clone(), keys: keys.clone() };
+        let into_error = |refusal: Refusal| refusal.into_error(&self.catalog);
+        if let Some(outcome) = self.send_write(Level::THIRD, bytes, request).await? {
+            *removed += outcome.map_err(into_error)?.number.unwrap_or(0);
+            return Ok(());
+        }
+
+        let remove = |key| self.write(None, Write::Remove { record: plan.record, key });
+        let outcomes = join_all(keys.into_iter().map(remove)).await;
+        *removed += outcomes.iter().filter(|it| matches!(it, Ok(Some(Ok(applied))) if applied.existed)).count() as u64;
+        outcomes.into_iter().try_for_each(|outcome| outcome?.transpose().map(drop).map_err(into_error))
+    }
+
+    /// Sends a request with `bytes` of keys and values. Returns `None` without a change if the member lacks `level`.
+    async fn send_write(
+        &self,
+        level: Level,
+        bytes: usize,
+        request: impl Fn(WriteId) -> Request,
+    ) -> Result<Option<Outcome>> {
         let slot = self.write_slots.take().await?;
         let _sent = self.write_slots.reserve(bytes).await?;
         let sending = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
         let deadline = time::now() + self.timeout + sending;
         loop {
             let member = self.member_until(deadline).await?;
-            let request = |id| Request::Write { id, replaces, write: write.clone() };
+            if !self.member_supports(level) {
+                return Ok(None);
+            }
             let answer = tokio::select! {
                 biased;
-                answer = self.ask_until_answered(member, slot.next_id(), ANSWER_TIMEOUT + sending, request) => answer,
+                answer = self.ask_until_answered(member, slot.next_id(), ANSWER_TIMEOUT + sending, &request) => answer,
                 () = self.left_for_long(member) => return Err(Error::ConnectionLost),
                 () = time::sleep_until(deadline) => return Err(Error::Timeout),
             };

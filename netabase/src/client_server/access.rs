@@ -8,7 +8,8 @@
 //! - What no rule allows is denied, also if the rule panics.
 //! - No answer contains the key of a record that the client may not read. So the position after a page is that of a readable
 //!   record, and each page, count and watch reads on until it has found enough of them.
-//! - A write to a record on which the nodes agree is applied only if the record is still the one that the rule has seen.
+//! - A write to an agreed record is applied only if all records that the rule has seen are unchanged. For an eventually
+//!   consistent one, the rule runs inside the commit.
 
 use std::any::Any;
 use std::fmt;
@@ -18,13 +19,15 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::scope_limits::{ScopeLimits, TokenHash};
+use super::scope_limits::ScopeLimits;
 use super::scope_rule::ScopeRule;
-use crate::cluster::client_message::{Permission, ServerError};
+use super::write_rule::{RuleRecords, WriteRule};
+use crate::cluster::client_message::{Permission, ServerError, TokenHash, token_hash};
 use crate::collections::HashMap;
 use crate::error::Error;
-use crate::eventual::ScopeAccess;
+use crate::eventual::{Rights, ScopeAccess, UserRights};
 use crate::level::Level;
+use crate::machine::OpenTransaction;
 use crate::schema::{RecordId, RecordVtable};
 use crate::storage::{View, Views};
 use crate::tasks::time::Instant;
@@ -36,8 +39,6 @@ const LOGIN_DURATION: Duration = Duration::from_secs(10);
 pub(crate) type User = Arc<dyn Any + Send + Sync>;
 type LogIn = Box<dyn Fn(&str) -> Option<User> + Send + Sync>;
 type ReadRule = Box<dyn Fn(&User, &[u8]) -> bool + Send + Sync>;
-/// Gets the stored value before and after the write.
-type WriteRule = Box<dyn Fn(&User, Option<&[u8]>, Option<&[u8]>) -> bool + Send + Sync>;
 
 /// The rules of an application, for stored values.
 pub(crate) struct Rules {
@@ -77,7 +78,7 @@ pub(crate) enum Access {
     User(Arc<Rules>, User, AgreedView),
 }
 
-/// Returns the newest view of the agreed records, which the rule for scopes reads.
+/// Returns the newest view of the agreed records, which rules read.
 pub(crate) type AgreedView = Arc<dyn Fn() -> Result<View, Error> + Send + Sync>;
 
 impl fmt::Debug for Access {
@@ -111,13 +112,8 @@ impl Access {
         rule.access(user, scope, view)
     }
 
-    /// Returns whether the scope of a key allows writes. It does if no rule for scopes limits this record type.
-    pub(crate) fn may_write_in_scope(&self, record: RecordId, key: &[u8]) -> bool {
-        self.scoped_type(record).is_none_or(|vtable| self.has(ScopeAccess::Write, vtable, key))
-    }
-
     /// Returns a record type if the rule for scopes decides about it.
-    fn scoped_type(&self, record: RecordId) -> Option<&'static RecordVtable> {
+    pub(super) fn scoped_type(&self, record: RecordId) -> Option<&'static RecordVtable> {
         let Access::User(rules, ..) = self else { return None };
         rules.scopes.as_ref()?.records.get(&record).copied()
     }
@@ -133,13 +129,70 @@ impl Access {
         }
     }
 
+    /// Returns whether the write rule of a record type reads agreed records.
+    pub(crate) fn write_rule_reads(&self, record: RecordId) -> bool {
+        matches!(self, Access::User(rules, ..) if matches!(rules.writes.get(&record), Some(WriteRule::Reading(_))))
+    }
+
+    /// Asks the write rule. It reads agreed records through `seen`, or else from the newest view.
+    pub(super) fn ask_write_rule(
+        &self,
+        seen: Option<&mut OpenTransaction>,
+        record: RecordId,
+        before: Option<&[u8]>,
+        after: Option<&[u8]>,
+    ) -> bool {
+        let Access::User(rules, user, view) = self else { return true };
+        let rule = match rules.writes.get(&record) {
+            None => return false,
+            Some(WriteRule::Plain(rule)) => return allows(record, || rule(user, before, after)),
+            Some(WriteRule::Reading(rule)) => rule,
+        };
+
+        // The error may name records that the user may not read, so only the log gets it.
+        let deny = |error: Error| {
+            tracing::warn!(?record, %error, "a write rule failed, so the write is refused");
+            false
+        };
+        let ask = |records| allows(record, || rule(user, before, after, records).unwrap_or_else(deny));
+        view().map_or_else(deny, |view| match seen {
+            Some(seen) => RuleRecords::lend(seen, view, ask),
+            None => ask(RuleRecords::View(view)),
+        })
+    }
+
+    pub(crate) fn may_write_in_scope(&self, record: RecordId, key: &[u8]) -> bool {
+        self.may_write_key(record, key)
+    }
+
     pub(crate) fn may_write(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
-        match self {
-            Access::Unlimited => true,
-            Access::User(rules, user, _) => {
-                rules.writes.get(&record).is_some_and(|rule| allows(record, || rule(user, before, after)))
-            }
-        }
+        self.may_change(record, before, after)
+    }
+
+    /// Returns the rights for a commit of eventually consistent records.
+    pub(crate) fn rights(&self) -> Rights {
+        (!self.is_unlimited()).then(|| Arc::new(self.clone()) as _)
+    }
+
+    /// Returns the round of the agreed records that rules read now.
+    pub(super) fn agreed_round(&self) -> Option<u64> {
+        let Access::User(_, _, view) = self else { return None };
+        view().ok().map(|view| view.applied())
+    }
+}
+
+impl UserRights for Access {
+    fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
+        Access::may_read(self, record, value)
+    }
+
+    fn may_write_key(&self, record: RecordId, key: &[u8]) -> bool {
+        self.may_write_any(record)
+            && self.scoped_type(record).is_none_or(|vtable| self.has(ScopeAccess::Write, vtable, key))
+    }
+
+    fn may_change(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
+        self.ask_write_rule(None, record, before, after)
     }
 }
 
@@ -194,7 +247,7 @@ impl Logins {
                 reason: "the login was refused: connect with a valid `token`, or renew it with `set_token`".into(),
             });
         };
-        self.users.insert(client, (user, *blake3::hash(token.as_bytes()).as_bytes(), now + LOGIN_DURATION));
+        self.users.insert(client, (user, token_hash(token), now + LOGIN_DURATION));
         Ok(())
     }
 

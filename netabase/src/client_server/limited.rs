@@ -1,11 +1,14 @@
 //! Applies the rights of a client to queries and to writes.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 
 use super::access::Access;
 use crate::batch_size::batch_size;
 use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::eventual::UserRights;
 use crate::machine::{OpenTransaction, WriteRules};
 use crate::schema::{After, Plan, RecordId, RecordVtable};
 use crate::storage::{PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, View, not_in_index};
@@ -41,24 +44,39 @@ impl Access {
         write: &Write,
     ) -> Result<Option<RecordId>> {
         let before = seen.get(write.record(), vtable, key)?;
-        if !self.may_write(write.record(), before.as_deref(), write.value()) {
+        if !self.ask_write_rule(Some(seen), write.record(), before.as_deref(), write.value()) {
             return Ok(Some(write.record()));
         }
-        self.forbidden_in_cascade(seen, write_rules, write)
+
+        let deferred = RefCell::new(Vec::new());
+        let defer = |record, value: &[u8]| deferred.borrow_mut().push((record, value.to_vec()));
+        let forbidden = self.forbidden_in_cascade(seen, write_rules, write, defer)?;
+        let is_refused =
+            |(record, value): &(RecordId, Vec<u8>)| !self.ask_write_rule(Some(seen), *record, Some(value), None);
+        Ok(forbidden.or_else(|| deferred.take().into_iter().find(is_refused).map(|(record, _)| record)))
     }
 
-    /// Returns the type of a record that a removal concerns, and that the client may not read or remove.
+    /// Returns the type of a record that a removal concerns, and that the client may not read or remove. If the write rule
+    /// of a removed record reads agreed records, this does not ask it, and passes the record to `defer`.
     pub(super) fn forbidden_in_cascade(
         &self,
         transaction: &mut OpenTransaction,
         write_rules: &WriteRules,
         write: &Write,
+        defer: impl Fn(RecordId, &[u8]),
     ) -> Result<Option<RecordId>> {
         if self.is_unlimited() {
             return Ok(None);
         }
+        let may_remove = |record, value: &[u8]| {
+            if self.write_rule_reads(record) {
+                defer(record, value);
+                return true;
+            }
+            self.ask_write_rule(None, record, Some(value), None)
+        };
         transaction.forbidden_in_cascade(write_rules, write, |record, value, is_removed| {
-            self.may_read(record, value) && (!is_removed || self.may_write(record, Some(value), None))
+            self.may_read(record, value) && (!is_removed || may_remove(record, value))
         })
     }
 }
@@ -102,4 +120,20 @@ pub(crate) fn readable_count(view: &View, plan: &Plan, vtable: &RecordVtable, ac
         count += usize::from(access.may_read(plan.record, &row?.value));
     }
     Ok(count as u64)
+}
+
+/// Returns whether the client may remove all eventually consistent records that it gets from a plan.
+pub(super) fn is_removable(view: &View, plan: &Plan, vtable: &RecordVtable, access: &Access) -> Result<bool> {
+    if access.is_unlimited() {
+        return Ok(true);
+    }
+    let all = Plan { limit: None, ..plan.clone() };
+    let is_hidden = |row: &Result<Row>| row.as_ref().is_ok_and(|row| !access.may_read(plan.record, &row.value));
+    for row in view.select(&all, vtable)?.filter(|row| !is_hidden(row)).take(plan.limit.unwrap_or(usize::MAX)) {
+        let Row { key, value, .. } = row?;
+        if !access.may_write_key(plan.record, &key) || !access.may_change(plan.record, Some(&value), None) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

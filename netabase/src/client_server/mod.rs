@@ -12,8 +12,8 @@
 //! - A peer that is no client of the cluster gets no information.
 //! - A client gets and changes only the records that the rules of the application allow (`access.rs`, `limited.rs`).
 //! - An answer is at least as new as what the client has already seen.
-//! - Watches and writes keep no state here between two requests, so a client can continue at any other member. Only
-//!   eventually consistent records belong to this member alone.
+//! - A client can continue its watches and writes at any other member. Only eventually consistent records belong to this member
+//!   alone, and the earlier rights of a watch (`watch_table.rs`).
 //!
 //! The node starts the client server last, and stops it first. `cluster/client_message.rs` has the messages and the limits.
 
@@ -37,13 +37,17 @@ mod transact;
 mod transaction_run;
 mod vtables;
 mod watch;
+mod watch_rights;
+mod watch_table;
 mod write;
+mod write_rule;
 
 pub(crate) use self::access::{Rules, User};
 pub(crate) use self::managed_node::{ManagedNode, NodeSlot, WriteBackup};
 pub use self::scope_limits::ScopeLimits;
 pub(crate) use self::scope_rule::ScopeRule;
 pub(crate) use self::serve::{ClientServer, ClientServerParts};
+pub(crate) use self::write_rule::{RuleRecords, WriteRule};
 #[cfg(feature = "http")]
 pub(crate) use self::{
     access::Access,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::cluster::client_message::TokenHash;
 use crate::eventual::ScopeId;
 use crate::tasks::time::Instant;
 
@@ -50,8 +51,6 @@ impl ScopeLimits {
         ScopeLimits { scope_bytes_max, ..self }
     }
 }
-
-pub(super) type TokenHash = [u8; 32];
 
 #[derive(Debug)]
 pub(super) struct ScopeUsage {

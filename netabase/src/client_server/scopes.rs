@@ -8,7 +8,8 @@ use super::access::Client;
 use super::serve::ClientRequestHandler;
 use super::write::write_error;
 use crate::cluster::client_message::ServerError;
-use crate::eventual::{DeviceUser, ScopeAccess, ScopeId, UploadRules, serve_device};
+use crate::eventual::{DeviceUser, Rights, ScopeAccess, ScopeId, UploadRules, serve_device};
+use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
 
 /// How long a request waits for a majority that confirms the rights of its user.
@@ -55,12 +56,20 @@ impl DeviceUser for User<'_> {
         token.map_or(Ok(()), |token| self.handler.scope_usage.borrow_mut().count_upload(Instant::now(), token, bytes))
     }
 
+    fn write_rule_reads(&self, record: RecordId) -> bool {
+        self.client.access.write_rule_reads(record)
+    }
+
+    fn rights(&self) -> Rights {
+        self.client.access.rights()
+    }
+
     fn upload_rules(&self, in_scope: ScopeAccess) -> UploadRules {
-        let (access, parts) = (self.client.access.clone(), &self.handler.parts);
-        let limits = parts.rules.as_ref().filter(|_| !access.is_unlimited()).map(|rules| rules.scope_limits);
+        let parts = &self.handler.parts;
+        let limits =
+            parts.rules.as_ref().filter(|_| !self.client.access.is_unlimited()).map(|rules| rules.scope_limits);
         UploadRules {
             is_read_only: in_scope != ScopeAccess::Write,
-            may_write: Box::new(move |record, before, after| access.may_write(record, before, after)),
             record_bytes_max: parts.record_bytes_max,
             scope_bytes_max: limits.map(|limits| limits.scope_bytes_max),
         }

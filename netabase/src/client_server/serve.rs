@@ -14,13 +14,15 @@ use super::access::{Client, Logins, Rules, derived_id};
 use super::backup::BackupSender;
 use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
+use super::limited::is_removable;
 use super::managed_node::NodeSlot;
 use super::recent_writes::RecentWrites;
 use super::scope_limits::ScopeUsage;
 use super::transaction_run::Writes;
+use super::watch_table::WatchTable;
 use crate::cluster::client_message::{
     COMMANDS_IN_PROGRESS_MAX, Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Read, Request,
-    ServerError, Step, Welcome,
+    ServerError, Step, WatchRequest, Welcome,
 };
 use crate::cluster::tool_message::{BACKUP_LEASE, ToolRequest};
 use crate::cluster::{Invite, Round, Submitter};
@@ -100,20 +102,21 @@ async fn serve(
     let mut expire = tokio::time::interval(EXPIRE_INTERVAL);
     loop {
         tokio::select! {
-            biased;
-            _ = &mut closed => return,
-            _ = expire.tick() => {
-                handler.leases.borrow_mut().expire(Instant::now());
-                handler.backup.expire(Instant::now());
-                handler.logins.borrow_mut().expire(Instant::now());
-                handler.scope_usage.borrow_mut().expire(Instant::now());
-            }
-            request = requests.recv() => match request {
-                Some(NetworkEvent::Request(request)) => handler.begin(request),
-                Some(_) => {}
-                None => return,
-            },
-        }
+                    biased;
+                    _ = &mut closed => return,
+                    _ = expire.tick() => {
+                        handler.leases.borrow_mut().expire(Instant::now());
+        handler.watches.borrow_mut().expire(Instant::now());
+                        handler.backup.expire(Instant::now());
+                        handler.logins.borrow_mut().expire(Instant::now());
+                        handler.scope_usage.borrow_mut().expire(Instant::now());
+                    }
+                    request = requests.recv() => match request {
+                        Some(NetworkEvent::Request(request)) => handler.begin(request),
+                        Some(_) => {}
+                        None => return,
+                    },
+                }
     }
 }
 
@@ -125,6 +128,7 @@ pub(super) struct ClientRequestHandler {
     pub(super) logins: RefCell<Logins>,
     pub(super) scope_usage: RefCell<ScopeUsage>,
     pub(super) leases: RefCell<Leases>,
+    pub(super) watches: RefCell<WatchTable>,
     cancellable: CancellableRequests,
     pub(super) recent_writes: RefCell<RecentWrites>,
     /// The sessions that clients have opened through this member, oldest first.
@@ -153,6 +157,7 @@ impl ClientRequestHandler {
                 parts.rules.as_ref().map(|it| it.scope_limits).unwrap_or_default(),
             )),
             leases: RefCell::default(),
+            watches: RefCell::default(),
             cancellable: CancellableRequests::default(),
             recent_writes: RefCell::default(),
             sessions: RefCell::default(),
@@ -266,6 +271,7 @@ impl ClientRequestHandler {
                     Read::Groups { plan, form } => {
                         send(reply, self.measure(self.groups(client, seen, plan, form)).await);
                     }
+                    Read::Removable { plan } => send(reply, self.read_plan(client, seen, plan, is_removable).await),
                     Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
                     Read::Recorded { id } => send(reply, self.measure(self.recorded(seen, id)).await),
                 }
@@ -273,9 +279,9 @@ impl ClientRequestHandler {
             Request::Confirm => send(reply, self.confirm().await),
             Request::Submit { commands } => send(reply, self.submit(client, commands).await),
             Request::Watch { seen, plan, log, start, wait_ms } => {
-                let watched = self.watch(client, seen, plan, log, start, Duration::from_millis(wait_ms.into())).await;
-                send(reply, self.check_still_admitted(client).and(watched));
+                send(reply, self.watch(client, WatchRequest { seen, plan, log, start, wait_ms }, None).await);
             }
+            Request::Follow { watch, follower } => send(reply, self.watch(client, watch, Some(follower)).await),
             Request::Transact { seen, lease, first, writes, step } => {
                 let writes = Writes { seen, lease, first, bytes: writes };
                 match step {
@@ -286,6 +292,7 @@ impl ClientRequestHandler {
             }
             Request::Release { .. } => send(reply, Ok(())),
             Request::Write { id, replaces, write } => send(reply, self.write(client, id, replaces, write).await),
+            Request::Remove { id, plan, keys } => send(reply, self.remove(client, id, plan, keys).await),
             Request::Scopes { request, .. } => send(reply, self.scopes(client, &request).await),
             Request::Close => {
                 self.close_sessions(client);
@@ -359,6 +366,13 @@ impl ClientRequestHandler {
     pub(super) async fn confirm(&self) -> Result<Confirmed, ServerError> {
         self.parts.reads.wait().await.ok_or_else(stopping_error)??;
         Ok(Confirmed { applied: self.parts.views.view().applied() })
+    }
+
+    /// Waits briefly for all agreed writes so far, and returns whether there are any after `round`. Then a rule that has refused a
+    /// write in that round must be asked again: the user may have got the right at another member.
+    pub(super) async fn catches_up_from(&self, round: Round) -> bool {
+        let confirmed = tokio::time::timeout(CATCH_UP_TIMEOUT, self.confirm()).await;
+        matches!(confirmed, Ok(Ok(Confirmed { applied })) if applied > round)
     }
 
     /// Returns the newest view of the records of this type. It includes everything that the client has seen, except for

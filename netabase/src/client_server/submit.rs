@@ -57,8 +57,14 @@ impl ClientRequestHandler {
             }
             Ok((name, authorized))
         };
-        let commands = commands.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
+        let open_all = || commands.iter().cloned().map(open).collect::<Result<Vec<_>, _>>();
+        let checked_round = self.parts.views.view().applied();
+        let mut commands = open_all()?;
         let _under_way = self.begin_commands(client.peer, commands.len())?;
+        let is_forbidden = commands.iter().any(|(_, command)| matches!(command, Err(Refusal::NotAllowed { .. })));
+        if is_forbidden && self.catches_up_from(checked_round).await {
+            commands = open_all()?;
+        }
         // Queue all commands before waiting for the first one.
         let relay = self.parts.submitter.relay();
         let relayed: Vec<_> =

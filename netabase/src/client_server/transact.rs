@@ -45,8 +45,10 @@ impl ClientRequestHandler {
         };
         for write in transaction.writes.iter().skip(known) {
             run.add_bytes(write.payload_bytes(), entry_bytes_max(self.parts.record_bytes_max))?;
-            // The notes of the transaction would reveal the keys of those records.
-            let forbidden = client.access.forbidden_in_cascade(&mut run.open_transaction, &self.write_rules, write)?;
+            // The notes of the transaction would reveal the keys of those records. They would also reveal what a write rule
+            // reads, so such a rule runs only when the transaction is submitted.
+            let forbidden =
+                client.access.forbidden_in_cascade(&mut run.open_transaction, &self.write_rules, write, |_, _| {})?;
             if let Some(refusal) =
                 forbidden.map(|record| Refusal::NotAllowed { record }).or_else(|| self.unread(&client.access, write))
             {

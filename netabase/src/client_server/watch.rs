@@ -5,6 +5,8 @@
 //! - The start advances even if nothing matches, so that it stays within the changes that are kept.
 //! - Each member numbers the changes of eventually consistent records by itself. So a start from another member has no
 //!   meaning here, and the answer says from which log it comes.
+//! - Each change is filtered by the rights that the user has when it is read, not by those at the start of the request.
+//! - An answer that reports a change of the rights has no events. The next request reads them with the new rights.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -16,29 +18,48 @@ use bytes::Bytes;
 use super::access::{Access, Client};
 use super::serve::{ClientRequestHandler, stopping_error};
 use super::vtables::{record_vtable, vtable};
-use crate::cluster::Round;
-use crate::cluster::client_message::{PAGE_BYTES, ServerError, Watched, WatchedChange};
+use super::watch_rights::{Selection, WatchRights};
+use super::watch_table::Earlier;
+use crate::cluster::client_message::{
+    Follower, PAGE_BYTES, ServerError, TokenHash, WatchRequest, Watched, WatchedChange,
+};
 use crate::error::Error;
 use crate::event::{Event, Start, Watcher};
-use crate::network::ClusterId;
-use crate::schema::Plan;
 use crate::storage::ChangePosition;
+use crate::tasks::time::Instant;
 
 /// How long a request may wait for a change.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// An answer ends after the change that exceeds this. It is half a page, since a change has two values.
 const ANSWER_BYTES: usize = PAGE_BYTES / 2;
 
+/// The earlier rights of a watch, during one of its requests.
+struct Followed {
+    selection: Selection,
+    rights: WatchRights,
+    /// The token for which the rights were last compared.
+    token: Option<TokenHash>,
+}
+
 impl ClientRequestHandler {
     pub(super) async fn watch(
         &self,
         client: &Client,
-        seen: Round,
-        plan: Plan,
-        client_log: Option<ClusterId>,
-        start: Start,
-        wait: Duration,
+        request: WatchRequest,
+        follower: Option<Follower>,
     ) -> Result<Watched, ServerError> {
+        let watched = self.next_changes(client, request, follower).await;
+        self.check_still_admitted(client).and(watched)
+    }
+
+    async fn next_changes(
+        &self,
+        client: &Client,
+        request: WatchRequest,
+        follower: Option<Follower>,
+    ) -> Result<Watched, ServerError> {
+        let WatchRequest { seen, plan, log: client_log, start, wait_ms } = request;
+        let wait = Duration::from_millis(wait_ms.into());
         let base = if let Start::Rest { base, .. } = &start { *base } else { 0 };
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
         let (hub, log, view) = match &self.parts.eventual {
@@ -59,30 +80,100 @@ impl ClientRequestHandler {
         // The client must learn at once that it has missed changes.
         let wait = if is_same_log { wait.min(WAIT_MAX) } else { Duration::ZERO };
         let watcher = Watcher::start(Arc::clone(hub), &plan, *vtable, start.clone())?;
-        self.collect_changes(&client.access, watcher, log, start, wait).await
+        let empty = Watched { applied: 0, log, events: Vec::new(), next: start, lagged: None };
+        let watched = match follower.filter(|_| !client.access.is_unlimited()) {
+            Some(follower) => {
+                // After a change of the log, the client reports a lag anyway.
+                let follower = Follower { token: follower.token.filter(|_| client_log == Some(log)), ..follower };
+                self.follow(client, follower, Selection { plan, vtable }, watcher, empty, wait).await?
+            }
+            None => self.collect_changes(client, None, watcher, empty, wait).await?,
+        };
+        Ok(Watched { applied: self.parts.replica.applied(), ..watched })
+    }
+
+    /// Collects changes unless the rights of the user have changed, and keeps these rights for the next request.
+    async fn follow(
+        &self,
+        client: &Client,
+        mut follower: Follower,
+        selection: Selection,
+        watcher: Watcher,
+        empty: Watched,
+        wait: Duration,
+    ) -> Result<Watched, ServerError> {
+        let token = self.logins.borrow().token(client.peer);
+        let earlier = follower.token.map(|_| self.watches.borrow().find(&follower));
+        let may_differ = match earlier {
+            None | Some(Earlier::Rights(_)) => false,
+            Some(Earlier::NoticeLost) => true,
+            Some(Earlier::Unknown) => {
+                follower.token != token || client.access.scoped_type(selection.plan.record).is_some()
+            }
+        };
+        let rights = match earlier {
+            Some(Earlier::Rights(rights)) => rights,
+            _ => self.current_rights(client, &selection).await?,
+        };
+        let mut followed = Followed { selection, rights, token: follower.token.or(token) };
+
+        let watched = if may_differ || self.have_rights_changed(client, &mut followed).await? {
+            notice(empty)
+        } else {
+            // The client cancels this request if it gets a new token.
+            self.watches.borrow_mut().keep(Instant::now(), client.peer, &follower, followed.rights.clone());
+            self.collect_changes(client, Some(&mut followed), watcher, empty, wait).await?
+        };
+
+        if watched.lagged == Watched::RIGHTS_CHANGED {
+            follower.notices = follower.notices.saturating_add(1);
+            followed.rights = self.current_rights(client, &followed.selection).await?;
+        }
+        self.watches.borrow_mut().keep(Instant::now(), client.peer, &follower, followed.rights);
+        Ok(watched)
+    }
+
+    fn current_access(&self, client: &Client) -> Result<Access, ServerError> {
+        self.logins.borrow().access(Instant::now(), client.peer, client.permission)
+    }
+
+    async fn current_rights(&self, client: &Client, selection: &Selection) -> Result<WatchRights, ServerError> {
+        let view = self.view_of(selection.vtable, 0).await?;
+        Ok(WatchRights::new(&self.current_access(client)?, selection, view).await)
+    }
+
+    async fn have_rights_changed(&self, client: &Client, followed: &mut Followed) -> Result<bool, ServerError> {
+        let view = self.view_of(followed.selection.vtable, 0).await?;
+        let token = self.logins.borrow().token(client.peer);
+        let has_new_token = std::mem::replace(&mut followed.token, token) != token;
+        Ok(followed.rights.have_changed(&self.current_access(client)?, &followed.selection, view, has_new_token).await)
     }
 
     async fn collect_changes(
         &self,
-        access: &Access,
+        client: &Client,
+        mut followed: Option<&mut Followed>,
         mut watcher: Watcher,
-        log: ClusterId,
-        start: Start,
+        empty: Watched,
         wait: Duration,
     ) -> Result<Watched, ServerError> {
         let over = tokio::time::sleep(wait);
         tokio::pin!(over);
-        let reads_current = matches!(start, Start::Rest { .. });
-        let mut watched = Watched { applied: 0, log, events: Vec::new(), next: start, lagged: None };
+        let reads_current = matches!(empty.next, Start::Rest { .. });
+        let mut watched = empty.clone();
         let (mut bytes, mut ends) = (0, false);
         // While the watcher reads current records, its position contains the key of the last one.
-        let may_know = |start: &Start| access.is_unlimited() || !matches!(start, Start::Rest { .. });
+        let may_know = |start: &Start| client.access.is_unlimited() || !matches!(start, Start::Rest { .. });
         let start_of_unread = |watcher: &Watcher| watcher.start_of_unread().filter(may_know);
         loop {
             // Read the frontier first: then everything before it is delivered below.
             let frontier = watcher.frontier();
             match poll_fn(|cx| Poll::Ready(watcher.poll_next(cx))).await {
                 Poll::Ready(Some(Ok(event))) => {
+                    let access = &self.current_access(client)?;
+                    if followed.as_mut().is_some_and(|followed| followed.rights.differ_for(access, &event.change)) {
+                        return Ok(notice(empty));
+                    }
                     let Some(change) = watched_change(&event, access) else {
                         // Thousands of such changes must not stop the other requests.
                         tokio::task::yield_now().await;
@@ -118,14 +209,28 @@ impl ClientRequestHandler {
                     tokio::select! {
                         biased;
                         () = &mut over => ends = true,
+                        () = tokio::time::sleep(WatchRights::INTERVAL), if followed.is_some() => {}
                         () = polled_again() => {}
+                    }
+                    if let Some(followed) = &mut followed {
+                        // The client asks again with its new token.
+                        if followed.token != self.logins.borrow().token(client.peer) {
+                            break;
+                        }
+                        if self.have_rights_changed(client, followed).await? {
+                            return Ok(notice(empty));
+                        }
                     }
                 }
             }
         }
-        watched.applied = self.parts.replica.applied();
         Ok(watched)
     }
+}
+
+/// Returns the answer that reports a change of the rights.
+fn notice(empty: Watched) -> Watched {
+    Watched { lagged: Watched::RIGHTS_CHANGED, ..empty }
 }
 
 /// Returns the start after everything before `frontier` was delivered. A start in the future stays as it is.

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use super::access::{Access, Client, derived_id};
 use super::recent_writes::WriteResult;
 use super::serve::ClientRequestHandler;
-use super::vtables::record_vtable;
+use super::vtables::{record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
 use crate::command::{Refusal, Write};
 use crate::error::Error;
-use crate::eventual::EventualRecords;
-use crate::schema::merge;
+use crate::eventual::{EventualRecords, REMOVAL_KEYS_MAX};
+use crate::schema::{Plan, merge};
 use crate::storage::RowsExt;
 use crate::tasks::time::Instant;
 
@@ -32,10 +32,30 @@ impl ClientRequestHandler {
     ) -> WriteResult {
         client.permission.check_write()?;
         let records = self.check_write(&write, replaces.is_some())?;
+        self.once(client, id, self.make_write(&client.access, records, replaces, write)).await
+    }
+
+    /// Makes a step of a removal by query.
+    pub(super) async fn remove(&self, client: &Client, id: WriteId, plan: Plan, keys: Vec<Bytes>) -> WriteResult {
+        client.permission.check_write()?;
+        let is_valid = record_vtable(&self.parts.catalog, plan.record)?.eventual && keys.len() <= REMOVAL_KEYS_MAX;
+        let records = self.parts.eventual.as_ref().filter(|_| is_valid);
+        let records =
+            records.ok_or_else(|| ServerError::malformed("the removal needs consensus, or has too many keys"))?;
+
+        let remove = async {
+            let vtable = vtable(&self.parts.catalog, &records.view(), &plan, &client.access)?;
+            let applied = records.remove_selected(client.access.rights(), plan, *vtable, keys).await;
+            Ok(Some(Ok(applied.map_err(write_error)?)))
+        };
+        self.once(client, id, remove).await
+    }
+
+    async fn once(&self, client: &Client, id: WriteId, write: impl Future<Output = WriteResult>) -> WriteResult {
         // A write may be repeated on another connection.
         let writer = client.shared.map_or(client.peer, |shared| derived_id(shared, id.client));
         let result = self.recent_writes.borrow_mut().find(Instant::now(), writer, id)?;
-        result.get_or_init(|| self.make_write(&client.access, records, replaces, write)).await.clone()
+        result.get_or_init(|| write).await.clone()
     }
 
     /// Checks everything that the handle of a node checks, and returns the records.
@@ -79,23 +99,24 @@ impl ClientRequestHandler {
         if let Some(refusal) = self.unread(access, &write) {
             return Err(refusal.into_error(&self.parts.catalog).into());
         }
-        if !access.is_unlimited() {
-            let before = self.current_value(records, &write)?;
-            let is_in_scope =
-                self.write_rules.key(&write).is_some_and(|key| access.may_write_in_scope(write.record(), &key));
-            if !is_in_scope || !access.may_write(write.record(), before.as_deref(), write.value()) {
-                let refusal = Refusal::NotAllowed { record: write.record() };
-                return Err(refusal.into_error(&self.parts.catalog).into());
-            }
-        }
         let replaced = match replaces {
             None => None,
-            Some(hash) => match self.current_value(records, &write)? {
+            // The answer must not confirm a guess of a value that the client may not read.
+            Some(hash) => match self.current_value(records, &write)?.filter(|it| access.may_read(write.record(), it)) {
                 Some(value) if *blake3::hash(&value).as_bytes() == hash => Some(value),
                 _ => return Ok(None),
             },
         };
-        records.write(None, replaced, write).await.map_err(write_error)
+
+        let commit = || records.write_as(access.rights(), None, replaced.clone(), write.clone());
+        let checked_round = access.write_rule_reads(write.record()).then(|| self.parts.views.view().applied());
+        let mut outcome = commit().await;
+        if let (Ok(Some(Err(Refusal::NotAllowed { .. }))), Some(round)) = (&outcome, checked_round)
+            && self.catches_up_from(round).await
+        {
+            outcome = commit().await;
+        }
+        outcome.map_err(write_error)
     }
 
     fn current_value(&self, records: &EventualRecords, write: &Write) -> Result<Option<Bytes>, ServerError> {
@@ -109,5 +130,5 @@ pub(super) fn write_error(error: Error) -> ServerError {
     if error.may_have_happened() {
         return ServerError::OutcomeUnknown;
     }
-    ServerError::Elsewhere { reason: error.to_string() }
+    error.into()
 }

@@ -73,6 +73,11 @@ pub(crate) enum Request {
     /// An encoded request of a device about its scopes (`eventual::scopes`): the encoded answer, as `Bytes`. From protocol
     /// level 2 on.
     Scopes { waits: bool, request: Bytes },
+    /// Like `Watch`, and reports a change of the user's rights as a lag of 0 rounds: [`Watched`]. From protocol level 3 on.
+    Follow { watch: WatchRequest, follower: Follower },
+    /// Removes those of these eventually consistent records that the plan still selects, or none if the rules refuse one:
+    /// `Option<Outcome>`, whose `number` counts them. From protocol level 3 on.
+    Remove { id: WriteId, plan: Plan, keys: Vec<Bytes> },
 }
 
 impl Request {
@@ -81,10 +86,15 @@ impl Request {
         matches!(
             self,
             Request::Watch { wait_ms: 1.., .. }
+                | Request::Follow { watch: WatchRequest { wait_ms: 1.., .. }, .. }
                 | Request::Confirm
                 | Request::Scopes { waits: true, .. }
                 | Request::Read {
-                    read: Read::Count { .. } | Read::Groups { .. } | Read::Hash | Read::Page { .. },
+                    read: Read::Count { .. }
+                        | Read::Groups { .. }
+                        | Read::Hash
+                        | Read::Page { .. }
+                        | Read::Removable { .. },
                     view: None,
                     ..
                 }
@@ -99,6 +109,33 @@ pub(crate) struct Hello {
     pub(crate) schema: Summary,
     /// Identifies the user, for the rules of the application. Empty if there is none.
     pub(crate) token: String,
+}
+
+pub(crate) type TokenHash = [u8; 32];
+
+pub(crate) fn token_hash(token: &str) -> TokenHash {
+    blake3::hash(token.as_bytes()).into()
+}
+
+/// The fields of [`Request::Watch`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WatchRequest {
+    pub(crate) seen: Round,
+    pub(crate) plan: Plan,
+    pub(crate) log: Option<ClusterId>,
+    pub(crate) start: Start,
+    pub(crate) wait_ms: u32,
+}
+
+/// Connects the requests of one watch, so that the member can compare the rights of its user with the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Follower {
+    /// A random number, chosen at the start of the watch.
+    pub(crate) id: [u8; 16],
+    /// How many answers with a lag of 0 rounds the watch has received. The member repeats one that was lost.
+    pub(crate) notices: u64,
+    /// The token with which the watch got its last answer. `None` in the first request.
+    pub(crate) token: Option<TokenHash>,
 }
 
 /// A lease, identified by a number that the client chose.
@@ -142,6 +179,9 @@ pub(crate) enum Read {
     /// How many records a plan selects for each value of the first fields, which have this layout: `(Round, Vec<Group>)`. From
     /// protocol level 2 on.
     Groups { plan: Plan, form: KeyForm },
+    /// Whether the rules allow the removal of all eventually consistent records that a plan selects: `(Round, bool)`. From
+    /// protocol level 3 on.
+    Removable { plan: Plan },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -261,6 +301,11 @@ pub(crate) struct Watched {
     pub(crate) next: Start,
     /// The number of rounds whose changes were missed before these events; `None` if none were.
     pub(crate) lagged: Option<u64>,
+}
+
+impl Watched {
+    /// The value of `lagged` that reports a change of the rights.
+    pub(crate) const RIGHTS_CHANGED: Option<u64> = Some(0);
 }
 
 /// A change of a record of the plan's type.

@@ -17,17 +17,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
-use super::local_copy::{Batch, CopyRole, LocalCopy, Received, RefusedRow, load_unread, tombstones_kept};
+use super::local_copy::{Batch, CopyRole, LocalCopy, Received, RefusedRow, Rights, load_unread, tombstones_kept};
 use super::message::Page;
 use super::row::{Row, Vector};
 use super::scopes::Waiters;
-use crate::command::{Outcome, RequestId, Write};
+use crate::command::{Applied, Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 #[cfg(feature = "client")]
 use crate::machine::DurableState;
 use crate::network::ClusterId;
-use crate::schema::Catalog;
+use crate::schema::{Catalog, Plan, RecordVtable};
 use crate::storage::{Engine, FlushDone, View, Views};
 use crate::tasks::time::{self, Instant};
 use crate::tasks::{self, Thread, spawn_blocking};
@@ -115,6 +115,17 @@ impl EventualRecords {
         replaced: Option<Bytes>,
         write: Write,
     ) -> Result<Option<Outcome>> {
+        self.write_as(None, request, replaced, write).await
+    }
+
+    /// Like [`write`](Self::write), if the rights of a user allow it.
+    pub(crate) async fn write_as(
+        &self,
+        rights: Rights,
+        request: Option<RequestId>,
+        replaced: Option<Bytes>,
+        write: Write,
+    ) -> Result<Option<Outcome>> {
         let _timer = self.writes.start();
         let make = move |batch: &mut Batch<'_>| {
             if let Some(error) = batch.scope_error(&write)? {
@@ -126,7 +137,19 @@ impl EventualRecords {
             };
             if let Some(request) = request { batch.once(request, apply) } else { apply(batch) }.map(Ok)
         };
-        self.change(make).await?
+        self.change(|batch| batch.with_rights(rights, make)).await?
+    }
+
+    /// Makes a step of a removal by query: see [`Batch::remove_selected`].
+    pub(crate) async fn remove_selected(
+        &self,
+        rights: Rights,
+        plan: Plan,
+        vtable: RecordVtable,
+        keys: Vec<Bytes>,
+    ) -> Result<Applied> {
+        let _timer = self.writes.start();
+        self.change(move |batch| batch.with_rights(rights, |batch| batch.remove_selected(&plan, &vtable, keys))).await?
     }
 
     /// Stores a meta row.

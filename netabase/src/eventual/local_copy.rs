@@ -32,8 +32,10 @@ mod pages;
 mod range_sums;
 mod received;
 mod recent_joins;
+mod removal;
 mod repair;
 mod requests;
+mod rights;
 mod scope_pages;
 mod scope_sizes;
 mod scope_writers;
@@ -62,6 +64,8 @@ pub(crate) use self::merged::MERGED_BYTES_MAX;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 pub(super) use self::range_sums::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
 use self::recent_joins::RecentJoins;
+pub(crate) use self::removal::REMOVAL_KEYS_MAX;
+pub(crate) use self::rights::{Rights, UserRights};
 pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
 use self::scope_sizes::ScopeSizes;
 pub(crate) use self::scope_writers::CopyRole;
@@ -273,6 +277,7 @@ impl LocalCopy {
             unjoined: BTreeSet::new(),
             is_changed: false,
             gap: Gap::default(),
+            rights: None,
         }
     }
 
@@ -335,6 +340,8 @@ pub(super) struct Batch<'c> {
     is_changed: bool,
     /// Of timestamp rows.
     gap: Gap,
+    /// Those of the user whose change is being made.
+    rights: Rights,
 }
 
 impl Batch<'_> {

@@ -58,11 +58,11 @@ pub use self::audit::Audit;
 pub(crate) use self::committer::EventualRecords;
 #[cfg(feature = "client")]
 pub(crate) use self::local_copy::MERGED_BYTES_MAX;
-pub(crate) use self::local_copy::UploadRules;
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::keep_tombstones;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::local_copy::lose_records;
+pub(crate) use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights};
 #[cfg(feature = "client")]
 pub(crate) use self::peers::ClusterNodes;
 pub(crate) use self::peers::Peers;

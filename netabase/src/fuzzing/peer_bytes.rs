@@ -105,7 +105,8 @@ fn request(bytes: &[u8]) {
         Request::Tool(ToolRequest::History { record, key, limit, .. }) => {
             drop(view.history(record, key.as_deref(), limit as usize).expect("reads cannot fail"));
         }
-        Request::Read { read: Read::Page { plan } | Read::Keys { plan }, .. }
+        Request::Read { read: Read::Page { plan } | Read::Keys { plan } | Read::Removable { plan }, .. }
+        | Request::Remove { plan, .. }
         | Request::Tool(ToolRequest::Entries { plan, .. }) => page(&view, plan),
         Request::Read { read: Read::Count { plan }, .. } => {
             if let Some(vtable) = vtable(&plan) {
@@ -124,6 +125,7 @@ fn request(bytes: &[u8]) {
         Request::Read { read: Read::Recorded { id }, .. } => drop(recorded(&view, id).expect("reads cannot fail")),
         Request::Submit { commands } => commands.into_iter().for_each(|bytes| drop(command(bytes))),
         Request::Watch { plan, start, .. } => watch(&plan, start),
+        Request::Follow { watch: request, .. } => watch(&request.plan, request.start),
         Request::Transact { writes, step, .. } => {
             let _ = transaction(writes);
             match step {

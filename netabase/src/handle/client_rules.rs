@@ -6,13 +6,12 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::Start;
-use crate::client_server::{Rules, ScopeLimits, ScopeRule, User};
+use crate::client_server::{RuleRecords, Rules, ScopeLimits, ScopeRule, User, WriteRule};
 use crate::collections::HashMap;
 use crate::error::Result;
 use crate::eventual::ScopeAccess;
-use crate::read::typed::get;
 use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
-use crate::storage::{RowsExt as _, View};
+use crate::storage::View;
 
 /// The rules that say what clients may read and write, for [`Start::client_rules`]. Whatever no rule allows is denied.
 ///
@@ -66,7 +65,10 @@ use crate::storage::{RowsExt as _, View};
 /// - A query returns only the records that the client may read, and a count counts only those. A watch shows a change if the
 ///   client may read the record before or after it.
 /// - A write is applied only if the record is still the one that the rule has seen. For a record with
-///   `consistency = "eventual"`, the rule sees the copy of the member.
+///   `consistency = "eventual"`, the rule sees the copy of the member, and `after` has the merged fields as they would be stored.
+///   Other members can accept concurrent writes.
+/// - If a change of the token or of the rights shows or hides records of a watch, it reports
+///   [`Error::Lagged`](crate::Error::Lagged). A live query returns its new result.
 /// - A removal with `cascade` needs the right to read and to remove each record that goes with it.
 /// - The member calls the rules for every record that a query, a count or a watch selects, until it has found enough readable
 ///   ones. So rules should only compare values, and clients should select few records of others, for example by an index.
@@ -119,7 +121,44 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
                 _ => false,
             }
         };
-        self.rules.writes.insert(RecordId::of_member::<S, R>(), Box::new(rule));
+        self.rules.writes.insert(RecordId::of_member::<S, R>(), WriteRule::Plain(Box::new(rule)));
+        self
+    }
+
+    /// Like [`allow_writes`](Self::allow_writes), with a rule that can read the records on which the nodes agree, also those that
+    /// the user may not read. If it fails or panics, the write is refused. Replaces an earlier rule of either method.
+    ///
+    /// - A write to an agreed record is applied only if everything that the rule has read is unchanged. Otherwise the rule runs
+    ///   again. It sees the earlier writes of the same transaction, and its reads count towards the limits of a transaction.
+    /// - For a record with `consistency = "eventual"`, the rule reads what the member has when it stores the write. A device
+    ///   uploads such records only while its member reaches a majority.
+    ///
+    /// ```
+    /// use netabase::{ClientRules, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Editor { #[netabase(key)] user: u64 }
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Article { #[netabase(key)] id: u64 }
+    /// # #[derive(NetabaseSchema)]
+    /// # enum App { Editor(Editor), Article(Article) }
+    /// # fn log_in(token: &str) -> Option<u64> { token.parse().ok() }
+    ///
+    /// let rules = ClientRules::<App, u64>::new(log_in).allow_writes_with::<Article>(|user, _before, _after, records| {
+    ///     Ok(records.get_record::<Editor>(*user)?.is_some())
+    /// });
+    /// ```
+    #[must_use]
+    pub fn allow_writes_with<R: RecordOf<S>>(
+        mut self,
+        rule: impl Fn(&U, Option<&R>, Option<&R>, &AgreedRecords<S>) -> Result<bool> + Send + Sync + 'static,
+    ) -> Self {
+        let rule = move |user: &User, before: Option<&[u8]>, after: Option<&[u8]>, records| {
+            let decode = |value: Option<&[u8]>| value.map(R::__decode).transpose();
+            let Some(user) = user_of(user) else { return Ok(false) };
+            rule(user, decode(before)?.as_ref(), decode(after)?.as_ref(), &AgreedRecords::new(records))
+        };
+        self.rules.writes.insert(RecordId::of_member::<S, R>(), WriteRule::Reading(Box::new(rule)));
         self
     }
 
@@ -130,15 +169,15 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// It alone decides who reads the record types with a scope, so a node does not start with
     /// [`allow_reads`](Self::allow_reads) for one of them. A write also needs [`allow_writes`](Self::allow_writes).
     ///
-    /// A member calls it for each request, and every second for each scope of a connected device. If it fails or panics, the
-    /// access is refused, but devices keep the scope.
+    /// A member calls it for each request, and every second for each scope of a connected device or a watch. If it fails or
+    /// panics, the access is refused, but devices keep the scope.
     #[must_use]
     pub fn allow_scopes<K: Key>(
         mut self,
         rule: impl Fn(&U, &K, &AgreedRecords<S>) -> Result<ScopeAccess> + Send + Sync + 'static,
     ) -> Self {
         let rule = move |user: &User, scope: &[u8], view: View| match (user_of(user), decode_all(scope)) {
-            (Some(user), Ok(scope)) => rule(user, &scope, &AgreedRecords { view, schema: PhantomData }),
+            (Some(user), Ok(scope)) => rule(user, &scope, &AgreedRecords::new(RuleRecords::View(view))),
             _ => Ok(ScopeAccess::None),
         };
         let scoped = S::__RECORDS.iter().filter(|vtable| vtable.scope.is_some());
@@ -155,20 +194,26 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     }
 }
 
-/// The records on which the nodes agree, as one member has them. The rule of [`ClientRules::allow_scopes`] reads them.
+/// The records on which the nodes agree, as one member has them. The rules of [`ClientRules::allow_scopes`] and
+/// [`ClientRules::allow_writes_with`] read them.
 #[derive(Debug)]
 pub struct AgreedRecords<S> {
-    view: View,
+    records: RuleRecords,
     schema: PhantomData<fn() -> S>,
 }
 
 impl<S: Schema> AgreedRecords<S> {
+    fn new(records: RuleRecords) -> Self {
+        AgreedRecords { records, schema: PhantomData }
+    }
+
     /// Returns the record with this key.
     ///
     /// # Errors
     /// As [`Netabase::get_record`](crate::Netabase::get_record).
     pub fn get_record<R: RecordOf<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Result<Option<R>> {
-        get::<S, R>(&self.view, &key.into_key())
+        let value = self.records.get(RecordId::of_member::<S, R>(), &R::__VTABLE, &key.into_key().to_bytes())?;
+        value.as_deref().map(R::__decode).transpose()
     }
 
     /// Returns the records that a query selects.
@@ -176,7 +221,7 @@ impl<S: Schema> AgreedRecords<S> {
     /// # Errors
     /// As [`Netabase::query`](crate::Netabase::query).
     pub fn query<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Result<Vec<R>> {
-        self.view.select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
+        self.records.query(&query.plan::<S>(), &R::__VTABLE)?.iter().map(|value| R::__decode(value)).collect()
     }
 }
 

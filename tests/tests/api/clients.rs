@@ -4,6 +4,7 @@
 
 mod copy;
 mod eventual;
+mod rights;
 mod rules;
 mod scopes;
 

@@ -49,9 +49,16 @@ impl Batch<'_> {
         let key = self.write_rules.key(write);
         let before = key.as_ref().map(|key| stored_value(&self.draft, record, key)).transpose()?.flatten();
         let Some(key) = key.filter(|_| before.is_none() || matches!(write, Write::Put { .. })) else {
+            if !self.may_write(write)? {
+                return Ok(Err(Refusal::NotAllowed { record }));
+            }
             // The rules have the reason for the refusal.
             return Ok(self.write_rules.apply(&self.draft, self.versions, write, self.next_round())?.1);
         };
+        // Before the merge, which adds a writer to the scope.
+        if !self.may_write_key(record, &key) {
+            return Ok(Err(Refusal::NotAllowed { record }));
+        }
         let replaced = self.current(record, &key)?;
         if let Some(refusal) = self.refuse_unread(record, replaced.as_ref()) {
             return Ok(Err(refusal));
@@ -77,6 +84,9 @@ impl Batch<'_> {
             Ok(joined) => joined,
             Err(reason) => return Ok(Err(Refusal::undecodable(record, reason))),
         };
+        if !self.may_change(record, before.as_deref(), Some(&value)) {
+            return Ok(Err(Refusal::NotAllowed { record }));
+        }
         let joined = Write::Put { record, value };
         let (changes, outcome) = self.write_rules.apply(&self.draft, self.versions, &joined, self.next_round())?;
         let Some(after) = changes.change.as_ref().and_then(|change| change.after.as_ref()) else { return Ok(outcome) };

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Batch;
 use super::effect::Effect;
 use super::stored::stored_value;
-use crate::command::{Outcome, Write};
+use crate::command::{Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp};
 use crate::schema::RecordId;
@@ -20,6 +20,14 @@ impl Batch<'_> {
         if let (Some(fields), Write::Put { .. } | Write::Insert { .. }) = (self.merged_fields(write.record()), write) {
             return self.write_merged(fields, write, false);
         }
+        if !self.may_write(write)? {
+            return Ok(Err(Refusal::NotAllowed { record: write.record() }));
+        }
+        self.write_unmerged(write)
+    }
+
+    /// Applies an allowed write that removes a record, or stores one without merged fields.
+    pub(super) fn write_unmerged(&mut self, write: &Write) -> Result<Outcome> {
         let replaced = match self.write_rules.key(write) {
             Some(key) => self.current(write.record(), &key)?,
             None => None,

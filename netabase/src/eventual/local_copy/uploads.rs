@@ -31,13 +31,9 @@ use crate::schema::RecordId;
 /// large record costs as much as that record.
 const WORK_BYTES_MAX: usize = 512 << 10;
 
-/// Gets the record type, and the stored value before and after the write.
-type WriteRule = Box<dyn Fn(RecordId, Option<&[u8]>, Option<&[u8]>) -> bool + Send>;
-
-/// What the user of a device may write.
+/// The limits of an upload, in addition to the rights of its user.
 pub(crate) struct UploadRules {
     pub(crate) is_read_only: bool,
-    pub(crate) may_write: WriteRule,
     pub(crate) record_bytes_max: usize,
     pub(crate) scope_bytes_max: Option<u64>,
 }
@@ -136,7 +132,7 @@ impl Batch<'_> {
         if before.is_none() && after.is_none() {
             return Ok(Ok(()));
         }
-        if !(rules.may_write)(record, before.as_deref(), after.as_deref()) {
+        if !self.may_write_key(record, key) || !self.may_change(record, before.as_deref(), after.as_deref()) {
             return Ok(Err(WriteRefusal::NotAllowed));
         }
         let added_bytes: u64 = rows.iter().map(|row| row.bytes() as u64).sum();

@@ -10,9 +10,9 @@ use super::message::{Answer, Known, Request, Standing, UPLOAD_ROWS_MAX, Upload};
 use crate::clock;
 use crate::error::Result;
 use crate::eventual::EventualRecords;
-use crate::eventual::local_copy::{UploadRules, scope_names, scope_page, scope_vector};
+use crate::eventual::local_copy::{Rights, UploadRules, scope_names, scope_page, scope_vector};
 use crate::eventual::session::PAGE_BYTES_MAX;
-use crate::schema::codec;
+use crate::schema::{RecordId, codec};
 use crate::tasks::time::{self, Instant};
 
 /// How often a waiting comparison asks the rules again.
@@ -42,6 +42,11 @@ pub(crate) trait DeviceUser {
 
     /// Counts an upload. If the user has sent too much, returns how long they must wait instead, and why.
     fn count_upload(&self, bytes: usize) -> Result<(), (Duration, String)>;
+
+    /// Returns whether the write rule of a record type reads agreed records.
+    fn write_rule_reads(&self, record: RecordId) -> bool;
+
+    fn rights(&self) -> Rights;
 
     fn upload_rules(&self, access: ScopeAccess) -> UploadRules;
 }
@@ -126,12 +131,18 @@ async fn decide(records: &EventualRecords, user: &impl DeviceUser, upload: Uploa
         return Ok(later(wait, reason));
     }
     // The user may have got the right a moment ago.
-    if user.access(&upload.scope) == Ok(ScopeAccess::Read) && !user.confirm().await {
+    let may_be_outdated = user.access(&upload.scope) == Ok(ScopeAccess::Read)
+        || upload.records.iter().flatten().any(|row| user.write_rule_reads(row.record));
+    if may_be_outdated && !user.confirm().await {
         return Ok(later(RIGHTS_INTERVAL, UNCONFIRMED.to_owned()));
     }
     let Ok(access @ (ScopeAccess::Read | ScopeAccess::Write)) = user.access(&upload.scope) else {
         return Ok(Answer::Unavailable);
     };
     let rules = user.upload_rules(access);
-    records.change(move |batch| batch.decide(&upload, &rules)).await.map(Answer::Decided)
+    let rights = user.rights();
+    records
+        .change(move |batch| batch.with_rights(rights, |batch| batch.decide(&upload, &rules)))
+        .await
+        .map(Answer::Decided)
 }

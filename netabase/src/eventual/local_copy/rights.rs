@@ -1,0 +1,54 @@
+//! The rights of the user for whom a member changes its copy.
+//!
+//! Invariant: the batch that stores a write also checks it. So the rules get the value that the write replaces and the value that
+//! readers see afterwards, and no other write comes in between.
+
+use std::sync::Arc;
+
+use super::Batch;
+use super::stored::stored_value;
+use crate::command::Write;
+use crate::error::Result;
+use crate::schema::RecordId;
+
+/// The rules of an application for one user. They get stored values.
+pub(crate) trait UserRights: Send + Sync {
+    fn may_read(&self, record: RecordId, value: &[u8]) -> bool;
+
+    /// Returns whether the record type and the scope of a key allow any write.
+    fn may_write_key(&self, record: RecordId, key: &[u8]) -> bool;
+
+    fn may_change(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool;
+}
+
+/// `None` for a writer that no rules limit.
+pub(crate) type Rights = Option<Arc<dyn UserRights>>;
+
+impl Batch<'_> {
+    /// Makes a change for a user.
+    pub(in crate::eventual) fn with_rights<T>(&mut self, rights: Rights, change: impl FnOnce(&mut Self) -> T) -> T {
+        self.rights = rights;
+        let changed = change(self);
+        self.rights = None;
+        changed
+    }
+
+    pub(super) fn may_write_key(&self, record: RecordId, key: &[u8]) -> bool {
+        self.rights.as_ref().is_none_or(|rights| rights.may_write_key(record, key))
+    }
+
+    pub(super) fn may_change(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
+        self.rights.as_ref().is_none_or(|rights| rights.may_change(record, before, after))
+    }
+
+    /// Returns whether the user may make a write whose value needs no merge.
+    pub(super) fn may_write(&self, write: &Write) -> Result<bool> {
+        if self.rights.is_none() {
+            return Ok(true);
+        }
+        let record = write.record();
+        let Some(key) = self.write_rules.key(write) else { return Ok(false) };
+        let before = stored_value(&self.draft, record, &key)?;
+        Ok(self.may_write_key(record, &key) && self.may_change(record, before.as_deref(), write.value()))
+    }
+}
