@@ -13,7 +13,7 @@ use super::failure::ReadFailure;
 use super::token::Token;
 use super::write_slots::WriteSlots;
 use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
-use crate::cluster::client_message::{Hello, Permission, Request, Welcome};
+use crate::cluster::client_message::{Hello, Permission, Request, TokenHash, Welcome};
 use crate::cluster::{ErrorFactory, Event, Round, Submitter};
 use crate::collections::SortedMap;
 use crate::error::{Error, Result};
@@ -177,6 +177,10 @@ impl Shared {
 
     pub(super) fn hello_with(&self, token: String) -> Request {
         Request::Hello(Hello { cluster: self.target.cluster, schema: self.catalog.summary(), token })
+    }
+
+    pub(crate) fn token_hash(&self) -> TokenHash {
+        self.token.hash()
     }
 
     /// Replaces the token. Later calls wait until the member has accepted it.

@@ -135,10 +135,16 @@ impl Watch {
             });
             let answer = ready!(asking.as_mut().poll(cx));
             self.asking = None;
+            let reads_current = self.first_unread().is_none();
             match answer {
                 Asked::Answered(answer) => self.on_answer(answer),
                 Asked::Refused(error) => return Poll::Ready(Some(Err(error))),
                 Asked::ShutDown => self.ended = true,
+            }
+            // A reader of the current records stops here. If it took the first change, a new token could not discard that.
+            if reads_current && self.first_unread().is_some() {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
             }
         }
     }

@@ -161,14 +161,6 @@ impl Access {
         })
     }
 
-    pub(crate) fn may_write_in_scope(&self, record: RecordId, key: &[u8]) -> bool {
-        self.may_write_key(record, key)
-    }
-
-    pub(crate) fn may_write(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
-        self.may_change(record, before, after)
-    }
-
     /// Returns the rights for a commit of eventually consistent records.
     pub(crate) fn rights(&self) -> Rights {
         (!self.is_unlimited()).then(|| Arc::new(self.clone()) as _)

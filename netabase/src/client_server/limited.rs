@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::access::Access;
 use crate::batch_size::batch_size;
-use crate::command::Write;
+use crate::command::{Outcome, Refusal, Write};
 use crate::error::{Error, Result};
-use crate::eventual::UserRights;
+use crate::eventual::{EventualRecords, UserRights};
 use crate::machine::{OpenTransaction, WriteRules};
 use crate::schema::{After, Plan, RecordId, RecordVtable};
 use crate::storage::{PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, View, not_in_index};
@@ -32,6 +32,23 @@ impl Access {
             return Err(not_in_index(vtable));
         }
         Ok(())
+    }
+
+    /// Makes a write to an eventually consistent record, if the rules allow it in the commit. A rule may refuse it because this
+    /// member lacks agreed writes. So it is asked again if `catch_up` returns `true`.
+    pub(crate) async fn write_eventual(
+        &self,
+        records: &EventualRecords,
+        replaced: Option<Bytes>,
+        write: Write,
+        catch_up: impl Future<Output = bool>,
+    ) -> Result<Option<Outcome>> {
+        let commit = || records.write_as(self.rights(), None, replaced.clone(), write.clone());
+        let outcome = commit().await?;
+
+        let reads_agreed = |record| self.write_rule_reads(record) || self.scoped_type(record).is_some();
+        let may_be_outdated = matches!(outcome, Some(Err(Refusal::NotAllowed { record })) if reads_agreed(record));
+        if may_be_outdated && catch_up.await { commit().await } else { Ok(outcome) }
     }
 
     /// Returns the type of a record that a write concerns, and that the client may not change in this way. The transaction notes

@@ -52,4 +52,6 @@ pub(crate) use self::write_rule::{RuleRecords, WriteRule};
 pub(crate) use self::{
     access::Access,
     limited::{readable_count, readable_rows},
+    serve::CATCH_UP_TIMEOUT,
+    watch_rights::{Selection, WatchRights},
 };

@@ -41,7 +41,7 @@ use crate::tasks;
 use crate::tasks::time::Instant;
 
 /// How long a request waits until this member has applied what the client has seen.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often expired leases are removed.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
 /// How many counts and hashes run at a time. Each reads all rows of its kind.

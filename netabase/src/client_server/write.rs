@@ -108,15 +108,8 @@ impl ClientRequestHandler {
             },
         };
 
-        let commit = || records.write_as(access.rights(), None, replaced.clone(), write.clone());
-        let checked_round = access.write_rule_reads(write.record()).then(|| self.parts.views.view().applied());
-        let mut outcome = commit().await;
-        if let (Ok(Some(Err(Refusal::NotAllowed { .. }))), Some(round)) = (&outcome, checked_round)
-            && self.catches_up_from(round).await
-        {
-            outcome = commit().await;
-        }
-        outcome.map_err(write_error)
+        let catch_up = self.catches_up_from(self.parts.views.view().applied());
+        access.write_eventual(records, replaced, write, catch_up).await.map_err(write_error)
     }
 
     fn current_value(&self, records: &EventualRecords, write: &Write) -> Result<Option<Bytes>, ServerError> {

@@ -38,7 +38,7 @@ use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::ExchangedRecords;
 use crate::network::Network;
-use crate::schema::{RecordId, RecordVtable};
+use crate::schema::{Plan, RecordId, RecordVtable};
 
 /// A node or a client whose records can be read.
 pub(crate) trait Backend: Any + Debug + Send + Sync {
@@ -71,6 +71,11 @@ pub(crate) trait Running: Backend {
     /// Stops the node, or disconnects the client.
     fn shut_down(&self) -> BoxFuture<'_, Result<()>>;
 
+    /// Returns the hash of the token, if this is a client.
+    fn token_hash(&self) -> Option<[u8; 32]> {
+        None
+    }
+
     fn is_client(&self) -> bool {
         false
     }
@@ -84,6 +89,22 @@ pub(crate) trait Running: Backend {
         write: Write,
     ) -> BoxFuture<'_, Result<Option<Applied>>> {
         Box::pin(write_to_copy(self, request, replaced, write))
+    }
+
+    /// Fails if the rules for clients refuse the removal of an eventually consistent record that the plan selects.
+    fn check_removable<'a>(&'a self, _: &'a Plan) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Removes those of these eventually consistent records that the plan still selects, and adds their number to `removed`.
+    fn remove_selected<'a>(
+        &'a self,
+        plan: &'a Plan,
+        vtable: &'a RecordVtable,
+        keys: Vec<Bytes>,
+        removed: &'a mut u64,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(remove_from_copy(self, plan, vtable, keys, removed))
     }
 
     /// Fails on a node of a private network, which cannot do what `call` does.
@@ -118,6 +139,18 @@ async fn write_to_copy(
     let records = backend.exchanged("write")?.records;
     let outcome = records.write(request, replaced, write).await?;
     outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
+}
+
+async fn remove_from_copy(
+    backend: &(impl Running + ?Sized),
+    plan: &Plan,
+    vtable: &RecordVtable,
+    keys: Vec<Bytes>,
+    removed: &mut u64,
+) -> Result<()> {
+    let records = backend.exchanged("remove_records")?.records;
+    *removed += records.remove_selected(None, plan.clone(), *vtable, keys).await?.number.unwrap_or(0);
+    Ok(())
 }
 
 pub(super) fn refused_on_client(call: &str) -> Error {

@@ -125,7 +125,8 @@ impl<S: Schema> Netabase<S> {
         }
     }
 
-    /// Replaces the token of this client, for example before it expires. The member uses the new one within a second.
+    /// Replaces the token of this client, for example before it expires. Later calls use the new one, and open watches and live
+    /// queries [follow it](crate::docs::watches#when-rights-change).
     ///
     /// Has no effect on a node, which may access all records.
     pub fn set_token(&self, token: impl Into<String>) {

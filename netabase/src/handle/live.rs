@@ -29,7 +29,8 @@ impl<S: Schema> Netabase<S> {
     /// Returns the result of a query, and again whenever it has changed.
     ///
     /// Unlike a [`watch`](Self::watch), this takes any query, also with `limit` and `reverse`. A change outside of the result
-    /// does not run the query again. A slow reader skips results, and gets the newest one.
+    /// does not run the query again. A slow reader skips results, and gets the newest one. On a client, the result also
+    /// follows the token and the rights of its user.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -103,6 +104,8 @@ pub(super) struct LiveValues {
     /// Whether a change may have affected the last result.
     is_stale: bool,
     reading: Option<Answer<Vec<Bytes>>>,
+    /// The hash of the token with which the query last ran.
+    token: Option<[u8; 32]>,
     result: Option<Vec<Bytes>>,
     /// The index key and the key of the last record, if the result has reached its limit.
     end: Option<(Vec<u8>, Vec<u8>)>,
@@ -125,6 +128,7 @@ impl LiveValues {
             changes,
             is_stale: true,
             reading: None,
+            token: None,
             result: None,
             end: None,
         })
@@ -132,6 +136,13 @@ impl LiveValues {
 
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<&[Bytes]>>> {
         loop {
+            // A result for the earlier user must not be returned.
+            let token = self.origin.token_hash();
+            if std::mem::replace(&mut self.token, token) != token {
+                self.reading = None;
+                self.is_stale = true;
+            }
+
             if let Some(reading) = &mut self.reading {
                 let values = ready!(Pin::new(reading).poll(cx));
                 (self.reading, self.is_stale) = (None, values.is_err());

@@ -10,14 +10,12 @@
 
 #[cfg(feature = "client")]
 mod agreed;
+mod eventual;
 mod pace;
-
-use futures::future::join_all;
 
 use self::pace::Pace;
 use super::origin::Origin;
 use super::{Answer, Netabase};
-use crate::command::Write;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -34,7 +32,9 @@ impl<S: Schema> Netabase<S> {
     /// between. Readers and watches see the records disappear step by step, but never a reference to a missing record. A record
     /// that is changed meanwhile is removed only if the query still selects it. One that is written behind the current step remains.
     ///
-    /// For records with `consistency = "eventual"`, the query selects among those that this node has.
+    /// For records with `consistency = "eventual"`, the query selects among those that this node has. If the rules for clients
+    /// refuse one of them, a client without a copy removes none, unless a record or a right changes during the call. A device
+    /// removes them from its copy, and the nodes decide about each one later.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -70,22 +70,7 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static Rec
     if !vtable.eventual {
         return agreed::remove_all(origin, plan, vtable).await;
     }
-    let (mut rest, mut removed) = (Rest::new(plan, vtable), 0);
-    while !rest.is_empty() {
-        let step = rest.next_step(origin).await.map_err(|error| error.after_writes(removed))?;
-        let remove = |(place, _): &(After, u64)| {
-            origin.write_eventual(
-                None,
-                None,
-                Write::Remove { record: rest.plan.record, key: place.key().to_vec().into() },
-            )
-        };
-        let outcomes = join_all(step.rows.iter().map(remove)).await;
-        removed += outcomes.iter().filter(|it| matches!(it, Ok(Some(applied)) if applied.existed)).count() as u64;
-        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop)).map_err(|error| error.after_writes(removed))?;
-        rest.advance(step);
-    }
-    Ok(removed)
+    eventual::remove_all(origin, plan, vtable).await
 }
 
 /// The records of a plan that are still to be removed.

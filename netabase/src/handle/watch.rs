@@ -213,7 +213,8 @@ impl<R: Record> Changes<R> {
     ///
     /// # Errors
     /// The watch continues after these errors:
-    /// - [`Error::Lagged`] if changes were discarded before they were read. Read the watched records again.
+    /// - [`Error::Lagged`] if changes were discarded before they were read, or if the
+    ///   [rights of a client](crate::docs::watches#when-rights-change) show or hide other records now. Read the watched records again.
     /// - [`Error::Codec`] if one record cannot be decoded.
     /// - [`Error::NotAuthorized`] each time that the members have refused the token of a client for the timeout of a call.
     ///   Renew it with `set_token`: no change is missed.

@@ -83,9 +83,12 @@ impl Watch {
                 self.call.renew()?;
                 self.next_login = Instant::now() + LOGIN_INTERVAL;
             }
+            self.changes.check_rights(&self.call.caller).await?;
+
+            let next_check = self.next_login.min(Instant::now() + CallerChanges::RIGHTS_INTERVAL);
             tokio::select! {
                 biased;
-                () = sleep_until(self.next_login) => {}
+                () = sleep_until(next_check) => {}
                 event = self.next_data() => return event,
             }
             if Instant::now() >= quiet_until {

@@ -137,3 +137,25 @@ async fn a_user_reaches_only_own_scopes() -> Result<()> {
     assert_eq!(db.query(boards::Note::by_text("second")).await?, [boards::Note::of("team", 2, "second")]);
     cluster.shutdown().await
 }
+
+#[test]
+fn a_watch_ends_when_its_user_gains_or_loses_a_scope() {
+    netabase_tests::one_seed().run(async |_| {
+        let cluster = Cluster::<Boards>::start(1).client_rules(boards::rules()).await?;
+        let db = cluster.node(0);
+        db.put_record(boards::Note::of("team", 1, "first")).await?;
+        let user = HttpUser::of_api(Api::new(db.json()?).with_client_rules()?)?.with_token("user ada");
+
+        let mut events = user.watch("note?current=true").await;
+        events.expect("ready").await;
+        db.put_record(Grant::of("ada", "team", false)).await?;
+        assert_eq!(events.expect("problem").await["code"], "missed_changes");
+
+        let mut events = user.watch("note?current=true").await;
+        events.expect("record").await;
+        events.expect("ready").await;
+        db.remove_record::<Grant>(("ada", "team")).await?;
+        assert_eq!(events.expect("problem").await["code"], "missed_changes");
+        cluster.shutdown().await
+    });
+}

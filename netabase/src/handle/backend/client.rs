@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use self::reads::RemoteRecords;
 use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
-use super::{Backend, RecordSource, Running, refused_on_client, write_to_copy};
+use super::{Backend, RecordSource, Running, refused_on_client, remove_from_copy, write_to_copy};
 use crate::client::{Client, MemberReader, PredictedRefusals, Run};
 use crate::cluster::{Event, Submitter};
 use crate::command::{Applied, RequestId, Write};
@@ -23,7 +23,7 @@ use crate::handle::updates::UpdateQueues;
 use crate::handle::{Origin, Status, status};
 use crate::machine::Recorded;
 use crate::network::Network;
-use crate::schema::{Catalog, RecordId, RecordVtable};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 
 #[derive(Debug)]
 struct ClientBackend {
@@ -100,6 +100,10 @@ impl Running for ClientBackend {
         Ok(self)
     }
 
+    fn token_hash(&self) -> Option<[u8; 32]> {
+        Some(self.client.shared.token_hash())
+    }
+
     fn is_client(&self) -> bool {
         true
     }
@@ -118,6 +122,25 @@ impl Running for ClientBackend {
             let outcome = shared.write(replaced, write).await?;
             outcome.transpose().map_err(|refusal| refusal.into_error(&shared.catalog))
         })
+    }
+
+    fn check_removable<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, Result<()>> {
+        let shared = &self.client.shared;
+        Box::pin(async { if shared.stores(plan.record) { Ok(()) } else { shared.check_removable(plan).await } })
+    }
+
+    fn remove_selected<'a>(
+        &'a self,
+        plan: &'a Plan,
+        vtable: &'a RecordVtable,
+        keys: Vec<Bytes>,
+        removed: &'a mut u64,
+    ) -> BoxFuture<'a, Result<()>> {
+        let shared = &self.client.shared;
+        if shared.stores(plan.record) {
+            return Box::pin(remove_from_copy(self, plan, vtable, keys, removed));
+        }
+        Box::pin(shared.remove_selected(plan, keys, removed))
     }
 }
 

@@ -9,6 +9,7 @@ mod tag;
 
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -16,7 +17,7 @@ use tokio::sync::Semaphore;
 pub(crate) use self::operations::{Operation, OperationKind, Rejection, Written};
 pub(crate) use self::tag::{Condition, Tag};
 use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, RecordType};
-use crate::client_server::{Access, Rules, readable_count, readable_rows};
+use crate::client_server::{Access, Rules, Selection, WatchRights, readable_count, readable_rows};
 use crate::error::{Error, Result};
 use crate::handle::{Cursor, Page, PageToken};
 use crate::schema::{Plan, RecordId, RecordVtable, VersionDescriptor};
@@ -105,14 +106,18 @@ impl Caller {
         with_current: bool,
     ) -> Result<CallerChanges> {
         let (record_type, version) = (self.records.record_type(name)?, self.version(name)?);
-        if !self.access.is_unlimited() {
-            self.checked_view(record_type, &query.plan(record_type, version)?)?;
-        }
         let changes = match after {
             None if !with_current => self.records.watch_from_now(name, query).await?,
             after => self.records.watch(name, query, after).await?,
         };
-        Ok(CallerChanges { changes, record: record_type.id })
+
+        let mut followed = None;
+        if !self.access.is_unlimited() {
+            let selection = Selection { plan: query.plan(record_type, version)?, vtable: record_type.vtable };
+            let view = self.checked_view(record_type, &selection.plan)?;
+            followed = Some((WatchRights::new(&self.access, &selection, view).await, selection));
+        }
+        Ok(CallerChanges { changes, record: record_type.id, followed })
     }
 
     fn checked_view(&self, record_type: RecordType<'_>, plan: &Plan) -> Result<View> {
@@ -137,13 +142,28 @@ impl Caller {
     }
 }
 
-/// A watch. Each call names the caller, whose rights may change while it runs. Both calls are cancel safe.
+/// A watch. Each call names the caller, whose rights may change while it runs. All calls are cancel safe.
 pub(crate) struct CallerChanges {
     changes: JsonChanges,
     record: RecordId,
+    /// `None` if no rules limit the caller.
+    followed: Option<(WatchRights, Selection)>,
 }
 
 impl CallerChanges {
+    /// How often to call [`check_rights`](Self::check_rights).
+    pub(crate) const RIGHTS_INTERVAL: Duration = WatchRights::INTERVAL;
+
+    /// Fails with [`Error::Lagged`] if the caller may read other records than at the start of the watch.
+    pub(crate) async fn check_rights(&mut self, caller: &Caller) -> Result<()> {
+        let Some((rights, selection)) = &mut self.followed else { return Ok(()) };
+        let view = caller.records.origin()?.node("with_client_rules")?.view_of(selection.vtable)?;
+        if rights.have_changed(&caller.access, selection, view, false).await {
+            return Err(Error::Lagged { missed: 0 });
+        }
+        Ok(())
+    }
+
     /// Returns the next current record, or `None` once they are complete.
     pub(crate) async fn next_current(&mut self, caller: &Caller) -> Result<Option<Value>> {
         loop {
@@ -159,6 +179,9 @@ impl CallerChanges {
         loop {
             tokio::task::coop::consume_budget().await;
             let event = poll_fn(|cx| self.changes.source.poll_next(cx)).await.ok_or(Error::ShutDown)??;
+            if self.followed.as_mut().is_some_and(|(rights, _)| rights.differ_for(&caller.access, &event.change)) {
+                return Err(Error::Lagged { missed: 0 });
+            }
             let change = self.changes.shown(&event, |value| caller.access.may_read(self.record, value))?;
             if caller.access.is_unlimited() || change.record.is_some() || change.previous.is_some() {
                 return Ok(change);

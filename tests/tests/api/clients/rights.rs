@@ -23,6 +23,8 @@ test_in_simulation!(
     a_renewed_token_does_not_disturb_a_watch,
     a_live_query_follows_scopes_in_both_directions,
     a_live_query_follows_the_user_of_its_token,
+    a_removal_leaves_a_record_that_is_no_longer_selected,
+    a_refused_removal_removes_nothing,
 );
 
 /// Lets a user write in a team. No user may read it.
@@ -300,5 +302,38 @@ async fn a_live_query_follows_the_user_of_its_token() -> Result<()> {
 
     user.store(2, Ordering::Relaxed);
     assert_eq!(shown(&mut live, 2 * SECOND).await?, [task(2, 2)]);
+    cluster.shutdown().await
+}
+
+async fn a_removal_leaves_a_record_that_is_no_longer_selected() -> Result<()> {
+    let (cluster, node, client) = started(1, rules().allow_writes::<Seat>(|_, _, _| true)).await?;
+    cluster.delay_disk(0, Some(SECOND / 10..SECOND / 5));
+    for db in [&node, &client] {
+        node.put_records([seat(1, 1), seat(2, 1)]).await?;
+        // The change waits for the sync of another write, so the removal still reads its key.
+        let race = async {
+            sleep(SECOND / 100).await;
+            futures::try_join!(node.put_record(seat(1, 2)), db.remove_records(Seat::by_owner(1_u64)))
+        };
+        let (_, (_, removed)) = futures::try_join!(node.put_record(seat(0, 0)), race)?;
+        assert_eq!(removed, 1);
+        assert_eq!(node.query(Seat::all()).await?, [seat(0, 0), seat(1, 2)]);
+    }
+    cluster.shutdown().await
+}
+
+async fn a_refused_removal_removes_nothing() -> Result<()> {
+    let (cluster, node, db) = started(1, rules()).await?;
+    let hidden = Seat { team: 1, ..seat(0, 1) };
+    node.put_records((0..9).map(|id| seat(id, 1)).chain([seat(9, 2), hidden.clone()])).await?;
+    for batch_size in [100, 2] {
+        limit_batches(batch_size);
+        assert_denied(db.remove_records(Seat::all()).await);
+        assert_eq!(node.count(Seat::all()).await?, 11);
+    }
+
+    assert_eq!(db.remove_records(Seat::all().limit(3)).await?, 3);
+    assert_eq!(db.remove_records(Seat::by_owner(1_u64).reverse()).await?, 6);
+    assert_eq!(node.query(Seat::all()).await?, [seat(9, 2), hidden]);
     cluster.shutdown().await
 }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Caller, Condition, Tag};
-use crate::command::{Refusal, RequestId, Write};
+use crate::client_server::CATCH_UP_TIMEOUT;
+use crate::command::{Applied, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::handle::encode::check_size;
 use crate::handle::idempotent::transact_once;
@@ -20,6 +21,7 @@ use crate::handle::json::{RecordType, invalid};
 use crate::handle::removal::with_cascade;
 use crate::handle::transaction::{Run, TransactOptions, transact};
 use crate::schema::{RecordId, unreadable_value};
+use crate::tasks::time;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Operation {
@@ -188,15 +190,23 @@ impl Caller {
                 (*value, replaced) =
                     (self.records.checked(*record_type, record, current.as_ref()).await?.1, before.clone());
             }
-            let is_in_scope = self.access.may_write_in_scope(record_type.id, key);
-            if !is_in_scope || !self.access.may_write(record_type.id, before.as_deref(), write.value()) {
-                return Err(self.not_allowed(record_type.id));
-            }
             // Nothing is written if the record has changed meanwhile.
-            if self.records.origin()?.write_eventual(None, replaced, write.clone()).await?.is_some() {
+            if self.commit_eventual(replaced, write.clone()).await?.is_some() {
                 return Ok(());
             }
         }
+    }
+
+    async fn commit_eventual(&self, replaced: Option<Bytes>, write: Write) -> Result<Option<Applied>> {
+        let origin = self.records.origin()?;
+        if self.access.is_unlimited() {
+            return origin.write_eventual(None, replaced, write).await;
+        }
+
+        let records = origin.exchanged("write")?.records;
+        let catch_up = async { matches!(time::timeout(CATCH_UP_TIMEOUT, origin.confirm_reads()).await, Ok(Ok(()))) };
+        let outcome = self.access.write_eventual(&records, replaced, write, catch_up).await?;
+        outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
     }
 
     async fn transact(
