@@ -30,7 +30,7 @@ impl Level {
     pub(crate) const FIRST: Level = Level(1);
     /// The leader converts rows for all nodes, and peers compare their record types before they exchange records.
     pub(crate) const SECOND: Level = Level(2);
-    /// A removal is one decision at any size, and numbers are taken in blocks.
+    /// A member follows the rights of a watch's user, and removes eventually consistent records by query.
     pub(crate) const THIRD: Level = Level(3);
     const NEWEST: Level = Level::THIRD;
 
