@@ -17,7 +17,7 @@ pub(crate) struct Applied {
     pub(crate) round: u64,
     /// Whether there was a record with the same key before. For a transaction, this refers to its only write.
     pub(crate) existed: bool,
-    /// The result of [`Action::TakeNumber`](super::Action::TakeNumber).
+    /// The result of [`Action::TakeNumber`](super::Action::TakeNumber), or how many eventual records a step has removed.
     pub(crate) number: Option<u64>,
 }
 
