@@ -168,6 +168,7 @@ pub(crate) fn record(
     let has_generated_key = has_generated_key(&generated, &key, &parameters, mistakes);
     let ttl = attributes.ttl.as_ref().and_then(|name| ttl::field(name, &input.ident, &all, mistakes));
     index::remove_duplicates(&mut indexes, mistakes);
+    index::check_clearing(&indexes, &key, mistakes);
     index::check_type_names(&mut indexes, &input.ident, mistakes);
     let key = match (key.len(), key.pop()) {
         (1, Some(field)) => Key::One(Box::new(field)),

@@ -4,6 +4,7 @@ pub(crate) const NETABASE: &str = "netabase";
 pub(crate) const SERDE: &str = "serde";
 
 pub(crate) const CASCADE: &str = "cascade";
+pub(crate) const CLEAR: &str = "clear";
 pub(crate) const CONSISTENCY: &str = "consistency";
 pub(crate) const CRATE: &str = "crate";
 pub(crate) const EACH: &str = "each";

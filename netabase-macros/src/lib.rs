@@ -41,6 +41,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `scope` | the first key field | a device can store only the records with some values of it; only with `consistency = "eventual"` |
 /// | `references(Project)` | a field | it holds keys of existing records, which cannot be removed meanwhile |
 /// | `references(Project, cascade)` | a field | the same, but removing that record also removes this one |
+/// | `references(Project, clear)` | an `Option`, a list or a set | the same, but removing that record takes its key out of this field |
 /// | `merge` | a `Counter`, `Set` or `Text` field | the changes of all nodes count; only with `consistency = "eventual"` |
 /// | `since = 2` | a field | version 2 of the record has added this field, see below |
 /// | `retired = 3` | a field | version 3 no longer stores this field, see below |

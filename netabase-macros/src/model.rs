@@ -164,7 +164,16 @@ pub(crate) enum Kind {
 
 pub(crate) struct Reference {
     pub(crate) target: Path,
-    pub(crate) cascades: bool,
+    pub(crate) rule: OnRemoval,
+}
+
+/// What the removal of a record does to one that refers to it.
+#[derive(Clone)]
+pub(crate) enum OnRemoval {
+    Restrict,
+    Cascade,
+    /// With the word in the attribute.
+    Clear(Ident),
 }
 
 /// Where the keys of an index come from.

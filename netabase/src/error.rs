@@ -108,10 +108,10 @@ pub enum Error {
     },
 
     /// The cascades of a transaction exceed 256 records or 4 MiB, so nothing was written. Outside of transactions, a cascade can
-    /// have any size, unless it is a cycle or has records that the client may not read.
+    /// have any size. Records that lose a reference count, too, and may have 512 KiB.
     #[error(
-        "the removal would take more than 256 records or 4 MiB with it in one step: first remove each `{record}` whose \
-         `{index}` refers to the record, with `remove_records`"
+        "the removal would take more than 256 records or 4 MiB with it in one step, through the `{index}` of \
+         `{record}`: remove the record outside of a transaction"
     )]
     CascadeTooLarge {
         /// The stored name of a record type that refers to the removed record.

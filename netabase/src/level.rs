@@ -30,7 +30,7 @@ impl Level {
     pub(crate) const FIRST: Level = Level(1);
     /// The leader converts rows for all nodes, and peers compare their record types before they exchange records.
     pub(crate) const SECOND: Level = Level(2);
-    /// A member follows the rights of a watch's user, and removes eventually consistent records by query.
+    /// A removal is one decision, numbers come in blocks, and a member follows the rights of a watch's user.
     pub(crate) const THIRD: Level = Level(3);
     const NEWEST: Level = Level::THIRD;
 

@@ -134,6 +134,7 @@ impl<S> Store<S> {
     fn from_engine(engine: Arc<dyn Engine>, catalog: Catalog) -> Result<Self> {
         // 0 bytes for the change table: a store without a node has no watchers.
         let mut store = storage::Store::open_with(engine, 0)?;
+        store.keep_removed_numbers(true);
         let versions = bind_schema(&mut store, &catalog, RoundSource::Standalone, &catalog.newest())?;
         expire::log_if_clock_ahead(&store.view())?;
         let (write_rules, views) = (WriteRules::new(&catalog), store.views());

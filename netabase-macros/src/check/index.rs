@@ -8,7 +8,7 @@ use syn::ext::IdentExt;
 use super::part::Context;
 use super::{KEY_FIELDS_MAX, names};
 use crate::diagnostics::Mistakes;
-use crate::model::{Field, Index, Indexed, Kind, Part, Reference, Source, member_name, stored_name};
+use crate::model::{Field, Index, Indexed, Kind, OnRemoval, Part, Reference, Source, member_name, stored_name};
 use crate::{attr, keyword};
 
 /// Returns the index and the filter on a field. A reference needs an index, and gets one if the field has none.
@@ -34,7 +34,7 @@ pub(super) fn of_field(
                 "a reference holds keys as they are: remove `lowercase` or `words`, or move that index to the struct";
             mistakes.at(&reference.word, message);
         } else {
-            index.reference = reference.target.clone().map(|target| Reference { target, cascades: reference.cascades });
+            index.reference = reference.target.clone().map(|target| Reference { target, rule: reference.rule.clone() });
         }
     }
     let filter = written.filter.as_ref().and_then(|it| on_field(field, context, it, it.function.as_ref(), mistakes));
@@ -201,6 +201,28 @@ pub(super) fn check_type_names(indexes: &mut [Index], record: &Ident, mistakes: 
         let instead = format!("{record}{}", names::pascal_case(&index.stored_name()));
         let name = index.key_type.clone();
         index.key_type = names::unused_name(name, &index.types(), " for this index", &instead, mistakes);
+    }
+}
+
+/// Reports references with `clear` whose field cannot always lose a key.
+pub(super) fn check_clearing(indexes: &[Index], key: &[Field], mistakes: &mut Mistakes) {
+    for index in indexes {
+        let Some(Reference { rule: OnRemoval::Clear(word), .. }) = &index.reference else { continue };
+        let [Part { field, source, .. }] = index.parts() else { continue };
+        let is_whole_field = |part: &Part| part.field.member == field.member && matches!(part.source, Source::Whole);
+        let is_in_unique = |other: &Index| other.kind == Kind::Unique && other.parts().iter().any(is_whole_field);
+
+        let message = if key.iter().any(|in_key| in_key.member == field.member) {
+            "`clear` would change the key of the record: use `cascade`"
+        } else if matches!(source, Source::Whole) {
+            "`clear` needs a field that can be empty: make it an `Option`, a list or a set, or use `cascade`"
+        } else if indexes.iter().any(is_in_unique) {
+            "`clear` could give two records the same values in a unique index with this field: use `cascade`, or remove \
+             `clear` and change the records first"
+        } else {
+            continue;
+        };
+        mistakes.at(word, message);
     }
 }
 

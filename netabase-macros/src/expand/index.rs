@@ -7,7 +7,7 @@ use quote::{quote, quote_spanned};
 use super::generics::used_generics;
 use super::place;
 use crate::check::{self, is_common, mentions};
-use crate::model::{Field, Index, Indexed, Kind, Part, Record, Reference, Source};
+use crate::model::{Field, Index, Indexed, Kind, OnRemoval, Part, Record, Reference, Source};
 
 /// Returns the type that an index is searched for: that of its field, or the tuple of its fields.
 fn searched_type(index: &Index) -> TokenStream {
@@ -170,9 +170,40 @@ fn vtable(record: &Record, index: &Index) -> TokenStream {
         });
     let many = many.chain(is_function.then(|| quote!(.with_many(0, true))));
     let computed = index.is_computed().then(|| quote!(.computed()));
-    let reference = index.reference.as_ref().map(|Reference { target, cascades }| {
+    let reference = index.reference.as_ref().map(|Reference { target, rule }| {
         let target = record.without_self(target);
-        quote!(.references(<#(#types)* as #private::RefersTo<#target, _>>::TARGET, #cascades))
+        let rule = match rule {
+            OnRemoval::Restrict => quote!(Restrict, #private::None),
+            OnRemoval::Cascade => quote!(Cascade, #private::None),
+            OnRemoval::Clear(_) => {
+                let clear = index.parts().iter().map(|part| clear(record, part));
+                quote!(Clear, #private::Some(|__value, __is_removed| {
+                    #private::change_value::<Self>(__value, |__record| { #(#clear)* })
+                }))
+            }
+        };
+        quote!(.references(<#(#types)* as #private::RefersTo<#target, _>>::TARGET, #private::OnRemoval::#rule))
     });
     quote!(#private::IndexVtable::new(#name, #unique, #form) #(#many)* #computed #reference)
+}
+
+/// Returns the statement that takes the keys of removed records out of a field.
+fn clear(record: &Record, Part { field: Field { member, ty }, source, .. }: &Part) -> TokenStream {
+    let private = record.runtime.private();
+    let here = record.runtime.private_at(place(ty));
+    let is_removed = quote!(__is_removed);
+    let field = quote!(__record.#member);
+    match source {
+        Source::IfSome => quote!(let _ = #field.take_if(|__key| #is_removed(&#private::Key::to_bytes(&*__key)));),
+        Source::Elements { is_optional: true } | Source::InVec { is_optional: true, .. } => quote_spanned! {place(ty)=>
+            if let #here::Some(__keys) = &mut #field {
+                #here::ClearElements::clear_elements(__keys, #is_removed);
+            }
+        },
+        Source::Elements { .. } | Source::InVec { .. } => {
+            quote_spanned!(place(ty)=> <#ty as #here::ClearElements>::clear_elements(&mut #field, #is_removed);)
+        }
+        // This was reported.
+        Source::Whole | Source::Lowercase | Source::Words => TokenStream::new(),
+    }
 }

@@ -6,7 +6,9 @@
 //! ```
 //!
 //! The last line shows that the export is complete. Without it, an import could not tell a failed export from a short one.
+//! It also has the counters of generated keys that are ahead of their records: `"last_numbers":{"account":9}`.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use csv::{QuoteStyle, WriterBuilder};
@@ -15,7 +17,7 @@ use indicatif::ProgressBar;
 use netabase::tools::ValueType;
 use netabase::{JsonEntry, JsonQuery, JsonRecords, JsonType};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::Session;
 use crate::cell::{DEFAULT, marked};
@@ -68,8 +70,22 @@ impl Session<'_> {
             };
             read_pages(records, name, &all, None, print).await?;
         }
-        print_text(END)
+
+        let mut last_numbers = BTreeMap::new();
+        for name in &types {
+            last_numbers.extend(unstored_last_number(records, name).await?.map(|last| (name, last)));
+        }
+        if last_numbers.is_empty() {
+            return print_text(END);
+        }
+        print_json([json!({"end": true, "last_numbers": last_numbers})])
     }
+}
+
+/// Returns the last generated number of a record type, unless its record exists, and so takes it along.
+async fn unstored_last_number(records: &JsonRecords, record_type: &str) -> Result<Option<u64>> {
+    let Some(last) = records.last_number(record_type).await? else { return Ok(None) };
+    Ok(records.get_record(record_type, &last.into()).await?.is_none().then_some(last))
 }
 
 /// Returns the names of the record types, each after those to which it refers, so that an import finds them.

@@ -142,7 +142,20 @@ impl Importer<'_> {
                 pass = Pass::Last;
             }
         }
-        read
+        read?;
+        self.skip_numbers(&source.last_numbers).await
+    }
+
+    async fn skip_numbers(&self, last_numbers: &[(String, u64)]) -> Result {
+        for (name, last) in last_numbers.iter().filter(|_| !self.import.dry_run) {
+            match self.records.skip_numbers(name, *last).await {
+Err(netabase::Error::NotAuthorized { .. } | netabase::Error::UpgradePending { .. }) => self.report.notice(&format!(
+"The numbers of `{name}` up to {last} may be used again. To prevent that, import the last line as an admin, once all nodes run 0.1.3."
+)),
+skipped => skipped?,
+}
+        }
+        Ok(())
     }
 
     async fn store(&mut self, Batch { record_type, rows, .. }: Batch, pass: Pass) -> Result {

@@ -29,6 +29,7 @@ mod manage;
 mod member_selector;
 pub(crate) mod nesting;
 mod read;
+mod removal;
 mod run;
 mod shared;
 mod thread;

@@ -19,6 +19,7 @@ use crate::cluster::tool_message::{Entries, ToolRequest};
 use crate::command::RequestId;
 use crate::entropy;
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::machine::Recorded;
 use crate::network::Channel;
 use crate::schema::{After, KeyForm, Plan, RecordId, codec};
@@ -124,6 +125,14 @@ impl MemberReader {
 
     pub(crate) async fn groups(&self, plan: Plan, form: KeyForm) -> Result<Vec<Group>> {
         self.read_plan(&plan, Read::Groups { plan: plan.clone(), form }).await
+    }
+
+    /// Returns 0 if the member is below protocol level 3.
+    pub(crate) async fn last_number(&self, record: RecordId) -> Result<u64> {
+        if !self.shared.member_supports(Level::THIRD) {
+            return Ok(0);
+        }
+        self.shared.read(|| self.request(Read::LastNumber { record })).await
     }
 
     async fn read_plan<T: DeserializeOwned>(&self, plan: &Plan, read: Read) -> Result<T> {

@@ -29,14 +29,11 @@ use crate::collections::HashMap;
 use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
+use crate::machine::EXPIRY_REMOVAL_TIMEOUT;
 use crate::schema::{Plan, RecordId};
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
-/// How long a write waits for the removal of an expired record that prevents it. Usually the leader removes the record
-/// within a tenth of a second. It does not if there is no leader, or if the clocks of a majority are behind that of the
-/// reading member: then the write is refused.
-const EXPIRY_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a run waits for a lease. It is less than the time limit of a run, so that the caller learns the real cause.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
 

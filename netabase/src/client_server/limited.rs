@@ -1,7 +1,5 @@
 //! Applies the rights of a client to queries and to writes.
 
-use std::cell::RefCell;
-
 use bytes::Bytes;
 
 use super::access::Access;
@@ -9,9 +7,16 @@ use crate::batch_size::batch_size;
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::{Error, Result};
 use crate::eventual::{EventualRecords, UserRights};
-use crate::machine::{OpenTransaction, WriteRules};
+use crate::machine::{Affected, Effect, OpenTransaction, WriteRules};
 use crate::schema::{After, Plan, RecordId, RecordVtable};
 use crate::storage::{PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, View, not_in_index};
+
+/// Whether a check asks the write rules that read agreed records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadingRules {
+    Ask,
+    Skip,
+}
 
 impl Access {
     /// Refuses a plan whose success or error would tell something about a record that the client may not read.
@@ -57,45 +62,70 @@ impl Access {
         &self,
         seen: &mut OpenTransaction,
         write_rules: &WriteRules,
-        (vtable, key): (&RecordVtable, &[u8]),
+        vtable: &RecordVtable,
         write: &Write,
-    ) -> Result<Option<RecordId>> {
-        let before = seen.get(write.record(), vtable, key)?;
-        if !self.ask_write_rule(Some(seen), write.record(), before.as_deref(), write.value()) {
-            return Ok(Some(write.record()));
-        }
-
-        let deferred = RefCell::new(Vec::new());
-        let defer = |record, value: &[u8]| deferred.borrow_mut().push((record, value.to_vec()));
-        let forbidden = self.forbidden_in_cascade(seen, write_rules, write, defer)?;
-        let is_refused =
-            |(record, value): &(RecordId, Vec<u8>)| !self.ask_write_rule(Some(seen), *record, Some(value), None);
-        Ok(forbidden.or_else(|| deferred.take().into_iter().find(is_refused).map(|(record, _)| record)))
-    }
-
-    /// Returns the type of a record that a removal concerns, and that the client may not read or remove. If the write rule
-    /// of a removed record reads agreed records, this does not ask it, and passes the record to `defer`.
-    pub(super) fn forbidden_in_cascade(
-        &self,
-        transaction: &mut OpenTransaction,
-        write_rules: &WriteRules,
-        write: &Write,
-        defer: impl Fn(RecordId, &[u8]),
     ) -> Result<Option<RecordId>> {
         if self.is_unlimited() {
             return Ok(None);
         }
-        let may_remove = |record, value: &[u8]| {
-            if self.write_rule_reads(record) {
-                defer(record, value);
-                return true;
+        // `RemoveMarked` has no key. A member has asked the rules before it gave out the ticket.
+        let stored_key = write.value().and_then(|_| write_rules.key(write));
+        for key in write.removed_keys().chain(stored_key) {
+            let before = seen.get(write.record(), vtable, &key)?;
+            if !self.ask_write_rule(Some(seen), write.record(), before.as_deref(), write.value()) {
+                return Ok(Some(write.record()));
             }
-            self.ask_write_rule(None, record, Some(value), None)
-        };
-        transaction.forbidden_in_cascade(write_rules, write, |record, value, is_removed| {
-            self.may_read(record, value) && (!is_removed || may_remove(record, value))
-        })
+        }
+        self.forbidden_in_cascade(seen, write_rules, write, ReadingRules::Ask)
     }
+
+    /// Returns the type of another record that a removal concerns, and that the client may not read or change in this way.
+    pub(super) fn forbidden_in_cascade(
+        &self,
+        seen: &mut OpenTransaction,
+        write_rules: &WriteRules,
+        write: &Write,
+        reading_rules: ReadingRules,
+    ) -> Result<Option<RecordId>> {
+        if self.is_unlimited() {
+            return Ok(None);
+        }
+        let all = seen.affected(write_rules, write)?;
+        for affected in &all {
+            let is_allowed = if reading_rules == ReadingRules::Skip && self.write_rule_reads(affected.record) {
+                self.may_read(affected.record, &affected.value)
+            } else {
+                self.allows_effect(Some(seen), affected)
+            };
+            if !is_allowed {
+                seen.count_refused(all.len());
+                return Ok(Some(affected.record));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn allows_effect(&self, seen: Option<&mut OpenTransaction>, affected: &Affected) -> bool {
+        let Affected { record, value, effect } = affected;
+        self.may_read(*record, value)
+            && match effect {
+                Effect::Revealed => true,
+                Effect::Removed => self.ask_write_rule(seen, *record, Some(value), None),
+                Effect::Cleared(after) => self.ask_write_rule(seen, *record, Some(value), Some(after)),
+            }
+    }
+}
+
+/// Returns the selected records that the client may read. Only those count for the limit of the plan.
+pub(super) fn readable<'a>(
+    view: &'a View,
+    plan: &'a Plan,
+    vtable: &RecordVtable,
+    access: &'a Access,
+) -> Result<impl Iterator<Item = Result<Row>> + use<'a>> {
+    let all = view.select(&Plan { limit: None, ..plan.clone() }, vtable)?;
+    let is_hidden = |row: &Row| !access.may_read(plan.record, &row.value);
+    Ok(all.filter(move |row| !row.as_ref().is_ok_and(is_hidden)).take(plan.limit.unwrap_or(usize::MAX)))
 }
 
 /// Returns the first selected records that the client may read, and whether there may be more.
@@ -105,19 +135,14 @@ pub(crate) fn readable_rows(
     vtable: &RecordVtable,
     access: &Access,
 ) -> Result<(Vec<Row>, bool)> {
-    let (limit, all) = (plan.limit.unwrap_or(usize::MAX), Plan { limit: None, ..plan.clone() });
-    let (mut rows, mut bytes) = (Vec::new(), 0);
-    for row in view.select(&all, vtable)? {
-        if rows.len() == limit {
-            break;
-        }
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    for row in readable(view, plan, vtable, access)? {
         let row = row?;
-        if access.may_read(plan.record, &row.value) {
-            bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
-            rows.push(row);
-            if rows.len() < limit && (rows.len() == batch_size(PAGE_ROWS) || bytes >= PAGE_BYTES) {
-                return Ok((rows, true));
-            }
+        bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
+        rows.push(row);
+        if Some(rows.len()) != plan.limit && (rows.len() == batch_size(PAGE_ROWS) || bytes >= PAGE_BYTES) {
+            return Ok((rows, true));
         }
     }
     Ok((rows, false))
@@ -128,15 +153,7 @@ pub(crate) fn readable_count(view: &View, plan: &Plan, vtable: &RecordVtable, ac
     if access.is_unlimited() {
         return view.count(plan, vtable);
     }
-    let (limit, all) = (plan.limit.unwrap_or(usize::MAX), Plan { limit: None, ..plan.clone() });
-    let mut count = 0;
-    for row in view.select(&all, vtable)? {
-        if count == limit {
-            break;
-        }
-        count += usize::from(access.may_read(plan.record, &row?.value));
-    }
-    Ok(count as u64)
+    readable(view, plan, vtable, access)?.map(|row| row.map(|_| 1)).sum()
 }
 
 /// Returns whether the client may remove all eventually consistent records that it gets from a plan.
@@ -144,9 +161,7 @@ pub(super) fn is_removable(view: &View, plan: &Plan, vtable: &RecordVtable, acce
     if access.is_unlimited() {
         return Ok(true);
     }
-    let all = Plan { limit: None, ..plan.clone() };
-    let is_hidden = |row: &Result<Row>| row.as_ref().is_ok_and(|row| !access.may_read(plan.record, &row.value));
-    for row in view.select(&all, vtable)?.filter(|row| !is_hidden(row)).take(plan.limit.unwrap_or(usize::MAX)) {
+    for row in readable(view, plan, vtable, access)? {
         let Row { key, value, .. } = row?;
         if !access.may_write_key(plan.record, &key) || !access.may_change(plan.record, Some(&value), None) {
             return Ok(false);

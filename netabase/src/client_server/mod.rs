@@ -18,6 +18,7 @@
 //! The node starts the client server last, and stops it first. `cluster/client_message.rs` has the messages and the limits.
 
 mod access;
+mod authorize;
 mod backup;
 mod cancel;
 mod lease;
@@ -25,6 +26,7 @@ mod limited;
 mod managed_node;
 mod read;
 mod recent_writes;
+mod removal;
 mod scope_limits;
 mod scope_rule;
 mod scopes;
@@ -42,15 +44,15 @@ mod watch_table;
 mod write;
 mod write_rule;
 
-pub(crate) use self::access::{Rules, User};
+pub(crate) use self::access::{Access, Rules, User};
 pub(crate) use self::managed_node::{ManagedNode, NodeSlot, WriteBackup};
+pub(crate) use self::removal::LargeRemovals;
 pub use self::scope_limits::ScopeLimits;
 pub(crate) use self::scope_rule::ScopeRule;
 pub(crate) use self::serve::{ClientServer, ClientServerParts};
 pub(crate) use self::write_rule::{RuleRecords, WriteRule};
 #[cfg(feature = "http")]
 pub(crate) use self::{
-    access::Access,
     limited::{readable_count, readable_rows},
     serve::CATCH_UP_TIMEOUT,
     watch_rights::{Selection, WatchRights},

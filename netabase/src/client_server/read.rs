@@ -14,7 +14,7 @@ use crate::cluster::Round;
 use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, RecordedCall, ServerError, Values};
 use crate::command::RequestId;
 use crate::error::Error;
-use crate::machine::recorded;
+use crate::machine::{last_number, recorded};
 use crate::schema::{KeyForm, Plan, RecordId, RecordVtable};
 use crate::storage::{Group, PageKeys, Pages, Row, RowsExt, View, groups};
 use crate::tasks;
@@ -88,6 +88,12 @@ impl ClientRequestHandler {
     pub(super) async fn recorded(&self, seen: Round, id: RequestId) -> Result<RecordedCall, ServerError> {
         let view = self.view_since(seen).await?;
         Ok(RecordedCall { applied: view.applied(), recorded: recorded(&view, id)? })
+    }
+
+    /// The number could be the key of a hidden record, so a user of the rules gets 0.
+    pub(super) async fn last_number(&self, client: &Client, seen: Round, record: RecordId) -> Result<u64, ServerError> {
+        let view = self.view_since(seen).await?;
+        Ok(if client.access.is_unlimited() { last_number(&view, record)? } else { 0 })
     }
 
     pub(super) async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {

@@ -102,21 +102,21 @@ async fn serve(
     let mut expire = tokio::time::interval(EXPIRE_INTERVAL);
     loop {
         tokio::select! {
-                    biased;
-                    _ = &mut closed => return,
-                    _ = expire.tick() => {
-                        handler.leases.borrow_mut().expire(Instant::now());
-        handler.watches.borrow_mut().expire(Instant::now());
-                        handler.backup.expire(Instant::now());
-                        handler.logins.borrow_mut().expire(Instant::now());
-                        handler.scope_usage.borrow_mut().expire(Instant::now());
-                    }
-                    request = requests.recv() => match request {
-                        Some(NetworkEvent::Request(request)) => handler.begin(request),
-                        Some(_) => {}
-                        None => return,
-                    },
-                }
+            biased;
+            _ = &mut closed => return,
+            _ = expire.tick() => {
+                handler.leases.borrow_mut().expire(Instant::now());
+                handler.watches.borrow_mut().expire(Instant::now());
+                handler.backup.expire(Instant::now());
+                handler.logins.borrow_mut().expire(Instant::now());
+                handler.scope_usage.borrow_mut().expire(Instant::now());
+            }
+            request = requests.recv() => match request {
+                Some(NetworkEvent::Request(request)) => handler.begin(request),
+                Some(_) => {}
+                None => return,
+            },
+        }
     }
 }
 
@@ -272,6 +272,7 @@ impl ClientRequestHandler {
                         send(reply, self.measure(self.groups(client, seen, plan, form)).await);
                     }
                     Read::Removable { plan } => send(reply, self.read_plan(client, seen, plan, is_removable).await),
+                    Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
                     Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
                     Read::Recorded { id } => send(reply, self.measure(self.recorded(seen, id)).await),
                 }
@@ -293,6 +294,8 @@ impl ClientRequestHandler {
             Request::Release { .. } => send(reply, Ok(())),
             Request::Write { id, replaces, write } => send(reply, self.write(client, id, replaces, write).await),
             Request::Remove { id, plan, keys } => send(reply, self.remove(client, id, plan, keys).await),
+            Request::MarkRemoval { roots } => send(reply, self.mark_removal(client, roots).await),
+            Request::EndRemoval { seen, ticket } => send(reply, self.end_removal(seen, ticket).await),
             Request::Scopes { request, .. } => send(reply, self.scopes(client, &request).await),
             Request::Close => {
                 self.close_sessions(client);

@@ -13,15 +13,14 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::{Access, Client};
+use super::removal::LargeRemovals;
 use super::serve::ClientRequestHandler;
-use super::vtables::record_vtable;
-use crate::cluster::CommandKey;
-use crate::cluster::client_message::{CommandStatus, ServerError, Submitted};
-use crate::command::{
-    Action, Command, EncodedCommand, Refusal, Transaction, Write, entry_bytes_max, single_command_body_bytes,
-};
+use super::vtables::vtable;
+use crate::cluster::client_message::{CommandStatus, Confirmed, ServerError, Submitted};
+use crate::cluster::{CommandKey, MarkedRemoval, Roots, Round};
+use crate::command::{EncodedCommand, Refusal, Write, entry_bytes_max, single_command_body_bytes};
 use crate::level::Level;
-use crate::machine::OpenTransaction;
+use crate::storage::Ticket;
 
 /// How long a member waits for the outcomes of commands. After the same time, the client sends them again.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,13 +43,16 @@ impl ClientRequestHandler {
             let is_eventual =
                 |write: &Write| self.parts.catalog.record(write.record()).is_some_and(|known| known.eventual);
             let name = CommandKey::of(&command).filter(|_| !command.writes().iter().any(is_eventual));
+            let name = name.filter(|_| !command.writes().iter().any(|write| matches!(write, Write::Clear { .. })));
             let name = name.ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
             let unread = command.writes().iter().find_map(|write| self.unread(&client.access, write));
-            let authorized = match (unread.or_else(|| self.refuse_number(&client.access, &command)), &client.access) {
-                (Some(refusal), _) => Err(refusal),
-                (None, Access::Unlimited) => Ok(encoded),
-                (None, limited) => self.authorize(limited, command)?.map(|command| command.encode()),
-            };
+            let may_clear = command.writes().iter().any(|write| self.write_rules.may_clear(write));
+            let authorized =
+                match (unread.or_else(|| self.refuse_unsupported(&client.access, &command)), &client.access) {
+                    (Some(refusal), _) => Err(refusal),
+                    (None, Access::Unlimited) if !may_clear => Ok(encoded),
+                    (None, access) => self.authorize(access, command)?.map(|command| command.encode()),
+                };
             if authorized.as_ref().is_ok_and(|command| single_command_body_bytes(command.as_bytes().len()) > bytes_max)
             {
                 return Err(ServerError::malformed("a command is too large for a log entry"));
@@ -58,7 +60,7 @@ impl ClientRequestHandler {
             Ok((name, authorized))
         };
         let open_all = || commands.iter().cloned().map(open).collect::<Result<Vec<_>, _>>();
-        let checked_round = self.parts.views.view().applied();
+        let checked_round = self.parts.replica.applied();
         let mut commands = open_all()?;
         let _under_way = self.begin_commands(client.peer, commands.len())?;
         let is_forbidden = commands.iter().any(|(_, command)| matches!(command, Err(Refusal::NotAllowed { .. })));
@@ -116,16 +118,6 @@ impl ClientRequestHandler {
         Ok(Submitted { applied: self.parts.replica.applied(), settled })
     }
 
-    /// Refuses a number to a client that may write no such record, and while a node could not read the command.
-    fn refuse_number(&self, access: &Access, command: &Command) -> Option<Refusal> {
-        let Command::Execute { action: Action::TakeNumber(record), .. } = *command else { return None };
-        let is_generated = self.parts.catalog.record(record).is_some_and(|vtable| vtable.generated);
-        if !is_generated || self.parts.replica.versions().level() < Level::SECOND {
-            return Some(Refusal::UnknownRecord { record });
-        }
-        (!access.may_write_any(record)).then_some(Refusal::NotAllowed { record })
-    }
-
     /// Ends the sessions of a client. It does not name them, so it cannot end those of others.
     pub(super) fn close_sessions(&self, client: &Client) {
         self.sessions.borrow_mut().retain(|(owner, session)| {
@@ -136,35 +128,38 @@ impl ClientRequestHandler {
         });
     }
 
-    /// Checks the writes of a command, and makes it depend on the records that the rules have seen.
-    ///
-    /// # Errors
-    /// The refusal of the first write that is not allowed.
-    pub(super) fn authorize(&self, access: &Access, command: Command) -> Result<Result<Command, Refusal>, ServerError> {
-        let Command::Execute { session, number, floor, action } = &command else { return Ok(Ok(command)) };
-        if command.writes().is_empty() {
-            return Ok(Ok(command));
+    pub(super) async fn mark_removal(
+        &self,
+        client: &Client,
+        roots: Roots,
+    ) -> Result<(Round, MarkedRemoval), ServerError> {
+        client.permission.check_write()?;
+        self.confirm().await?;
+        if let Roots::Query(plan) = &roots {
+            vtable(&self.parts.catalog, &self.parts.views.view(), plan, &client.access)?;
         }
-        let mut seen = OpenTransaction::new(self.parts.views.view());
-        for write in command.writes() {
-            let record = write.record();
-            let vtable = record_vtable(&self.parts.catalog, record)?;
-            let key = self.write_rules.key(write);
-            let key = key.ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
-            if let Some(record) = access.forbidden(&mut seen, &self.write_rules, (vtable, &key), write)? {
-                // A member that has applied the command has its outcome. Then the client has only missed the answer.
-                let is_applied = self.parts.replica.machine().has_outcome(*session, *number);
-                return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });
-            }
-            // If a write is refused here, the log refuses it, too.
-            let _ = seen.write(&self.write_rules, &self.parts.catalog, write)?;
+        if self.parts.replica.versions().level() < Level::THIRD {
+            return Err(ServerError::malformed("a large removal needs protocol level 3"));
         }
-        let mut transaction = match action {
-            Action::Transact(transaction) => Transaction::clone(transaction),
-            _ => Transaction { writes: command.writes().to_vec(), ..Transaction::default() },
-        };
-        transaction.reads.extend(seen.into_reads());
-        let action = Action::Transact(Arc::new(transaction));
-        Ok(Ok(Command::Execute { session: *session, number: *number, floor: *floor, action }))
+
+        let marked = self.large_removals().mark(roots, client.access.clone()).await?;
+        Ok((self.parts.views.view().applied(), marked))
+    }
+
+    pub(super) async fn end_removal(&self, seen: Round, ticket: Ticket) -> Result<Confirmed, ServerError> {
+        drop(self.view_since(seen).await?);
+        self.large_removals().end(ticket).await?;
+        Ok(Confirmed { applied: self.parts.views.view().applied() })
+    }
+
+    fn large_removals(&self) -> LargeRemovals {
+        let views = self.parts.views.clone();
+        LargeRemovals {
+            catalog: self.parts.catalog.clone(),
+            record_bytes_max: self.parts.record_bytes_max,
+            view: Arc::new(move || Ok(views.view())),
+            submitter: Arc::clone(&self.parts.submitter),
+            reads: self.parts.reads.clone(),
+        }
     }
 }

@@ -5,12 +5,13 @@ use bytes::Bytes;
 
 use super::access::Client;
 use super::lease::Lease;
+use super::limited::ReadingRules;
 use super::serve::ClientRequestHandler;
 use super::transaction_run::{TransactionRun, Writes};
 use super::vtables::{record_vtable, vtable};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
-use crate::command::{Refusal, Transaction, entry_bytes_max};
+use crate::command::{Refusal, Transaction, Write, entry_bytes_max};
 use crate::machine::OpenTransaction;
 use crate::schema::{Plan, RecordId};
 use crate::storage::PAGE_ROWS;
@@ -44,11 +45,18 @@ impl ClientRequestHandler {
             return Err(ServerError::malformed("writes of a transaction are missing"));
         };
         for write in transaction.writes.iter().skip(known) {
+            if matches!(write, Write::Clear { .. }) {
+                return Err(ServerError::malformed("clients may not send this write"));
+            }
             run.add_bytes(write.payload_bytes(), entry_bytes_max(self.parts.record_bytes_max))?;
             // The notes of the transaction would reveal the keys of those records. They would also reveal what a write rule
             // reads, so such a rule runs only when the transaction is submitted.
-            let forbidden =
-                client.access.forbidden_in_cascade(&mut run.open_transaction, &self.write_rules, write, |_, _| {})?;
+            let forbidden = client.access.forbidden_in_cascade(
+                &mut run.open_transaction,
+                &self.write_rules,
+                write,
+                ReadingRules::Skip,
+            )?;
             if let Some(refusal) =
                 forbidden.map(|record| Refusal::NotAllowed { record }).or_else(|| self.unread(&client.access, write))
             {
@@ -116,7 +124,7 @@ impl ClientRequestHandler {
         let StepResult { refusals, blocked_by_expired, result: () } = self.step(client, writes, |_, _| Ok(())).await?;
         match self.leases.borrow_mut().take(client.peer, id) {
             Some(Lease::TransactionRun(run)) => {
-                let notes = Transaction { reads: run.open_transaction.into_reads(), ..Transaction::default() };
+                let notes = Transaction { reads: run.open_transaction.into_visible_reads(), ..Transaction::default() };
                 Ok(StepResult { refusals, blocked_by_expired, result: notes.to_bytes() })
             }
             _ => Err(ServerError::NoLease),

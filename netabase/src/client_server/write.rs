@@ -61,7 +61,7 @@ impl ClientRequestHandler {
     /// Checks everything that the handle of a node checks, and returns the records.
     fn check_write(&self, write: &Write, is_replacement: bool) -> Result<&EventualRecords, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, write.record())?;
-        let records = self.parts.eventual.as_ref().filter(|_| vtable.eventual);
+        let records = self.parts.eventual.as_ref().filter(|_| vtable.eventual && write.is_plain());
         let records = records.ok_or_else(|| ServerError::malformed("the write needs consensus"))?;
         if is_replacement && !matches!(write, Write::Put { .. }) {
             return Err(ServerError::malformed("only a new value can replace a record"));
@@ -108,7 +108,7 @@ impl ClientRequestHandler {
             },
         };
 
-        let catch_up = self.catches_up_from(self.parts.views.view().applied());
+        let catch_up = self.catches_up_from(self.parts.replica.applied());
         access.write_eventual(records, replaced, write, catch_up).await.map_err(write_error)
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
+use super::removal_message::Roots;
 use super::tool_message::ToolRequest;
 use crate::cluster::Round;
 use crate::collections::SortedMap;
@@ -16,7 +17,7 @@ use crate::event::Start;
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
 use crate::schema::{After, KeyForm, Plan, RecordId, Summary};
-use crate::storage::ChangePosition;
+use crate::storage::{ChangePosition, Ticket};
 
 /// The most bytes of rows or changes in one answer. The last of them may exceed it by any size.
 pub(crate) const PAGE_BYTES: usize = crate::storage::PAGE_BYTES;
@@ -78,16 +79,22 @@ pub(crate) enum Request {
     /// Removes those of these eventually consistent records that the plan still selects, or none if the rules refuse one:
     /// `Option<Outcome>`, whose `number` counts them. From protocol level 3 on.
     Remove { id: WriteId, plan: Plan, keys: Vec<Bytes> },
+    /// Checks a large removal and marks its records: `(Round, MarkedRemoval)`. From protocol level 3 on.
+    MarkRemoval { roots: Roots },
+    /// Waits for the end of that removal, or gives it up if it is not decided: [`Confirmed`]. From protocol level 3 on.
+    EndRemoval { seen: Round, ticket: Ticket },
 }
 
 impl Request {
-    /// Returns whether the request changes nothing, and may wait at the member for changes, a quorum or its turn.
+    /// Returns whether the request changes no record, and may wait at the member for changes, a quorum or its turn.
     pub(crate) fn may_take_long(&self) -> bool {
         matches!(
             self,
             Request::Watch { wait_ms: 1.., .. }
                 | Request::Follow { watch: WatchRequest { wait_ms: 1.., .. }, .. }
                 | Request::Confirm
+                | Request::MarkRemoval { .. }
+                | Request::EndRemoval { .. }
                 | Request::Scopes { waits: true, .. }
                 | Request::Read {
                     read: Read::Count { .. }
@@ -182,6 +189,8 @@ pub(crate) enum Read {
     /// Whether the rules allow the removal of all eventually consistent records that a plan selects: `(Round, bool)`. From
     /// protocol level 3 on.
     Removable { plan: Plan },
+    /// The greatest generated number that is used up: `u64`. From protocol level 3 on.
+    LastNumber { record: RecordId },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -32,9 +32,13 @@ mod join;
 #[cfg(feature = "client")]
 pub(crate) mod message;
 #[cfg(feature = "client")]
+mod next_numbers;
+#[cfg(feature = "client")]
 mod outdated;
 #[cfg(feature = "client")]
 pub(crate) mod relay;
+#[cfg(feature = "client")]
+mod removal_message;
 #[cfg(feature = "client")]
 pub(crate) mod submit;
 #[cfg(feature = "client")]
@@ -57,6 +61,7 @@ pub(crate) use self::{
     message::{HeartbeatMessage, Inquiry, InquiryAnswer, Recall},
     network_source::TemporaryNetworks,
     relay::CommandKey,
+    removal_message::{MarkedRemoval, Roots},
     submit::{ErrorFactory, OUTSTANDING_MAX, OutgoingCommand, Submitter},
 };
 #[cfg(any(all(test, feature = "client"), feature = "testing"))]

@@ -43,7 +43,7 @@ impl CommandKey {
             Command::Execute {
                 session,
                 number,
-                action: Action::Write(_) | Action::Transact(_) | Action::TakeNumber(_),
+                action: Action::Write(_) | Action::Transact(_) | Action::TakeNumber(_) | Action::Numbers(_),
                 ..
             } => Some(CommandKey::Command(*session, *number)),
             // Only members change the membership, and only the leader seals epochs, upgrades records and removes
@@ -54,6 +54,7 @@ impl CommandKey {
                     | Action::Upgrade(_)
                     | Action::UpgradeAt { .. }
                     | Action::Convert(_)
+                    | Action::Removal(_)
                     | Action::Expire { .. },
                 ..
             }

@@ -9,7 +9,7 @@
 mod session;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -17,10 +17,11 @@ use tokio::task::coop;
 use tracing::Instrument as _;
 
 use self::session::Session;
+use super::next_numbers::NextNumbers;
 use super::outdated::convert_writes;
 use super::relay::{Relay, RelayId};
 use super::turns::Turns;
-use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, SessionId};
+use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, Refusal, SessionId};
 use crate::error::{Error, Result};
 use crate::machine::CommandAnswer;
 use crate::schema::Catalog;
@@ -33,6 +34,10 @@ use crate::timing::Histogram;
 /// are farther above the floor.
 pub(crate) const OUTSTANDING_MAX: usize = 1_024;
 
+/// The pause before a command is sent again while a large removal locks its records. It doubles up to the maximum.
+const LOCKED_PAUSE: Duration = Duration::from_millis(10);
+const LOCKED_PAUSE_MAX: Duration = Duration::from_millis(320);
+
 /// The node's session and its commands without an outcome.
 pub(crate) struct Submitter {
     catalog: Catalog,
@@ -43,6 +48,11 @@ pub(crate) struct Submitter {
     /// The commands of clients, which are sent together with those of this node.
     relay: Arc<Relay>,
     pub(crate) turns: Turns,
+    pub(crate) next_numbers: NextNumbers,
+    /// When a call first waited for a new cluster to activate its protocol level.
+    pub(crate) level_awaited_at: OnceLock<Instant>,
+    /// A member checks one large removal at a time, since each holds all of its keys in memory.
+    pub(crate) large_removal: Arc<tokio::sync::Mutex<()>>,
     /// The durations of the commands of this node and of its clients.
     pub(crate) writes: Histogram,
     /// The commands among them that were refused or got no outcome.
@@ -106,6 +116,9 @@ impl Submitter {
             relay: Arc::new(Relay::new(Arc::clone(&wake))),
             wake,
             turns: Turns::default(),
+            next_numbers: NextNumbers::default(),
+            large_removal: Arc::default(),
+            level_awaited_at: OnceLock::new(),
             writes: Histogram::default(),
             failed_writes: AtomicU64::new(0),
         }
@@ -138,9 +151,15 @@ impl Submitter {
     }
 
     async fn wait_until_applied(&self, mut action: Action, record_bytes_max: Option<usize>) -> Result<Applied> {
+        let mut pause = LOCKED_PAUSE;
         loop {
             let refusal = match self.wait_for_outcome(action.clone()).await? {
                 Ok(applied) => return Ok(applied),
+                Err(Refusal::Locked) => {
+                    time::sleep(pause).await;
+                    pause = LOCKED_PAUSE_MAX.min(pause * 2);
+                    continue;
+                }
                 Err(refusal) => refusal,
             };
             let converted = record_bytes_max.map(|max| convert_writes(&action, &refusal, &self.catalog, max));

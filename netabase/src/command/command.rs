@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::conversion::Conversion;
 use super::membership::{MembershipChange, Seal};
+use super::numbers::NumbersCommand;
+use super::removal::RemovalCommand;
 use super::transaction::Transaction;
 use super::write::Write;
 use crate::schema::RecordId;
@@ -64,6 +66,8 @@ pub(crate) enum Action {
     },
     /// Takes the next number for a generated key. From protocol level 2 on.
     TakeNumber(RecordId),
+    Numbers(NumbersCommand),
+    Removal(Arc<RemovalCommand>),
 }
 
 impl From<Write> for Action {

@@ -13,8 +13,9 @@
 //!      or [2][RecordId BE4][0 | 1, IndexId BE4][bound][bound][rows BE8][hash 16]
 //!      or [3][RecordId BE4][bytes key][round BE8]
 //!      or [4][RecordId BE4][0 | 1, IndexId BE4][bound][bound][milliseconds since 1970 BE8, not 0][rows BE8][hash 16]
+//!      or [5][RecordId BE4][the predicted number BE8]
 //!   bound [0] | [1: included, 2: excluded][bytes row key]
-//!   write [3 | 4 | 5][RecordId BE4][bytes value or key]
+//!   write [3 | 4 | 5 | 14 | 15 | 16][RecordId BE4][bytes value or key]
 //!   bytes [length BE4][...]
 //! membership[7]    "         "         "          codec bytes of a membership change
 //! seal    [8] codec bytes of a seal
@@ -24,6 +25,11 @@
 //! convert [12]     "         "         "          [RecordId BE4][version][milliseconds since 1970 BE8][value ...]
 //!   value [blake3 of the old value 32][0, bytes new value | 1, bytes reason]
 //! number  [13]     "         "         "          [RecordId BE4]
+//! all     [14]     "         "         "          [RecordId BE4][bytes key ...]
+//! marked  [15]     "         "         "          [RecordId BE4][ticket 16]
+//! clear   [16]     "         "         "          [RecordId BE4][value ...]
+//! numbers [17]     "         "         "          codec bytes of a `NumbersCommand`
+//! removal [18]     "         "         "          codec bytes of a `RemovalCommand`
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -37,8 +43,8 @@ use super::conversion::Conversion;
 use super::membership;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, EXPIRE, INSERT, NUMBER, OPEN, PUT, REFORM, REMOVE, SEAL, TRANSACT, UPGRADE, UPGRADE_AT,
-    Undecodable, take, write_from_tag, write_tag,
+    CLOSE, CONVERT, EXPIRE, NUMBER, NUMBERS, OPEN, PUT, REFORM, REMOVAL, SEAL, TRANSACT, UPGRADE, UPGRADE_AT,
+    Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
 
@@ -112,6 +118,8 @@ impl Command {
                     Action::Convert(conversion) => (CONVERT, conversion.bytes()),
                     Action::Expire { .. } => (EXPIRE, 8),
                     Action::TakeNumber(_) => (NUMBER, 4),
+                    Action::Numbers(_) => (NUMBERS, 0),
+                    Action::Removal(_) => (REMOVAL, 0),
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
                 out.put_u8(tag);
@@ -132,6 +140,8 @@ impl Command {
                     }
                     Action::Convert(conversion) => conversion.encode_into(&mut out),
                     Action::Expire { now_ms } => out.put_u64(*now_ms),
+                    Action::Numbers(command) => out.put_slice(&to_codec(command)),
+                    Action::Removal(command) => out.put_slice(&to_codec(&**command)),
                 }
             }
         }
@@ -151,7 +161,7 @@ impl Command {
                 expect_end(&bytes, command)
             }
             SEAL => Ok(Command::Seal(Arc::new(membership::decode(&bytes)?))),
-            PUT | INSERT | REMOVE | TRANSACT | REFORM | UPGRADE | EXPIRE | UPGRADE_AT | CONVERT | NUMBER => {
+            PUT..=REMOVAL => {
                 let session = take_session(&mut bytes)?;
                 let number = u64::from_be_bytes(take(&mut bytes)?);
                 let floor = u64::from_be_bytes(take(&mut bytes)?);
@@ -159,6 +169,8 @@ impl Command {
                     TRANSACT => Action::Transact(Arc::new(Transaction::decode(bytes)?)),
                     CONVERT => Action::Convert(Arc::new(Conversion::decode(bytes)?)),
                     REFORM => Action::MembershipChange(Arc::new(membership::decode(&bytes)?)),
+                    NUMBERS => Action::Numbers(from_codec(&bytes)?),
+                    REMOVAL => Action::Removal(Arc::new(from_codec(&bytes)?)),
                     UPGRADE | NUMBER => {
                         let record = RecordId(u32::from_be_bytes(take(&mut bytes)?));
                         expect_end(
@@ -210,6 +222,7 @@ mod tests {
 
     use super::*;
     use crate::command::Write;
+    use crate::command::wire::{CLEAR, REMOVE, REMOVE_ALL};
     use crate::command::{
         ConvertedValue, Digest, MemberId, MemberRole, MembershipChange, RangeRead, Read, RequestId, Seal, VoteLogId,
     };
@@ -219,7 +232,7 @@ mod tests {
         let session = || (any::<u64>(), any::<u32>()).prop_map(|(round, position)| SessionId { round, position });
         let payload = prop::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from);
         let record = any::<u32>().prop_map(RecordId);
-        let write = (PUT..=REMOVE, record.clone(), payload.clone())
+        let write = (prop_oneof![PUT..=REMOVE, REMOVE_ALL..=CLEAR], record.clone(), payload.clone())
             .prop_map(|(tag, record, payload)| write_from_tag(tag, record, payload).expect("a tag of a write"));
         let bound = (0..3, payload.clone()).prop_map(|(kind, bytes)| match kind {
             0 => Bound::Unbounded,
@@ -229,6 +242,7 @@ mod tests {
         let index = prop::option::of(any::<u32>().prop_map(IndexId));
         let seen = (any::<u64>(), any::<[u8; 16]>()).prop_map(|(rows, hash)| Digest { rows, hash });
         let read = prop_oneof![
+            (record.clone(), any::<u64>()).prop_map(|(record, number)| Read::NextNumber { record, number }),
             (record.clone(), payload, any::<u64>(), any::<bool>()).prop_map(|(record, key, round, hidden)| {
                 if hidden { Read::Hidden { record, key, round } } else { Read::Record { record, key, round } }
             }),
@@ -306,7 +320,7 @@ mod tests {
 
         /// Everything that decodes is the encoding of its command: no command has two encodings.
         #[test]
-        fn decoding_is_total_and_strict(bytes in prop::collection::vec(any::<u8>(), 0..60), tag in 0..13_u8) {
+        fn decoding_is_total_and_strict(bytes in prop::collection::vec(any::<u8>(), 0..60), tag in 0..=REMOVAL + 1) {
             let mut bytes = bytes;
             if let Some(first) = bytes.first_mut() {
                 *first = tag;

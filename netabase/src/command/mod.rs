@@ -23,6 +23,10 @@ mod entry;
 #[cfg(feature = "client")]
 mod membership;
 #[cfg(feature = "client")]
+mod numbers;
+#[cfg(feature = "client")]
+mod removal;
+#[cfg(feature = "client")]
 mod transaction;
 #[cfg(feature = "client")]
 mod wire;
@@ -41,7 +45,9 @@ pub(crate) use self::{
         ADDRESS_BYTES_MAX, ADDRESSES_MAX, InviteHash, MemberId, MemberRole, MembershipChange, Seal, VOTERS_MAX,
         VoteLogId,
     },
+    numbers::{NumbersCommand, NumbersStep},
     outcome::MembershipRefusal,
+    removal::{RemovalCommand, RemovalStep},
     transaction::{
         Digest, HIDDEN_ROWS_MAX, IdempotentRequest, RANGE_ROWS_MAX, RangeRead, Read, Transaction, VALUE_BYTES_MAX,
     },

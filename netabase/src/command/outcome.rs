@@ -75,6 +75,8 @@ pub(crate) enum Refusal {
     StillReferenced { record: RecordId, index: IndexId },
     /// The removal would take too many records with it. Those of this type should be removed first.
     CascadeTooLarge { record: RecordId, index: IndexId },
+    /// A large removal has marked a record of this write. The submitter sends it again. From protocol level 3 on.
+    Locked,
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -142,7 +144,7 @@ impl Refusal {
                 Error::UpgradePending { record: name(record), active: Some(active) }
             }
             Refusal::Undecodable { record, reason } => Error::Codec { record: name(record), reason },
-            Refusal::Conflict => Error::Conflict,
+            Refusal::Conflict | Refusal::Locked => Error::Conflict,
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
@@ -160,6 +162,7 @@ impl Refusal {
             {
                 Refusal::undecodable(record, self.into_error(catalog).to_string())
             }
+            Refusal::Locked if level < Level::THIRD => Refusal::Conflict,
             _ => self,
         }
     }

@@ -62,6 +62,12 @@ pub(crate) enum Read {
         round: u64,
     },
     Range(RangeRead),
+    /// As the first read, this takes the next generated number. If that is another one, nothing is written, and the outcome has
+    /// it. From protocol level 3 on.
+    NextNumber {
+        record: RecordId,
+        number: u64,
+    },
 }
 
 /// The rows of a record type, or of one of its indexes, between two bounds.
@@ -90,6 +96,7 @@ const READ_RECORD: u8 = 1;
 const READ_RANGE: u8 = 2;
 const READ_HIDDEN: u8 = 3;
 const READ_RANGE_AT: u8 = 4;
+const READ_NEXT_NUMBER: u8 = 5;
 
 /// The most bytes of a transaction in a command, in addition to keys and values: the header, one read and one write.
 pub(super) const TRANSACTION_OVERHEAD_BYTES: usize = 21 + 4 + (1 + 4 + 4 + 8) + 4 + (1 + 4 + 4);
@@ -99,7 +106,7 @@ impl Transaction {
     pub(crate) fn only_read(&self) -> Option<super::RecordKey> {
         let mut keys = self.reads.iter().map(|read| match read {
             Read::Record { record, key, .. } | Read::Hidden { record, key, .. } => Some((*record, key)),
-            Read::Range(_) => None,
+            Read::Range(_) | Read::NextNumber { .. } => None,
         });
         // The rules for clients add the same read again.
         let (record, key) = keys.next()??;
@@ -114,6 +121,7 @@ impl Transaction {
         };
         let read = |read: &Read| match read {
             Read::Record { key, .. } | Read::Hidden { key, .. } => 1 + 4 + 4 + key.len() + 8,
+            Read::NextNumber { .. } => 1 + 4 + 8,
             Read::Range(range) => 1 + 4 + 5 + bound(&range.lower) + bound(&range.upper) + 8 + 8 + 16,
         };
         let reads: usize = self.reads.iter().map(read).sum();
@@ -142,6 +150,11 @@ impl Transaction {
                     out.put_u32(record.0);
                     put_bytes(out, key);
                     out.put_u64(*round);
+                }
+                Read::NextNumber { record, number } => {
+                    out.put_u8(READ_NEXT_NUMBER);
+                    out.put_u32(record.0);
+                    out.put_u64(*number);
                 }
                 Read::Range(RangeRead { record, index, lower, upper, hidden_by_ms, seen }) => {
                     out.put_u8(if *hidden_by_ms > 0 { READ_RANGE_AT } else { READ_RANGE });
@@ -202,6 +215,7 @@ impl Transaction {
                     let key = take_bytes(bytes)?;
                     Read::Record { record, key, round: u64::from_be_bytes(take(bytes)?) }
                 }
+                READ_NEXT_NUMBER => Read::NextNumber { record, number: u64::from_be_bytes(take(bytes)?) },
                 READ_HIDDEN => {
                     let key = take_bytes(bytes)?;
                     Read::Hidden { record, key, round: u64::from_be_bytes(take(bytes)?) }

@@ -1,9 +1,11 @@
 //! The tags of commands, and the steps that their encodings share. `encoded.rs` has the format.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::write::Write;
-use crate::schema::RecordId;
+use crate::schema::{RecordId, codec};
 
 pub(super) const OPEN: u8 = 1;
 pub(super) const CLOSE: u8 = 2;
@@ -18,6 +20,11 @@ pub(super) const EXPIRE: u8 = 10;
 pub(super) const UPGRADE_AT: u8 = 11;
 pub(super) const CONVERT: u8 = 12;
 pub(super) const NUMBER: u8 = 13;
+pub(super) const REMOVE_ALL: u8 = 14;
+pub(super) const REMOVE_MARKED: u8 = 15;
+pub(super) const CLEAR: u8 = 16;
+pub(super) const NUMBERS: u8 = 17;
+pub(super) const REMOVAL: u8 = 18;
 
 /// The bytes are not a valid command or batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +36,9 @@ pub(super) fn write_tag(write: &Write) -> u8 {
         Write::Put { .. } => PUT,
         Write::Insert { .. } => INSERT,
         Write::Remove { .. } => REMOVE,
+        Write::RemoveAll { .. } => REMOVE_ALL,
+        Write::RemoveMarked { .. } => REMOVE_MARKED,
+        Write::Clear { .. } => CLEAR,
     }
 }
 
@@ -37,6 +47,9 @@ pub(super) fn write_from_tag(tag: u8, record: RecordId, payload: Bytes) -> Optio
         PUT => Some(Write::Put { record, value: payload }),
         INSERT => Some(Write::Insert { record, value: payload }),
         REMOVE => Some(Write::Remove { record, key: payload }),
+        REMOVE_ALL => Some(Write::RemoveAll { record, keys: payload }),
+        REMOVE_MARKED => Some(Write::RemoveMarked { record, ticket: payload }),
+        CLEAR => Some(Write::Clear { record, value: payload }),
         _ => None,
     }
 }
@@ -58,4 +71,13 @@ pub(super) fn take_bytes(bytes: &mut Bytes) -> Result<Bytes, Undecodable> {
         return Err(Undecodable("a field is longer than its command"));
     }
     Ok(bytes.split_to(length))
+}
+
+pub(super) fn to_codec(value: &impl Serialize) -> Vec<u8> {
+    codec::encode(value).expect("plain data always encodes")
+}
+
+/// Accepts only the bytes that [`to_codec`] writes.
+pub(super) fn from_codec<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, Undecodable> {
+    codec::decode(bytes).ok().filter(|value| to_codec(value) == bytes).ok_or(Undecodable("an invalid step"))
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::RecordId;
@@ -19,6 +19,13 @@ pub(crate) enum Write {
     Insert { record: RecordId, value: Bytes },
     /// Removes the record under `key`.
     Remove { record: RecordId, key: Bytes },
+    /// Removes several records at once, so that references among them do not count. From protocol level 3 on.
+    RemoveAll { record: RecordId, keys: Bytes },
+    /// Decides the large removal with this ticket. From protocol level 3 on.
+    RemoveMarked { record: RecordId, ticket: Bytes },
+    /// Replaces a record by `value`, which lacks its references to the records that the next removal takes. Only members write
+    /// this, and only for a schema with `clear`, which no program below protocol level 3 can have.
+    Clear { record: RecordId, value: Bytes },
 }
 
 /// Identifies a request that the caller may repeat. All repetitions return the outcome of the first one.
@@ -26,25 +33,57 @@ pub(crate) enum Write {
 pub(crate) struct RequestId(pub(crate) [u8; 16]);
 
 impl Write {
+    pub(crate) fn remove_all(record: RecordId, keys: &[impl AsRef<[u8]>]) -> Write {
+        let mut joined = Vec::new();
+        for key in keys.iter().map(AsRef::as_ref) {
+            // A key is part of a record, which is smaller than 4 GiB.
+            joined.put_u32(u32::try_from(key.len()).unwrap_or(u32::MAX));
+            joined.put_slice(key);
+        }
+        Write::RemoveAll { record, keys: joined.into() }
+    }
+
+    /// Returns the keys that a removal names. An incomplete one ends the list.
+    pub(crate) fn removed_keys(&self) -> impl Iterator<Item = Bytes> + use<> {
+        let only = if let Write::Remove { key, .. } = self { Some(key.clone()) } else { None };
+        let mut rest = if let Write::RemoveAll { keys, .. } = self { keys.clone() } else { Bytes::new() };
+        only.into_iter().chain(std::iter::from_fn(move || {
+            let length = rest.try_get_u32().ok()? as usize;
+            (length <= rest.len()).then(|| rest.split_to(length))
+        }))
+    }
+
+    /// Whether the write concerns one record that the caller has named. Eventually consistent records have no other writes.
+    pub(crate) fn is_plain(&self) -> bool {
+        matches!(self, Write::Put { .. } | Write::Insert { .. } | Write::Remove { .. })
+    }
+
     pub(crate) fn record(&self) -> RecordId {
         match self {
-            Write::Put { record, .. } | Write::Insert { record, .. } | Write::Remove { record, .. } => *record,
+            Write::Put { record, .. }
+            | Write::Insert { record, .. }
+            | Write::Remove { record, .. }
+            | Write::RemoveAll { record, .. }
+            | Write::RemoveMarked { record, .. }
+            | Write::Clear { record, .. } => *record,
         }
     }
 
     /// Returns the new value. `None` if the write removes the record.
     pub(crate) fn value(&self) -> Option<&[u8]> {
         match self {
-            Write::Put { value, .. } | Write::Insert { value, .. } => Some(value),
-            Write::Remove { .. } => None,
+            Write::Put { value, .. } | Write::Insert { value, .. } | Write::Clear { value, .. } => Some(value),
+            Write::Remove { .. } | Write::RemoveAll { .. } | Write::RemoveMarked { .. } => None,
         }
     }
 
     /// Returns the value, or the key to be removed.
     pub(crate) fn payload(&self) -> &Bytes {
         match self {
-            Write::Put { value, .. } | Write::Insert { value, .. } => value,
+            Write::Put { value, .. } | Write::Insert { value, .. } | Write::Clear { value, .. } => value,
             Write::Remove { key, .. } => key,
+            Write::RemoveAll { keys, .. } => keys,
+            Write::RemoveMarked { ticket, .. } => ticket,
         }
     }
 
@@ -60,6 +99,9 @@ impl fmt::Debug for Write {
             Write::Put { record, .. } => ("Put", record),
             Write::Insert { record, .. } => ("Insert", record),
             Write::Remove { record, .. } => ("Remove", record),
+            Write::RemoveAll { record, .. } => ("RemoveAll", record),
+            Write::RemoveMarked { record, .. } => ("RemoveMarked", record),
+            Write::Clear { record, .. } => ("Clear", record),
         };
         f.debug_struct(name).field("record", record).field("bytes", &self.payload_bytes()).finish()
     }

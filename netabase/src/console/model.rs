@@ -33,7 +33,7 @@ pub(super) struct Index {
     pub(super) has_many: bool,
     /// The record type whose keys are its values.
     pub(super) target: Option<String>,
-    pub(super) cascades: bool,
+    pub(super) on_removal: crate::schema::OnRemoval,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -77,7 +77,7 @@ impl Model {
                 parts: labels.into_iter().zip(forms).map(|(label, form)| Part::new(&record, label, form)).collect(),
                 has_many: version.for_tools.many.contains(&index.name),
                 target: index.target().map(str::to_owned),
-                cascades: index.cascades(),
+                on_removal: index.on_removal(),
             }
         };
         let key = IndexDescriptor { name: KEY.to_owned(), unique: true, form: version.key.clone() };

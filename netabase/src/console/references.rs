@@ -84,7 +84,11 @@ impl<'r> References<'r> {
 
     /// Adds a warning about cascades to the question before a removal.
     pub(super) fn confirmation(&self, question: &str) -> String {
-        let mut names: Vec<_> = self.incoming().filter(|(_, index)| index.cascades).map(|(it, _)| &*it.name).collect();
+        let mut names: Vec<_> = self
+            .incoming()
+            .filter(|(_, index)| index.on_removal == crate::schema::OnRemoval::Cascade)
+            .map(|(it, _)| &*it.name)
+            .collect();
         names.dedup();
         if names.is_empty() {
             return question.to_owned();

@@ -63,7 +63,7 @@ fn reference(index: &Index) -> Markup {
     html! {
         @if let Some(target) = &index.target {
             a href={ "#type-" (target) } { "→ " (target) } " "
-            small { @if index.cascades { "cascade" } @else { "restrict" } }
+            small { (index.on_removal.word()) }
         }
     }
 }

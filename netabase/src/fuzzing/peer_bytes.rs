@@ -107,6 +107,7 @@ fn request(bytes: &[u8]) {
         }
         Request::Read { read: Read::Page { plan } | Read::Keys { plan } | Read::Removable { plan }, .. }
         | Request::Remove { plan, .. }
+        | Request::MarkRemoval { roots: crate::cluster::Roots::Query(plan) }
         | Request::Tool(ToolRequest::Entries { plan, .. }) => page(&view, plan),
         Request::Read { read: Read::Count { plan }, .. } => {
             if let Some(vtable) = vtable(&plan) {
@@ -123,6 +124,9 @@ fn request(bytes: &[u8]) {
             keys.iter().for_each(|key| drop(view.record(record, vtable, key).expect("reads cannot fail")));
         }
         Request::Read { read: Read::Recorded { id }, .. } => drop(recorded(&view, id).expect("reads cannot fail")),
+        Request::Read { read: Read::LastNumber { record }, .. } => {
+            crate::machine::last_number(&view, record).expect("reads cannot fail");
+        }
         Request::Submit { commands } => commands.into_iter().for_each(|bytes| drop(command(bytes))),
         Request::Watch { plan, start, .. } => watch(&plan, start),
         Request::Follow { watch: request, .. } => watch(&request.plan, request.start),
@@ -141,6 +145,8 @@ fn request(bytes: &[u8]) {
         Request::Write { write, .. } => apply_any(&eventual_catalog(), &write),
         Request::Hello(_)
         | Request::Confirm
+        | Request::MarkRemoval { .. }
+        | Request::EndRemoval { .. }
         | Request::Close
         | Request::Tool(_)
         | Request::Release { .. }

@@ -263,6 +263,11 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         written(Write::Put { record: page, value: page_value() }, None),
         written(Write::Put { record: page, value: page_value() }, Some([1; 32])),
         written(Write::Remove { record: page, key: Bytes::from_static(&[7]) }, None),
+        Request::Remove { id, plan: plan(Some("city")), keys: vec![Bytes::from_static(&[7])] },
+        Request::MarkRemoval { roots: crate::cluster::Roots::Query(plan(Some("city"))) },
+        Request::EndRemoval { seen: 1, ticket: [5; 16] },
+        read(Ask::Removable { plan: plan(None) }),
+        read(Ask::LastNumber { record: page }),
     ]
 }
 

@@ -18,29 +18,43 @@ pub(super) async fn submit(
     request: Option<RequestId>,
     write: Write,
 ) -> Result<Receipt> {
-    let submit = async |write| match request {
-        Some(request) => idempotent::submit(origin.clone(), request, vtable, write).await,
-        None => submit_unnamed(origin, vtable, write).await,
+    let submit = |write| async move {
+        match request {
+            Some(request) => idempotent::submit(origin.clone(), request, vtable, write).await,
+            None => submit_unnamed(origin, vtable, write).await,
+        }
     };
     match &write {
         // In a box, so that the future of a put stays small.
         Write::Remove { record, key } => {
-            Box::pin(with_cascade(origin, (*record, key.clone()), || submit(write.clone()))).await
+            let cluster = origin.in_cluster("write")?;
+            let mark = |roots| cluster.mark_removal(roots);
+            Box::pin(with_cascade(origin, (*record, key.clone()), &mark, true, submit)).await
         }
         _ => submit(write).await,
     }
 }
 
-/// Submits a write. Makes it in a transaction if an expired record is in the way, which no read returns, or if the rules for
-/// clients have allowed it for a record that has changed meanwhile.
+/// Submits a write. Makes it in a transaction if an expired record is in the way, which no read returns, if it must clear
+/// references, or if the rules for clients have allowed it for a record that has changed meanwhile.
 async fn submit_unnamed(origin: &Origin, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
     match origin.submit(write.clone().into()).await {
         Err(Error::Conflict) => write_in_transaction(origin, None, write).await,
-        Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. }) if vtable.expires() => {
+        Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. } | Error::StillReferenced { .. })
+            if may_meet_expired(origin, vtable, &write)? =>
+        {
             write_in_transaction(origin, None, write).await
         }
         outcome => outcome.map(Receipt::of),
     }
+}
+
+/// Returns whether an expired record can prevent this write.
+pub(super) fn may_meet_expired(origin: &Origin, vtable: &RecordVtable, write: &Write) -> Result<bool> {
+    if write.value().is_some() {
+        return Ok(vtable.expires());
+    }
+    Ok(origin.catalog()?.records().any(|(_, other)| other.expires()))
 }
 
 /// Writes in a transaction, which runs again after a conflict, and for a limited time while an expired record prevents the

@@ -1,8 +1,13 @@
 //! Stores records under generated keys.
 //!
-//! A number takes a round of its own, before the record is encoded. So the record, its computed index keys and the rules for
-//! clients all see the real key, and a transaction can refer to it.
+//! A record is encoded with its key, so that its computed index keys and the rules for clients see the real one. To save a round,
+//! the handle predicts the next number. If another session was faster, the same command returns a number for a second attempt.
 
+#[cfg(feature = "client")]
+mod numbers;
+
+#[cfg(feature = "client")]
+pub(super) use self::numbers::NumberBlock;
 use super::encode::encode;
 use super::origin::Origin;
 use super::write::submit;
@@ -10,6 +15,7 @@ use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::new_uuid::new_uuid;
+use crate::read::StoredType;
 use crate::schema::{Generated, Generator, Key, RecordId, RecordOf, Schema, with_key};
 
 impl<S: Schema> Netabase<S> {
@@ -41,19 +47,48 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As for [`put_record`](Self::put_record). To repeat a call safely, use [`request_id`](Self::request_id).
     pub fn create_record<R: RecordOf<S> + Generated>(&self, mut record: R) -> Answer<(Receipt, R)> {
-        let (origin, id) = (self.origin.clone(), RecordId::of_member::<S, R>());
+        let origin = self.origin.clone();
+        let stored = StoredType::of::<S, R>();
         Answer::pending(async move {
-            loop {
-                let key = new_key(&origin, (id, R::__NAME), Generator::of(&R::Key::form())).await?;
-                record = with_key(record, &key)?;
-                let write = Write::Insert { record: id, value: encode::<S, R>(&origin, &record)? };
-                match submit(origin.clone(), &R::__VTABLE, None, write).await {
-                    // Another caller has chosen this key itself.
-                    Err(Error::AlreadyExists { .. }) => {}
-                    stored => return stored.map(|receipt| (receipt, record)),
-                }
-            }
+            let mut insert = |key: &[u8]| {
+                record = with_key(record.__clone(), key)?;
+                Ok(Write::Insert { record: stored.id, value: encode::<S, R>(&origin, &record)? })
+            };
+            let receipt = create(&origin, stored, R::__NAME, Generator::of(&R::Key::form()), &mut insert).await?;
+            Ok((receipt, record))
         })
+    }
+}
+
+/// Returns the write that stores the record under an encoded key.
+type Insert<'i> = dyn FnMut(&[u8]) -> Result<Write> + Send + 'i;
+
+async fn create(
+    origin: &Origin,
+    stored: StoredType,
+    name: &str,
+    generator: Generator,
+    insert: &mut Insert<'_>,
+) -> Result<Receipt> {
+    let mut taken: Option<u64> = match generator {
+        #[cfg(feature = "client")]
+        Generator::Number => match numbers::insert_predicted(origin, stored, insert).await? {
+            numbers::Predicted::Stored(receipt) => return Ok(receipt),
+            numbers::Predicted::Missed(taken) => taken,
+        },
+        _ => None,
+    };
+
+    loop {
+        let key = match taken.take() {
+            Some(number) => number.to_bytes(),
+            None => new_key(origin, (stored.id, name), generator).await?,
+        };
+        match submit(origin.clone(), stored.vtable, None, insert(&key)?).await {
+            // Another caller has chosen this key itself.
+            Err(Error::AlreadyExists { .. }) => {}
+            inserted => return inserted,
+        }
     }
 }
 
@@ -62,7 +97,7 @@ impl<S: Schema> Netabase<S> {
 pub(super) async fn new_key(origin: &Origin, record: (RecordId, &str), generator: Generator) -> Result<Vec<u8>> {
     match generator {
         #[cfg(feature = "client")]
-        Generator::Number => Ok(origin.take_number(record).await?.to_bytes()),
+        Generator::Number => Ok(numbers::take_number(origin, record.0, record.1).await?.to_bytes()),
         _ => Ok(new_uuid()),
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::agreed_write::write_in_transaction;
+use super::agreed_write::{may_meet_expired, write_in_transaction};
 use super::encode::{check_size, encode};
 use super::origin::Origin;
 use super::transaction::{OwnError, Run, TransactOptions, transact};
@@ -207,10 +207,15 @@ impl<S: Schema> Idempotent<S> {
 /// Submits a write with a request id.
 pub(super) async fn submit(origin: Origin, request: RequestId, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
     let name = request.returning(Bytes::new());
-    if vtable.expires() {
+    if may_meet_expired(&origin, vtable, &write)? {
         match write_in_transaction(&origin, Some(request), write.clone()).await {
             // The first call may have succeeded, and its record now refuses this one. The log has its outcome.
-            Err(Error::AlreadyExists { .. } | Error::UniqueViolation { .. } | Error::MissingReference { .. }) => {}
+            Err(
+                Error::AlreadyExists { .. }
+                | Error::UniqueViolation { .. }
+                | Error::MissingReference { .. }
+                | Error::StillReferenced { .. },
+            ) => {}
             outcome => return outcome,
         }
     }
@@ -251,7 +256,13 @@ where
             Ok(value)
         }
     };
-    match transact(origin, TransactOptions { request: Some(request), updated, is_confirmed: true }, storing).await {
+    match transact(
+        origin,
+        TransactOptions { request: Some(request), updated, is_confirmed: true, runs_max: None },
+        storing,
+    )
+    .await
+    {
         Err(error) if error.may_have_happened() || matches!(error, Error::NoQuorum) => Err(error),
         // Another call under this id may have been faster. Then this closure has read its writes, or its return value
         // was not stored. In both cases the stored outcome is the right one.

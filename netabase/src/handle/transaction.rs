@@ -1,5 +1,6 @@
 //! Transactions: the typed calls over the untyped loop in `retry.rs`.
 
+mod generated_keys;
 mod own_error;
 mod renewable;
 mod retry;

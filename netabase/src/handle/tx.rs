@@ -18,6 +18,7 @@ use bytes::Bytes;
 use super::Answer;
 use super::backend::Reads as _;
 use super::encode::encode;
+use super::removal::remove_values;
 use super::transaction::Run;
 use super::typed;
 use crate::command::Write;
@@ -203,19 +204,15 @@ impl<S: Schema> Tx<S> {
         })
     }
 
-    /// Removes the records that a query selects, and returns their number.
+    /// Removes the records that a query selects, and returns their number. References among them do not prevent that.
     ///
     /// # Errors
-    /// As for [`Tx::query`] and [`Tx::remove_record`]. Return the error from the closure: some of the records may be removed.
+    /// As for [`Tx::query`] and [`Tx::remove_record`]. A refused call removes nothing.
     pub fn remove_records<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<u64> {
-        self.run.note_write_call();
-        let tx = self.clone();
-        let found = self.query(query);
-        Answer::pending(async move {
-            let records = found.await?;
-            records.iter().try_for_each(|record| tx.remove_record::<R>(record.key()))?;
-            Ok(records.len() as u64)
-        })
+        let run = Arc::clone(&self.run);
+        let record = RecordId::of_member::<S, R>();
+        let found = run.query(query.plan::<S>(), &R::__VTABLE);
+        Answer::pending(async move { remove_values(&run, record, &R::__VTABLE, &found.await?).await })
     }
 
     /// Removes the record with this key, if there is one, and the records that refer to it with `cascade`.

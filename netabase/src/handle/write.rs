@@ -93,8 +93,8 @@ impl<S: Schema> Netabase<S> {
 
     /// Removes the record with this key. [`Receipt::existed`] tells whether there was one.
     ///
-    /// Records that refer to it with `cascade` are removed with it: up to 256 at one moment, and more of them first, in the steps
-    /// of [`remove_records`](Self::remove_records).
+    /// Records that refer to it with `cascade` are removed with it, and those with `clear` lose their reference. At any size,
+    /// all of this happens or nothing does, also if your process ends during the call.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -113,8 +113,8 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::StillReferenced`] if a record refers to it without `cascade`, and otherwise as for
-    /// [`put_record`](Self::put_record). [`Error::Batch`] has the error if a part of a large cascade was removed before it.
+    /// [`Error::StillReferenced`] if a record that would remain refers to a removed one without `clear`, and otherwise as for
+    /// [`put_record`](Self::put_record).
     pub fn remove_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Receipt> {
         let key = Bytes::from(key.into_key().to_bytes());
         self.write::<R>(

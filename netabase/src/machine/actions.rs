@@ -12,12 +12,12 @@ use super::sessions::LogPosition;
 use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
-use super::{level, read_set};
+use super::{level, numbers, read_set, removal};
 use crate::Error;
-use crate::command::{Action, Applied, MembershipChange, Outcome, Refusal, Transaction, Write};
+use crate::command::{Action, Applied, MembershipChange, NumbersCommand, Outcome, Read, Refusal, Transaction, Write};
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId};
-use crate::storage::Draft;
+use crate::storage::{Draft, PendingRemoval};
 
 /// The parts of the machine that an action reads and changes, during one round.
 pub(super) struct MutableState<'m, 'd> {
@@ -43,10 +43,21 @@ impl MutableState<'_, '_> {
                 let removed = expire(rules, self.draft, *now_ms, round, RemovalLimits::PER_ROUND)?;
                 return Ok(Ok(Applied::new(round, removed > 0)));
             }
-            Action::TakeNumber(record) if self.versions.get(*record).is_some() => {
-                return take_number(self.draft, *record, round);
+            Action::TakeNumber(record) | Action::Numbers(NumbersCommand { record, .. })
+                if self.versions.get(*record).is_none() =>
+            {
+                return Ok(Err(Refusal::UnknownRecord { record: *record }));
             }
-            Action::TakeNumber(record) => return Ok(Err(Refusal::UnknownRecord { record: *record })),
+            Action::TakeNumber(record) => return take_number(self.draft, *record, round),
+            Action::Numbers(command) => return numbers::execute(self.draft, *command, round),
+            Action::Removal(command) => {
+                return removal::execute(self.write_rules, self.versions, self.draft, command, round);
+            }
+            Action::Convert(_) | Action::Upgrade(_) | Action::UpgradeAt { .. }
+                if PendingRemoval::load(self.draft)?.is_some() =>
+            {
+                return Ok(Err(Refusal::Locked));
+            }
             Action::Convert(conversion) => apply_conversion(self.write_rules, self.versions, self.draft, conversion)?,
             Action::Upgrade(record) => self.upgrade(*record, 0, round)?,
             Action::UpgradeAt { record, now_ms } => self.upgrade(*record, *now_ms, round)?,
@@ -67,8 +78,14 @@ impl MutableState<'_, '_> {
 
     fn write(&mut self, write: &Write, round: u64, budget: &mut CascadeBudget) -> Result<Outcome, Error> {
         let (write_rules, versions) = (self.write_rules, &*self.versions);
+        while let Some(swept) = removal::doomed_in_the_way(write_rules, versions, self.draft, write, round)? {
+            self.draft.write(swept);
+        }
         loop {
             let (changes, outcome) = write_rules.apply_within(self.draft, versions, (write, round), budget)?;
+            if removal::is_locked(write_rules, self.draft, write, &changes)? {
+                return Ok(Err(Refusal::Locked));
+            }
             self.draft.write(changes);
             let Some(removal) = overdue_removal((write_rules, versions), self.draft, (write, &outcome), round)? else {
                 return Ok(outcome);
@@ -99,17 +116,22 @@ impl MutableState<'_, '_> {
         {
             return Ok(known.outcome);
         }
+        if let Some(&Read::NextNumber { record, number }) = transaction.reads.first() {
+            let taken = self.execute(&Action::TakeNumber(record), log_position)?;
+            if !taken.as_ref().is_ok_and(|taken| taken.number == Some(number)) {
+                return Ok(taken);
+            }
+        }
         if !read_set::are_unchanged(self.draft, &transaction.reads, |record| self.write_rules.vtable(record))? {
             return Ok(Err(Refusal::Conflict));
         }
         self.draft.begin();
         let mut budget = CascadeBudget::per_command();
         let mut outcome = Ok(Applied::new(log_position.round, false));
+        let own_writes = transaction.writes.iter().filter(|write| !matches!(write, Write::Clear { .. })).count();
         for write in &transaction.writes {
             match self.write(write, log_position.round, &mut budget)? {
-                Ok(applied) => {
-                    outcome = Ok(Applied { existed: applied.existed && transaction.writes.len() == 1, ..applied })
-                }
+                Ok(applied) => outcome = Ok(Applied { existed: applied.existed && own_writes == 1, ..applied }),
                 Err(refusal) => {
                     outcome = Err(refusal);
                     break;
@@ -121,10 +143,12 @@ impl MutableState<'_, '_> {
         } else {
             self.draft.roll_back()
         }
-        // Not recorded either: the same request succeeds once its record type or version is active, or its cascade is smaller.
+        // Not recorded either: the same request succeeds once its record type or version is active, its cascade is smaller,
+        // its records are unlocked, or its sender has cleared the references.
         let is_early = matches!(
             outcome,
             Err(Refusal::UnknownRecord { .. } | Refusal::NotActive { .. } | Refusal::CascadeTooLarge { .. })
+                | Err(Refusal::Locked | Refusal::Conflict)
         );
         // Or once its sender has converted the values.
         let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !self.versions.converts_locally();

@@ -13,6 +13,8 @@
 //! next step removes it. If a step leaves records, it stores its time. From protocol level 2 on, a write then removes
 //! those of them that are in its way, so that it does not wait for all records that have expired earlier.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::versions::Versions;
@@ -25,6 +27,11 @@ use crate::storage::{Draft, Rows, RowsExt, WriteSet, layout};
 
 /// How far the expiry clock may be ahead of the system clock before an error is logged.
 pub(crate) const CLOCK_AHEAD_MS: u64 = 3_600_000;
+
+/// How long a write waits for the removal of an expired record that prevents it. Usually the leader removes the record
+/// within a tenth of a second. It does not if there is no leader, or if the clocks of a majority are behind that of the
+/// reading member: then the write is refused.
+pub(crate) const EXPIRY_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many records of one type a step skips because they cannot be removed. More of them block the due records after
 /// them.

@@ -20,14 +20,16 @@ use super::schema::bind_schema;
 use super::sessions::{self, Admission, CapturedSession, LogPosition, SessionLimits, Sessions, WriteReply};
 use super::versions::{RoundSource, Versions};
 use super::write_rules::WriteRules;
-use super::{convert, level};
+use super::{convert, level, removal};
 use crate::Error;
 use crate::collections::SortedMap;
-use crate::command::{Action, Batch, Command, Conversion, Entry, RecordKey, Refusal, SessionId};
+use crate::command::{Action, Batch, Command, Conversion, Entry, RecordKey, Refusal, RemovalCommand, SessionId};
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::archive::DurableState;
-use crate::storage::{self, ConversionPass, FlushDone, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views};
+use crate::storage::{
+    self, ConversionPass, FlushDone, PendingRemoval, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views,
+};
 
 /// The result of a command, for the client that sent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,6 +186,20 @@ impl Machine {
         Some(move || convert::prepare(&view, &write_rules, record, (&stored, now_ms), record_bytes_max))
     }
 
+    pub(crate) fn pending_removal(&self) -> Result<Option<PendingRemoval>, Error> {
+        PendingRemoval::load(&self.store.view())
+    }
+
+    /// Returns the work that prepares the leader's next step of this removal, to be run on another thread.
+    pub(crate) fn next_removal_step(
+        &self,
+        pending: PendingRemoval,
+    ) -> impl FnOnce() -> Result<RemovalCommand, Error> + Send + use<> {
+        let view = self.store.view();
+        let write_rules = Arc::clone(&self.write_rules);
+        move || removal::next_step(&write_rules, &view, &pending)
+    }
+
     /// Returns the engine, to check its rows.
     pub(crate) fn scrubbed(&self) -> std::sync::Weak<crate::storage::ScrubbedEngine> {
         self.store.scrubbed()
@@ -244,6 +260,7 @@ impl Machine {
         let batch = Batch::decode(&entry.body).unwrap_or_default();
         let mut answers = Vec::with_capacity(batch.commands.len());
         self.attempts.clear();
+        self.store.keep_removed_numbers(self.versions.level() >= Level::THIRD);
         let mut draft = self.store.draft();
         for (position, command) in (0_u32..).zip(batch.commands) {
             let log_position = LogPosition { round, position };

@@ -33,6 +33,8 @@ mod open_transaction;
 #[cfg(feature = "client")]
 mod read_set;
 #[cfg(feature = "client")]
+mod removal;
+#[cfg(feature = "client")]
 mod requests;
 #[cfg(feature = "client")]
 mod roster;
@@ -44,17 +46,17 @@ mod fixture;
 #[cfg(all(test, feature = "client"))]
 mod replay;
 
-pub(crate) use expire::{CLOCK_AHEAD_MS, RemovalLimits, expire};
+pub(crate) use expire::{CLOCK_AHEAD_MS, EXPIRY_REMOVAL_TIMEOUT, RemovalLimits, expire};
 pub(crate) use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
-pub(crate) use numbers::take_number;
+pub(crate) use numbers::{last_number, take_number};
 pub(crate) use schema::bind_schema;
 pub(crate) use upgrade::{next_standalone_upgrade, upgrade_standalone};
 pub use verify::Verified;
 pub(crate) use verify::{verify, verify_while};
 pub(crate) use versions::{RoundSource, Versions};
-pub(crate) use write_rules::WriteRules;
+pub(crate) use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, WriteRules};
 
 #[cfg(all(test, feature = "client"))]
 pub(crate) use self::hash::StateHash;

@@ -9,25 +9,36 @@
 //! The handle of a node uses this directly, the client server on behalf of its clients.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::expire::overdue_removal;
 use super::read_set::{Extent, ReadSet};
+use super::removal::doomed_in_the_way;
 use super::versions::Versions;
-use super::write_rules::{CascadeBudget, WriteRules};
+use super::write_rules::{Affected, Cascade, CascadeBudget, WriteRules};
 use crate::Error;
 use crate::command::{Read, Refusal, Write};
 use crate::schema::{After, Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{Row, Rows, RowsExt, TransactionView, View};
+
+/// After refused cascades have read this many records, all further ones are too large. That bounds the work for one request.
+const REFUSED_RECORDS_MAX: usize = 16_384;
 
 /// The state of a running transaction.
 pub(crate) struct OpenTransaction {
     branch: TransactionView,
     read_set: ReadSet,
     /// The versions of the record types, loaded at the first write.
-    versions: Option<Versions>,
+    versions: Option<Arc<Versions>>,
     budget: CascadeBudget,
+    /// How many records the refused cascades have read.
+    refused_records: usize,
+    /// The expired records that have caused a refusal. No rule is asked about them, so clients must not get their keys.
+    concealed: ReadSet,
+    /// The accepted writes, each removal after the writes that clear the references to it.
+    writes: Vec<Write>,
 }
 
 /// A refused write.
@@ -46,6 +57,9 @@ impl OpenTransaction {
             read_set: ReadSet::default(),
             versions: None,
             budget: CascadeBudget::per_command(),
+            refused_records: 0,
+            concealed: ReadSet::default(),
+            writes: Vec::new(),
         }
     }
 
@@ -84,19 +98,14 @@ impl OpenTransaction {
     ) -> Result<Result<(), RefusedWrite>, Error> {
         // Any round above that of the view works: own writes are not part of the read set.
         let round = self.branch.below().applied() + 1;
-        let versions = loaded(&mut self.versions, &self.branch)?;
-        if let Some(cascade) = write_rules.cascade(&self.branch, versions, write, self.budget)? {
-            for (record, key) in &cascade.records {
-                if cascade.left.is_err() {
-                    self.read_set.add_record(&self.branch, *record, None, key)?;
-                    continue;
-                }
-                // Later reads show which records went with it, so the same ones must go at the commit.
-                for (referrer, index) in write_rules.cascading(versions, *record) {
-                    self.read_set.add_index_key(&self.branch, referrer, index, key)?;
-                }
-            }
+        let versions = &*self.versions()?;
+        while let Some(swept) = doomed_in_the_way(write_rules, versions, &self.branch, write, round)? {
+            self.branch.write(swept);
         }
+        if let Some(cascade) = write_rules.cascade(&self.branch, versions, write, self.budget)? {
+            return self.remove(write_rules, versions, write, &cascade);
+        }
+
         let (rows, outcome) = write_rules.apply_within(&self.branch, versions, (write, round), &mut self.budget)?;
         if let Some(removal) = overdue_removal((write_rules, versions), &self.branch, (write, &outcome), round)? {
             self.branch.write(removal);
@@ -104,6 +113,7 @@ impl OpenTransaction {
         }
         let Err(refusal) = outcome else {
             self.branch.write(rows);
+            self.writes.push(write.clone());
             return Ok(Ok(()));
         };
         let (record, active) = (write.record(), versions.active(write.record()));
@@ -113,56 +123,107 @@ impl OpenTransaction {
             self.read_set.refused(&self.branch, write, &refusal, vtable)?;
         }
         if let Refusal::MissingReference { .. } = refusal {
-            for (record, key) in write_rules.targets(write) {
+            for (record, key) in write_rules.targets(record, write.payload()) {
                 self.read_set.add_record(&self.branch, record, None, &key)?;
             }
         }
         let is_in_the_way = matches!(refusal, Refusal::AlreadyExists { .. } | Refusal::UniqueViolation { .. });
         let blocked_by_expired = match newest.filter(|vtable| is_in_the_way && vtable.expires()) {
-            Some(vtable) => all_hidden(
-                &self.branch,
-                (record, vtable),
-                &write_rules.conflicting_keys(&self.branch, versions, write)?,
-            )?,
+            Some(vtable) => {
+                let keys = write_rules.conflicting_keys(&self.branch, versions, write)?;
+                // An insert is refused for its own key, which comes first, whatever its unique values are.
+                let causes = if matches!(refusal, Refusal::AlreadyExists { .. }) { keys.get(..1) } else { None };
+                all_hidden(&self.branch, (record, vtable), causes.unwrap_or(&keys))?
+            }
             None => false,
         };
         Ok(Err(RefusedWrite { refusal, blocked_by_expired }))
     }
 
-    /// Returns the type of a record that this write would remove with its own, or name as a cause of its refusal, although
-    /// `is_allowed` forbids that. It gets the type and the value of each such record, and whether it would be removed.
-    pub(crate) fn forbidden_in_cascade(
+    fn remove(
         &mut self,
         write_rules: &WriteRules,
+        versions: &Versions,
         write: &Write,
-        is_allowed: impl Fn(RecordId, &[u8], bool) -> bool,
-    ) -> Result<Option<RecordId>, Error> {
-        let versions = loaded(&mut self.versions, &self.branch)?;
-        let Some(cascade) = write_rules.cascade(&self.branch, versions, write, self.budget)? else { return Ok(None) };
-        for (record, key) in cascade.records.iter().skip(1) {
-            if !self
-                .branch
-                .stored(*record, key)?
-                .is_some_and(|(_, value)| is_allowed(*record, &value, cascade.left.is_ok()))
-            {
-                self.budget = CascadeBudget::NONE;
-                return Ok(Some(*record));
+        cascade: &Cascade,
+    ) -> Result<Result<(), RefusedWrite>, Error> {
+        let round = self.branch.below().applied() + 1;
+        let (rows, outcome) = write_rules.remove_cascade(&self.branch, versions, cascade, round)?;
+        if let Err(refusal) = outcome {
+            self.note_causes(write_rules, cascade)?;
+            return Ok(Err(RefusedWrite { refusal, blocked_by_expired: cascade.is_blocked_by_expired() }));
+        }
+
+        // Later reads show which records went with it, so the same ones must go at the commit. A root may be missing here.
+        let roots = write.removed_keys().map(|key| (write.record(), key));
+        for (record, key) in roots.chain(cascade.removed.list()[cascade.roots..].iter().cloned()) {
+            for (referrer, index) in write_rules.cascading(versions, record) {
+                self.read_set.add_index_key(&self.branch, referrer, index, &key)?;
             }
         }
-        Ok(None)
+        for change in &rows.cascaded {
+            if let Some(value) = change.after.clone() {
+                self.read_set.add_record(&self.branch, change.record, None, &change.key)?;
+                self.writes.push(Write::Clear { record: change.record, value });
+            }
+        }
+
+        self.budget = cascade.left.clone().unwrap_or(self.budget);
+        self.branch.write(rows);
+        self.writes.push(write.clone());
+        Ok(Ok(()))
+    }
+
+    /// Notes the records that have caused the refusal of a removal.
+    fn note_causes(&mut self, write_rules: &WriteRules, cascade: &Cascade) -> Result<(), Error> {
+        self.count_refused(cascade.others().count());
+        for (record, key) in cascade.removed.list()[..cascade.roots].iter().chain(cascade.others()) {
+            let Some(vtable) = write_rules.vtable(*record) else { continue };
+            let is_visible = self.branch.record(*record, vtable, key)?.is_some();
+            let notes = if is_visible { &mut self.read_set } else { &mut self.concealed };
+            notes.add_record(&self.branch, *record, None, key)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the other records that this write would remove, change, or reveal by its refusal.
+    pub(crate) fn affected(&mut self, write_rules: &WriteRules, write: &Write) -> Result<Vec<Affected>, Error> {
+        let versions = self.versions()?;
+        let Some(cascade) = write_rules.cascade(&self.branch, &versions, write, self.budget)? else {
+            return Ok(Vec::new());
+        };
+        cascade.others().filter_map(|other| write_rules.affected(&self.branch, &cascade, other).transpose()).collect()
+    }
+
+    /// Counts the records that a refused cascade has read.
+    pub(crate) fn count_refused(&mut self, records: usize) {
+        self.refused_records += records;
+        if self.refused_records > REFUSED_RECORDS_MAX {
+            self.budget = CascadeBudget::NONE;
+        }
+    }
+
+    /// Returns the writes for the commit that were added since the last call.
+    pub(crate) fn take_writes(&mut self) -> Vec<Write> {
+        std::mem::take(&mut self.writes)
     }
 
     /// Returns everything that was read.
     pub(crate) fn into_reads(self) -> Vec<Read> {
+        self.read_set.into_reads().into_iter().chain(self.concealed.into_reads()).collect()
+    }
+
+    /// Returns the reads that a client may see.
+    pub(crate) fn into_visible_reads(self) -> Vec<Read> {
         self.read_set.into_reads()
     }
-}
 
-fn loaded<'v>(versions: &'v mut Option<Versions>, branch: &TransactionView) -> Result<&'v Versions, Error> {
-    Ok(match versions {
-        Some(versions) => versions,
-        versions => versions.insert(Versions::load(branch.below())?),
-    })
+    fn versions(&mut self) -> Result<Arc<Versions>, Error> {
+        Ok(Arc::clone(match &mut self.versions {
+            Some(versions) => versions,
+            unknown => unknown.insert(Arc::new(Versions::load(self.branch.below())?)),
+        }))
+    }
 }
 
 /// Returns whether at least one of these records exists and all that exist have expired. A record that the transaction

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use crate::Error;
 use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, Refusal, Write};
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{Row, Rows, RowsExt, TransactionView, as_slice, layout};
+use crate::storage::{Doomed, Row, Rows, RowsExt, TransactionView, as_slice, layout};
 
 /// The reads of a transaction so far.
 #[derive(Debug)]
@@ -162,7 +162,7 @@ impl ReadSet {
         vtable: Option<&RecordVtable>,
         key: &[u8],
     ) -> Result<(), Error> {
-        let stored = branch.below().stored(record, key)?;
+        let stored = branch.below().undoomed(record, key)?;
         let by = vtable.filter(|vtable| vtable.expires()).zip(branch.read_at_ms());
         let has_expired = |value: &Bytes| by.is_some_and(|(vtable, now_ms)| vtable.has_expired(value, now_ms));
         let mut seen = stored.map_or(SeenRecord { round: 0, hidden: false }, |(round, value)| SeenRecord {
@@ -221,6 +221,7 @@ pub(super) fn are_unchanged<'g>(
     let mut budget = RowBudget::ALL;
     for read in reads {
         let same = match read {
+            Read::NextNumber { .. } => true,
             Read::Record { record, key, round } => last_write(rows, *record, key)? == *round,
             Read::Hidden { record, key, round } => [0, *round].contains(&last_write(rows, *record, key)?),
             Read::Range(RangeRead { record, index, lower, upper, hidden_by_ms, seen }) => {
@@ -243,7 +244,7 @@ pub(super) fn are_unchanged<'g>(
 
 /// Returns the round in which the record under `key` was last written, or 0 if there is none.
 fn last_write(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<u64, Error> {
-    Ok(rows.stored(record, key)?.map_or(0, |(round, _)| round))
+    Ok(rows.undoomed(record, key)?.map_or(0, |(round, _)| round))
 }
 
 /// The rows between two bounds.
@@ -274,19 +275,23 @@ fn digest(rows: &dyn Rows, range: &Range<'_>, budget: &mut RowBudget) -> Result<
         _ => None,
     };
     let mut hasher = blake3::Hasher::new();
+    let doomed = Doomed::of(rows)?;
     let mut count = 0;
     for row in rows.scan(as_slice(lower), as_slice(upper), false)? {
         let (row_key, row_value) = row?;
-        let stored = match index {
-            None => layout::split_record_value(&row_value),
-            Some(_) => match layout::split_index_row(&row_key, &row_value) {
-                Some((_, key)) => Some(rows.stored(*record, &key)?.unwrap_or_default()),
-                None => None,
-            },
+        let key = match index {
+            None => layout::split_record_key(&row_key),
+            Some(_) => layout::split_index_row(&row_key, &row_value).map(|(_, key)| key),
         };
+        let stored = match (index, &key) {
+            (None, _) => layout::split_record_value(&row_value),
+            (Some(_), Some(key)) => Some(rows.stored(*record, key)?.unwrap_or_default()),
+            (Some(_), None) => None,
+        };
+        let is_doomed = key.map_or(Ok(false), |key| doomed.contains(rows, *record, &key))?;
         let has_expired =
             |(_, value): &(u64, Bytes)| hides.is_some_and(|(now_ms, vtable)| vtable.has_expired(value, now_ms));
-        let is_hidden = stored.as_ref().is_some_and(has_expired);
+        let is_hidden = is_doomed || stored.as_ref().is_some_and(has_expired);
         let kind = if is_hidden { &mut budget.hidden } else { &mut budget.shown };
         let Some(rest) = kind.checked_sub(1) else { return Ok(None) };
         *kind = rest;

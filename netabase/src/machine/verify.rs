@@ -89,7 +89,8 @@ fn records(
             }
             if let Some((target, _)) = index.reference.and_then(|reference| catalog.target(&reference))
                 && is_active
-                && rows.stored(target, index_key)?.is_none()
+                && rows.undoomed(target, index_key)?.is_none()
+                && rows.undoomed(record, &key)?.is_some()
             {
                 return Err(wrong(format!("refers to a missing record in `{}`", index.name)));
             }

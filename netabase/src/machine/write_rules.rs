@@ -6,21 +6,23 @@
 //! - From protocol level 2 on, a write never runs the user's conversions, which may give other bytes on each node.
 //! - An error is returned only if the rows cannot be read.
 
+mod cascade;
 mod record_type;
 mod references;
 
 use bytes::Bytes;
 
+use self::cascade::Walk;
+pub(crate) use self::cascade::{Affected, Cascade, CascadeBudget, Effect, FoundRecords};
 pub(super) use self::record_type::{Obstacle, TakenKeys};
 use self::record_type::{OldRow, RecordType};
-pub(crate) use self::references::CascadeBudget;
-use self::references::{Cascade, References};
+use self::references::References;
 use super::versions::{StoredVersions, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{Applied, Outcome, RecordKey, Refusal, Write, truncate_reason};
-use crate::schema::{Catalog, IndexId, KeyForm, RecordId, RecordVtable, shown};
-use crate::storage::{Rows, WriteSet};
+use crate::schema::{Catalog, IndexId, KeyForm, OnRemoval, RecordId, RecordVtable, shown};
+use crate::storage::{PendingRemoval, RemovalPhase, Rows, RowsExt, WriteSet};
 
 /// The write rules of one schema, with the ids of its record types and indexes precomputed.
 #[derive(Debug)]
@@ -43,10 +45,13 @@ impl WriteRules {
         write: &Write,
         round: u64,
     ) -> Result<(WriteSet, Outcome), Error> {
-        self.apply_within(rows, versions, (write, round), &mut { CascadeBudget::UNLIMITED })
+        match self.cascade(rows, versions, write, CascadeBudget::UNLIMITED)? {
+            Some(cascade) => self.remove_cascade(rows, versions, &cascade, round),
+            None => self.apply_within(rows, versions, (write, round), &mut { CascadeBudget::UNLIMITED }),
+        }
     }
 
-    /// Like [`apply`](Self::apply), but a cascade must fit into the budget, and uses it up.
+    /// Like [`apply`](Self::apply), for the log: a cascade must fit into the budget, uses it up, and clears no reference.
     pub(crate) fn apply_within(
         &self,
         rows: &dyn Rows,
@@ -64,42 +69,60 @@ impl WriteRules {
             Write::Insert { value, .. } => {
                 record_type.put(rows, (versions, stored), value, round, false, &mut changes)?
             }
-            Write::Remove { key, .. } if self.references.lead_to(record) => {
-                return self.remove_with_cascade(rows, versions, ((record, key.clone()), round), budget);
+            Write::Clear { value, .. } => record_type.store_cleared(rows, value, round, &mut changes)?,
+            Write::Remove { key, .. } if !self.references.lead_to(record) => {
+                record_type.remove(rows, stored, key, round, &mut changes)?
             }
-            Write::Remove { key, .. } => record_type.remove(rows, stored, key, round, &mut changes)?,
+            Write::Remove { .. } | Write::RemoveAll { .. } => {
+                let cascade = self.cascade_of(rows, versions, record, write.removed_keys(), *budget)?;
+                // Each node could encode a cleared record in another way. So the sender must have cleared them all before.
+                if cascade.left.is_ok() && !cascade.cleared.list().is_empty() {
+                    return Ok((changes, Err(Refusal::Conflict)));
+                }
+                *budget = cascade.left.clone().unwrap_or(*budget);
+                return self.remove_cascade(rows, versions, &cascade, round);
+            }
+            Write::RemoveMarked { ticket, .. } => return decide_removal(rows, record, ticket, round),
         };
         let nothing = changes.rows.is_empty() && changes.change.is_none();
         debug_assert!(outcome.is_ok() || nothing, "a refused write must not change rows");
         Ok((changes, outcome))
     }
 
-    fn remove_with_cascade(
+    /// Returns the changes of a cascade: first those of the cleared records, and last those of the roots.
+    pub(super) fn remove_cascade(
         &self,
         rows: &dyn Rows,
         versions: &Versions,
-        (root, round): (RecordKey, u64),
-        budget: &mut CascadeBudget,
+        cascade: &Cascade,
+        round: u64,
     ) -> Result<(WriteSet, Outcome), Error> {
-        let Cascade { records, left } = self.references.cascade((rows, versions), root, *budget)?;
-        let (mut changes, mut outcome) = (WriteSet::default(), left.clone().map(|_| Applied::new(round, false)));
-        // The root comes last, so its outcome remains.
-        for (record, key) in records.iter().rev() {
-            let (Ok(_), Some(record_type), Some(stored)) = (&outcome, self.records.get(record), versions.get(*record))
-            else {
-                break;
-            };
+        if let Err(refusal) = &cascade.left {
+            return Ok((WriteSet::default(), Err(refusal.clone())));
+        }
+
+        let mut changes = WriteSet::default();
+        let (roots, others) = cascade.removed.list().split_at(cascade.roots);
+        for found @ (record, key) in cascade.cleared.list().iter().chain(others.iter().rev()).chain(roots) {
+            let (Some(record_type), Some(stored)) = (self.records.get(record), versions.get(*record)) else { continue };
             changes.cascaded.extend(changes.change.take());
-            outcome = record_type.remove(rows, stored, key, round, &mut changes)?;
+            let outcome = if cascade.cleared.contains(found) {
+                let (_, value) = rows.stored(*record, key)?.unwrap_or_default();
+                match record_type.cleared_value(&value, &|target| cascade.removed.contains(target)) {
+                    Ok(cleared) => record_type.store_cleared(rows, &cleared, round, &mut changes)?,
+                    Err(reason) => Err(Refusal::undecodable(*record, reason)),
+                }
+            } else {
+                record_type.remove(rows, stored, key, round, &mut changes)?
+            };
+            if outcome.is_err() {
+                return Ok((WriteSet::default(), outcome));
+            }
         }
-        match (&outcome, left) {
-            (Ok(_), Ok(left)) => *budget = left,
-            _ => (changes, *budget) = (WriteSet::default(), CascadeBudget::NONE),
-        }
-        Ok((changes, outcome))
+        Ok((changes, Ok(Applied::new(round, cascade.roots > 0))))
     }
 
-    /// Returns what the removal of a record would lead to. `None` for any other write, and if nothing can refer to the record.
+    /// Returns what a removal would lead to. `None` for any other write, and if nothing can refer to its records.
     pub(super) fn cascade(
         &self,
         rows: &dyn Rows,
@@ -108,32 +131,83 @@ impl WriteRules {
         budget: CascadeBudget,
     ) -> Result<Option<Cascade>, Error> {
         match write {
-            Write::Remove { record, key } if self.references.lead_to(*record) => {
-                self.references.cascade((rows, versions), (*record, key.clone()), budget).map(Some)
+            Write::Remove { record, .. } | Write::RemoveAll { record, .. }
+                if self.references.lead_to(*record) && versions.get(*record).is_some() =>
+            {
+                self.cascade_of(rows, versions, *record, write.removed_keys(), budget).map(Some)
             }
             _ => Ok(None),
         }
     }
 
-    /// Returns the indexes whose records go with one of this type.
-    pub(super) fn cascading(&self, versions: &Versions, record: RecordId) -> Vec<(RecordId, IndexId)> {
-        self.references.cascading(versions, record)
+    /// Returns what the removal of the records with these keys would lead to.
+    pub(crate) fn cascade_of(
+        &self,
+        rows: &dyn Rows,
+        versions: &Versions,
+        record: RecordId,
+        keys: impl Iterator<Item = Bytes>,
+        budget: CascadeBudget,
+    ) -> Result<Cascade, Error> {
+        Walk::new(&self.records, &self.references, rows, versions, budget)?.run(record, keys)
     }
 
-    /// Returns the records to which the value of a write refers.
-    pub(super) fn targets(&self, write: &Write) -> Vec<RecordKey> {
-        let keys =
-            self.records.get(&write.record()).and_then(|record_type| record_type.record_keys(write.value()?).ok());
+    /// Describes one of [`Cascade::others`]. `None` if it has expired, so that no rule is asked.
+    pub(crate) fn affected(
+        &self,
+        rows: &dyn Rows,
+        cascade: &Cascade,
+        other: &RecordKey,
+    ) -> Result<Option<Affected>, Error> {
+        let record = other.0;
+        let Some(vtable) = self.vtable(record) else { return Ok(None) };
+        let Some((_, value)) = rows.record(record, vtable, &other.1)? else { return Ok(None) };
+
+        let effect = if cascade.left.is_err() {
+            Effect::Revealed
+        } else if cascade.removed.contains(other) {
+            Effect::Removed
+        } else {
+            let cleared = self.cleared_value(record, &value, &|target| cascade.removed.contains(target));
+            cleared.map_or(Effect::Revealed, Effect::Cleared)
+        };
+        Ok(Some(Affected { record, value, effect }))
+    }
+
+    /// Returns whether this write can be a removal that clears references.
+    pub(crate) fn may_clear(&self, write: &Write) -> bool {
+        write.value().is_none() && self.references.lead_to(write.record()) && self.references.any_clears()
+    }
+
+    /// Runs the user's code to take the references with `clear` to removed records out of a stored value.
+    pub(crate) fn cleared_value(
+        &self,
+        record: RecordId,
+        value: &Bytes,
+        is_removed: &dyn Fn(&RecordKey) -> bool,
+    ) -> Result<Bytes, String> {
+        self.records.get(&record).ok_or(NOT_IN_SCHEMA)?.cleared_value(value, is_removed)
+    }
+
+    /// Returns the indexes whose records go with one of this type.
+    pub(super) fn cascading(&self, versions: &Versions, record: RecordId) -> Vec<(RecordId, IndexId)> {
+        self.references.to(versions, record, OnRemoval::Cascade).iter().map(|it| (it.record, it.index)).collect()
+    }
+
+    /// Returns the records to which a stored value refers.
+    pub(crate) fn targets(&self, record: RecordId, value: &[u8]) -> Vec<RecordKey> {
+        let keys = self.records.get(&record).and_then(|record_type| record_type.record_keys(value).ok());
         keys.into_iter().flat_map(|keys| keys.into_targets()).collect()
     }
 
-    /// Returns the key of the record that `write` changes. `None` if its value cannot be decoded.
+    /// Returns the key of the record that `write` changes. `None` if its value cannot be decoded, or if there are several.
     pub(crate) fn key(&self, write: &Write) -> Option<Bytes> {
         match write {
-            Write::Put { record, value } | Write::Insert { record, value } => {
+            Write::Put { record, value } | Write::Insert { record, value } | Write::Clear { record, value } => {
                 Some(self.records.get(record)?.record_keys(value).ok()?.key.into())
             }
             Write::Remove { key, .. } => Some(key.clone()),
+            Write::RemoveAll { .. } | Write::RemoveMarked { .. } => None,
         }
     }
 
@@ -147,9 +221,9 @@ impl WriteRules {
         self.records.values().filter(|record| record.vtable().expires()).map(|record| record.id)
     }
 
-    /// Returns the changes that remove an expired or retired record. `None` if it cannot be decoded, or is not stored
+    /// Returns the changes that remove an expired, doomed or retired record. `None` if it cannot be decoded, or is not stored
     /// under this key.
-    pub(super) fn removal(
+    pub(crate) fn removal(
         &self,
         rows: &dyn Rows,
         versions: &Versions,
@@ -178,7 +252,7 @@ impl WriteRules {
         match write {
             Write::Put { value, .. } => record_type.conflicting_keys(rows, (versions, stored), value, true),
             Write::Insert { value, .. } => record_type.conflicting_keys(rows, (versions, stored), value, false),
-            Write::Remove { .. } => Ok(Vec::new()),
+            _ => Ok(Vec::new()),
         }
     }
 
@@ -211,6 +285,17 @@ impl WriteRules {
         let form = self.records.get(&record).and_then(|record_type| record_type.key_form.as_ref());
         truncate_reason(shown(form.unwrap_or(&KeyForm::Bytes), key))
     }
+}
+
+/// Decides the pending removal, unless the leader has given it up.
+fn decide_removal(rows: &dyn Rows, record: RecordId, ticket: &[u8], round: u64) -> Result<(WriteSet, Outcome), Error> {
+    let is_ours = |pending: &PendingRemoval| pending.ticket == ticket && pending.phase == RemovalPhase::Marking;
+    let Some(mut pending) = PendingRemoval::load(rows)?.filter(is_ours) else {
+        // With this refusal, the caller marks the records again, and its request id stays unused.
+        return Ok((WriteSet::default(), Err(Refusal::CascadeTooLarge { record, index: IndexId(0) })));
+    };
+    pending.phase = RemovalPhase::Clearing;
+    Ok((pending.into_row(rows)?, Ok(Applied::new(round, true))))
 }
 
 const NOT_IN_SCHEMA: &str = "its record type is not in this schema";

@@ -169,6 +169,17 @@ impl Node {
         self.with_files(|files| files.views.view())
     }
 
+    pub(crate) fn large_removals(self: &Arc<Self>) -> crate::client_server::LargeRemovals {
+        let node = Arc::clone(self);
+        crate::client_server::LargeRemovals {
+            catalog: self.catalog.clone(),
+            record_bytes_max: self.record_bytes_max,
+            view: Arc::new(move || node.view()),
+            submitter: Arc::clone(&self.submitter),
+            reads: self.reads.clone(),
+        }
+    }
+
     /// Returns the newest view of the records of this type.
     pub(crate) fn view_of(&self, vtable: &RecordVtable) -> Result<View> {
         if vtable.eventual {

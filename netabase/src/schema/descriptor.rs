@@ -100,10 +100,13 @@ impl IndexDescriptor {
         fields.first()?.0.split_once(REFERS_TO)?.1.split(' ').next()
     }
 
-    /// Whether the removal of that record also removes those that refer to it.
-    #[cfg(feature = "console")]
-    pub(crate) fn cascades(&self) -> bool {
-        matches!(&self.form, KeyForm::Fields(fields) if fields.iter().any(|(name, _)| name.ends_with(" cascade")))
+    /// Returns what the removal of that record does to those that refer to it.
+    pub(crate) fn on_removal(&self) -> super::OnRemoval {
+        use super::OnRemoval::{Cascade, Clear, Restrict};
+
+        let KeyForm::Fields(fields) = &self.form else { return Restrict };
+        let word = fields.first().and_then(|(name, _)| name.rsplit_once(' ')).map(|(_, word)| word);
+        [Cascade, Clear].into_iter().find(|rule| word == Some(rule.word())).unwrap_or(Restrict)
     }
 }
 

@@ -9,11 +9,8 @@
 //!
 //! A *filter* is declared like an index, but has no rows. A query computes its keys for each record that it reads.
 
-use std::any::TypeId;
-
-use super::key::{Key, KeyForm, KeyParts};
-use super::record::Record;
-use super::schema_type::Agreed;
+use super::key::{Key, KeyForm};
+use super::reference::{Clear, OnRemoval, Reference, Target};
 
 /// The most rows that one record may have in all indexes with several keys per record.
 pub(crate) const INDEX_ROWS_MAX: usize = 4_096;
@@ -54,8 +51,8 @@ impl IndexVtable {
     }
 
     #[must_use]
-    pub const fn references(self, (target, name): Target, cascades: bool) -> Self {
-        IndexVtable { reference: Some(Reference { target, name, cascades }), ..self }
+    pub const fn references(self, (target, name): Target, rule: OnRemoval, clear: Option<Clear>) -> Self {
+        IndexVtable { reference: Some(Reference { target, name, rule, clear }), ..self }
     }
 
     /// Whether both indexes have the same rows and rules.
@@ -68,41 +65,6 @@ impl IndexVtable {
     pub(crate) fn has_form_of(&self, other: &IndexVtable) -> bool {
         (self.form)().bare() == (other.form)().bare()
     }
-}
-
-/// Each key of an index is the key of a record of another type.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Reference {
-    pub(super) target: fn() -> TypeId,
-    pub(super) name: &'static str,
-    /// Whether the removal of that record also removes this one. Otherwise it is refused.
-    pub(crate) cascades: bool,
-}
-
-/// The type and the stored name of a record type.
-type Target = (fn() -> TypeId, &'static str);
-
-/// Requires that `R` is a record type on which the nodes agree, and that a field with `references(R)` has the type of its key.
-#[diagnostic::on_unimplemented(
-    message = "a field with `{Self}` cannot refer to `{R}`",
-    label = "expected the type of the key of `{R}`",
-    note = "give the field the type of the key field of `{R}`, or its generated key type; an `Option`, a list or a set of \
-            them works, too",
-    note = "`{R}` must derive `NetabaseSchema`, without `consistency = \"eventual\"`"
-)]
-pub trait RefersTo<R, How> {
-    #[doc(hidden)]
-    const TARGET: Target;
-}
-
-#[diagnostic::do_not_recommend]
-impl<R: Agreed + Record<Key = K>, K> RefersTo<R, ()> for K {
-    const TARGET: Target = (TypeId::of::<R>, R::NAME);
-}
-
-#[diagnostic::do_not_recommend]
-impl<R: Agreed + Record<Key: KeyParts<Parts = K>>, K> RefersTo<R, ((),)> for K {
-    const TARGET: Target = (TypeId::of::<R>, R::NAME);
 }
 
 /// Requires that the function of an index returns an `Option`, a list or another iterator of keys.

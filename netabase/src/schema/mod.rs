@@ -28,6 +28,7 @@ mod query;
 mod question;
 mod recheck;
 mod record;
+mod reference;
 mod schema_type;
 mod scope;
 mod search;
@@ -51,7 +52,7 @@ pub(crate) use self::fingerprint::Fingerprint;
 pub(crate) use self::generated::with_key;
 pub use self::generated::{Generated, Generator};
 pub(crate) use self::ids::{IndexId, RecordId};
-pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, RefersTo, VecKey, combinations};
+pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
 #[cfg(feature = "tools")]
 pub use self::json::ValueType;
 #[cfg(feature = "http")]
@@ -80,6 +81,7 @@ pub use self::record::{
     Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual, filters, generated,
     is_unused_name, is_version, merged, named, published, retired, vtable,
 };
+pub use self::reference::{ClearElements, OnRemoval, RefersTo, change_value};
 pub(crate) use self::schema_type::assert_no_merged_fields;
 #[cfg(feature = "native")]
 pub(crate) use self::schema_type::assert_only_eventual_records;

@@ -341,7 +341,7 @@ fn catch_panic<T>(value: &[u8], read: fn(&[u8]) -> Result<T, Error>) -> Result<T
     catch_unwind(read).unwrap_or_else(|_| Err("decoding the value panicked".to_owned()))
 }
 
-fn reason(error: Error) -> String {
+pub(super) fn reason(error: Error) -> String {
     match error {
         Error::Codec { reason, .. } => reason,
         other => other.to_string(),

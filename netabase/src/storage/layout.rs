@@ -11,6 +11,10 @@
 //! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
 //! clock    [0x08]                                               -> [milliseconds since 1970 BE8][ExpiryBacklog, if there is one]
 //! number   [0x08][RecordId BE4]                                 -> [the last generated key BE8]
+//! block    [0x08][RecordId BE4][0]                              -> [its id BE8][the last reserved number BE8]
+//! mark     [0x08][RecordId BE4][1: remove | 2: clear][key]      -> nothing
+//! batch    [0x08][0][1: remove | 2: clear][height BE8]          -> codec(MarkBatch)
+//! removal  [0x08][0]                                            -> codec(PendingRemoval)
 //! meta     [0x0f][name]                                         -> see the constants `META_…`
 //! ```
 //! Invariants:
@@ -39,7 +43,7 @@ const SPACE_INDEX: u8 = 0x02;
 const SPACE_CHANGE: u8 = 0x05;
 pub(crate) const SPACE_ROSTER: u8 = 0x06;
 const SPACE_VERSION: u8 = 0x07;
-/// The expiry clock, and the counters of generated keys.
+/// The expiry clock, the counters of generated keys, and a large removal.
 pub(crate) const SPACE_CLOCK: u8 = 0x08;
 const SPACE_META: u8 = 0x0f;
 
@@ -212,6 +216,22 @@ pub(crate) fn clock_key() -> Bytes {
 pub(crate) fn number_key(record: RecordId) -> Bytes {
     joined(&[SPACE_CLOCK], &[&record.0.to_be_bytes()])
 }
+
+/// The key of the newest block of reserved numbers. From protocol level 3 on, like those of a removal.
+pub(crate) fn number_block_key(record: RecordId) -> Bytes {
+    joined(&[SPACE_CLOCK], &[&record.0.to_be_bytes(), &[0]])
+}
+
+pub(super) fn mark_key(record: RecordId, mark: u8, key: &[u8]) -> Bytes {
+    joined(&[SPACE_CLOCK], &[&record.0.to_be_bytes(), &[mark], key])
+}
+
+pub(super) fn mark_batch_key(mark: u8, height: u64) -> Bytes {
+    joined(&[SPACE_CLOCK, 0, mark], &[&height.to_be_bytes()])
+}
+
+/// The key of the progress of a large removal.
+pub(super) const REMOVAL_KEY: &[u8] = &[SPACE_CLOCK, 0];
 
 /// The last step of a removal of expired records, if it has left some. From protocol level 2 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,6 +22,7 @@ mod changes;
 mod compact;
 mod conversion_pass;
 mod disk_full;
+mod draft;
 mod engine;
 mod file_lock;
 #[cfg(feature = "fjall")]
@@ -29,7 +30,9 @@ mod fjall;
 mod flush;
 mod kind;
 pub(crate) mod layout;
+mod marks;
 mod memory;
+mod numbers;
 #[cfg(target_family = "wasm")]
 pub(crate) mod opfs;
 mod pacer;
@@ -63,6 +66,9 @@ pub(crate) use changes::Changes;
 pub(crate) use compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
 pub(crate) use conversion_pass::{ConversionPass, ProposedPass, StuckRow};
 pub(crate) use disk_full::{DiskFullPolicy, OpenFileGuard, OverflowFile};
+#[cfg(feature = "paxos")]
+pub(crate) use draft::Unflushed;
+pub(crate) use draft::{Draft, WriteSet};
 pub(crate) use engine::{Engine, StoreError};
 #[cfg(test)]
 pub(crate) use engine::{Rows as EngineRows, Snapshot};
@@ -74,7 +80,9 @@ pub(crate) use flush::{Flush, FlushDone, RetiredRows};
 pub(crate) use flush::{Spill, SpillDone};
 pub use kind::StoreKind;
 pub(crate) use layout::ROUND_MAX;
+pub(crate) use marks::{Doomed, Mark, PendingRemoval, RemovalPhase, Ticket};
 pub(crate) use memory::MemoryEngine;
+pub(crate) use numbers::{KEPT_NUMBER_MAX, as_number, raise_counter};
 pub(crate) use patch::{Base, Patch};
 pub(crate) use patched::PatchedEngine;
 #[cfg(feature = "native")]
@@ -91,9 +99,7 @@ pub(crate) use select::{
 pub(crate) use sled::SledEngine;
 #[cfg(feature = "paxos")]
 pub(crate) use spill::{SpillFile, SpillingEngine};
-#[cfg(feature = "paxos")]
-pub(crate) use store::Unflushed;
-pub(crate) use store::{Draft, Store, WriteSet};
+pub(crate) use store::Store;
 pub(crate) use sum::Sum;
 #[cfg(feature = "client")]
 pub(crate) use transaction_view::TransactionView;

@@ -16,6 +16,7 @@ pub(crate) use self::pages::{PAGE_BYTES, PAGE_ROWS, PAGE_SKIPPED_MAX, PageKeys, 
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
 use super::layout;
+use super::marks::Doomed;
 use super::scan::Scan;
 use super::view::Rows;
 use crate::Error;
@@ -55,12 +56,17 @@ pub(crate) trait RowsExt: Rows {
     /// Returns the record under `key` and the round of its last write; `None` if there is none or it has expired.
     /// `vtable` is that of the record type.
     fn record(&self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
-        let stored = self.stored(record, key)?;
+        let stored = self.undoomed(record, key)?;
         let Some(now_ms) = self.read_at_ms().filter(|_| vtable.expires()) else { return Ok(stored) };
         Ok(stored.filter(|(_, value)| !vtable.has_expired(value, now_ms)))
     }
 
-    /// Returns the record under `key`, even if it has expired but is not removed yet.
+    /// Returns the record under `key` even if it has expired, but not if it is doomed.
+    fn undoomed(&self, record: RecordId, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
+        if Doomed::of(self)?.contains(self, record, key)? { Ok(None) } else { self.stored(record, key) }
+    }
+
+    /// Returns the record under `key`, even if it has expired or is doomed.
     fn stored(&self, record: RecordId, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
         let Some(row) = self.get(&layout::record_key(record, key))? else {
             return Ok(None);
@@ -129,6 +135,7 @@ pub(crate) trait RowsExt: Rows {
             first_index_key: None,
             counted_rows: BTreeMap::new(),
             expiry_cutoff: self.expiry_cutoff(plan.record, vtable)?,
+            doomed: Doomed::of(self)?,
             left: plan.limit.unwrap_or(usize::MAX),
             skipped_left: usize::MAX,
             cut: None,
@@ -266,6 +273,7 @@ pub(crate) struct Select<'a, R: ?Sized> {
     counted_rows: BTreeMap<Bytes, Option<Vec<u8>>>,
     /// The time of the read, if expired records are still stored and must be hidden.
     expiry_cutoff: Option<u64>,
+    doomed: Doomed,
     left: usize,
     /// How many more rows the query may skip.
     skipped_left: usize,
@@ -288,12 +296,18 @@ impl<R: Rows + ?Sized> Select<'_, R> {
     }
 
     fn may_skip(&self) -> bool {
-        self.expiry_cutoff.is_some() || self.selector.has_conditions() || self.selector.has_repeats()
+        self.expiry_cutoff.is_some()
+            || self.doomed.may_exist()
+            || self.selector.has_conditions()
+            || self.selector.has_repeats()
     }
 
     /// Whether the row has a record that has not expired, counts at this row, and meets the conditions.
     fn counts(&mut self, row: &Row) -> Result<bool, Error> {
         if self.expiry_cutoff.is_some_and(|now_ms| self.selector.vtable.has_expired(&row.value, now_ms)) {
+            return Ok(false);
+        }
+        if self.doomed.contains(self.source, self.record, &row.key)? {
             return Ok(false);
         }
         if let Some(index_key) = row.index_key.as_ref().filter(|_| self.selector.has_repeats()) {

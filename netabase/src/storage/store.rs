@@ -5,28 +5,24 @@
 
 use std::fmt;
 use std::ops::Bound;
-use std::sync::{Arc, RwLockReadGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
 #[cfg(feature = "client")]
 use super::archive::DurableState;
-use super::change::Change;
-use super::changes::{CHANGE_BYTES_MAX, ChangeTable, Mark, RoundChanges};
+use super::changes::{CHANGE_BYTES_MAX, ChangeTable};
+use super::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed};
 use super::engine::{Engine, Snapshot, StoreError};
 use super::flush::{Flush, FlushDone, RetiredRows};
 #[cfg(feature = "paxos")]
 use super::flush::{Spill, SpillDone};
 use super::layout::{ROUND_MAX, applied_row};
-use super::scan::Scan;
 use super::scrub::ScrubbedEngine;
 use super::sum::Sum;
-use super::view::{EngineKeepAlive, Layers, Overlay, OverlayKey, Pending, Rows, View, Views};
+use super::view::{EngineKeepAlive, Layers, Overlay, OverlayKey, Rows, View, Views};
 use super::{PatchedEngine, layout};
 use crate::Error;
-
-/// Approximate memory of a row in an overlay, in addition to its bytes: two handles and a share of a tree node.
-const ROW_OVERHEAD_BYTES: usize = 128;
 
 /// Rows in an engine, with the applied rounds on top.
 pub(crate) struct Store {
@@ -40,54 +36,7 @@ pub(crate) struct Store {
     durable_base: Arc<dyn Snapshot>,
     /// The checksum of the rows as of the round `durable`.
     durable_sum: Sum,
-}
-
-/// The size of the rounds that no flush has taken yet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Unflushed {
-    /// Their approximate memory, in bytes.
-    pub(crate) memory: usize,
-    /// The size of the change rows that were added since the last spill began.
-    pub(crate) changes: usize,
-    /// Like `memory`, but also counts the rows that were replaced or spilled.
-    pub(crate) written: usize,
-    /// The number of changes of records.
-    pub(crate) writes: usize,
-}
-
-/// Rows that change together; `None` removes a row.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct WriteSet {
-    pub(crate) rows: Vec<(Bytes, Option<Bytes>)>,
-    /// The change of the record, for watchers.
-    pub(crate) change: Option<Change>,
-    /// The changes of the records that its removal takes with it. Watchers get them first.
-    pub(crate) cascaded: Vec<Change>,
-    /// The contribution of the rows to the checksum of the store.
-    pub(crate) sum: Sum,
-}
-
-impl WriteSet {
-    /// Puts or removes a row. `before` must be its current value, because the checksum subtracts it.
-    pub(crate) fn replace(&mut self, key: Bytes, before: Option<&[u8]>, after: Option<Bytes>) {
-        if let Some(before) = before {
-            self.sum.subtract(&key, before);
-        }
-        if let Some(after) = &after {
-            self.sum.add(&key, after);
-        }
-        self.rows.push((key, after));
-    }
-
-    /// Puts a row that is not part of the checksum.
-    pub(crate) fn put(&mut self, key: Bytes, value: Bytes) {
-        self.rows.push((key, Some(value)));
-    }
-
-    /// Removes a row that is not part of the checksum.
-    pub(crate) fn remove(&mut self, key: Bytes) {
-        self.rows.push((key, None));
-    }
+    keeps_removed_numbers: bool,
 }
 
 impl Store {
@@ -105,7 +54,8 @@ impl Store {
         let changes = ChangeTable::open(&*base, applied, change_bytes_max).map_err(StoreError::into_error)?;
         let (durable_base, unflushed) = (Arc::clone(&base), Unflushed::default());
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
-        let views = Views::new(View { layers, applied, sum, taken_at_ms: None });
+        let has_removal = layers.get(layout::REMOVAL_KEY)?.is_some();
+        let views = Views::new(View { layers, applied, sum, has_removal, taken_at_ms: None });
         Ok(Store {
             engine: ScrubbedEngine::new(engine),
             views,
@@ -115,6 +65,7 @@ impl Store {
             durable: applied,
             durable_base,
             durable_sum: sum,
+            keeps_removed_numbers: false,
         })
     }
 
@@ -126,7 +77,8 @@ impl Store {
     pub(crate) fn durable_view(&self) -> View {
         let (base, keep_alive) = (Arc::clone(&self.durable_base), Arc::clone(&self.views.read().layers.keep_alive));
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive };
-        View { layers, applied: self.durable, sum: self.durable_sum, taken_at_ms: None }
+        let has_removal = !matches!(layers.get(layout::REMOVAL_KEY), Ok(None));
+        View { layers, has_removal, applied: self.durable, sum: self.durable_sum, taken_at_ms: None }
     }
 
     pub(crate) fn views(&self) -> Views {
@@ -165,21 +117,12 @@ impl Store {
 
     /// Starts a new round. Readers see nothing of it before it is installed. Dropping the draft discards it.
     pub(crate) fn draft(&mut self) -> Draft<'_> {
-        let below = self.views.read();
-        let changes = RoundChanges::new(&self.changes);
-        let (table, unflushed) = (&mut self.changes, &mut self.unflushed);
-        let sum = below.sum;
-        Draft {
-            views: &self.views,
-            below,
-            pending: Pending::new(),
-            changes,
-            sum,
-            undo: None,
-            table,
-            unflushed,
-            read_at_ms: None,
-        }
+        Draft::new(&self.views, &mut self.changes, &mut self.unflushed, self.keeps_removed_numbers)
+    }
+
+    /// Sets whether later rounds raise the counter of a record type to the keys that they remove.
+    pub(crate) fn keep_removed_numbers(&mut self, keeps: bool) {
+        self.keeps_removed_numbers = keeps;
     }
 
     /// Moves the rounds that are applied but not durable into a flush. Returns `None` if there is nothing to do or a
@@ -328,115 +271,10 @@ fn read_applied_state(base: &dyn Snapshot) -> Result<(u64, Sum), StoreError> {
     Ok((applied, Sum::stored(base)?))
 }
 
-/// A round that is being applied. It reads the installed rows and its own writes. All other readers see only the
-/// installed rows.
-pub(crate) struct Draft<'s> {
-    views: &'s Views,
-    /// The installed rows. The read lock is held for the life of the draft: only `install` takes the write lock.
-    below: RwLockReadGuard<'s, View>,
-    pending: Pending,
-    changes: RoundChanges,
-    sum: Sum,
-    table: &'s mut ChangeTable,
-    unflushed: &'s mut Unflushed,
-    undo: Option<Undo>,
-    read_at_ms: Option<u64>,
-}
-
-/// The state of the round when a transaction in it began.
-struct Undo {
-    /// The earlier values of the rows that were written since. To be restored in reverse order.
-    rows: Vec<(Bytes, Option<Option<Bytes>>)>,
-    changes: Mark,
-    sum: Sum,
-}
-
-impl Draft<'_> {
-    /// From now on, reads hide the records that have expired by `now_ms`.
-    pub(crate) fn read_as_of(&mut self, now_ms: u64) {
-        self.read_at_ms = Some(now_ms);
-    }
-
-    /// Adds the rows to the round.
-    pub(crate) fn write(&mut self, rows: WriteSet) {
-        self.sum.join(rows.sum);
-        for change in rows.cascaded.into_iter().chain(rows.change) {
-            self.changes.push(change);
-        }
-        let Some(undo) = &mut self.undo else {
-            self.pending.extend(rows.rows);
-            return;
-        };
-        for (key, row) in rows.rows {
-            let before = self.pending.insert(key.clone(), row);
-            undo.rows.push((key, before));
-        }
-    }
-
-    /// Begins a transaction: everything written from now on can be rolled back.
-    pub(crate) fn begin(&mut self) {
-        self.undo = Some(Undo { rows: Vec::new(), changes: self.changes.mark(), sum: self.sum });
-    }
-
-    /// Ends the transaction and keeps its writes.
-    pub(crate) fn commit(&mut self) {
-        self.undo = None;
-    }
-
-    /// Ends the transaction and discards its writes.
-    pub(crate) fn roll_back(&mut self) {
-        let Some(undo) = self.undo.take() else { return };
-        self.changes.roll_back(undo.changes);
-        self.sum = undo.sum;
-        for (key, before) in undo.rows.into_iter().rev() {
-            match before {
-                Some(row) => self.pending.insert(key, row),
-                None => self.pending.remove(&key),
-            };
-        }
-    }
-
-    /// Publishes the round to readers, atomically. If the engine cannot be read, returns an error and publishes
-    /// nothing.
-    pub(crate) fn install(self, round: u64) -> Result<(), Error> {
-        let Draft { views, below, mut pending, changes, sum, table, unflushed, .. } = self;
-        unflushed.changes += table.append(round, &changes, &below.layers, &mut pending)?;
-        unflushed.writes += changes.count();
-        drop(below);
-        let mut newest = views.write();
-        debug_assert!(round > newest.applied, "rounds are installed in order");
-        (newest.applied, newest.sum) = (round, sum);
-        for (key, value) in pending {
-            let key_bytes = key.len() + ROW_OVERHEAD_BYTES;
-            let bytes = key_bytes + value.as_ref().map_or(0, Bytes::len);
-            unflushed.memory += bytes;
-            unflushed.written += bytes;
-            if let Some(before) = newest.layers.active.insert(OverlayKey::new(key), value) {
-                unflushed.memory -= key_bytes + before.map_or(0, |before| before.len());
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Rows for Draft<'_> {
-    fn read_at_ms(&self) -> Option<u64> {
-        self.read_at_ms
-    }
-
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.below.layers.get_below(&self.pending, key)
-    }
-
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {
-        Scan::over(Some(&self.pending), &self.below.layers, lower, upper, reverse)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::RedbEngine;
+    use crate::storage::{RedbEngine, WriteSet};
     use crate::testing::ForgetfulDisk;
 
     fn open(disk: &ForgetfulDisk) -> Store {

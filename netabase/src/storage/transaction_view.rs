@@ -5,8 +5,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::draft::WriteSet;
 use super::scan::Scan;
-use super::store::WriteSet;
 use super::view::{Pending, Rows, View};
 use crate::Error;
 
@@ -35,6 +35,10 @@ impl TransactionView {
 impl Rows for TransactionView {
     fn read_at_ms(&self) -> Option<u64> {
         self.below.read_at_ms()
+    }
+
+    fn may_have_removal(&self) -> bool {
+        self.below.has_removal
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {

@@ -72,6 +72,11 @@ pub(crate) trait Rows {
         None
     }
 
+    /// Whether a large removal may be pending. Every read and write asks this, so the answer must not need the engine.
+    fn may_have_removal(&self) -> bool {
+        true
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
     /// Returns the rows between the bounds in key order, or in reverse.
@@ -129,6 +134,7 @@ pub(crate) struct View {
     pub(super) layers: Layers,
     pub(super) applied: u64,
     pub(super) sum: Sum,
+    pub(super) has_removal: bool,
     /// When a reader took the view.
     pub(super) taken_at_ms: Option<u64>,
 }
@@ -148,6 +154,10 @@ impl View {
 impl Rows for View {
     fn read_at_ms(&self) -> Option<u64> {
         self.taken_at_ms
+    }
+
+    fn may_have_removal(&self) -> bool {
+        self.has_removal
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {

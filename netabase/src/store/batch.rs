@@ -6,12 +6,10 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::receipt::Receipt;
 use crate::schema::{Query, RecordId, RecordOf, Schema};
-use crate::storage::Pages;
 
 /// Limits of one part.
 const PART_RECORDS: usize = 16_384;
 const PART_BYTES: usize = 16 << 20;
-const PART_PAGES: usize = 16;
 
 impl<S: Schema> Store<S> {
     /// Stores any number of records, with one disk sync for thousands of them.
@@ -43,19 +41,12 @@ impl<S: Schema> Store<S> {
 
     /// Removes the records that a query selects, and returns their number, without those of cascades.
     ///
-    /// The call is not atomic: it commits a few thousand records at a time, and other writers pass in between.
+    /// The call is one transaction, which holds the removed records in memory. References among them do not prevent it.
     ///
     /// # Errors
-    /// As for [`Store::remove_record`]. If records were removed before the failure, [`Error::Batch`] has their number and the
-    /// error.
+    /// As for [`Store::remove_record`].
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
-        let (mut pages, mut removed) = (Pages::of(query.plan::<S>()), 0);
-        while !pages.is_finished() {
-            let part =
-                self.transaction(|tx| (0..PART_PAGES).map(|_| tx.remove_page::<R>(&mut pages)).sum::<Result<u64>>());
-            removed += part.map_err(|error| error.after_writes(removed))?;
-        }
-        Ok(removed)
+        self.transaction(|tx| tx.remove_records(query))
     }
 }
 

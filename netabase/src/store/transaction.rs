@@ -13,7 +13,7 @@ use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
 use crate::read::{Page, PageToken, typed};
 use crate::schema::{Generated, Generator, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, with_key};
-use crate::storage::{Draft, Pages, RowsExt};
+use crate::storage::{Draft, RowsExt};
 
 /// A running transaction of a [`Store`]: it reads its own writes, and others see them only after it has committed.
 pub struct StoreTx<'s, S: Schema> {
@@ -176,24 +176,13 @@ impl<S: Schema> StoreTx<'_, S> {
     /// Removes the records that a query selects, and returns their number.
     ///
     /// # Errors
-    /// As for [`Store::remove_record`]. Return the error from the closure: some of the records may be removed.
+    /// As for [`Store::remove_record`]. A failed call changes nothing in the transaction.
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
-        let (mut pages, mut removed) = (Pages::of(query.plan::<S>()), 0);
-        while !pages.is_finished() {
-            removed += self.remove_page::<R>(&mut pages)?;
-        }
-        Ok(removed)
-    }
-
-    /// Removes the records of the next page, if there is one.
-    pub(super) fn remove_page<R: RecordOf<S>>(&self, pages: &mut Pages) -> Result<u64> {
-        if pages.is_finished() {
-            return Ok(0);
-        }
-        let rows = pages.read(&*self.draft.borrow(), &R::__VTABLE);
-        let (record, removed) = (RecordId::of_member::<S, R>(), rows.len() as u64);
-        rows.into_iter().try_for_each(|row| self.write(&Write::Remove { record, key: row?.key }))?;
-        Ok(removed)
+        let plan = query.plan::<S>();
+        let keys: Vec<_> =
+            self.draft.borrow().select(&plan, &R::__VTABLE)?.map(|row| Ok(row?.key)).collect::<Result<_>>()?;
+        self.write(&Write::remove_all(plan.record, &keys))?;
+        Ok(keys.len() as u64)
     }
 
     /// Removes the record with this key, if there is one.

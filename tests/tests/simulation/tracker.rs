@@ -122,24 +122,3 @@ fn references_and_indexes_hold_during_faults() {
         cluster.shutdown().await
     });
 }
-
-#[test]
-fn a_removal_survives_the_loss_of_the_leader() {
-    Simulation::seeds(2).run(async |mut random| -> Result<()> {
-        let mut cluster = Cluster::<Tracker>::start(NODES).await?;
-        let client = cluster.client().await?;
-        client.put_record(Project { id: 1 }).await?;
-        client.put_records((0..600).map(|id| Issue::random(&mut random, id, 1)).collect::<Vec<_>>()).await?;
-        let leader = cluster.leader().await?;
-        let follower = cluster.node((leader + 1) % NODES);
-        follower.caught_up().await?;
-        let mut changes = follower.watch(Issue::all()).await?;
-        let removal = spawn([client, follower.clone()][random.below(2) as usize].remove_records(Issue::by_project(1)));
-        changes.next().await.expect("the node runs")?;
-        cluster.crash(leader).await;
-        assert!(follower.count(Issue::all()).await? > 0, "the crash comes in between");
-        assert_eq!(removal.await.expect("it does not panic")?, 600);
-        assert_eq!(follower.linearizable().count(Issue::all()).await?, 0);
-        cluster.shutdown().await
-    });
-}

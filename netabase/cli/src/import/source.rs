@@ -27,6 +27,8 @@ pub(super) struct Source<'s> {
     speller: Speller<'s>,
     /// Whether the last row so far is the end of an export.
     has_end: bool,
+    /// The counters of generated keys in the export, for the record types of this schema.
+    pub(super) last_numbers: Vec<(String, u64)>,
     /// The first row with text that differs from what a keyboard types for it.
     lookalike: Option<(Place, &'static str)>,
 }
@@ -62,6 +64,7 @@ impl<'s> Source<'s> {
             types,
             speller: Speller { options: &import.spellings, marks, is_table },
             has_end: false,
+            last_numbers: Vec::new(),
             lookalike: None,
         })
     }
@@ -104,6 +107,15 @@ impl<'s> Source<'s> {
             self.has_end = false;
             let (name, record) = match (self.record_type, record) {
                 (None, Ok(line)) if line["end"] == true => {
+                    let Ok(numbers) =
+                        serde_json::from_value::<Option<BTreeMap<String, u64>>>(line["last_numbers"].clone())
+                    else {
+                        return usage(
+                            "`last_numbers` needs a whole number for each record type: correct it, or remove it",
+                        );
+                    };
+                    self.last_numbers
+                        .extend(numbers.into_iter().flatten().filter(|(name, _)| self.types.contains_key(name)));
                     self.has_end = true;
                     continue;
                 }

@@ -61,9 +61,12 @@ async fn a_tracker_is_used_without_its_types() -> Result {
     assert_eq!(cli.json("count issue --index label --by 2").await?[1], json!({"value": [1, "bug"], "records": 2}));
     assert!(cli.text("explain issue --where priority=3").await?.contains("This is a scan"));
 
+    assert_eq!(cli.json("create project {}").await?, [json!({"id": 2})]);
+    cli.text("rm project 2").await?;
     let other = start::<Tracker>(&root.path().join("other")).await?;
     let imported = Cli::of(&other, Role::Admin).await?.run("import", &cli.text("export").await?).await?;
     assert_eq!((imported.code, other.count(Issue::by_title("crash")).await?), (Some(0), 2), "{imported:?}");
+    assert_eq!(other.create_record(Project { id: 0 }).await?.1.id, 3, "the export has the counter");
 
     let mut live = cli.command("query issue --live --json --reverse --limit 1").spawn()?;
     let mut lines = BufReader::new(live.stdout.take().ok_or("no output")?).lines();

@@ -77,6 +77,12 @@ impl ConsensusTask {
                     self.chores.expire(now, context, &self.peers)?;
                 }
             }
+            Report::RemovalStep { succeeded } => {
+                self.chores.on_removal_step(now, succeeded);
+                if self.paxos.leads() {
+                    self.chores.remove(now, context)?;
+                }
+            }
             Report::Upgraded { succeeded } => {
                 self.chores.on_upgraded(now, succeeded);
                 if self.paxos.leads() {

@@ -16,6 +16,8 @@
 //! **Expiry**: the leader removes records once the clocks of a majority of the voters have passed their expiry time.
 //! - A single wrong clock, even the leader's, neither removes records early nor keeps them forever.
 //! - One step removes a limited number of rows.
+//!
+//! **Large removals**: the leader finishes a decided one, and gives up one whose caller has gone before the decision.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +32,7 @@ use crate::consensus::submit::Submitter;
 use crate::error::Result;
 use crate::machine::{CLOCK_AHEAD_MS, DueUpgrade};
 use crate::schema::RecordId;
+use crate::storage::RemovalPhase;
 use crate::tasks::time::Instant;
 use crate::{clock, tasks};
 
@@ -40,6 +43,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 const ACTIVATED_PAUSE: Duration = Duration::from_secs(5);
 /// Pause before the conversion of failed rows is tried again.
 const STUCK_PAUSE: Duration = Duration::from_secs(30);
+
+/// How long a large removal may lock records without a step.
+const MARKING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A command in flight, and the pause after it.
 enum Chore {
@@ -76,6 +82,9 @@ pub(super) struct Chores {
     is_expiry_stuck: bool,
     /// Whether the warning about the log's clock was already written.
     has_warned_of_clock: bool,
+    removal: Chore,
+    /// The round of the last step of a removal that is not decided, and when this node gives it up.
+    marking: Option<(u64, Instant)>,
     submitter: Arc<Submitter>,
     reporter: Reporter,
 }
@@ -90,6 +99,8 @@ impl Chores {
             expiry: Chore::Ready,
             is_expiry_stuck: false,
             has_warned_of_clock: false,
+            removal: Chore::Ready,
+            marking: None,
             submitter,
             reporter,
         }
@@ -209,6 +220,42 @@ impl Chores {
             tracing::warn!("some expired records cannot be removed because they cannot be decoded");
         }
         self.expiry = Chore::returned(now, removed);
+    }
+
+    /// On the leader: submits the next step of a large removal, if one is due.
+    pub(super) fn remove(&mut self, now: Instant, context: &EpochContext) -> Result<()> {
+        if !self.removal.is_ready(now) {
+            return Ok(());
+        }
+        let machine = context.replica.machine();
+        let Some(pending) = machine.pending_removal()? else { return Ok(()) };
+        if pending.phase == RemovalPhase::Marking {
+            self.marking.take_if(|(round, _)| *round != pending.round);
+            let (_, deadline) = *self.marking.get_or_insert((pending.round, now + MARKING_TIMEOUT));
+            if now < deadline {
+                return Ok(());
+            }
+        }
+        let prepare = machine.next_removal_step(pending);
+        drop(machine);
+
+        self.removal = Chore::InFlight;
+        let submitter = Arc::clone(&self.submitter);
+        self.reporter.spawn(async move {
+            let succeeded = match tasks::spawn_blocking(prepare).await.flatten() {
+                Ok(command) => submitter.submit(Action::Removal(Arc::new(command))).await.is_ok(),
+                Err(error) => {
+                    tracing::warn!(%error, "a large removal cannot continue, and is tried again");
+                    false
+                }
+            };
+            Report::RemovalStep { succeeded }
+        });
+        Ok(())
+    }
+
+    pub(super) fn on_removal_step(&mut self, now: Instant, succeeded: bool) {
+        self.removal = Chore::returned(now, succeeded);
     }
 
     /// Warns if the log's clock is ahead of the voters' clocks, because a majority of those was or is wrong. New

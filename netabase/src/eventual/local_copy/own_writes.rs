@@ -43,7 +43,7 @@ impl Batch<'_> {
             // This program cannot read the record, but may remove it.
             (None, Write::Remove { key, .. }) if is_unread && outcome.is_ok() => (key.clone(), None),
             // Nothing changes if the write was refused, or if there was no record to remove.
-            (None, _) => return Ok(outcome),
+            _ => return Ok(outcome),
         };
         let content = value.cloned().map_or(Content::Removal, Content::Record);
         let time = self.next_time(write.record(), replaced.as_ref());

@@ -13,7 +13,7 @@ use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
 use super::{Backend, RecordSource, Running, refused_on_client, remove_from_copy, write_to_copy};
 use crate::client::{Client, MemberReader, PredictedRefusals, Run};
-use crate::cluster::{Event, Submitter};
+use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::{Applied, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::EventBus;
@@ -24,6 +24,7 @@ use crate::handle::{Origin, Status, status};
 use crate::machine::Recorded;
 use crate::network::Network;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
+use crate::storage::Ticket;
 
 #[derive(Debug)]
 struct ClientBackend {
@@ -174,6 +175,14 @@ impl InCluster for ClientBackend {
             let run = Run::begin(Arc::clone(&self.client.shared), predicted_refusals).await?;
             Ok(Box::new(RemoteSnapshot(Arc::new(run))) as _)
         })
+    }
+
+    fn mark_removal(&self, roots: Roots) -> BoxFuture<'_, Result<MarkedRemoval>> {
+        Box::pin(self.client.shared.mark_removal(roots))
+    }
+
+    fn end_removal(&self, ticket: Ticket) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.client.shared.end_removal(ticket))
     }
 
     fn state_hash(&self) -> BoxFuture<'_, Result<(u64, [u8; 32])>> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use crate::client::PredictedRefusals;
-use crate::cluster::Submitter;
+use crate::cluster::{MarkedRemoval, Roots, Submitter};
 use crate::command::{Action, Applied, RequestId};
 use crate::error::{Error, Result};
 use crate::handle::Origin;
@@ -15,11 +15,12 @@ use crate::handle::updates::UpdateQueues;
 use crate::level::Level;
 use crate::machine::Recorded;
 use crate::schema::{Catalog, RecordId};
+use crate::storage::Ticket;
 use crate::tasks::time;
 
-/// How long a call waits for the second protocol level. A new cluster activates it just after its start, and a client learns
-/// that from its next greeting.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A new cluster with several founders activates its protocol level just after its start, and a client learns that from its next
+/// greeting. A handle waits this long for it, once.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
 const LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A backend that belongs to a cluster.
@@ -45,6 +46,12 @@ pub(crate) trait InCluster: Send + Sync {
     /// Takes the snapshot for one run of a transaction.
     fn snapshot(&self, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>>;
 
+    /// Checks a large removal and marks its records. Changes no record.
+    fn mark_removal(&self, roots: Roots) -> BoxFuture<'_, Result<MarkedRemoval>>;
+
+    /// Waits until the cluster has finished a decided removal. Gives up one that is not decided.
+    fn end_removal(&self, ticket: Ticket) -> BoxFuture<'_, Result<()>>;
+
     /// Returns the round and the hash of the replicated state.
     fn state_hash(&self) -> BoxFuture<'_, Result<(u64, [u8; 32])>>;
 
@@ -63,22 +70,18 @@ impl Origin {
         Arc::clone(self.submitter()?).submit_writes(action, Some(self.record_bytes_max())).await
     }
 
-    /// Takes the next number for a generated key of the record type with this id and name.
-    pub(in crate::handle) async fn take_number(&self, (record, name): (RecordId, &str)) -> Result<u64> {
-        let deadline = time::now() + LEVEL_TIMEOUT;
-        while self.active(RecordId::LEVEL)? < Some(Level::SECOND.number()) {
-            self.confirm_reads().await?;
-            if time::now() >= deadline {
-                return Err(Error::UpgradePending { record: name.to_owned(), active: None });
-            }
+    /// Returns the protocol level of the cluster, as far as it is known here.
+    pub(in crate::handle) fn level(&self) -> Result<Level> {
+        Ok(self.active(RecordId::LEVEL)?.map_or(Level::FIRST, Level::new))
+    }
+
+    /// The same, but waits briefly if the cluster may be about to leave the first level.
+    pub(in crate::handle) async fn settled_level(&self) -> Result<Level> {
+        let awaited_at = &self.submitter()?.level_awaited_at;
+        while self.level()? == Level::FIRST && time::now() < *awaited_at.get_or_init(time::now) + LEVEL_TIMEOUT {
             time::sleep(LEVEL_POLL_INTERVAL).await;
         }
-        match self.submit(Action::TakeNumber(record)).await {
-            // At most a number is lost, and no record is written.
-            Err(Error::Timeout | Error::ConnectionLost) => Err(Error::NoQuorum),
-            // Only a member that breaks the protocol returns no number.
-            taken => taken?.number.ok_or(Error::NoQuorum),
-        }
+        self.level()
     }
 
     pub(in crate::handle) fn catalog(&self) -> Result<&Catalog> {

@@ -104,6 +104,10 @@ impl<L: LocalRecords> RecordSource for L {
         })
     }
 
+    fn last_number(&self, record: StoredType) -> Answer<u64> {
+        read(self, record.vtable, |view| crate::machine::last_number(view, record.id))
+    }
+
     fn watch(&self, vtable: &'static RecordVtable) -> StartWatch {
         let changes = self.changes_of(vtable);
         StartWatch::new(move |plan, start, cursor_log| {

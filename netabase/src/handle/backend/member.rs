@@ -11,7 +11,8 @@ use super::cluster::InCluster;
 use super::local::LocalRecords;
 use super::{Backend, RecordSource, Running, refused_on_client};
 use crate::client::PredictedRefusals;
-use crate::cluster::{Event, Submitter};
+use crate::client_server::Access;
+use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
@@ -23,7 +24,7 @@ use crate::machine::{Recorded, recorded};
 use crate::network::{ClusterId, Network};
 use crate::node::Node;
 use crate::schema::{Catalog, RecordId, RecordVtable};
-use crate::storage::{RowsExt, View};
+use crate::storage::{RowsExt, Ticket, View};
 use crate::tasks;
 use crate::timing::Timer;
 
@@ -146,6 +147,14 @@ impl InCluster for MemberBackend {
 
     fn snapshot(&self, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {
         Box::pin(async { Ok(Box::new(LocalSnapshot::new(Arc::clone(&self.node), predicted_refusals)?) as _) })
+    }
+
+    fn mark_removal(&self, roots: Roots) -> BoxFuture<'_, Result<MarkedRemoval>> {
+        Box::pin(async { self.node.large_removals().mark(roots, Access::Unlimited).await })
+    }
+
+    fn end_removal(&self, ticket: Ticket) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { self.node.large_removals().end(ticket).await })
     }
 
     fn state_hash(&self) -> BoxFuture<'_, Result<(u64, [u8; 32])>> {

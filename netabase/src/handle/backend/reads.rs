@@ -34,7 +34,7 @@ pub(crate) trait Reads: Send + Sync {
 }
 
 /// The newest records, outside of a transaction.
-#[cfg_attr(not(feature = "json"), allow(dead_code, reason = "typed calls read neither entries nor histories"))]
+#[cfg_attr(not(feature = "tools"), allow(dead_code, reason = "typed calls read no entries, histories or counters"))]
 pub(crate) trait RecordSource: Reads {
     /// Returns the first values of a plan. An error can follow some values.
     fn values(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<Result<Bytes>>>;
@@ -47,6 +47,9 @@ pub(crate) trait RecordSource: Reads {
 
     /// Returns the last changes with their rounds, the newest first.
     fn history(&self, record: StoredType, key: Option<Bytes>, limit: usize) -> Answer<Vec<(u64, Change)>>;
+
+    /// Returns the greatest generated number that is used up, or 0 if that is unknown.
+    fn last_number(&self, record: StoredType) -> Answer<u64>;
 
     /// Prepares a watch of the records of this type.
     fn watch(&self, vtable: &'static RecordVtable) -> StartWatch;

@@ -3,6 +3,8 @@
 mod check;
 #[cfg(feature = "tools")]
 mod import;
+#[cfg(feature = "tools")]
+mod numbers;
 mod rust_types;
 
 use bytes::Bytes;
@@ -79,7 +81,7 @@ impl JsonRecords {
     /// Removes the records that a query selects, as [`Netabase::remove_records`] does. A request id has no effect on this call.
     ///
     /// # Cancel safety
-    /// If you drop the future, the remaining records stay.
+    /// As for [`Netabase::remove_records`].
     ///
     /// # Errors
     /// Those of [`Netabase::remove_records`] and of [`query`](Self::query).

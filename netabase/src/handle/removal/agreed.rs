@@ -1,151 +1,154 @@
-//! The steps of a removal of records on which the nodes agree.
+//! Removes records on which the nodes agree, in one decision.
+//!
+//! ```text
+//! one command ─ too large, or its records are too busy ─▶ a member marks the records ─▶ one command decides ─▶ wait for the end
+//! ```
+//! The decision is an ordinary write. So it happens once, and can have a request id or a condition.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Rest, Step};
-use crate::collections::HashSet;
-use crate::command::{Action, Read, RecordKey, Transaction, Write};
+use super::in_steps;
+use crate::cluster::{MarkedRemoval, Roots};
+use crate::command::{RecordKey, Write};
 use crate::error::{Error, Result};
+use crate::handle::backend::Reads as _;
 use crate::handle::origin::Origin;
-use crate::schema::{Bounds, IndexId, Plan, RecordId, RecordVtable, Search};
+use crate::handle::transaction::{Run, TransactOptions, transact};
+use crate::level::Level;
+use crate::machine::CascadeBudget;
+use crate::schema::{Plan, RecordId, RecordVtable};
+
+/// After this many conflicts, a removal by query marks its records, which locks them.
+const CONFLICTS_MAX: u32 = 4;
+/// How often the records are marked. The leader takes the marks away if their member or the caller pauses for seconds.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// Marks the records of a removal, with the rights of its caller.
+pub(in crate::handle) type MarkRemoval<'m> =
+    &'m (dyn Fn(Roots) -> futures::future::BoxFuture<'m, Result<MarkedRemoval>> + Sync);
 
 pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Result<u64> {
-    // Otherwise this node might not have all records that were acknowledged before the call.
-    origin.confirm_reads().await?;
-    let mut removal = Removal::new(origin);
-    removal.levels.push(Level { rest: Rest::new(plan, vtable), parent: None, removed: 0 });
-    removal.run().await.map_err(|error| error.after_writes(removal.removed))
+    if origin.settled_level().await? < Level::THIRD {
+        return in_steps::remove_all(origin, plan, vtable).await;
+    }
+    // A tool lacks the Rust types, and so cannot tell the key of a value.
+    if origin.catalog()?.has_types() {
+        match remove_few(origin, &plan, vtable).await {
+            Ok(Some(removed)) => return Ok(removed),
+            Ok(None) | Err(Error::TransactionTooLarge { .. } | Error::TransactionTooSlow { .. }) => {}
+            Err(error) if needs_marks(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+
+    let cluster = origin.in_cluster("remove_records")?;
+    let decide = |write: Write, roots| async move { origin.submit(write.into()).await.map(|_| roots) };
+    let removed = remove_marked(origin, Roots::Query(plan), &|roots| cluster.mark_removal(roots), decide).await?;
+    Ok(removed.unwrap_or(0))
 }
 
-/// Runs `remove`, which removes the record `root`. While its cascade is too large, removes a part of that first.
+/// Removes the records in a transaction. `None` if they are too many.
+async fn remove_few(origin: &Origin, plan: &Plan, vtable: &'static RecordVtable) -> Result<Option<u64>> {
+    let records_max = CascadeBudget::per_command().records;
+    let limit = plan.limit.unwrap_or(usize::MAX).min(records_max + 1);
+    let closure = |run: Arc<Run>| async move {
+        let values = run.query(Plan { limit: Some(limit), ..plan.clone() }, vtable).await?;
+        if values.len() > records_max {
+            return Ok(None);
+        }
+        remove_values(&run, plan.record, vtable, &values).await.map(Some)
+    };
+
+    let options = TransactOptions { runs_max: Some(CONFLICTS_MAX), ..TransactOptions::default() };
+    transact(origin, options, closure).await.map(|(_, removed)| removed)
+}
+
+/// Removes the records that a query of a transaction has returned, and returns their number.
+pub(in crate::handle) async fn remove_values(
+    run: &Run,
+    record: RecordId,
+    vtable: &RecordVtable,
+    values: &[Bytes],
+) -> Result<u64> {
+    run.note_write_call();
+    let keys = values.iter().map(|value| Ok(vtable.stored_rows(value)?.1.key));
+    let keys: Result<Vec<_>, String> = keys.collect();
+    let keys = keys.map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
+
+    if keys.len() > 1 && run.origin.settled_level().await? >= Level::THIRD {
+        run.write(Write::remove_all(record, &keys))?;
+    } else {
+        keys.into_iter().try_for_each(|key| run.write(Write::Remove { record, key: key.into() }))?;
+    }
+    Ok(values.len() as u64)
+}
+
+/// Removes one record with a cascade of any size. `submit` makes the write that it gets.
 pub(in crate::handle) async fn with_cascade<T, Fut>(
     origin: &Origin,
-    root: RecordKey,
-    remove: impl Fn() -> Fut,
+    (record, key): RecordKey,
+    mark: MarkRemoval<'_>,
+    may_use_steps: bool,
+    submit: impl Fn(Write) -> Fut,
 ) -> Result<T>
 where
     Fut: Future<Output = Result<T>>,
 {
-    let mut removal = Removal::new(origin);
-    let removed = async {
-        loop {
-            match remove().await {
-                Err(error @ Error::CascadeTooLarge { .. }) => removal.descend(root.clone(), error)?,
-                removed => return removed,
-            }
-            removal.run().await?;
-        }
+    let remove = || submit(Write::Remove { record, key: key.clone() });
+    let error = match remove().await {
+        Err(error) if needs_marks(&error) => error,
+        done => return done,
     };
-    let removed = removed.await;
-    removed.map_err(|error| error.after_writes(removal.removed))
-}
 
-struct Removal<'o> {
-    origin: &'o Origin,
-    /// Each level has the records that refer to one record of the level before. A chain of references can be too long for
-    /// recursion.
-    levels: Vec<Level>,
-    parents: HashSet<RecordKey>,
-    /// The records of all levels so far.
-    removed: u64,
-    /// How many levels in a row have found nothing to remove.
-    empty_levels: u32,
-    /// How many steps in a row were refused.
-    conflicts: u32,
-}
-
-struct Level {
-    rest: Rest,
-    parent: Option<RecordKey>,
-    removed: u64,
-}
-
-impl<'o> Removal<'o> {
-    /// Another caller may empty a level first. But the rules for clients may also hide its records for good.
-    const EMPTY_LEVELS_MAX: u32 = 8;
-    /// A record that is written in every round cannot be removed on a condition.
-    const CONFLICTS_MAX: u32 = 256;
-
-    fn new(origin: &'o Origin) -> Self {
-        Removal { origin, levels: Vec::new(), parents: HashSet::default(), removed: 0, empty_levels: 0, conflicts: 0 }
+    if origin.settled_level().await? < Level::THIRD {
+        return if may_use_steps {
+            in_steps::with_cascade(origin, (record, key.clone()), remove).await
+        } else {
+            Err(error)
+        };
     }
-
-    /// Returns the number of records in the first level.
-    async fn run(&mut self) -> Result<u64> {
-        let mut removed = 0;
-        while let Some(level) = self.levels.last_mut() {
-            if level.rest.is_empty() {
-                removed = level.removed;
-                self.empty_levels = if removed == 0 { self.empty_levels + 1 } else { 0 };
-                self.levels.pop().and_then(|level| level.parent).map(|parent| self.parents.remove(&parent));
-                continue;
-            }
-            let (step, record) = (level.rest.next_step(self.origin).await?, level.rest.plan.record);
-            match (remove_step(self.origin, &level.rest.plan, &step).await, &step.rows[..]) {
-                (Ok(()), rows) => {
-                    level.removed += rows.len() as u64;
-                    self.removed += rows.len() as u64;
-                    self.conflicts = 0;
-                    level.rest.advance(step);
-                }
-                (Err(error @ Error::CascadeTooLarge { .. }), [(place, _)]) => {
-                    self.descend((record, place.key().to_vec().into()), error)?;
-                }
-                (Err(Error::Conflict | Error::CascadeTooLarge { .. }), rows)
-                    if self.conflicts < Self::CONFLICTS_MAX =>
-                {
-                    self.conflicts += 1;
-                    level.rest.pace.halve(rows.len());
-                }
-                (Err(error), _) => return Err(error),
-            }
-        }
-        Ok(removed)
-    }
-
-    /// Adds the level of the records that `error` names. Returns the error if that cannot help, as in a large cycle.
-    fn descend(&mut self, parent: RecordKey, error: Error) -> Result<()> {
-        let Error::CascadeTooLarge { record, index } = &error else { return Err(error) };
-        let (record, index) = (RecordId::named(record), IndexId::named(index));
-        let Some(vtable) = self.origin.catalog()?.record(record) else { return Err(error) };
-        if self.empty_levels >= Self::EMPTY_LEVELS_MAX || !self.parents.insert(parent.clone()) {
-            return Err(error);
-        }
-        let key = || Bounds::only(parent.1.to_vec());
-        let mut referrers = Search::new(Some(index), key());
-        if record == parent.0 {
-            referrers = referrers.and_not(Search::new(None, key()));
-        }
-        self.levels.push(Level {
-            rest: Rest::new(referrers.into_plan(record, |_| None), vtable),
-            parent: Some(parent),
-            removed: 0,
-        });
-        Ok(())
+    match remove_marked(origin, Roots::Key(record, key.clone()), mark, |write, _| submit(write)).await? {
+        Some(done) => Ok(done),
+        // Another caller was faster. This one still needs its receipt.
+        None => remove().await,
     }
 }
 
-/// Removes the records of a step, unless a change may have taken one of them out of the plan.
-async fn remove_step(origin: &Origin, plan: &Plan, step: &Step) -> Result<()> {
-    let (record, mut transaction) = (plan.record, Transaction::default());
-    for (place, round) in &step.rows {
-        let key = Bytes::copy_from_slice(place.key());
-        if plan.indexes().next().is_some() {
-            transaction.reads.push(Read::Record { record, key: key.clone(), round: *round });
+fn needs_marks(error: &Error) -> bool {
+    matches!(error, Error::CascadeTooLarge { .. } | Error::Conflict)
+}
+
+/// Makes a large removal. `decide` gets the write that decides it, and the number of roots. `None` if there is no root.
+async fn remove_marked<T, Fut>(
+    origin: &Origin,
+    roots: Roots,
+    mark: MarkRemoval<'_>,
+    decide: impl Fn(Write, u64) -> Fut,
+) -> Result<Option<T>>
+where
+    Fut: Future<Output = Result<T>>,
+{
+    let cluster = origin.in_cluster("write")?;
+    for _ in 0..ATTEMPTS_MAX {
+        let (ticket, count) = match mark(roots.clone()).await {
+            Ok(MarkedRemoval::Marked { ticket, roots }) => (ticket, roots),
+            Ok(MarkedRemoval::Empty) => return Ok(None),
+            Ok(MarkedRemoval::Refused(refusal)) => return Err(refusal.into_error(cluster.catalog())),
+            Err(Error::Conflict) => continue,
+            Err(error) => return Err(error),
+        };
+
+        let write = Write::RemoveMarked { record: roots.record(), ticket: Bytes::copy_from_slice(&ticket) };
+        let decided = decide(write, count).await;
+        if !decided.as_ref().is_err_and(|error| error.may_have_happened() || matches!(error, Error::NoQuorum)) {
+            // The decision stands even if this wait fails, since the leader finishes it.
+            let _ = cluster.end_removal(ticket).await;
         }
-        transaction.writes.push(Write::Remove { record, key });
+        if !decided.as_ref().is_err_and(needs_marks) {
+            return decided.map(Some);
+        }
     }
-    if step.rows.is_empty() {
-        return Ok(());
-    }
-    if step.rows.len() > 1 && transaction.bytes() > Action::bytes_max(origin.record_bytes_max()) {
-        // The caller then takes fewer of these long keys.
-        return Err(Error::Conflict);
-    }
-    if let Some(key) = transaction.only_read() {
-        origin.submitter()?.wait_for_turn(&key).await;
-    }
-    origin.submit(Action::Transact(Arc::new(transaction))).await.map(drop)
+    Err(Error::Conflict)
 }

@@ -9,10 +9,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 
+use super::generated_keys::GeneratedKeys;
 use super::renewable::RenewableReads;
-use super::run::{GeneratedKeys, Run, VIEW_LIFETIME, check_size};
+use super::run::{Run, VIEW_LIFETIME, check_size};
 use crate::client::nesting::{is_nested, with_nesting};
 use crate::client::{PredictedRefusals, RunResult};
 use crate::command::{Action, Applied, RecordKey, RequestId, Transaction};
@@ -45,6 +46,8 @@ pub(in crate::handle) struct TransactOptions<'o> {
     pub(in crate::handle) updated: Option<&'o RecordKey>,
     /// Whether the call has already waited for a read index.
     pub(in crate::handle) is_confirmed: bool,
+    /// Replaces [`RUNS_MAX`].
+    pub(in crate::handle) runs_max: Option<u32>,
 }
 
 /// Runs the closure until its writes are committed or cannot be. The box keeps the code of the loop in this crate.
@@ -57,7 +60,7 @@ pub(super) fn run_to_end<'c>(
 }
 
 async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'_>) -> Result<Receipt> {
-    let TransactOptions { request, updated, mut is_confirmed } = options;
+    let TransactOptions { request, updated, mut is_confirmed, runs_max } = options;
     let mut pause = PAUSE;
     let predicted_refusals: Arc<Mutex<PredictedRefusals>> = Arc::default();
     let mut conflicts = 0;
@@ -70,7 +73,7 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
         Some(key) => origin.submitter()?.turns.wait_in_session(key, is_nested()).await,
         None => None,
     };
-    while conflicts < RUNS_MAX {
+    while conflicts < runs_max.unwrap_or(RUNS_MAX) {
         if let Some(key) = &contended {
             origin.submitter()?.wait_for_turn(key).await;
         }
@@ -78,7 +81,7 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
         let began = time::now();
         let _ends = EndOnDrop(&run);
         let result = origin.until_shutdown(run_closure(&run, closure(Arc::clone(&run)))).await?;
-        generated_keys = run.take_generated_keys();
+        generated_keys = run.generated_keys.for_next_run();
         let was_slow = time::now() - began >= VIEW_LIFETIME;
         let RunResult { mut transaction, again } = match run.snapshot.end(result.is_ok(), request.is_some()).await {
             Ok(ended) => ended,
@@ -113,7 +116,9 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
                 }
             }
             let renewable_reads = std::mem::take(&mut *lock(&run.renewable_reads));
-            match commit(origin, Arc::new(transaction), &renewable_reads).await {
+            let committed = commit(origin, Arc::new(transaction), &renewable_reads);
+            let (outcome, ()) = join(committed, generated_keys.give_back(origin)).await;
+            match outcome {
                 Ok(applied) => return Ok(Receipt::of(applied)),
                 Err(Error::Conflict) if updated.is_some() => continue,
                 Err(Error::Conflict) => {}

@@ -1,6 +1,5 @@
 //! One run of the closure of a transaction, without the types of the user.
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
+use super::generated_keys::GeneratedKeys;
 use super::renewable::RenewableReads;
 use crate::client::{PredictedRefusals, RunResult};
 use crate::command::{Write, entry_bytes_max};
 use crate::error::{Error, Result};
 use crate::handle::backend::Reads;
-use crate::handle::create::new_key;
 use crate::handle::{Answer, Origin};
 use crate::read::StoredType;
 use crate::schema::{Generator, Plan, RecordId, RecordVtable};
@@ -44,7 +43,7 @@ pub(crate) trait Snapshot: Reads {
     fn forbidden(
         &self,
         _access: &crate::client_server::Access,
-        _written: (&RecordVtable, &[u8]),
+        _vtable: &RecordVtable,
         _write: &Write,
     ) -> Result<Option<RecordId>> {
         Ok(None)
@@ -60,16 +59,8 @@ pub(in crate::handle) struct Run {
     /// The size of its writes so far.
     write_bytes: AtomicUsize,
     pub(super) renewable_reads: Mutex<RenewableReads>,
-    generated_keys: Mutex<GeneratedKeys>,
+    pub(super) generated_keys: GeneratedKeys,
     stored_result: Mutex<Bytes>,
-}
-
-/// The keys that the runs of a closure have generated. A client predicts a refusal only for the same write, so each run uses them
-/// again.
-#[derive(Default)]
-pub(in crate::handle) struct GeneratedKeys {
-    unused: VecDeque<(RecordId, Vec<u8>)>,
-    used: Vec<(RecordId, Vec<u8>)>,
 }
 
 impl Run {
@@ -85,7 +76,7 @@ impl Run {
             has_called_write: AtomicBool::new(false),
             write_bytes: AtomicUsize::new(0),
             renewable_reads: Mutex::default(),
-            generated_keys: Mutex::new(generated_keys),
+            generated_keys,
             stored_result: Mutex::default(),
         }))
     }
@@ -96,22 +87,7 @@ impl Run {
         name: &str,
         generator: Generator,
     ) -> Result<Vec<u8>> {
-        let earlier = {
-            let unused = &mut lock(&self.generated_keys).unused;
-            unused.iter().position(|(of, _)| *of == record).and_then(|position| unused.remove(position))
-        };
-        let key = match earlier {
-            Some((_, key)) => key,
-            None => new_key(&self.origin, (record, name), generator).await?,
-        };
-        lock(&self.generated_keys).used.push((record, key.clone()));
-        Ok(key)
-    }
-
-    /// Returns the keys for the next run.
-    pub(super) fn take_generated_keys(&self) -> GeneratedKeys {
-        let GeneratedKeys { unused, used } = std::mem::take(&mut *lock(&self.generated_keys));
-        GeneratedKeys { unused: used.into_iter().chain(unused).collect(), used: Vec::new() }
+        self.generated_keys.take(&self.origin, record, name, generator).await
     }
 
     /// Adds a write, which later reads of the closure see. Returns the refusal that the write would get now.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 
 use crate::Error;
-use crate::command::{Applied, Outcome, Refusal};
+use crate::command::{Applied, Outcome, RecordKey, Refusal};
 use crate::machine::versions::{StoredVersions, Versions};
 use crate::schema::{Catalog, IndexId, IndexVtable, KeyForm, RecordId, RecordVtable, expiry_of_key};
 use crate::storage::{Change, Rows, RowsExt, WriteSet, layout};
@@ -197,6 +197,57 @@ impl RecordType {
         Ok(Ok(Applied::new(round, true)))
     }
 
+    pub(super) fn cleared_value(
+        &self,
+        value: &Bytes,
+        is_removed: &dyn Fn(&RecordKey) -> bool,
+    ) -> Result<Bytes, String> {
+        let version = self.version(*value.first().ok_or("it is empty")?)?;
+        let mut cleared = value.clone();
+        let mut cleared_indexes = Vec::new();
+        for (declared, index) in version.vtable.indexes.iter().zip(&version.indexes) {
+            if let Some((clear, target)) = declared.reference.and_then(|reference| reference.clear).zip(index.target) {
+                cleared = clear(&cleared, &|key| is_removed(&(target, Bytes::copy_from_slice(key))))?.into();
+                cleared_indexes.push(index.id);
+            }
+        }
+
+        // A large removal stores the value after its decision, when nothing may refuse it. A function in a unique index could.
+        let old = self.record_keys(value)?;
+        let new = self.record_keys(&cleared)?;
+        for index_entry @ (index, key) in &new.in_indexes {
+            let is_dangling = |target| cleared_indexes.contains(&index.id) && is_removed(&(target, key.clone().into()));
+            if (index.unique && !old.contains(index_entry)) || index.target.is_some_and(is_dangling) {
+                let name = self.index_name(index.id);
+                return Err(format!("its index `{name}` prevents clearing its reference: change the record first"));
+            }
+        }
+        Ok(cleared)
+    }
+
+    /// Stores the result of [`cleared_value`](Self::cleared_value), unless the record was converted or removed since.
+    pub(super) fn store_cleared(
+        &self,
+        rows: &dyn Rows,
+        value: &Bytes,
+        round: u64,
+        changes: &mut WriteSet,
+    ) -> Result<Outcome, Error> {
+        let Ok(new) = self.record_keys(value) else { return Ok(Err(Refusal::Conflict)) };
+        let row_key = layout::record_key(self.id, &new.key);
+        let old_row = rows.get(&row_key)?;
+        let old_value = old_row.as_ref().and_then(layout::split_record_value).map(|(_, old_value)| old_value);
+        let old_value = old_value.filter(|old_value| old_value.first() == value.first());
+        let Some(Ok(old)) = old_value.map(|old_value| self.record_keys(&old_value)) else {
+            return Ok(Err(Refusal::Conflict));
+        };
+
+        let new_row = layout::record_value(round, value);
+        changes.change = Some(self.change(&row_key, old_row.as_ref(), Some(&new_row)));
+        self.replace(changes, row_key, (&old, old_row.as_ref()), (&new, new_row));
+        Ok(Ok(Applied::new(round, true)))
+    }
+
     pub(super) fn convert_row(
         &self,
         rows: &dyn Rows,
@@ -253,7 +304,7 @@ impl RecordType {
         for index_entry @ (index, key) in &new.in_indexes {
             let Some(target) = index.target else { continue };
             let is_known = old.find(index_entry) == Some(*index) || (target == self.id && *key == new.key);
-            if !is_known && rows.get(&layout::record_key(target, key))?.is_none() {
+            if !is_known && rows.undoomed(target, key)?.is_none() {
                 return Ok(Some(index.id));
             }
         }
@@ -299,7 +350,7 @@ impl RecordType {
         (old, old_row): (&RecordKeys, Option<&Bytes>),
         (new, new_row): (&RecordKeys, Bytes),
     ) {
-        changes.rows.reserve_exact(1 + old.in_indexes.len() + new.in_indexes.len());
+        changes.rows.reserve(1 + old.in_indexes.len() + new.in_indexes.len());
         changes.replace(row_key, old_row.map(|row| &row[..]), Some(new_row));
         for index_entry in old.in_indexes.iter().filter(|index_entry| !new.contains(index_entry)) {
             let (index, index_key) = index_entry;

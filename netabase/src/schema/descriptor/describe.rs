@@ -2,10 +2,11 @@
 
 use super::{ForTools, IndexDescriptor, REFERS_TO, RecordDescriptor, VersionDescriptor};
 use crate::schema::codec::Encoding;
-use crate::schema::index::{IndexVtable, Reference};
+use crate::schema::index::IndexVtable;
 use crate::schema::key::{KeyForm, Spelling};
 use crate::schema::merge;
 use crate::schema::record::RecordVtable;
+use crate::schema::reference::Reference;
 use crate::schema::shape::{Field, Form};
 use crate::schema::value::ValueFormat;
 
@@ -48,7 +49,7 @@ pub fn describe(
 }
 
 fn referring(field: &str, reference: Reference) -> String {
-    format!("{field}{REFERS_TO}{} {}", reference.name, if reference.cascades { "cascade" } else { "restrict" })
+    format!("{field}{REFERS_TO}{} {}", reference.name, reference.rule.word())
 }
 
 /// Returns the form of the elements of a list or a set.

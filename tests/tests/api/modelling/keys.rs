@@ -15,6 +15,8 @@ use super::{issue, tracker};
 
 test_in_simulation!(node and client:
     numbers_follow_the_stored_keys_and_are_never_used_again,
+    a_removed_explicit_key_is_not_generated,
+    numbers_cost_no_round_each_and_leave_no_gaps,
     a_transaction_refers_to_a_new_record_and_returns_its_own_error,
     eventual_records_get_uuids_and_have_all_kinds_of_queries,
 );
@@ -38,6 +40,34 @@ async fn numbers_follow_the_stored_keys_and_are_never_used_again(kind: HandleKin
             .to_string()
             .contains("no number is left")
     );
+    cluster.shutdown().await
+}
+
+async fn a_removed_explicit_key_is_not_generated(kind: HandleKind) -> Result<()> {
+    let (cluster, db) = tracker(kind).await?;
+    db.put_records([issue(70, 1), issue(u64::MAX, 1)]).await?;
+    db.remove_record::<Project>(1).await?;
+    assert_eq!(db.create_record(issue(0, 2)).await?.1.id, 71);
+    cluster.shutdown().await
+}
+
+async fn numbers_cost_no_round_each_and_leave_no_gaps(kind: HandleKind) -> Result<()> {
+    let (cluster, db) = tracker(kind).await?;
+    let round = |receipt: netabase::Receipt| receipt.round().expect("the nodes agree on issues");
+    let first = round(db.create_record(issue(0, 1)).await?.0);
+    let second = round(db.create_record(issue(0, 1)).await?.0);
+    assert_eq!(second, first + 1);
+
+    let many = db.transaction(async |tx| try_join_all((0..500).map(|_| tx.create_record(issue(0, 1)))).await);
+    let rounds = round(many.await?.0) - second;
+    assert!(rounds <= 6, "{rounds}");
+
+    // Each handle now predicts wrongly.
+    let other = cluster.client().await?;
+    for handle in [&other, &db, &other, &db] {
+        handle.create_record(issue(0, 1)).await?;
+    }
+    assert_eq!(super::ids(&db.query(Issue::all()).await?), Vec::from_iter(1..=506));
     cluster.shutdown().await
 }
 

@@ -11,7 +11,7 @@ use super::{ids, issue, tracker};
 
 test_in_simulation!(node and client:
     a_large_cascade_never_shows_a_missing_record,
-    a_long_chain_is_removed_and_a_large_cycle_is_refused,
+    a_long_chain_and_a_large_cycle_are_removed,
     a_transaction_removes_a_small_cascade_at_once_and_refuses_a_large_one,
     a_refusal_counts_as_a_read_of_its_cause,
     a_removal_spares_records_that_leave_the_query,
@@ -39,15 +39,14 @@ async fn a_large_cascade_never_shows_a_missing_record(kind: HandleKind) -> Resul
     cluster.shutdown().await
 }
 
-async fn a_long_chain_is_removed_and_a_large_cycle_is_refused(kind: HandleKind) -> Result<()> {
+async fn a_long_chain_and_a_large_cycle_are_removed(kind: HandleKind) -> Result<()> {
     let (cluster, db) = tracker(kind).await?;
-    db.put_records((0..270_u64).map(|id| Issue { parent: id.checked_sub(1), ..issue(id, 1) })).await?;
-    db.put_record(Issue { parent: Some(269), ..issue(0, 1) }).await?;
-    assert!(matches!(db.remove_record::<Issue>(0).await, Err(Error::CascadeTooLarge { .. })));
-    assert_eq!(db.count(Issue::all()).await?, 270);
-    db.put_record(Issue { parent: Some(0), ..issue(0, 1) }).await?;
-    assert!(db.remove_record::<Issue>(0).await?.existed());
-    assert_eq!(db.count(Issue::all()).await?, 0);
+    for parent_of_first in [0, 269] {
+        db.put_records((0..270_u64).map(|id| Issue { parent: id.checked_sub(1), ..issue(id, 1) })).await?;
+        db.put_record(Issue { parent: Some(parent_of_first), ..issue(0, 1) }).await?;
+        assert!(db.remove_record::<Issue>(0).await?.existed());
+        assert_eq!(db.count(Issue::all()).await?, 0);
+    }
     cluster.shutdown().await
 }
 

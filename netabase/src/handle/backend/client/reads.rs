@@ -85,6 +85,11 @@ impl RecordSource for RemoteRecords {
         })
     }
 
+    fn last_number(&self, record: StoredType) -> Answer<u64> {
+        let reader = self.0.clone();
+        Answer::pending(async move { reader.last_number(record.id).await })
+    }
+
     fn watch(&self, _: &'static RecordVtable) -> StartWatch {
         let shared = Arc::clone(&self.0.shared);
         StartWatch::new(move |plan, start, cursor_log| {

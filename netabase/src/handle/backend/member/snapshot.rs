@@ -67,8 +67,6 @@ impl Snapshot for LocalSnapshot {
             let waits = blocked_by_expired && lock(&state.predicted_refusals).awaits_expiry_removal();
             return Err(if waits { state.run_again() } else { refusal.into_error(&node.catalog) });
         }
-
-        state.writes.push(write);
         Ok(())
     }
 
@@ -98,13 +96,10 @@ impl Snapshot for LocalSnapshot {
     fn forbidden(
         &self,
         access: &crate::client_server::Access,
-        written: (&RecordVtable, &[u8]),
+        vtable: &RecordVtable,
         write: &Write,
     ) -> Result<Option<crate::schema::RecordId>> {
-        if access.is_unlimited() {
-            return Ok(None);
-        }
-        access.forbidden(lock(&self.state).running()?, &self.node.write_rules, written, write)
+        access.forbidden(lock(&self.state).running()?, &self.node.write_rules, vtable, write)
     }
 }
 
@@ -125,7 +120,8 @@ struct State {
 impl State {
     /// Releases the view. The reads stay, because the commit must check them.
     fn release(&mut self) {
-        if let Some(open_transaction) = self.open_transaction.take() {
+        if let Some(mut open_transaction) = self.open_transaction.take() {
+            self.writes = open_transaction.take_writes();
             self.reads = open_transaction.into_reads();
         }
     }

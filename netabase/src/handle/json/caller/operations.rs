@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -221,29 +222,45 @@ impl Caller {
                 eventual.operation.record_type
             )));
         }
+        let [only @ Encoded { write: Some(Write::Remove { record, key }), .. }] = all else {
+            return self.commit(all, idempotency_key, hash).await;
+        };
+
         let origin = &self.records.origin()?;
-        let closure = |run: Arc<Run>| async move { self.apply(&run, all).await.map(|()| Outcome::of(all, hash)) };
-        let attempt = || async {
-            let (_, outcome) = match idempotency_key {
-                Some(key) => transact_once(origin, request_id(key), None, closure).await?,
-                None => {
-                    // Otherwise a node that lags could refuse the current tag.
-                    origin.confirm_reads().await?;
-                    transact(origin, TransactOptions { is_confirmed: true, ..TransactOptions::default() }, closure)
-                        .await?
+        let mark = |roots| {
+            let marked = async move {
+                match origin.backend().as_member() {
+                    Some(node) => node.large_removals().mark(roots, self.access.clone()).await,
+                    None => origin.in_cluster("write")?.mark_removal(roots).await,
                 }
             };
-            Ok(outcome)
+            marked.boxed()
         };
-        match all {
-            // Neither a condition nor a rule would hold for all steps of a large cascade.
-            [Encoded { write: Some(Write::Remove { record, key }), operation, .. }]
-                if self.access.is_unlimited() && operation.condition.is_empty() =>
-            {
-                with_cascade(origin, (*record, key.clone()), attempt).await
+        let submit = |write| async move {
+            self.commit(&[Encoded { key: only.key.clone(), write: Some(write), ..*only }], idempotency_key, hash).await
+        };
+        // Neither a condition nor a rule would hold for all steps.
+        let may_use_steps = self.access.is_unlimited() && only.operation.condition.is_empty();
+        with_cascade(origin, (*record, key.clone()), &mark, may_use_steps, submit).await
+    }
+
+    async fn commit(
+        &self,
+        all: &[Encoded<'_>],
+        idempotency_key: Option<&str>,
+        hash: Option<[u8; 32]>,
+    ) -> Result<Outcome> {
+        let origin = &self.records.origin()?;
+        let closure = |run: Arc<Run>| async move { self.apply(&run, all).await.map(|()| Outcome::of(all, hash)) };
+        let (_, outcome) = match idempotency_key {
+            Some(key) => transact_once(origin, request_id(key), None, closure).await?,
+            None => {
+                // Otherwise a node that lags could refuse the current tag.
+                origin.confirm_reads().await?;
+                transact(origin, TransactOptions { is_confirmed: true, ..TransactOptions::default() }, closure).await?
             }
-            _ => attempt().await,
-        }
+        };
+        Ok(outcome)
     }
 
     async fn apply(&self, run: &Run, all: &[Encoded<'_>]) -> Result<()> {
@@ -256,7 +273,7 @@ impl Caller {
                 }
             }
             let Some(write) = write else { continue };
-            if let Some(record) = run.snapshot.forbidden(&self.access, (record_type.vtable, key), write)? {
+            if let Some(record) = run.snapshot.forbidden(&self.access, record_type.vtable, write)? {
                 return Err(self.not_allowed(record));
             }
             run.write(write.clone())?;

@@ -1,0 +1,89 @@
+//! Decides whether the command of a client may enter the log, and adds what only a member knows.
+
+use std::sync::Arc;
+
+use super::access::Access;
+use super::serve::ClientRequestHandler;
+use super::vtables::record_vtable;
+use crate::cluster::client_message::ServerError;
+use crate::command::{Action, Command, NumbersCommand, NumbersStep, Read, Refusal, Transaction, Write};
+use crate::level::Level;
+use crate::machine::OpenTransaction;
+use crate::schema::RecordId;
+use crate::storage::KEPT_NUMBER_MAX;
+
+impl ClientRequestHandler {
+    /// Refuses a command that a node could not read, or that takes numbers without the right to do so.
+    pub(super) fn refuse_unsupported(&self, access: &Access, command: &Command) -> Option<Refusal> {
+        let Command::Execute { action, .. } = command else { return None };
+        let needs_third_level = command.writes().iter().find(|write| !write.is_plain());
+        if let Some(write) = needs_third_level.filter(|_| self.parts.replica.versions().level() < Level::THIRD) {
+            return Some(Refusal::UnknownRecord { record: write.record() });
+        }
+
+        match action {
+            Action::TakeNumber(record) => self.refuse_number(access, *record, Level::SECOND),
+            Action::Numbers(NumbersCommand { record, step: NumbersStep::Skip { last } })
+                if !access.is_unlimited() || *last > KEPT_NUMBER_MAX =>
+            {
+                Some(Refusal::NotAllowed { record: *record })
+            }
+            Action::Numbers(command) => self.refuse_number(access, command.record, Level::THIRD),
+            Action::Transact(transaction) => transaction.reads.iter().find_map(|read| match read {
+                Read::NextNumber { record, .. } => self.refuse_number(access, *record, Level::THIRD),
+                _ => None,
+            }),
+            _ => None,
+        }
+    }
+
+    fn refuse_number(&self, access: &Access, record: RecordId, level: Level) -> Option<Refusal> {
+        let is_generated = self.parts.catalog.record(record).is_some_and(|vtable| vtable.generated);
+        if !is_generated || self.parts.replica.versions().level() < level {
+            return Some(Refusal::UnknownRecord { record });
+        }
+        (!access.may_write_any(record)).then_some(Refusal::NotAllowed { record })
+    }
+
+    /// Checks the writes of a command, and makes it depend on the records that the rules have seen. Before each removal, adds the
+    /// writes that clear references, since the client may lack those record types.
+    ///
+    /// # Errors
+    /// The refusal of the first write that is not allowed.
+    pub(super) fn authorize(&self, access: &Access, command: Command) -> Result<Result<Command, Refusal>, ServerError> {
+        let Command::Execute { session, number, floor, action } = &command else { return Ok(Ok(command)) };
+        if command.writes().is_empty() {
+            return Ok(Ok(command));
+        }
+        let mut transaction = match action {
+            Action::Transact(transaction) => Transaction { writes: Vec::new(), ..Transaction::clone(transaction) },
+            _ => Transaction::default(),
+        };
+
+        let mut seen = OpenTransaction::new(self.parts.views.view());
+        for write in command.writes() {
+            let vtable = record_vtable(&self.parts.catalog, write.record())?;
+            if write.value().is_some() && self.write_rules.key(write).is_none() {
+                return Err(ServerError::malformed("the record cannot be decoded"));
+            }
+            if let Some(record) = access.forbidden(&mut seen, &self.write_rules, vtable, write)? {
+                // A member that has applied the command has its outcome. Then the client has only missed the answer.
+                let is_applied = self.parts.replica.machine().has_outcome(*session, *number);
+                return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });
+            }
+            match seen.write(&self.write_rules, &self.parts.catalog, write)? {
+                Ok(()) => transaction.writes.extend(seen.take_writes()),
+                // The log refuses it, too.
+                Err(_) => transaction.writes.push(write.clone()),
+            }
+        }
+
+        let clears = transaction.writes.iter().any(|write| matches!(write, Write::Clear { .. }));
+        if access.is_unlimited() && !clears {
+            return Ok(Ok(command));
+        }
+        transaction.reads.extend(seen.into_reads());
+        let action = Action::Transact(Arc::new(transaction));
+        Ok(Ok(Command::Execute { session: *session, number: *number, floor: *floor, action }))
+    }
+}

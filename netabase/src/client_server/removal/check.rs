@@ -1,0 +1,195 @@
+//! Checks a large removal in one view, and compares its cascade with the marks. It keeps the keys in memory, but no values.
+
+use bytes::Bytes;
+
+use crate::client_server::access::Access;
+use crate::client_server::limited::readable;
+use crate::cluster::Roots;
+use crate::collections::HashSet;
+use crate::command::{RecordKey, Refusal};
+use crate::error::{Error, Result};
+use crate::machine::{Cascade, CascadeBudget, FoundRecords, Versions, WriteRules};
+use crate::schema::{Catalog, RecordVtable};
+use crate::storage::{Mark, PendingRemoval, RemovalPhase, RowsExt, Ticket, View};
+
+pub(super) struct Check {
+    catalog: Catalog,
+    rules: WriteRules,
+    record_bytes_max: usize,
+    roots: Roots,
+    access: Access,
+}
+
+pub(super) enum Verdict {
+    Allowed {
+        roots: u64,
+        differences: [Difference; 2],
+    },
+    Refused(Refusal),
+    /// The log removes those records soon.
+    BlockedByExpired(Refusal),
+}
+
+/// How the marks of one kind differ from the cascade.
+pub(super) struct Difference {
+    pub(super) mark: Mark,
+    pub(super) missing: Vec<RecordKey>,
+    pub(super) surplus: Vec<RecordKey>,
+}
+
+impl Check {
+    pub(super) fn new(catalog: Catalog, record_bytes_max: usize, roots: Roots, access: Access) -> Check {
+        Check { rules: WriteRules::new(&catalog), catalog, record_bytes_max, roots, access }
+    }
+
+    /// Without a ticket, the marks in the view belong to another removal. Without `may_grow`, only marked records are roots.
+    pub(super) fn run(&self, view: &View, ticket: Option<Ticket>, may_grow: bool) -> Result<Verdict> {
+        let marking = PendingRemoval::load(view)?.filter(|pending| pending.phase == RemovalPhase::Marking);
+        if ticket.is_some() && ticket != marking.map(|pending| pending.ticket) {
+            // The leader has given up on this member.
+            return Err(Error::Conflict);
+        }
+
+        let record = self.roots.record();
+        let Some(vtable) = self.catalog.record(record) else {
+            return Ok(Verdict::Refused(Refusal::UnknownRecord { record }));
+        };
+        let Some(keys) = self.allowed_roots(view, vtable, may_grow)? else {
+            return Ok(Verdict::Refused(Refusal::NotAllowed { record }));
+        };
+
+        let versions = Versions::load(view)?;
+        let cascade = self.rules.cascade_of(view, &versions, record, keys.into_iter(), CascadeBudget::UNLIMITED)?;
+        if let Some(refusal) = self.forbidden(view, &cascade)? {
+            return Ok(Verdict::Refused(refusal));
+        }
+        match cascade.left.clone() {
+            Err(refusal) if cascade.is_blocked_by_expired() => return Ok(Verdict::BlockedByExpired(refusal)),
+            Err(refusal) => return Ok(Verdict::Refused(refusal)),
+            Ok(_) => {}
+        }
+
+        let marks = ticket.map(|_| view);
+        let mut to_remove = Difference::of(marks, &versions, Mark::Remove, &cascade.removed)?;
+        let to_clear = Difference::of(marks, &versions, Mark::Clear, &cascade.cleared)?;
+        if to_remove.missing.is_empty()
+            && let Some(refusal) = self.unchangeable(view, &versions, &cascade)?
+        {
+            return Ok(Verdict::Refused(refusal));
+        }
+
+        let roots = cascade.roots as u64;
+        drop(cascade);
+        to_remove.missing = self.targets_first(view, &to_remove.missing)?;
+        Ok(Verdict::Allowed { roots, differences: [to_remove, to_clear] })
+    }
+
+    /// Sorts each record after those to which it refers, as far as there are no cycles. The leader sweeps from the end, so
+    /// watchers get the removal of an issue before that of its project.
+    fn targets_first(&self, view: &View, records: &[RecordKey]) -> Result<Vec<RecordKey>> {
+        let with_targets = |record: &RecordKey| -> Result<_> {
+            let (_, value) = view.stored(record.0, &record.1)?.unwrap_or_default();
+            Ok((record.clone(), self.rules.targets(record.0, &value)))
+        };
+        let mut unvisited: HashSet<RecordKey> = records.iter().cloned().collect();
+        let mut sorted = Vec::with_capacity(records.len());
+
+        // A chain of references can be too long for recursion.
+        let mut path = Vec::new();
+        for first in records.iter().rev() {
+            if unvisited.remove(first) {
+                path.push(with_targets(first)?);
+            }
+            while let Some((_, targets)) = path.last_mut() {
+                match targets.pop() {
+                    Some(target) if unvisited.remove(&target) => path.push(with_targets(&target)?),
+                    Some(_) => {}
+                    None => sorted.extend(path.pop().map(|(record, _)| record)),
+                }
+            }
+        }
+        Ok(sorted)
+    }
+
+    /// Returns the keys of the roots. `None` if the rules forbid the removal of one.
+    fn allowed_roots(&self, view: &View, newest: &RecordVtable, may_grow: bool) -> Result<Option<Vec<Bytes>>> {
+        let record = self.roots.record();
+        let may_remove = |value: Option<&[u8]>| self.access.ask_write_rule(None, record, value, None);
+        let plan = match &self.roots {
+            Roots::Query(plan) => plan,
+            Roots::Key(_, key) => {
+                let value = view.record(record, newest, key)?.map(|(_, value)| value);
+                return Ok(may_remove(value.as_deref()).then(|| vec![key.clone()]));
+            }
+        };
+
+        let vtable = view.vtable_for_plan(plan, newest)?.unwrap_or(newest);
+        let mut keys = Vec::new();
+        for row in readable(view, plan, vtable, &self.access)? {
+            let row = row?;
+            if !may_remove(Some(&row.value)) {
+                return Ok(None);
+            }
+            if may_grow || Mark::Remove.is_on(view, record, &row.key)? {
+                keys.push(Bytes::copy_from_slice(&row.key));
+            }
+        }
+        Ok(Some(keys))
+    }
+
+    fn forbidden(&self, view: &View, cascade: &Cascade) -> Result<Option<Refusal>> {
+        if self.access.is_unlimited() {
+            return Ok(None);
+        }
+        for other in cascade.others() {
+            if let Some(affected) = self.rules.affected(view, cascade, other)?
+                && !self.access.allows_effect(None, &affected)
+            {
+                return Ok(Some(Refusal::NotAllowed { record: affected.record }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Tries each change, because none may fail after the decision.
+    fn unchangeable(&self, view: &View, versions: &Versions, cascade: &Cascade) -> Result<Option<Refusal>> {
+        for (record, key) in cascade.removed.list() {
+            if self.rules.removal(view, versions, (*record, key), view.applied())?.is_none() {
+                return Ok(Some(Refusal::undecodable(*record, "the stored record cannot be decoded".to_owned())));
+            }
+        }
+        for (record, key) in cascade.cleared.list() {
+            let (_, value) = view.stored(*record, key)?.unwrap_or_default();
+            let reason = match self.rules.cleared_value(*record, &value, &|target| cascade.removed.contains(target)) {
+                Ok(cleared) if cleared.len() <= self.record_bytes_max => continue,
+                Ok(_) => "it exceeds `Limits::record_bytes_max`, so its reference cannot be cleared".to_owned(),
+                Err(reason) => reason,
+            };
+            return Ok(Some(Refusal::undecodable(*record, reason)));
+        }
+        Ok(None)
+    }
+}
+
+impl Difference {
+    /// `marks` is `None` before the removal has begun.
+    fn of(marks: Option<&View>, versions: &Versions, mark: Mark, wanted: &FoundRecords) -> Result<Difference> {
+        let mut difference = Difference { mark, missing: Vec::new(), surplus: Vec::new() };
+        let Some(view) = marks else { return Ok(Difference { missing: wanted.list().to_vec(), ..difference }) };
+
+        for found @ (record, key) in wanted.list() {
+            if !mark.is_on(view, *record, key)? {
+                difference.missing.push(found.clone());
+            }
+        }
+        for &record in versions.stored().keys() {
+            for key in mark.keys(view, record)? {
+                let marked = (record, key?);
+                if !wanted.contains(&marked) {
+                    difference.surplus.push(marked);
+                }
+            }
+        }
+        Ok(difference)
+    }
+}

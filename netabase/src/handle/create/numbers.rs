@@ -1,0 +1,99 @@
+//! Gets generated numbers from the log.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::command::{Action, Applied, NumbersCommand, NumbersStep, Read, Transaction, Write};
+use crate::entropy;
+use crate::error::{Error, Result};
+use crate::handle::{Origin, Receipt};
+use crate::level::Level;
+use crate::read::StoredType;
+use crate::schema::RecordId;
+use crate::tasks::time;
+
+/// How long a call waits for the second protocol level. A new cluster activates it just after its start, and a client learns
+/// that from its next greeting.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+const LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Takes the next number of the record type with this id and name, in a round of its own.
+pub(super) async fn take_number(origin: &Origin, record: RecordId, name: &str) -> Result<u64> {
+    let deadline = time::now() + LEVEL_TIMEOUT;
+    while origin.level()? < Level::SECOND {
+        origin.confirm_reads().await?;
+        if time::now() >= deadline {
+            return Err(Error::UpgradePending { record: name.to_owned(), active: None });
+        }
+        time::sleep(LEVEL_POLL_INTERVAL).await;
+    }
+    take(origin, record, Action::TakeNumber(record)).await
+}
+
+async fn take(origin: &Origin, record: RecordId, action: Action) -> Result<u64> {
+    let number = match origin.submit(action).await {
+        // At most some numbers are lost, and no record is written.
+        Err(Error::Timeout | Error::ConnectionLost) => return Err(Error::NoQuorum),
+        // Only a member that breaks the protocol returns no number.
+        taken => taken?.number.ok_or(Error::NoQuorum)?,
+    };
+    origin.submitter()?.next_numbers.on_taken(record, number);
+    Ok(number)
+}
+
+/// The result of an insert under a predicted number.
+pub(super) enum Predicted {
+    Stored(Receipt),
+    /// Nothing was written. If there is a number, it belongs to this call.
+    Missed(Option<u64>),
+}
+
+/// Takes the next number, and stores the record in the same command if that is the predicted one.
+pub(super) async fn insert_predicted(
+    origin: &Origin,
+    StoredType { id: record, vtable }: StoredType,
+    insert: &mut (dyn FnMut(&[u8]) -> Result<Write> + Send),
+) -> Result<Predicted> {
+    let numbers = &origin.submitter()?.next_numbers;
+    let is_supported = origin.level()? >= Level::THIRD;
+    let Some(prediction) = numbers.predict(record).filter(|_| is_supported) else { return Ok(Predicted::Missed(None)) };
+    let number = prediction.number;
+
+    let writes = vec![insert(&number.to_be_bytes())?];
+    let transaction = Transaction { name: None, reads: vec![Read::NextNumber { record, number }], writes };
+    match origin.submit(Action::Transact(Arc::new(transaction))).await {
+        Ok(applied @ Applied { number: other, .. }) => {
+            numbers.on_taken(record, other.unwrap_or(number));
+            Ok(if other.is_some() { Predicted::Missed(other) } else { Predicted::Stored(Receipt::of(applied)) })
+        }
+        // The rules for clients may have seen the record of another user under a wrongly predicted key.
+        Err(Error::NotAuthorized { .. } | Error::Conflict) => Ok(Predicted::Missed(None)),
+        // An ordinary insert waits if that record has expired.
+        Err(Error::UniqueViolation { .. }) if vtable.expires() => Ok(Predicted::Missed(Some(number))),
+        Err(error) => Err(error),
+    }
+}
+
+/// Numbers that one transaction has reserved.
+pub(in crate::handle) struct NumberBlock {
+    record: RecordId,
+    id: u64,
+    pub(in crate::handle) unused: RangeInclusive<u64>,
+}
+
+impl NumberBlock {
+    pub(in crate::handle) async fn reserve(origin: &Origin, record: RecordId, more: u16) -> Result<NumberBlock> {
+        let id = u64::from_be_bytes(entropy::bytes());
+        let step = NumbersStep::Reserve { block: id, more };
+        let first = take(origin, record, Action::Numbers(NumbersCommand { record, step })).await?;
+        Ok(NumberBlock { record, id, unused: first..=first.saturating_add(more.into()) })
+    }
+
+    /// Returns the unused numbers. If that fails, they are a gap.
+    pub(in crate::handle) async fn give_back(mut self, origin: &Origin) {
+        let Some(first_unused) = self.unused.next() else { return };
+        let step = NumbersStep::GiveBack { block: self.id, last_used: first_unused.saturating_sub(1) };
+        let _ = origin.submit(Action::Numbers(NumbersCommand { record: self.record, step })).await;
+    }
+}

@@ -1,0 +1,223 @@
+//! A round that is being applied, and the rows that its writes change.
+
+use std::ops::Bound;
+use std::sync::RwLockReadGuard;
+
+use bytes::Bytes;
+
+use super::change::Change;
+use super::changes::{ChangeTable, Mark, RoundChanges};
+use super::layout;
+use super::numbers::{RemovedNumbers, raise_counter};
+use super::scan::Scan;
+use super::sum::Sum;
+use super::view::{OverlayKey, Pending, Rows, View, Views};
+use crate::Error;
+
+/// Approximate memory of a row in an overlay, in addition to its bytes: two handles and a share of a tree node.
+pub(super) const ROW_OVERHEAD_BYTES: usize = 128;
+
+/// The size of the rounds that no flush has taken yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Unflushed {
+    /// Their approximate memory, in bytes.
+    pub(crate) memory: usize,
+    /// The size of the change rows that were added since the last spill began.
+    pub(crate) changes: usize,
+    /// Like `memory`, but also counts the rows that were replaced or spilled.
+    pub(crate) written: usize,
+    /// The number of changes of records.
+    pub(crate) writes: usize,
+}
+
+/// Rows that change together; `None` removes a row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WriteSet {
+    pub(crate) rows: Vec<(Bytes, Option<Bytes>)>,
+    /// The change of the record, for watchers.
+    pub(crate) change: Option<Change>,
+    /// The changes of the records that its removal takes with it. Watchers get them first.
+    pub(crate) cascaded: Vec<Change>,
+    /// The contribution of the rows to the checksum of the store.
+    pub(crate) sum: Sum,
+}
+
+impl WriteSet {
+    /// Puts or removes one row, whose current value is in `rows`.
+    pub(crate) fn of_row(rows: &dyn Rows, key: Bytes, after: Option<Bytes>) -> Result<WriteSet, Error> {
+        let before = rows.get(&key)?;
+        let mut changes = WriteSet::default();
+        changes.replace(key, before.as_deref(), after);
+        Ok(changes)
+    }
+
+    /// Puts or removes a row. `before` must be its current value, because the checksum subtracts it.
+    pub(crate) fn replace(&mut self, key: Bytes, before: Option<&[u8]>, after: Option<Bytes>) {
+        if let Some(before) = before {
+            self.sum.subtract(&key, before);
+        }
+        if let Some(after) = &after {
+            self.sum.add(&key, after);
+        }
+        self.rows.push((key, after));
+    }
+
+    /// Puts a row that is not part of the checksum.
+    pub(crate) fn put(&mut self, key: Bytes, value: Bytes) {
+        self.rows.push((key, Some(value)));
+    }
+
+    /// Removes a row that is not part of the checksum.
+    pub(crate) fn remove(&mut self, key: Bytes) {
+        self.rows.push((key, None));
+    }
+}
+
+/// A round that is being applied. It reads the installed rows and its own writes. All other readers see only the
+/// installed rows.
+pub(crate) struct Draft<'s> {
+    views: &'s Views,
+    /// The installed rows. The read lock is held for the life of the draft: only `install` takes the write lock.
+    below: RwLockReadGuard<'s, View>,
+    pending: Pending,
+    changes: RoundChanges,
+    sum: Sum,
+    table: &'s mut ChangeTable,
+    unflushed: &'s mut Unflushed,
+    undo: Option<Undo>,
+    read_at_ms: Option<u64>,
+    /// `None` if the store does not keep them.
+    removed_numbers: Option<RemovedNumbers>,
+    may_have_removal: bool,
+}
+
+/// The state of the round when a transaction in it began.
+struct Undo {
+    /// The earlier values of the rows that were written since. To be restored in reverse order.
+    rows: Vec<(Bytes, Option<Option<Bytes>>)>,
+    changes: Mark,
+    sum: Sum,
+}
+
+impl<'s> Draft<'s> {
+    pub(super) fn new(
+        views: &'s Views,
+        table: &'s mut ChangeTable,
+        unflushed: &'s mut Unflushed,
+        keeps_removed_numbers: bool,
+    ) -> Self {
+        let below = views.read();
+        Draft {
+            views,
+            pending: Pending::new(),
+            changes: RoundChanges::new(table),
+            sum: below.sum,
+            undo: None,
+            read_at_ms: None,
+            removed_numbers: keeps_removed_numbers.then(RemovedNumbers::default),
+            may_have_removal: below.has_removal,
+            below,
+            table,
+            unflushed,
+        }
+    }
+
+    /// Raises the counters to the keys that this round has removed so far.
+    pub(crate) fn count_removed_numbers(&mut self) -> Result<(), Error> {
+        while let Some((record, number)) = self.removed_numbers.as_mut().and_then(RemovedNumbers::pop) {
+            self.write(raise_counter(self, record, number)?);
+        }
+        Ok(())
+    }
+
+    /// From now on, reads hide the records that have expired by `now_ms`.
+    pub(crate) fn read_as_of(&mut self, now_ms: u64) {
+        self.read_at_ms = Some(now_ms);
+    }
+
+    /// Adds the rows to the round.
+    pub(crate) fn write(&mut self, rows: WriteSet) {
+        self.sum.join(rows.sum);
+        for change in rows.cascaded.into_iter().chain(rows.change) {
+            if let Some(removed_numbers) = &mut self.removed_numbers {
+                removed_numbers.note(&change);
+            }
+            self.changes.push(change);
+        }
+        self.may_have_removal |= rows.rows.iter().any(|(key, _)| key == layout::REMOVAL_KEY);
+        let Some(undo) = &mut self.undo else {
+            self.pending.extend(rows.rows);
+            return;
+        };
+        for (key, row) in rows.rows {
+            let before = self.pending.insert(key.clone(), row);
+            undo.rows.push((key, before));
+        }
+    }
+
+    /// Begins a transaction: everything written from now on can be rolled back.
+    pub(crate) fn begin(&mut self) {
+        self.undo = Some(Undo { rows: Vec::new(), changes: self.changes.mark(), sum: self.sum });
+    }
+
+    /// Ends the transaction and keeps its writes.
+    pub(crate) fn commit(&mut self) {
+        self.undo = None;
+    }
+
+    /// Ends the transaction and discards its writes.
+    pub(crate) fn roll_back(&mut self) {
+        let Some(undo) = self.undo.take() else { return };
+        self.changes.roll_back(undo.changes);
+        self.sum = undo.sum;
+        for (key, before) in undo.rows.into_iter().rev() {
+            match before {
+                Some(row) => self.pending.insert(key, row),
+                None => self.pending.remove(&key),
+            };
+        }
+    }
+
+    /// Publishes the round to readers, atomically. If the engine cannot be read, returns an error and publishes
+    /// nothing.
+    pub(crate) fn install(mut self, round: u64) -> Result<(), Error> {
+        self.count_removed_numbers()?;
+        let has_removal = self.may_have_removal && self.get(layout::REMOVAL_KEY)?.is_some();
+        let Draft { views, below, mut pending, changes, sum, table, unflushed, .. } = self;
+        unflushed.changes += table.append(round, &changes, &below.layers, &mut pending)?;
+        unflushed.writes += changes.count();
+        drop(below);
+        let mut newest = views.write();
+        debug_assert!(round > newest.applied, "rounds are installed in order");
+        (newest.applied, newest.sum) = (round, sum);
+        newest.has_removal = has_removal;
+        for (key, value) in pending {
+            let key_bytes = key.len() + ROW_OVERHEAD_BYTES;
+            let bytes = key_bytes + value.as_ref().map_or(0, Bytes::len);
+            unflushed.memory += bytes;
+            unflushed.written += bytes;
+            if let Some(before) = newest.layers.active.insert(OverlayKey::new(key), value) {
+                unflushed.memory -= key_bytes + before.map_or(0, |before| before.len());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Rows for Draft<'_> {
+    fn read_at_ms(&self) -> Option<u64> {
+        self.read_at_ms
+    }
+
+    fn may_have_removal(&self) -> bool {
+        self.may_have_removal
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.below.layers.get_below(&self.pending, key)
+    }
+
+    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {
+        Scan::over(Some(&self.pending), &self.below.layers, lower, upper, reverse)
+    }
+}
