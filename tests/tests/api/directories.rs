@@ -3,6 +3,8 @@
 //! `tests/fixtures/<commit>` has the files that a release wrote, and `tests/fixtures/bin` the program that describes them.
 //! `tests/fixtures/write <commit>` adds a release. Never write a fixture again: it is what users have on their disks.
 
+#[path = "../../fixtures/bin/blog.rs"]
+mod blog;
 #[path = "../../fixtures/bin/cards.rs"]
 mod cards;
 mod clusters;

@@ -42,6 +42,7 @@ const OPENED: &[&str] = &[
     "published-value",
     "recovering.tar.gz",
     "replaced.tar.gz",
+    "removing.tar.gz",
     "scoped.tar.gz",
     "spilled.tar.gz",
     "tracker.tar.gz",

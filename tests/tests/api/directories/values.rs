@@ -5,6 +5,7 @@ use netabase::{JsonQuery, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::blog::{Author, Blog, POSTS, Post};
 use super::for_each_release;
 use super::json::{Bill, bills};
 use super::tracker::{Issue, Project, Tracker, issue, project};
@@ -111,6 +112,24 @@ async fn computed_keys_counters_and_references_open_from_a_store_and_from_the_lo
             assert_eq!(db.create_record(issue()).await?.1.id, 3, "the number of the removed issue stays taken");
             db.remove_record::<Project>(1).await?;
             assert_eq!(db.count(Issue::all()).await?, 0);
+            db.shutdown().await?;
+        }
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decided_removal_finishes_from_a_store_and_from_the_log() {
+    for_each_release("removing", async |folder| -> Result<()> {
+        for (name, kind) in [("redb", StoreKind::Redb), ("memory", StoreKind::Memory)] {
+            let db = Netabase::<Blog>::start().data_dir(folder.join(name)).store(kind).await?;
+            assert!(db.update_record::<Author>(1, |_| {}).await?.is_none(), "the update waits for the removal");
+
+            let post = |id| Post { id, author: 2, readers: vec![2] };
+            assert_eq!(db.query(Post::all()).await?, Vec::from_iter((2..=POSTS).step_by(2).map(post)));
+            assert_eq!(db.create_record(post(0)).await?.1.id, POSTS + 1);
+            assert_eq!(db.create_record(Author { id: 0 }).await?.1.id, 10);
             db.shutdown().await?;
         }
         Ok(())
