@@ -22,7 +22,7 @@ use crate::check::{self, NEED_JSON};
 use crate::diagnostics::Mistakes;
 use crate::expand;
 use crate::keyword::{self, NETABASE, Position, SERDE};
-use crate::model::{Encoding, Model};
+use crate::model::{Encoding, Lineage, Model};
 use crate::runtime_path::Runtime;
 
 /// A struct that describes several versions of a record.
@@ -105,6 +105,7 @@ impl<'a> History<'a> {
             let added = self.container.added.iter().filter(|added| added.version.value > version);
             record.added_later = added.flat_map(|added| added.members.clone()).collect();
             record.later_versions = (version..=self.last).skip(1).map(|later| self.name_of(later)).collect();
+            record.lineage = Some(self.lineage(version));
             if self.is_before_json(version) {
                 record.encoding = Some(Encoding::Bincode);
             }
@@ -115,6 +116,12 @@ impl<'a> History<'a> {
             }
         }
         expansion
+    }
+
+    fn lineage(&self, version: u8) -> Lineage {
+        let idents = self.fields.iter().map(|field| field.ident_in(version).filter(|_| field.is_stored_in(version)));
+        let names = idents.map(|ident| Some(ident?.unraw().to_string())).collect();
+        Lineage { first_version: self.first, names }
     }
 
     fn name_of(&self, version: u8) -> Ident {

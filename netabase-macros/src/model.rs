@@ -32,6 +32,8 @@ pub(crate) struct Record {
     pub(crate) indexes: Vec<Index>,
     /// The structs of the later versions, if the derive has generated this one.
     pub(crate) later_versions: Vec<Ident>,
+    /// `None` unless the user's struct describes several versions.
+    pub(crate) lineage: Option<Lineage>,
     /// The fields that are part of the stored value.
     pub(crate) stored: Vec<Field>,
     /// The struct that serde sees instead, if a field has `store`.
@@ -71,6 +73,20 @@ impl Record {
             first.ident = newest.clone();
         }
         path
+    }
+}
+
+/// Identifies the fields of a struct in all versions that it describes, whatever their names.
+pub(crate) struct Lineage {
+    pub(crate) first_version: u8,
+    /// The name in this version of each field of the user's struct. `None` if this version does not store it.
+    pub(crate) names: Vec<Option<String>>,
+}
+
+impl Lineage {
+    pub(crate) fn position(&self, field: &Field) -> usize {
+        let name = Some(field.name());
+        self.names.iter().take_while(|other| **other != name).count()
     }
 }
 

@@ -7,7 +7,7 @@ use quote::{quote, quote_spanned};
 use super::generics::used_generics;
 use super::place;
 use crate::check::{self, is_common, mentions};
-use crate::model::{Field, Index, Indexed, Kind, OnRemoval, Part, Record, Reference, Source};
+use crate::model::{Field, Index, Indexed, Kind, Lineage, OnRemoval, Part, Record, Reference, Source};
 
 /// Returns the type that an index is searched for: that of its field, or the tuple of its fields.
 fn searched_type(index: &Index) -> TokenStream {
@@ -141,7 +141,8 @@ pub(super) fn vtables(record: &Record, filters: bool) -> TokenStream {
     let private = record.runtime.private();
     let expiry = record.ttl.as_ref().filter(|_| !filters).map(|field| {
         let name = field.name();
-        quote!(#private::IndexVtable::new(#private::EXPIRY, false, || #private::expiry_form(#name)))
+        let definition = defined_as(record, |lineage| format!("ttl({})", lineage.position(field)));
+        quote!(#private::IndexVtable::new(#private::EXPIRY, false, || #private::expiry_form(#name)) #definition)
     });
     let vtables = record.known(filters).map(|index| vtable(record, index)).chain(expiry);
     quote!(&[#(#vtables),*])
@@ -184,7 +185,36 @@ fn vtable(record: &Record, index: &Index) -> TokenStream {
         };
         quote!(.references(<#(#types)* as #private::RefersTo<#target, _>>::TARGET, #private::OnRemoval::#rule))
     });
-    quote!(#private::IndexVtable::new(#name, #unique, #form) #(#many)* #computed #reference)
+    let definition = defined_as(record, |lineage| sources(index, lineage));
+    quote!(#private::IndexVtable::new(#name, #unique, #form) #(#many)* #computed #reference #definition)
+}
+
+/// Returns the call that sets the definition of an index. The first version separates the structs before and after a `From`.
+fn defined_as(record: &Record, sources: impl FnOnce(&Lineage) -> String) -> Option<TokenStream> {
+    let lineage = record.lineage.as_ref()?;
+    let definition = format!("{}: {}", lineage.first_version, sources(lineage));
+    Some(quote!(.defined_as(#definition)))
+}
+
+/// Describes where the keys of an index come from, without the names of fields: `whole(2) lowercase(1)`.
+fn sources(index: &Index, lineage: &Lineage) -> String {
+    if let Indexed::Function { path, key } = &index.indexed {
+        // A user gives an index a new name when its function has changed. So the name is part of the definition.
+        return format!("{} with {}", index.stored_name(), quote!(#path -> #key));
+    }
+
+    let parts = index.parts().iter().map(|part| {
+        let source = match part.source {
+            Source::Whole => "whole",
+            Source::IfSome => "some",
+            Source::Elements { .. } => "each",
+            Source::InVec { .. } => "vec",
+            Source::Lowercase => "lowercase",
+            Source::Words => "words",
+        };
+        format!("{source}({})", lineage.position(&part.field))
+    });
+    Vec::from_iter(parts).join(" ")
 }
 
 /// Returns the statement that takes the keys of removed records out of a field.

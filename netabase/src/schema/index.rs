@@ -32,12 +32,19 @@ pub struct IndexVtable {
     pub(crate) many: Option<usize>,
     pub(crate) is_computed: bool,
     pub(crate) reference: Option<Reference>,
+    /// Says where the keys come from, if the struct has several versions. Equal definitions give equal keys.
+    pub(super) definition: Option<&'static str>,
 }
 
 impl IndexVtable {
     #[must_use]
     pub const fn new(name: &'static str, unique: bool, form: fn() -> KeyForm) -> Self {
-        IndexVtable { name, unique, form, many: None, is_computed: false, reference: None }
+        IndexVtable { name, unique, form, many: None, is_computed: false, reference: None, definition: None }
+    }
+
+    #[must_use]
+    pub const fn defined_as(self, definition: &'static str) -> Self {
+        IndexVtable { definition: Some(definition), ..self }
     }
 
     #[must_use]

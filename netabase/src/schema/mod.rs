@@ -20,6 +20,7 @@ mod index;
 #[cfg(feature = "json")]
 mod json;
 mod key;
+mod lineage;
 mod log_entry;
 pub(crate) mod merge;
 mod outline;
