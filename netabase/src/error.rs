@@ -244,8 +244,8 @@ pub enum Error {
     /// The record type, or this version of it, cannot be written yet: some member of the cluster cannot read it.
     /// Nothing was written.
     #[error(
-        "`{record}` cannot be written{} yet, because some member cannot read it: start the new program on every member \
-         (`status()` lists those that are missing), then retry",
+        "`{record}` cannot be written{} yet, because its upgrade has not finished: start the new program on every member \
+         (`status()` lists those that are missing, and records in the way), end a trial with `finish_upgrade`, then retry",
         shown_version(*active)
     )]
     UpgradePending {
@@ -267,10 +267,10 @@ pub enum Error {
         index: String,
     },
 
-    /// The index is new and cannot be built, because some records cannot be converted to the new version of their type.
+    /// An upgrade cannot finish or build its new index, because some records cannot be converted to the new version of their type.
     /// They can still be read, stored again and removed by their keys.
     #[error(
-        "the new index of `{record}` cannot be built, because {records} of the records cannot be converted: {reason}. \
+        "the upgrade of `{record}` cannot finish, because {records} of the records cannot be converted: {reason}. \
          A cluster then continues by itself, and a `Store` when you open it again"
     )]
     ConversionStuck {

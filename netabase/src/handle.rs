@@ -74,6 +74,8 @@ mod member;
 mod metrics;
 #[cfg(feature = "paxos")]
 mod state_hash;
+#[cfg(feature = "paxos")]
+mod upgrade;
 
 use std::marker::PhantomData;
 

@@ -247,7 +247,7 @@ impl<S: Schema> Store<S> {
     /// - [`Error::NotDurable`] if the disk fails: the record may have been written. The store refuses all writes until
     ///   it is reopened.
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Result<Receipt> {
-        let value = encode::<S, R>(&record)?;
+        let value = encode::<S, R>(&self.inner, &record)?;
         self.write(Write::Put { record: RecordId::of_member::<S, R>(), value })
     }
 
@@ -256,7 +256,7 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// [`Error::AlreadyExists`] if there is one; otherwise as for [`Store::put_record`].
     pub fn insert_record<R: RecordOf<S>>(&self, record: R) -> Result<Receipt> {
-        let value = encode::<S, R>(&record)?;
+        let value = encode::<S, R>(&self.inner, &record)?;
         self.write(Write::Insert { record: RecordId::of_member::<S, R>(), value })
     }
 
@@ -349,8 +349,14 @@ impl Writer {
     }
 }
 
-fn encode<S: Schema, R: RecordOf<S>>(record: &R) -> Result<Bytes> {
-    let value = record.__encode()?;
+fn encode<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R) -> Result<Bytes> {
+    let active = inner.versions.active(RecordId::of_member::<S, R>());
+    let Some(value) = active.map(|active| record.__encode_as(active)).transpose()?.flatten() else {
+        let violations = inner.versions.preparation().and_then(|preparation| preparation.violations.first());
+        return Err(
+            violations.map_or(Error::UpgradePending { record: R::__NAME.to_owned(), active }, |it| it.to_error())
+        );
+    };
     if value.len() > RECORD_BYTES_MAX {
         let (record, bytes) = (R::NAME.to_owned(), value.len());
         return Err(Error::RecordTooLarge { record, bytes, bytes_max: RECORD_BYTES_MAX });

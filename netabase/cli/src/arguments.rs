@@ -205,6 +205,10 @@ pub(crate) enum Inspect {
     Import(Import),
     /// Check the store of every node, and print a hash of all records
     Verify,
+    /// Check that every record fits the new program of the nodes
+    CheckUpgrade,
+    /// End the trial of a new program. The old one cannot return after that
+    FinishUpgrade,
     /// Write a backup to a new file on this machine, or to a pipe
     Backup {
         /// A file that does not exist, or - for standard output

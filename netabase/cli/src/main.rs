@@ -122,6 +122,14 @@ impl Session<'_> {
             Inspect::RmAll { selection, yes } => self.remove_records(&selection, yes).await,
             Inspect::Export { types, csv } => self.export(types, csv).await,
             Inspect::Import(import) => self.import(&import).await,
+            Inspect::CheckUpgrade => {
+                self.inspector.check_upgrade().await?;
+                self.options.print(&json!({"checked": true}), || "No record prevents the upgrade.".into())
+            }
+            Inspect::FinishUpgrade => {
+                self.inspector.finish_upgrade().await?;
+                self.options.print(&json!({"finished": true}), || "The new schema is in use.".into())
+            }
             Inspect::Verify => self.verify().await,
             Inspect::Backup { file } => self.backup(&file).await,
             Inspect::Invite { role, shared } => {

@@ -45,8 +45,17 @@ impl ClientRequestHandler {
         (!access.may_write_any(record)).then_some(Refusal::NotAllowed { record })
     }
 
+    /// Returns whether [`authorize`](Self::authorize) may change this write even for a client without rules.
+    pub(super) fn may_change(&self, write: &Write) -> bool {
+        let Some(version) = write.value().and_then(|value| value.first().copied()) else {
+            return self.write_rules.may_clear(write);
+        };
+        self.parts.catalog.record(write.record()).is_some_and(|newest| version < newest.version)
+            && Some(version) < self.parts.replica.versions().active(write.record())
+    }
+
     /// Checks the writes of a command, and makes it depend on the records that the rules have seen. Before each removal, adds the
-    /// writes that clear references, since the client may lack those record types.
+    /// writes that clear references, since the client may lack those record types. Converts values that a switch has outdated.
     ///
     /// # Errors
     /// The refusal of the first write that is not allowed.
@@ -78,8 +87,7 @@ impl ClientRequestHandler {
             }
         }
 
-        let clears = transaction.writes.iter().any(|write| matches!(write, Write::Clear { .. }));
-        if access.is_unlimited() && !clears {
+        if access.is_unlimited() && transaction.writes == command.writes() {
             return Ok(Ok(command));
         }
         transaction.reads.extend(seen.into_reads());

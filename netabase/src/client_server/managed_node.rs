@@ -20,6 +20,7 @@ pub(crate) trait ManagedNode: Send + Sync {
     fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>>;
     fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>>;
     fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>>;
+    fn upgrade(&self, finishes: bool) -> LocalBoxFuture<'_, Result<()>>;
     /// Returns the round of a new backup, and the function that writes it.
     fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>>;
 }

@@ -46,11 +46,11 @@ impl ClientRequestHandler {
             let name = name.filter(|_| !command.writes().iter().any(|write| matches!(write, Write::Clear { .. })));
             let name = name.ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
             let unread = command.writes().iter().find_map(|write| self.unread(&client.access, write));
-            let may_clear = command.writes().iter().any(|write| self.write_rules.may_clear(write));
+            let may_change = command.writes().iter().any(|write| self.may_change(write));
             let authorized =
                 match (unread.or_else(|| self.refuse_unsupported(&client.access, &command)), &client.access) {
                     (Some(refusal), _) => Err(refusal),
-                    (None, Access::Unlimited) if !may_clear => Ok(encoded),
+                    (None, Access::Unlimited) if !may_change => Ok(encoded),
                     (None, access) => self.authorize(access, command)?.map(|command| command.encode()),
                 };
             if authorized.as_ref().is_ok_and(|command| single_command_body_bytes(command.as_bytes().len()) > bytes_max)

@@ -72,6 +72,12 @@ impl ClientRequestHandler {
                 let begun = node.begin_backup().await.map_err(admin_error);
                 send(reply, begun.and_then(|(round, write)| self.backup.begin(admin, write).map(|()| round)));
             }
+            AdminRequest::Upgrade { finishes } => {
+                tracing::info!(%admin, finishes, "an admin checks a schema upgrade");
+                let as_answer =
+                    |error| if let Error::ConversionStuck { .. } = error { error.into() } else { admin_error(error) };
+                send(reply, node.upgrade(finishes).await.map_err(as_answer));
+            }
             AdminRequest::BackupChunk => send(reply, self.backup.next_chunk(admin).await),
         }
     }

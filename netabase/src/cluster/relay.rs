@@ -55,6 +55,7 @@ impl CommandKey {
                     | Action::UpgradeAt { .. }
                     | Action::Convert(_)
                     | Action::Removal(_)
+                    | Action::Prepare(_)
                     | Action::Expire { .. },
                 ..
             }

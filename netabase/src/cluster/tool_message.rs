@@ -45,6 +45,8 @@ pub(crate) enum AdminRequest {
     BeginBackup,
     /// The next write to the file of this client's backup: `Option<(u64, Bytes)>`, with its offset. `None` after the last one.
     BackupChunk,
+    /// Checks a schema upgrade, or finishes it: `()`. From protocol level 3 on.
+    Upgrade { finishes: bool },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::conversion::Conversion;
 use super::membership::{MembershipChange, Seal};
 use super::numbers::NumbersCommand;
+use super::prepare::PrepareCommand;
 use super::removal::RemovalCommand;
 use super::transaction::Transaction;
 use super::write::Write;
@@ -66,6 +67,7 @@ pub(crate) enum Action {
     },
     /// Takes the next number for a generated key. From protocol level 2 on.
     TakeNumber(RecordId),
+    Prepare(Arc<PrepareCommand>),
     Numbers(NumbersCommand),
     Removal(Arc<RemovalCommand>),
 }

@@ -30,6 +30,7 @@
 //! clear   [16]     "         "         "          [RecordId BE4][value ...]
 //! numbers [17]     "         "         "          codec bytes of a `NumbersCommand`
 //! removal [18]     "         "         "          codec bytes of a `RemovalCommand`
+//! prepare [19]     "         "         "          codec bytes of a `PrepareCommand`
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -43,7 +44,7 @@ use super::conversion::Conversion;
 use super::membership;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, EXPIRE, NUMBER, NUMBERS, OPEN, PUT, REFORM, REMOVAL, SEAL, TRANSACT, UPGRADE, UPGRADE_AT,
+    CLOSE, CONVERT, EXPIRE, NUMBER, NUMBERS, OPEN, PREPARE, PUT, REFORM, REMOVAL, SEAL, TRANSACT, UPGRADE, UPGRADE_AT,
     Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
@@ -120,6 +121,7 @@ impl Command {
                     Action::TakeNumber(_) => (NUMBER, 4),
                     Action::Numbers(_) => (NUMBERS, 0),
                     Action::Removal(_) => (REMOVAL, 0),
+                    Action::Prepare(_) => (PREPARE, 0),
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
                 out.put_u8(tag);
@@ -142,6 +144,7 @@ impl Command {
                     Action::Expire { now_ms } => out.put_u64(*now_ms),
                     Action::Numbers(command) => out.put_slice(&to_codec(command)),
                     Action::Removal(command) => out.put_slice(&to_codec(&**command)),
+                    Action::Prepare(command) => out.put_slice(&to_codec(&**command)),
                 }
             }
         }
@@ -161,7 +164,7 @@ impl Command {
                 expect_end(&bytes, command)
             }
             SEAL => Ok(Command::Seal(Arc::new(membership::decode(&bytes)?))),
-            PUT..=REMOVAL => {
+            PUT..=PREPARE => {
                 let session = take_session(&mut bytes)?;
                 let number = u64::from_be_bytes(take(&mut bytes)?);
                 let floor = u64::from_be_bytes(take(&mut bytes)?);
@@ -170,6 +173,7 @@ impl Command {
                     CONVERT => Action::Convert(Arc::new(Conversion::decode(bytes)?)),
                     REFORM => Action::MembershipChange(Arc::new(membership::decode(&bytes)?)),
                     NUMBERS => Action::Numbers(from_codec(&bytes)?),
+                    PREPARE => Action::Prepare(Arc::new(from_codec(&bytes)?)),
                     REMOVAL => Action::Removal(Arc::new(from_codec(&bytes)?)),
                     UPGRADE | NUMBER => {
                         let record = RecordId(u32::from_be_bytes(take(&mut bytes)?));
@@ -320,7 +324,7 @@ mod tests {
 
         /// Everything that decodes is the encoding of its command: no command has two encodings.
         #[test]
-        fn decoding_is_total_and_strict(bytes in prop::collection::vec(any::<u8>(), 0..60), tag in 0..=REMOVAL + 1) {
+        fn decoding_is_total_and_strict(bytes in prop::collection::vec(any::<u8>(), 0..60), tag in 0..=PREPARE + 1) {
             let mut bytes = bytes;
             if let Some(first) = bytes.first_mut() {
                 *first = tag;

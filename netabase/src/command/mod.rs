@@ -7,6 +7,7 @@
 //! body of an entry, without encoding them again.
 
 mod outcome;
+mod prepare;
 mod write;
 
 #[cfg(feature = "client")]
@@ -32,6 +33,7 @@ mod transaction;
 mod wire;
 
 pub(crate) use outcome::{Applied, Outcome, Refusal, truncate_reason};
+pub(crate) use prepare::{CheckedRecord, Claim, PrepareCommand, PrepareStep};
 pub(crate) use write::{RECORD_BYTES_CEILING, RequestId, Write};
 
 #[cfg(feature = "client")]

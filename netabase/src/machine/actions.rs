@@ -12,7 +12,7 @@ use super::sessions::LogPosition;
 use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
-use super::{level, numbers, read_set, removal};
+use super::{level, numbers, prepare, read_set, removal};
 use crate::Error;
 use crate::command::{Action, Applied, MembershipChange, NumbersCommand, Outcome, Read, Refusal, Transaction, Write};
 use crate::level::Level;
@@ -53,10 +53,13 @@ impl MutableState<'_, '_> {
             Action::Removal(command) => {
                 return removal::execute(self.write_rules, self.versions, self.draft, command, round);
             }
-            Action::Convert(_) | Action::Upgrade(_) | Action::UpgradeAt { .. }
+            Action::Prepare(_) | Action::Convert(_) | Action::Upgrade(_) | Action::UpgradeAt { .. }
                 if PendingRemoval::load(self.draft)?.is_some() =>
             {
                 return Ok(Err(Refusal::Locked));
+            }
+            Action::Prepare(command) => {
+                prepare::execute(self.catalog, &**self.roster, self.versions, self.draft, command, round)?
             }
             Action::Convert(conversion) => apply_conversion(self.write_rules, self.versions, self.draft, conversion)?,
             Action::Upgrade(record) => self.upgrade(*record, 0, round)?,
@@ -78,6 +81,11 @@ impl MutableState<'_, '_> {
 
     fn write(&mut self, write: &Write, round: u64, budget: &mut CascadeBudget) -> Result<Outcome, Error> {
         let (write_rules, versions) = (self.write_rules, &*self.versions);
+        // During a large removal the switch waits, so puts need not.
+        if write.value().is_some() && versions.is_frozen(write.record()) && PendingRemoval::load(self.draft)?.is_none()
+        {
+            return Ok(Err(Refusal::Locked));
+        }
         while let Some(swept) = removal::doomed_in_the_way(write_rules, versions, self.draft, write, round)? {
             self.draft.write(swept);
         }

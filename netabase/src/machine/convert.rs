@@ -152,24 +152,11 @@ fn count_stuck(pass: &mut ConversionPass, rules: &WriteRules, (record, key): (Re
     if pass.stuck > 1 {
         return;
     }
-    let shown = rules.show_key(record, key);
     let (reason, taken_by) = match obstacle {
-        Obstacle::Unconvertible(reason) => (
-            format!(
-                "the record with the key {shown} cannot be converted ({}): store it again, remove it, or correct the \
-                 program",
-                truncate_reason(reason)
-            ),
-            None,
-        ),
-        Obstacle::Duplicate { index, holder, index_row } => (
-            format!(
-                "the records with the keys {} and {shown} have the same value in the unique index `{index}`: change or \
-                 remove one of them",
-                rules.show_key(record, &holder)
-            ),
-            Some(index_row),
-        ),
+        Obstacle::Unconvertible(reason) => (rules.unconvertible(record, key, truncate_reason(reason)), None),
+        Obstacle::Duplicate { index, holder, index_row } => {
+            (rules.duplicate(record, [&holder, key], index), Some(index_row))
+        }
     };
     pass.reason = Some(reason);
     if let Some(ProposedPass { first_stuck }) = &mut pass.proposed {

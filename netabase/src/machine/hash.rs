@@ -95,7 +95,8 @@ mod tests {
         let mut requests = Requests::load(&store.view(), 1).expect("in-memory read");
         let request = requests.record(&RequestId([7; 16]).returning(vec![1]), log_position, refused());
         let pass = ConversionPass { stuck: 1, reason: Some(reason.to_owned()), ..ConversionPass::default() };
-        let (key, row) = StoredVersions { active: 2, floor: 1, pass: Some(pass) }.row(RECORD).expect("it encodes");
+        let (key, row) =
+            StoredVersions { active: 2, floor: 1, pass: Some(pass), claimed: None }.row(RECORD).expect("it encodes");
         let mut versions = WriteSet::default();
         versions.put(key, row);
         let mut draft = store.draft();

@@ -154,12 +154,14 @@ impl Machine {
         if level::due(&self.roster, &self.versions).is_some() {
             return Some((RecordId::LEVEL, DueUpgrade::Activate));
         }
-        let mut records = self.catalog.records().map(|(record, _)| record);
+        // From protocol level 3 on, only a checked switch activates a version or retires a type (`prepare`).
+        let is_unchecked = self.versions.level() < Level::THIRD;
+        let mut records = self.catalog.records().map(|(record, _)| record).filter(|_| is_unchecked);
         if let Some(record) = records.find(|record| self.roster.readable(*record) > self.versions.active(*record)) {
             return Some((record, DueUpgrade::Activate));
         }
         let waits = |(record, vtable): (RecordId, &RecordVtable)| {
-            let is_retired = vtable.retired && self.roster.has_retired(record);
+            let is_retired = vtable.retired && self.is_retiring(record);
             let stored = self.versions.get(record).filter(|stored| is_retired || stored.is_converting())?;
             // A read error shows in the next step.
             let is_stuck =
@@ -172,6 +174,10 @@ impl Machine {
         due.iter().find(|(_, due)| *due == DueUpgrade::Rows).or(due.first()).copied()
     }
 
+    fn is_retiring(&self, record: RecordId) -> bool {
+        self.roster.has_retired(record) && (self.versions.level() < Level::THIRD || self.versions.is_retiring(record))
+    }
+
     /// Returns the work that converts the next rows of a record type, to be run on another thread. `None` if
     /// [`Action::Upgrade`] does the next step.
     pub(crate) fn next_conversion(
@@ -180,7 +186,7 @@ impl Machine {
         now_ms: u64,
         record_bytes_max: usize,
     ) -> Option<impl FnOnce() -> Result<Conversion, Error> + Send + use<>> {
-        let is_proposed = !self.versions.converts_locally() && !self.roster.has_retired(record);
+        let is_proposed = !self.versions.converts_locally() && !self.is_retiring(record);
         let stored = self.versions.get(record).filter(|stored| is_proposed && stored.is_converting())?.clone();
         let (view, write_rules) = (self.store.view(), Arc::clone(&self.write_rules));
         Some(move || convert::prepare(&view, &write_rules, record, (&stored, now_ms), record_bytes_max))

@@ -8,10 +8,12 @@
 //!   its engine, or cannot apply the round at all.
 //! - One task owns the machine and calls it. Readers use `Views`.
 
+mod claims;
 mod convert;
 mod expire;
 mod identity;
 mod numbers;
+mod prepare;
 mod recheck;
 mod schema;
 mod upgrade;
@@ -51,8 +53,9 @@ pub(crate) use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
 pub(crate) use numbers::{last_number, take_number};
+pub(crate) use prepare::{Preparer, execute as prepare, upgrade_plan};
 pub(crate) use schema::bind_schema;
-pub(crate) use upgrade::{next_standalone_upgrade, upgrade_standalone};
+pub(crate) use upgrade::{clean_up_standalone, next_standalone_clean_up};
 pub use verify::Verified;
 pub(crate) use verify::{verify, verify_while};
 pub(crate) use versions::{RoundSource, Versions};

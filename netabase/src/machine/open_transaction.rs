@@ -99,6 +99,9 @@ impl OpenTransaction {
         // Any round above that of the view works: own writes are not part of the read set.
         let round = self.branch.below().applied() + 1;
         let versions = &*self.versions()?;
+        // The writer may not have learned of a switch yet.
+        let updated = write_rules.updated(versions, write);
+        let write = updated.as_ref().unwrap_or(write);
         while let Some(swept) = doomed_in_the_way(write_rules, versions, &self.branch, write, round)? {
             self.branch.write(swept);
         }
@@ -192,7 +195,10 @@ impl OpenTransaction {
         let Some(cascade) = write_rules.cascade(&self.branch, &versions, write, self.budget)? else {
             return Ok(Vec::new());
         };
-        cascade.others().filter_map(|other| write_rules.affected(&self.branch, &cascade, other).transpose()).collect()
+        cascade
+            .others()
+            .filter_map(|other| write_rules.affected(&self.branch, &versions, &cascade, other).transpose())
+            .collect()
     }
 
     /// Counts the records that a refused cascade has read.

@@ -139,7 +139,12 @@ impl ReadSet {
                 // The check also read whether this record already has the value.
                 self.add_record(branch, record, None, &rows.key)?;
                 let mut index_keys = position.and_then(|position| rows.index_keys.get(position)).into_iter().flatten();
-                index_keys.try_for_each(|index_key| self.add_index_key(branch, record, *index, index_key))
+                index_keys.try_for_each(|index_key| {
+                    if vtable.before.is_some() {
+                        self.add_index_key(branch, record, index.claims(), index_key)?;
+                    }
+                    self.add_index_key(branch, record, *index, index_key)
+                })
             }
             _ => Ok(()),
         }

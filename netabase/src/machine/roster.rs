@@ -15,6 +15,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::prepare::Programs;
 use super::sessions::LogPosition;
 use crate::Error;
 use crate::collections::SortedMap;
@@ -404,6 +405,16 @@ impl Roster {
         while self.departed.len() > DEPARTED_MAX {
             drop_oldest(&mut self.departed, |left| Some(*left));
         }
+    }
+}
+
+impl Programs for Roster {
+    fn readable(&self, record: RecordId) -> Option<u8> {
+        Roster::readable(self, record)
+    }
+
+    fn have_retired(&self, record: RecordId) -> bool {
+        self.has_retired(record)
     }
 }
 

@@ -26,32 +26,42 @@ pub(super) fn upgrade(
     record: RecordId,
     (readable, now_ms): (Option<u8>, u64),
 ) -> Result<(), Error> {
-    let before = versions.get(record).cloned();
-    let rises_to = readable.filter(|version| before.as_ref().is_none_or(|before| *version > before.active));
-    let after = match (rises_to, before) {
-        (Some(version), before) => {
-            let vtable = catalog.record(record);
-            if vtable.is_none_or(|vtable| vtable.at(version).is_none()) {
-                // The other nodes continue with this version, but this node cannot. It must stop before it answers
-                // anything else.
-                let (name, ours) = vtable.map_or(("?", 0), |vtable| (vtable.name, vtable.version));
-                return Err(versions::unknown_version(name, ours, version));
-            }
-            before.map_or_else(|| StoredVersions::new(version), |before| before.with_active(version))
-        }
-        (None, Some(before)) if before.is_converting() && versions.converts_locally() => {
-            let (changes, after) = convert::step(draft, write_rules, record, (&before, now_ms), None)?;
-            changes.into_iter().for_each(|change| draft.write(change));
-            after
-        }
-        (None, _) => return Ok(()),
-    };
-    let mut rows = versions.set(record, after)?;
-    if rises_to.is_some() {
-        let descriptor_key = layout::meta_key(layout::META_DESCRIPTOR);
-        let stored = draft.get(&descriptor_key)?;
-        rows.put(descriptor_key, descriptor_row(catalog, versions, stored.as_deref())?.into());
+    if let Some(version) = readable.filter(|version| Some(*version) > versions.active(record)) {
+        return activate(catalog, versions, draft, record, version);
     }
+    if let Some(before) = versions.get(record).filter(|before| before.is_converting() && versions.converts_locally()) {
+        let (changes, after) = convert::step(draft, write_rules, record, (before, now_ms), None)?;
+        changes.into_iter().for_each(|change| draft.write(change));
+        draft.write(versions.set(record, after)?);
+    }
+    Ok(())
+}
+
+/// From now on, records of this type are written in this version.
+pub(super) fn activate(
+    catalog: &Catalog,
+    versions: &mut Versions,
+    draft: &mut Draft<'_>,
+    record: RecordId,
+    version: u8,
+) -> Result<(), Error> {
+    if versions.active(record) >= Some(version) {
+        return Ok(());
+    }
+    let vtable = catalog.record(record);
+    if vtable.is_none_or(|vtable| vtable.at(version).is_none()) {
+        // The other nodes continue with this version, but this node cannot. It must stop before it answers anything else.
+        let (name, ours) = vtable.map_or(("?", 0), |vtable| (vtable.name, vtable.version));
+        return Err(versions::unknown_version(name, ours, version));
+    }
+
+    let before = versions.get(record).cloned();
+    let after = before.map_or_else(|| StoredVersions::new(version), |before| before.with_active(version));
+    let mut rows = versions.set(record, after)?;
+
+    let descriptor_key = layout::meta_key(layout::META_DESCRIPTOR);
+    let stored = draft.get(&descriptor_key)?;
+    rows.put(descriptor_key, descriptor_row(catalog, versions, stored.as_deref())?.into());
     draft.write(rows);
     Ok(())
 }
@@ -109,39 +119,37 @@ pub(super) fn retire(
     Ok(())
 }
 
-/// Returns the next record type that a store without a node must upgrade to the version of its program. `walked`
+/// Returns the next record type whose rows a store without a node must convert or remove. `walked`
 /// contains the record types whose rows were all tried.
-pub(crate) fn next_standalone_upgrade(
+pub(crate) fn next_standalone_clean_up(
     catalog: &Catalog,
     versions: &Versions,
     walked: &HashSet<RecordId>,
 ) -> Option<RecordId> {
-    let is_due = |(record, vtable): &(RecordId, &RecordVtable)| match versions.get(*record) {
-        None => !vtable.retired,
-        Some(stored) => {
-            vtable.retired || stored.active < vtable.version || (stored.is_converting() && !walked.contains(record))
-        }
+    let is_due = |(record, vtable): &(RecordId, &RecordVtable)| {
+        versions.get(*record).is_some_and(|stored| {
+            (vtable.retired && versions.is_retiring(*record)) || (stored.is_converting() && !walked.contains(record))
+        })
     };
     catalog.records().find(is_due).map(|(record, _)| record)
 }
 
-/// Performs one step of that upgrade. Returns whether all rows of the record type were tried.
-pub(crate) fn upgrade_standalone(
+/// Performs one step of that. Returns whether all rows of the record type were tried.
+pub(crate) fn clean_up_standalone(
     (catalog, write_rules): (&Catalog, &WriteRules),
     versions: &mut Versions,
     draft: &mut Draft<'_>,
     record: RecordId,
 ) -> Result<bool, Error> {
-    if catalog.record(record).is_some_and(|vtable| vtable.retired) {
+    if catalog.record(record).is_some_and(|vtable| vtable.retired) && versions.is_retiring(record) {
         // The round is only part of the outcome of a removal, which no caller gets.
         retire(write_rules, versions, draft, record, 0)?;
         return Ok(versions.get(record).is_none());
     }
-    let was_converting = versions.get(record).is_some_and(StoredVersions::is_converting);
     // The time is 0, since the caller has removed expired records before.
-    upgrade((catalog, write_rules), versions, draft, record, (catalog.record(record).map(|vtable| vtable.version), 0))?;
+    upgrade((catalog, write_rules), versions, draft, record, (None, 0))?;
     let stored = versions.get(record);
-    Ok(was_converting && stored.is_none_or(|stored| !stored.is_converting() || stored.stuck().is_some()))
+    Ok(stored.is_none_or(|stored| !stored.is_converting() || stored.stuck().is_some()))
 }
 
 #[cfg(all(test, feature = "client"))]

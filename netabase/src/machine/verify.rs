@@ -43,7 +43,8 @@ fn consistent(rows: &dyn Rows, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) 
         let indexes: SortedMap<IndexId, &IndexVtable> =
             in_use().flat_map(|vtable| vtable.indexes).map(|index| (IndexId::named(index.name), index)).collect();
         for (&id, index) in &indexes {
-            let unique = in_use().all(|vtable| vtable.index(id).is_some_and(|index| index.unique));
+            let unique =
+                !stored.is_claimed(id) && in_use().all(|vtable| vtable.index(id).is_some_and(|index| index.unique));
             let found = index_rows(rows, record, id, unique, is_wanted)
                 .map_err(|what| damaged(format!("the index `{}` of `{}` {what}", index.name, vtable.name)))?;
             // Every record is in its indexes, so a different number means surplus index rows.

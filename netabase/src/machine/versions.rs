@@ -10,18 +10,21 @@
 //! - A row has exactly the index rows of the version in which it is stored. That version is its first byte.
 //! - A record type that is missing here is not written.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::level::Level;
-use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable};
-use crate::storage::{ConversionPass, Rows, StoreError, WriteSet, layout};
+use crate::schema::{Catalog, Descriptor, IndexId, RecordId, RecordVtable};
+use crate::storage::{ConversionPass, Preparation, Rows, StoreError, UpgradePhase, WriteSet, layout};
 
 /// The versions of every record type that may be written, and the active protocol level once it is above the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Versions {
     of: SortedMap<RecordId, StoredVersions>,
+    preparation: Option<Arc<Preparation>>,
 }
 
 /// The versions of one record type.
@@ -33,17 +36,24 @@ pub(crate) struct StoredVersions {
     pub(crate) floor: u8,
     /// The progress of the conversion to the active version. `None` if no rows remain to be converted.
     pub(super) pass: Option<ConversionPass>,
+    /// After a checked switch, the constraints of the active version hold for older rows, too. This has the indexes in which they
+    /// hold through claims. It is copied from the preparation. Without it, each row has the constraints of its own version.
+    pub(super) claimed: Option<Vec<IndexId>>,
 }
 
 impl StoredVersions {
     /// Returns the state of a record type without rows.
     pub(super) fn new(version: u8) -> StoredVersions {
-        StoredVersions { active: version, floor: version, pass: None }
+        StoredVersions { active: version, floor: version, pass: None, claimed: None }
     }
 
     /// Returns the state after a later version has become active.
     pub(super) fn with_active(self, version: u8) -> StoredVersions {
-        StoredVersions { active: version, floor: self.floor, pass: Some(ConversionPass::default()) }
+        StoredVersions { active: version, floor: self.floor, pass: Some(ConversionPass::default()), claimed: None }
+    }
+
+    pub(super) fn is_claimed(&self, index: IndexId) -> bool {
+        self.claimed.as_ref().is_some_and(|claimed| claimed.contains(&index))
     }
 
     /// Returns whether rows remain to be converted.
@@ -74,7 +84,7 @@ impl StoredVersions {
             [] => None,
             pass => Some(ConversionPass::decode(pass)?),
         };
-        Some(StoredVersions { active, floor, pass })
+        Some(StoredVersions { active, floor, pass, claimed: None })
     }
 }
 
@@ -82,8 +92,8 @@ impl StoredVersions {
 /// between programs.
 pub(super) fn without_reason(row: Bytes) -> Result<Bytes, Error> {
     match StoredVersions::decode(&row) {
-        Some(StoredVersions { pass: Some(pass), active, floor }) => {
-            StoredVersions { pass: Some(ConversionPass { reason: None, ..pass }), active, floor }.encode()
+        Some(StoredVersions { pass: Some(pass), active, floor, claimed }) => {
+            StoredVersions { pass: Some(ConversionPass { reason: None, ..pass }), active, floor, claimed }.encode()
         }
         _ => Ok(row),
     }
@@ -92,7 +102,10 @@ pub(super) fn without_reason(row: Bytes) -> Result<Bytes, Error> {
 impl Versions {
     /// Returns the versions of a new cluster or store.
     pub(crate) fn founded(records: &SortedMap<RecordId, u8>) -> Versions {
-        Versions { of: records.iter().map(|(&record, &version)| (record, StoredVersions::new(version))).collect() }
+        Versions {
+            of: records.iter().map(|(&record, &version)| (record, StoredVersions::new(version))).collect(),
+            preparation: None,
+        }
     }
 
     /// Returns the versions with which a program accepts everything that it can read, and converts it to the newest
@@ -102,7 +115,7 @@ impl Versions {
             let floor = vtable.versions().map(|vtable| vtable.version).min().unwrap_or(vtable.version);
             StoredVersions { floor, ..StoredVersions::new(vtable.version) }
         };
-        Versions { of: catalog.records().map(|(record, vtable)| (record, stored(vtable))).collect() }
+        Versions { of: catalog.records().map(|(record, vtable)| (record, stored(vtable))).collect(), preparation: None }
     }
 
     /// Returns the value of the row for a record type whose records have versions from `floor` to `active`.
@@ -113,8 +126,13 @@ impl Versions {
     /// Loads the versions from the store.
     pub(crate) fn load(rows: &dyn Rows) -> Result<Versions, Error> {
         let mut of = SortedMap::new();
+        let mut preparation = None;
         for row in rows.scan_prefix(&layout::version_prefix())? {
             let (key, row) = row?;
+            if key == layout::preparation_key() {
+                preparation = Some(Arc::new(Preparation::decode(&row)?));
+                continue;
+            }
             let record = layout::split_version_key(&key);
             let stored = StoredVersions::decode(&row);
             let (Some(record), Some(stored)) = (record, stored) else {
@@ -122,7 +140,50 @@ impl Versions {
             };
             of.insert(record, stored);
         }
-        Ok(Versions { of })
+        let mut versions = Versions { of, preparation };
+        versions.copy_claimed();
+        Ok(versions)
+    }
+
+    pub(crate) fn preparation(&self) -> Option<&Preparation> {
+        self.preparation.as_deref()
+    }
+
+    /// Sets the state of the upgrade, and returns the row that stores it.
+    pub(super) fn set_preparation(&mut self, preparation: Option<Preparation>) -> WriteSet {
+        let mut rows = WriteSet::default();
+        match &preparation {
+            Some(preparation) => rows.put(layout::preparation_key(), preparation.encode()),
+            None => rows.remove(layout::preparation_key()),
+        }
+        self.preparation = preparation.map(Arc::new);
+        self.copy_claimed();
+        rows
+    }
+
+    fn copy_claimed(&mut self) {
+        let switched = self.preparation.as_ref().filter(|preparation| preparation.phase == UpgradePhase::Switched);
+        for (record, stored) in self.of.iter_mut() {
+            let rising = switched.and_then(|preparation| preparation.plan.rising(*record));
+            stored.claimed = rising.map(|rising| rising.constraints.iter().map(|it| it.index).collect());
+        }
+    }
+
+    /// Returns whether an upgrade has switched to a program without this record type.
+    pub(super) fn is_retiring(&self, record: RecordId) -> bool {
+        self.preparation().is_some_and(|it| it.phase == UpgradePhase::Switched && it.plan.retired.contains(&record))
+    }
+
+    /// Returns whether puts of this record type wait for a switch.
+    pub(super) fn is_frozen(&self, record: RecordId) -> bool {
+        self.preparation().is_some_and(|it| it.phase == UpgradePhase::Frozen && it.plan.rising(record).is_some())
+    }
+
+    /// Returns how many records of this type prevent an upgrade or the end of a conversion, and the reason for the first one.
+    pub(crate) fn stuck(&self, record: RecordId) -> Option<(u64, &str)> {
+        let mut all = self.preparation().into_iter().flat_map(|preparation| &preparation.violations);
+        let violations = all.find(|violations| RecordId::named(&violations.name) == record);
+        violations.map(|it| (it.records, &*it.reason)).or_else(|| self.get(record)?.stuck())
     }
 
     /// Returns all rows, to be written to the store.
@@ -180,7 +241,9 @@ impl Versions {
         // If `apply` does not convert, it stores an old value as it is. A pass that has begun would miss that row, or never
         // get past one that is written all the time.
         let has_begun = || stored.pass.as_ref().is_none_or(|pass| *pass != ConversionPass::default());
-        if !self.converts_locally() && has_begun() { stored.active } else { stored.floor }
+        // Nor would that row have claims.
+        let has_claims = stored.claimed.as_ref().is_some_and(|claimed| !claimed.is_empty());
+        if !self.converts_locally() && (has_claims || has_begun()) { stored.active } else { stored.floor }
     }
 
     fn records(&self) -> impl Iterator<Item = (RecordId, &StoredVersions)> + Clone {

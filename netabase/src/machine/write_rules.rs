@@ -17,6 +17,7 @@ pub(crate) use self::cascade::{Affected, Cascade, CascadeBudget, Effect, FoundRe
 pub(super) use self::record_type::{Obstacle, TakenKeys};
 use self::record_type::{OldRow, RecordType};
 use self::references::References;
+use super::claims;
 use super::versions::{StoredVersions, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
@@ -69,7 +70,7 @@ impl WriteRules {
             Write::Insert { value, .. } => {
                 record_type.put(rows, (versions, stored), value, round, false, &mut changes)?
             }
-            Write::Clear { value, .. } => record_type.store_cleared(rows, value, round, &mut changes)?,
+            Write::Clear { value, .. } => record_type.store_cleared(rows, stored, value, round, &mut changes)?,
             Write::Remove { key, .. } if !self.references.lead_to(record) => {
                 record_type.remove(rows, stored, key, round, &mut changes)?
             }
@@ -86,6 +87,7 @@ impl WriteRules {
         };
         let nothing = changes.rows.is_empty() && changes.change.is_none();
         debug_assert!(outcome.is_ok() || nothing, "a refused write must not change rows");
+        claims::follow(rows, versions, &mut changes)?;
         Ok((changes, outcome))
     }
 
@@ -108,8 +110,8 @@ impl WriteRules {
             changes.cascaded.extend(changes.change.take());
             let outcome = if cascade.cleared.contains(found) {
                 let (_, value) = rows.stored(*record, key)?.unwrap_or_default();
-                match record_type.cleared_value(&value, &|target| cascade.removed.contains(target)) {
-                    Ok(cleared) => record_type.store_cleared(rows, &cleared, round, &mut changes)?,
+                match record_type.cleared_value(stored, &value, &|target| cascade.removed.contains(target)) {
+                    Ok(cleared) => record_type.store_cleared(rows, stored, &cleared, round, &mut changes)?,
                     Err(reason) => Err(Refusal::undecodable(*record, reason)),
                 }
             } else {
@@ -119,6 +121,7 @@ impl WriteRules {
                 return Ok((WriteSet::default(), outcome));
             }
         }
+        claims::follow(rows, versions, &mut changes)?;
         Ok((changes, Ok(Applied::new(round, cascade.roots > 0))))
     }
 
@@ -156,6 +159,7 @@ impl WriteRules {
     pub(crate) fn affected(
         &self,
         rows: &dyn Rows,
+        versions: &Versions,
         cascade: &Cascade,
         other: &RecordKey,
     ) -> Result<Option<Affected>, Error> {
@@ -168,7 +172,7 @@ impl WriteRules {
         } else if cascade.removed.contains(other) {
             Effect::Removed
         } else {
-            let cleared = self.cleared_value(record, &value, &|target| cascade.removed.contains(target));
+            let cleared = self.cleared_value(versions, record, &value, &|target| cascade.removed.contains(target));
             cleared.map_or(Effect::Revealed, Effect::Cleared)
         };
         Ok(Some(Affected { record, value, effect }))
@@ -182,16 +186,21 @@ impl WriteRules {
     /// Runs the user's code to take the references with `clear` to removed records out of a stored value.
     pub(crate) fn cleared_value(
         &self,
+        versions: &Versions,
         record: RecordId,
         value: &Bytes,
         is_removed: &dyn Fn(&RecordKey) -> bool,
     ) -> Result<Bytes, String> {
-        self.records.get(&record).ok_or(NOT_IN_SCHEMA)?.cleared_value(value, is_removed)
+        self.records.get(&record).ok_or(NOT_IN_SCHEMA)?.cleared_value(
+            versions.get(record).ok_or(NOT_IN_SCHEMA)?,
+            value,
+            is_removed,
+        )
     }
 
     /// Returns the indexes whose records go with one of this type.
     pub(super) fn cascading(&self, versions: &Versions, record: RecordId) -> Vec<(RecordId, IndexId)> {
-        self.references.to(versions, record, OnRemoval::Cascade).iter().map(|it| (it.record, it.index)).collect()
+        self.references.to(versions, record, OnRemoval::Cascade).iter().map(|it| (it.record, it.rows)).collect()
     }
 
     /// Returns the records to which a stored value refers.
@@ -235,6 +244,7 @@ impl WriteRules {
         };
         let mut changes = WriteSet::default();
         let outcome = record_type.remove(rows, stored, key, round, &mut changes)?;
+        claims::follow(rows, versions, &mut changes)?;
         Ok(outcome.is_ok_and(|applied| applied.existed).then_some(changes))
     }
 
@@ -256,6 +266,18 @@ impl WriteRules {
         }
     }
 
+    /// Returns the write in the active version, if it is a put that would be refused for its older one. Runs the user's code.
+    pub(super) fn updated(&self, versions: &Versions, write: &Write) -> Option<Write> {
+        let (Write::Put { record, value } | Write::Insert { record, value }) = write else { return None };
+        let stored = versions.get(*record).filter(|stored| value.first() < Some(&versions.oldest_writable(stored)))?;
+        let value = self.convert(*record, stored.active, value).ok()?;
+        Some(if let Write::Put { .. } = write {
+            Write::Put { record: *record, value }
+        } else {
+            Write::Insert { record: *record, value }
+        })
+    }
+
     /// Runs the user's conversion of a stored value to this version.
     pub(crate) fn convert(&self, record: RecordId, version: u8, value: &[u8]) -> Result<Bytes, String> {
         self.records.get(&record).ok_or(NOT_IN_SCHEMA)?.convert(version, value)
@@ -275,13 +297,36 @@ impl WriteRules {
         taken: &mut TakenKeys,
     ) -> Result<Result<WriteSet, Obstacle>, Error> {
         match self.records.get(&record).ok_or_else(|| NOT_IN_SCHEMA.to_owned()).and_then(|known| Ok((known, new?))) {
-            Ok((record_type, new)) => record_type.convert_row(rows, (stored, now_ms), old, &new, taken),
+            Ok((record_type, new)) => {
+                let mut converted = record_type.convert_row(rows, (stored, now_ms), old, &new, taken)?;
+                if let (Ok(changes), Some(_)) = (&mut converted, &stored.claimed) {
+                    claims::remove(rows, record, old.1, changes)?;
+                }
+                Ok(converted)
+            }
             Err(reason) => Ok(Err(Obstacle::Unconvertible(reason))),
         }
     }
 
+    /// Describes a record that cannot be converted.
+    pub(super) fn unconvertible(&self, record: RecordId, key: &[u8], reason: String) -> String {
+        let key = self.show_key(record, key);
+        format!(
+            "the record with the key {key} cannot be converted ({reason}): store it again, remove it, or correct the program"
+        )
+    }
+
+    /// Describes two records with the same value in a new unique index.
+    pub(super) fn duplicate(&self, record: RecordId, keys: [&[u8]; 2], index: &str) -> String {
+        let [first, second] = keys.map(|key| self.show_key(record, key));
+        format!(
+            "the records with the keys {first} and {second} have the same value in the unique index `{index}`: change or \
+             remove one of them"
+        )
+    }
+
     /// Formats the key of a record for a message.
-    pub(super) fn show_key(&self, record: RecordId, key: &[u8]) -> String {
+    fn show_key(&self, record: RecordId, key: &[u8]) -> String {
         let form = self.records.get(&record).and_then(|record_type| record_type.key_form.as_ref());
         truncate_reason(shown(form.unwrap_or(&KeyForm::Bytes), key))
     }

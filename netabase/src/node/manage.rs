@@ -84,6 +84,10 @@ impl ManagedNode for Node {
         Box::pin(self.remove_member(member))
     }
 
+    fn upgrade(&self, finishes: bool) -> LocalBoxFuture<'_, Result<()>> {
+        Box::pin(self.upgrade(finishes))
+    }
+
     fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>> {
         Box::pin(async {
             let parts = self.backup_parts().await?;

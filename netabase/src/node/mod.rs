@@ -17,6 +17,10 @@ mod options;
 mod private_node;
 mod space;
 mod twin;
+#[cfg(feature = "paxos")]
+mod upgrade;
+#[cfg(feature = "paxos")]
+mod upgrader;
 
 #[cfg(feature = "paxos")]
 mod assemble;

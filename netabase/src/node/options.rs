@@ -57,6 +57,7 @@ impl Limits {
 pub struct Tuning {
     pub(crate) cache_bytes: usize,
     pub(crate) scrub_interval: Duration,
+    pub(crate) upgrade_trial: bool,
     #[cfg(feature = "paxos")]
     pub(crate) cluster: ClusterTuning,
 }
@@ -66,6 +67,7 @@ impl Default for Tuning {
         Tuning {
             cache_bytes: super::memory::default_buffer_bytes(),
             scrub_interval: Duration::from_secs(3_600),
+            upgrade_trial: false,
             #[cfg(feature = "paxos")]
             cluster: ClusterTuning::default(),
         }
@@ -89,6 +91,14 @@ impl Tuning {
     #[must_use]
     pub fn scrub_interval(mut self, interval: Duration) -> Self {
         self.scrub_interval = interval;
+        self
+    }
+
+    /// Keeps the old schema in use until you call `finish_upgrade`, so that the old program can return. Set it on every voter. By
+    /// default, an upgrade finishes by itself. See [Try it first](crate::docs::schema_changes#try-it-first).
+    #[must_use]
+    pub fn upgrade_trial(mut self, is_trial: bool) -> Self {
+        self.upgrade_trial = is_trial;
         self
     }
 }

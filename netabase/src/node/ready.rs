@@ -10,6 +10,7 @@ use crate::cluster::Role;
 use crate::command::{Action, Conversion};
 use crate::consensus::{LocalStatus, has_room_for_unreachable_voter, member_id};
 use crate::error::{Error, Result};
+use crate::schema::RecordId;
 use crate::tasks::time;
 
 /// How long the only voter may take to become leader; it needs one commit of its log.
@@ -33,19 +34,23 @@ impl Node {
     }
 
     /// Waits until the only voter writes records in the newest versions that this program and every other member with a
-    /// copy can read.
-    pub(super) async fn wait_until_upgraded(&self) -> Result<()> {
+    /// copy can read. Ends earlier in a trial, and if a record prevents that.
+    pub(super) async fn wait_until_upgraded(&self, is_trial: bool) -> Result<()> {
         let replica = self.replica()?;
         let mut applied = replica.follow();
         let (me, newest) = (member_id(&self.peer_id), replica.machine().announcement());
         let is_upgraded = || {
             let (roster, versions) = (replica.roster(), replica.versions());
             let is_announced = roster.member(&me).is_none_or(|known| known.reads == newest);
-            is_announced && newest.keys().all(|record| roster.readable(*record) <= versions.active(*record))
+            is_announced && roster.readable(RecordId::LEVEL) <= versions.active(RecordId::LEVEL)
         };
-        let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_upgraded())).await;
+        let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_upgraded()).map_ok(drop)).await;
         match waited {
-            Ok(Ok(_)) => Ok(()),
+            Ok(Ok(())) if is_trial => Ok(()),
+            Ok(Ok(())) => match self.wait_for_upgrade(true).await {
+                Err(Error::ConversionStuck { .. }) => Ok(()),
+                upgraded => upgraded,
+            },
             Ok(Err(_)) => Err(self.failure().unwrap_or(Error::ShutDown)),
             Err(_) => Err(Error::Timeout),
         }

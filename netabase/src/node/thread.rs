@@ -95,6 +95,7 @@ impl Node {
         let failure = Arc::new(OnceLock::new());
         let peer_id = node_parts.identity.peer_id();
         let (identity, request_timeout) = (node_parts.identity.clone(), node_parts.tuning.cluster.request_timeout);
+        let is_trial = node_parts.tuning.upgrade_trial;
         let disk_full_policy = node_parts.volume.disk_full_policy();
         let record_bytes_max = node_parts.limits.record_bytes();
         let catalog = node_parts.catalog.clone();
@@ -149,7 +150,7 @@ impl Node {
         // Not a node that lost its votes: it can only follow.
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
-            node.wait_until_upgraded().await?;
+            node.wait_until_upgraded(is_trial).await?;
             node.restart_stuck_conversions().await?;
         }
         Ok(node)
@@ -351,6 +352,7 @@ async fn run(
 ) {
     let scrub_interval = node_parts.tuning.scrub_interval;
     let catalog = node_parts.catalog.clone();
+    let is_trial = node_parts.tuning.upgrade_trial;
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
     let opened = match find_cluster(&mut node_parts).await {
         Ok(arrival) => node_parts.open(arrival, &damage.reports).await,
@@ -388,6 +390,15 @@ async fn run(
         temporary_networks,
     };
     tasks::spawn_local(recaller.run());
+    let upgrader = super::upgrader::Upgrader {
+        catalog: catalog.clone(),
+        record_bytes_max: limits.record_bytes(),
+        is_trial,
+        replica: Arc::downgrade(replica),
+        submitter: Arc::clone(submitter),
+        local_status: local_status.clone(),
+    };
+    tasks::spawn_local(upgrader.run());
     #[cfg(feature = "dht")]
     if !genesis.has_incarnations() {
         let status = local_status.clone();

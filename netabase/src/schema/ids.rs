@@ -39,6 +39,11 @@ impl fmt::Debug for RecordId {
 pub(crate) struct IndexId(pub(crate) u32);
 
 impl IndexId {
+    /// Returns the id under which an upgrade keeps the future rows of this index.
+    pub(crate) fn claims(self) -> IndexId {
+        IndexId(!self.0)
+    }
+
     pub(crate) fn named(name: &str) -> IndexId {
         IndexId(id("index:", name))
     }

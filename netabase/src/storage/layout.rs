@@ -9,10 +9,12 @@
 //! floor    [0x05]                                               -> [oldest round BE8][bytes written before it BE8]
 //! roster   [0x06]                                               -> codec(Roster)
 //! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
+//! upgrade  [0x07]                                               -> [0]codec(Preparation)
 //! clock    [0x08]                                               -> [milliseconds since 1970 BE8][ExpiryBacklog, if there is one]
 //! number   [0x08][RecordId BE4]                                 -> [the last generated key BE8]
 //! block    [0x08][RecordId BE4][0]                              -> [its id BE8][the last reserved number BE8]
 //! mark     [0x08][RecordId BE4][1: remove | 2: clear][key]      -> nothing
+//! check    [0x08][RecordId BE4][UpgradeRow][key]                -> see `UpgradeRow`
 //! batch    [0x08][0][1: remove | 2: clear][height BE8]          -> codec(MarkBatch)
 //! removal  [0x08][0]                                            -> codec(PendingRemoval)
 //! meta     [0x0f][name]                                         -> see the constants `META_…`
@@ -192,6 +194,28 @@ pub(crate) fn version_key(record: RecordId) -> Bytes {
 
 pub(crate) fn version_prefix() -> [u8; 1] {
     [SPACE_VERSION]
+}
+
+/// The key of the state of a schema upgrade. In a cluster, from protocol level 3 on.
+pub(crate) fn preparation_key() -> Bytes {
+    Bytes::from_static(&[SPACE_VERSION])
+}
+
+/// The kinds of rows that the check of an upgrade keeps for a record type (`machine::claims`).
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum UpgradeRow {
+    /// The key of a record, with codec(its claims).
+    Claims = 3,
+    /// The key of a record, without a value.
+    Unchecked = 4,
+    /// An `IndexId` as BE4 and the key of a removed record that was claimed there, without a value.
+    Lost = 5,
+}
+
+impl UpgradeRow {
+    pub(crate) fn key(self, record: RecordId, key: &[u8]) -> Bytes {
+        mark_key(record, self as u8, key)
+    }
 }
 
 /// Splits a version row. Returns the oldest version that rows may have, and the version in which records are written.

@@ -38,6 +38,7 @@ pub(crate) mod opfs;
 mod pacer;
 mod patch;
 mod patched;
+mod preparation;
 mod read_only;
 mod redb;
 mod scan;
@@ -85,6 +86,7 @@ pub(crate) use memory::MemoryEngine;
 pub(crate) use numbers::{KEPT_NUMBER_MAX, as_number, raise_counter};
 pub(crate) use patch::{Base, Patch};
 pub(crate) use patched::PatchedEngine;
+pub(crate) use preparation::{Cause, Constraint, Preparation, RisingType, UpgradePhase, UpgradePlan, Violations};
 #[cfg(feature = "native")]
 pub(crate) use read_only::{check_small_file, read_file};
 pub(crate) use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database, prefer_newest_commit};

@@ -187,6 +187,7 @@ pub(crate) trait RowsExt: Rows {
         if vtable.is_index_complete(index, floor, active) {
             return Ok(());
         }
+        super::Preparation::check_not_stuck(self)?;
         let pass = self.get(&layout::version_key(record))?.and_then(|row| ConversionPass::decode(row.get(2..)?));
         match pass {
             Some(pass) if pass.is_stuck(self, record, active)? => Err(Error::ConversionStuck {

@@ -74,7 +74,7 @@ impl Inner {
                 part.ended = true;
                 break;
             };
-            let written = encode::<S, R>(&record).and_then(|value| {
+            let written = encode::<S, R>(self, &record).and_then(|value| {
                 bytes += value.len();
                 let write = Write::Put { record: RecordId::of_member::<S, R>(), value };
                 let (rows, outcome) = self.write_rules.apply(&draft, &self.versions, &write, round)?;

@@ -142,7 +142,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::put_record`]. A failed call changes nothing in the transaction.
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Result<()> {
-        let value = encode::<S, R>(&record)?;
+        let value = encode::<S, R>(self.inner, &record)?;
         self.write(&Write::Put { record: RecordId::of_member::<S, R>(), value })
     }
 
@@ -151,7 +151,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::insert_record`]. A failed call changes nothing in the transaction.
     pub fn insert_record<R: RecordOf<S>>(&self, record: R) -> Result<()> {
-        let value = encode::<S, R>(&record)?;
+        let value = encode::<S, R>(self.inner, &record)?;
         self.write(&Write::Insert { record: RecordId::of_member::<S, R>(), value })
     }
 

@@ -181,6 +181,38 @@ impl Inspector {
         self.manage(AdminRequest::Remove { member }, Some(member)).await
     }
 
+    /// Checks a schema upgrade, as [`Netabase::check_upgrade`] does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the member may still continue. It is safe to repeat the call.
+    ///
+    /// # Errors
+    /// [`Error::ConversionStuck`] names a record that prevents it. Otherwise as for [`invite`](Self::invite).
+    pub async fn check_upgrade(&self) -> Result<()> {
+        self.upgrade(false).await
+    }
+
+    /// Finishes a schema upgrade, as [`Netabase::finish_upgrade`] does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the member may still continue. It is safe to repeat the call.
+    ///
+    /// # Errors
+    /// [`Error::ConversionStuck`] names a record that prevents it. Otherwise as for [`invite`](Self::invite).
+    pub async fn finish_upgrade(&self) -> Result<()> {
+        self.upgrade(true).await
+    }
+
+    async fn upgrade(&self, finishes: bool) -> Result<()> {
+        if self.client()?.active(crate::schema::RecordId::LEVEL) < Some(crate::level::Level::THIRD.number()) {
+            return Err(Error::InvalidCall {
+                call: "upgrade",
+                reason: "it needs release 0.1.3 on every node: update them first".into(),
+            });
+        }
+        self.manage(AdminRequest::Upgrade { finishes }, None).await
+    }
+
     /// Disconnects a client, so that its session ends at once. A node keeps running.
     ///
     /// # Cancel safety

@@ -60,7 +60,7 @@ impl Check {
 
         let versions = Versions::load(view)?;
         let cascade = self.rules.cascade_of(view, &versions, record, keys.into_iter(), CascadeBudget::UNLIMITED)?;
-        if let Some(refusal) = self.forbidden(view, &cascade)? {
+        if let Some(refusal) = self.forbidden(view, &versions, &cascade)? {
             return Ok(Verdict::Refused(refusal));
         }
         match cascade.left.clone() {
@@ -137,12 +137,12 @@ impl Check {
         Ok(Some(keys))
     }
 
-    fn forbidden(&self, view: &View, cascade: &Cascade) -> Result<Option<Refusal>> {
+    fn forbidden(&self, view: &View, versions: &Versions, cascade: &Cascade) -> Result<Option<Refusal>> {
         if self.access.is_unlimited() {
             return Ok(None);
         }
         for other in cascade.others() {
-            if let Some(affected) = self.rules.affected(view, cascade, other)?
+            if let Some(affected) = self.rules.affected(view, versions, cascade, other)?
                 && !self.access.allows_effect(None, &affected)
             {
                 return Ok(Some(Refusal::NotAllowed { record: affected.record }));
@@ -160,11 +160,12 @@ impl Check {
         }
         for (record, key) in cascade.cleared.list() {
             let (_, value) = view.stored(*record, key)?.unwrap_or_default();
-            let reason = match self.rules.cleared_value(*record, &value, &|target| cascade.removed.contains(target)) {
-                Ok(cleared) if cleared.len() <= self.record_bytes_max => continue,
-                Ok(_) => "it exceeds `Limits::record_bytes_max`, so its reference cannot be cleared".to_owned(),
-                Err(reason) => reason,
-            };
+            let reason =
+                match self.rules.cleared_value(versions, *record, &value, &|target| cascade.removed.contains(target)) {
+                    Ok(cleared) if cleared.len() <= self.record_bytes_max => continue,
+                    Ok(_) => "it exceeds `Limits::record_bytes_max`, so its reference cannot be cleared".to_owned(),
+                    Err(reason) => reason,
+                };
             return Ok(Some(Refusal::undecodable(*record, reason)));
         }
         Ok(None)

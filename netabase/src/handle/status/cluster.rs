@@ -64,7 +64,7 @@ fn records(catalog: &Catalog, replica: &Replica) -> Vec<RecordStatus> {
             active: stored.map(|stored| stored.active),
             oldest: stored.map(|stored| stored.floor),
             missing: roster.members_unable_to_read(record, newest).filter_map(peer_of).collect(),
-            stuck: stored.and_then(|stored| stored.stuck()).map(|(rows, reason)| (rows, reason.to_owned())),
+            stuck: versions.stuck(record).map(|(rows, reason)| (rows, reason.to_owned())),
         }
     };
     known(catalog).map(status).collect()

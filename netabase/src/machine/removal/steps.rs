@@ -1,10 +1,12 @@
 //! Applies the steps of a large removal, and prepares those of the leader.
 
+use std::cell::Cell;
+
 use super::sweep;
 use crate::Error;
 use crate::batch_size::batch_size;
-use crate::collections::{HashMap, HashSet};
-use crate::command::{Applied, Outcome, Refusal, RemovalCommand, RemovalStep, Write};
+use crate::collections::HashMap;
+use crate::command::{Applied, Outcome, RecordKey, Refusal, RemovalCommand, RemovalStep, Write};
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
 use crate::storage::{Draft, Mark, PendingRemoval, RemovalPhase, Rows, RowsExt};
@@ -105,6 +107,7 @@ pub(in crate::machine) fn next_step(
 }
 
 fn next_clears(rules: &WriteRules, rows: &dyn Rows, pending: &PendingRemoval) -> Result<Vec<Write>, Error> {
+    let versions = Versions::load(rows)?;
     let mut clears = Vec::new();
     let mut bytes = 0;
     let (batch, _) = pending.clone().pop(rows, Mark::Clear)?;
@@ -113,15 +116,14 @@ fn next_clears(rules: &WriteRules, rows: &dyn Rows, pending: &PendingRemoval) ->
             continue;
         }
         let Some((_, value)) = rows.stored(record, &key)? else { continue };
-        let mut removed = HashSet::default();
-        for target in rules.targets(record, &value) {
-            if Mark::Remove.is_on(rows, target.0, &target.1)? {
-                removed.insert(target);
-            }
-        }
+        let failure = Cell::new(Ok(()));
+        let is_removed = |(target, key): &RecordKey| {
+            Mark::Remove.is_on(rows, *target, key).map_err(|error| failure.set(Err(error))) == Ok(true)
+        };
+        let cleared = rules.cleared_value(&versions, record, &value, &is_removed);
+        failure.into_inner()?;
 
         let name = rules.vtable(record).map_or("?", |vtable| vtable.name);
-        let cleared = rules.cleared_value(record, &value, &|target| removed.contains(target));
         let value = cleared.map_err(|reason| Error::Codec { record: name.to_owned(), reason })?;
         bytes += value.len();
         if bytes > STEP_BYTES && !clears.is_empty() {

@@ -62,6 +62,12 @@ pub(in crate::machine) type TakenKeys = HashMap<(IndexId, Vec<u8>), Bytes>;
 pub(super) type OldRow<'a> = (&'a Bytes, &'a Bytes, u64, &'a Bytes);
 
 impl RecordKeys {
+    /// Returns the keys whose constraints are known to hold. In a claimed index, the key of an old row may have another meaning.
+    fn checked(&self, stored: &StoredVersions) -> &RecordKeys {
+        const NONE: &RecordKeys = &RecordKeys { key: Vec::new(), in_indexes: Vec::new() };
+        if stored.claimed.as_ref().is_some_and(|claimed| !claimed.is_empty()) { NONE } else { self }
+    }
+
     /// Returns the records to which this one refers.
     pub(super) fn into_targets(self) -> impl Iterator<Item = (RecordId, Bytes)> {
         self.in_indexes.into_iter().filter_map(|(index, key)| Some((index.target?, key.into())))
@@ -155,15 +161,16 @@ impl RecordType {
             Ok(old) => old,
             Err(reason) => return Ok(Err(Refusal::undecodable(record, reason))),
         };
+        let checked = old.checked(stored);
         for (index, index_key) in
-            new.in_indexes.iter().filter(|index_entry| index_entry.0.unique && !old.owns(index_entry))
+            new.in_indexes.iter().filter(|index_entry| index_entry.0.unique && !checked.owns(index_entry))
         {
             // A unique key that the record already has needs no check.
-            if self.other_holder(rows, index.id, index_key, &new.key)?.is_some() {
+            if !self.other_holders(rows, stored, (index.id, index_key), &new.key, 1)?.is_empty() {
                 return Ok(Err(Refusal::UniqueViolation { record, index: index.id }));
             }
         }
-        if let Some(index) = self.missing_reference(rows, &old, &new)? {
+        if let Some(index) = self.missing_reference(rows, checked, &new)? {
             return Ok(Err(Refusal::MissingReference { record, index }));
         }
         let new_row = layout::record_value(round, &value);
@@ -199,9 +206,13 @@ impl RecordType {
 
     pub(super) fn cleared_value(
         &self,
+        stored: &StoredVersions,
         value: &Bytes,
         is_removed: &dyn Fn(&RecordKey) -> bool,
     ) -> Result<Bytes, String> {
+        // After a checked switch, the references of the active version count.
+        let is_outdated = stored.claimed.is_some() && value.first() < Some(&stored.active);
+        let value = &if is_outdated { self.convert(stored.active, value)? } else { value.clone() };
         let version = self.version(*value.first().ok_or("it is empty")?)?;
         let mut cleared = value.clone();
         let mut cleared_indexes = Vec::new();
@@ -229,6 +240,7 @@ impl RecordType {
     pub(super) fn store_cleared(
         &self,
         rows: &dyn Rows,
+        stored: &StoredVersions,
         value: &Bytes,
         round: u64,
         changes: &mut WriteSet,
@@ -237,7 +249,9 @@ impl RecordType {
         let row_key = layout::record_key(self.id, &new.key);
         let old_row = rows.get(&row_key)?;
         let old_value = old_row.as_ref().and_then(layout::split_record_value).map(|(_, old_value)| old_value);
-        let old_value = old_value.filter(|old_value| old_value.first() == value.first());
+        let old_value = old_value.filter(|old_value| {
+            value.first() == if stored.claimed.is_some() { Some(&stored.active) } else { old_value.first() }
+        });
         let Some(Ok(old)) = old_value.map(|old_value| self.record_keys(&old_value)) else {
             return Ok(Err(Refusal::Conflict));
         };
@@ -277,18 +291,26 @@ impl RecordType {
                 Err(refusal) => unconvertible(format!("it cannot be removed: {refusal:?}")),
             };
         }
-        if let Some(index) = self.missing_reference(rows, &old, &new)? {
+        if let Some(index) = self.missing_reference(rows, old.checked(stored), &new)? {
             return unconvertible(format!("its `{}` refers to a record that does not exist", self.index_name(index)));
         }
-        let gained: Vec<_> =
-            new.in_indexes.iter().filter(|index_entry| index_entry.0.unique && !old.owns(index_entry)).collect();
+        let gained: Vec<_> = new
+            .in_indexes
+            .iter()
+            .filter(|index_entry| index_entry.0.unique && !old.checked(stored).owns(index_entry))
+            .collect();
         for (index, index_key) in &gained {
             let holder = match taken.get(&(index.id, index_key.clone())) {
-                None => self.other_holder(rows, index.id, index_key, key)?,
+                None => self.other_holders(rows, stored, (index.id, index_key), key, 1)?.pop(),
                 holder => holder.cloned(),
             };
             if let Some(holder) = holder {
-                let index_row = layout::index_key(self.id, index.id, index_key, &holder);
+                let claim = layout::index_key(self.id, index.id.claims(), index_key, &holder);
+                let index_row = if rows.get(&claim)?.is_some() {
+                    claim
+                } else {
+                    layout::index_key(self.id, index.id, index_key, &holder)
+                };
                 return Ok(Err(Obstacle::Duplicate { index: self.index_name(index.id), holder, index_row }));
             }
         }
@@ -333,11 +355,7 @@ impl RecordType {
         }
         for (index, index_key) in new.in_indexes.iter().filter(|(index, _)| index.unique) {
             // There may be several if the index was not unique in an earlier version.
-            for holder in rows.scan_prefix(&layout::index_key_prefix(self.id, index.id, index_key))? {
-                let (row_key, row_value) = holder?;
-                let holder = layout::split_index_row(&row_key, &row_value);
-                keys.extend(holder.map(|(_, key)| key).filter(|key| *key != new.key));
-            }
+            keys.extend(self.other_holders(rows, stored, (index.id, index_key), &new.key, usize::MAX)?);
         }
         Ok(keys)
     }
@@ -437,21 +455,32 @@ impl RecordType {
         self.versions.iter().find_map(|version| version.vtable.index(id)).map_or("?", |index| index.name)
     }
 
-    /// Returns the key of a record other than that of `key` that has this index key.
-    fn other_holder(
+    /// Returns the keys of the first records other than that of `key` that have this index key, or claim it.
+    fn other_holders(
         &self,
         rows: &dyn Rows,
-        index: IndexId,
-        index_key: &[u8],
+        stored: &StoredVersions,
+        (index, index_key): (IndexId, &[u8]),
         key: &[u8],
-    ) -> Result<Option<Bytes>, Error> {
-        let prefix = layout::index_key_prefix(self.id, index, index_key);
-        for row in rows.scan_prefix(&prefix)? {
-            let (row_key, _) = row?;
-            if row_key[prefix.len()..] != *key {
-                return Ok(Some(row_key.slice(prefix.len()..)));
+        limit: usize,
+    ) -> Result<Vec<Bytes>, Error> {
+        let is_claimed = stored.is_claimed(index);
+        let is_active = |(_, value): (u64, Bytes)| value.first() == Some(&stored.active);
+        let mut holders = Vec::new();
+        for id in [index].into_iter().chain(is_claimed.then(|| index.claims())) {
+            let prefix = layout::index_key_prefix(self.id, id, index_key);
+            for row in rows.scan_prefix(&prefix)? {
+                let holder = row?.0.slice(prefix.len()..);
+                if holder != key
+                    && (!is_claimed || id != index || rows.stored(self.id, &holder)?.is_some_and(is_active))
+                {
+                    holders.push(holder);
+                }
+                if holders.len() == limit {
+                    return Ok(holders);
+                }
             }
         }
-        Ok(None)
+        Ok(holders)
     }
 }

@@ -21,6 +21,8 @@ pub(super) struct References(SortedMap<RecordId, Vec<Referrer>>);
 pub(super) struct Referrer {
     pub(super) record: RecordId,
     pub(super) index: IndexId,
+    /// The id of the rows: that of the index, or of its claims.
+    pub(super) rows: IndexId,
     version: u8,
     rule: OnRemoval,
     /// Whether the index may also have rows of other versions, with another meaning.
@@ -41,6 +43,7 @@ impl References {
                     record,
                     version,
                     index: IndexId::named(index.name),
+                    rows: IndexId::named(index.name),
                     rule: reference.rule,
                     is_converting: false,
                 };
@@ -58,17 +61,25 @@ impl References {
         self.0.values().flatten().any(|referrer| referrer.rule == OnRemoval::Clear)
     }
 
-    /// Returns the references in the versions in use, which all programs have. One that the active version has dropped no longer
-    /// counts for the records that are not converted yet.
+    /// Returns the references in the versions in use, which all programs have.
     pub(super) fn to(&self, versions: &Versions, target: RecordId, rule: OnRemoval) -> Vec<Referrer> {
         let all = || self.0.get(&target).into_iter().flatten().filter(move |it| it.rule == rule);
-        let in_use = |referrer: &Referrer| {
-            let stored =
-                versions.get(referrer.record).filter(|it| (it.floor..=it.active).contains(&referrer.version))?;
-            let is_kept = all().any(|it| (it.record, it.version) == (referrer.record, stored.active));
-            is_kept.then_some(Referrer { is_converting: stored.floor < stored.active, ..*referrer })
-        };
-        all().filter_map(in_use).collect()
+        let mut in_use = Vec::new();
+        for referrer in all() {
+            let Some(stored) = versions.get(referrer.record) else { continue };
+            if stored.claimed.is_none() {
+                // Each row has the references of its own version, unless the active one has dropped them.
+                let is_kept = all().any(|it| (it.record, it.version) == (referrer.record, stored.active));
+                if is_kept && (stored.floor..=stored.active).contains(&referrer.version) {
+                    in_use.push(Referrer { is_converting: stored.floor < stored.active, ..*referrer });
+                }
+            } else if referrer.version == stored.active {
+                let is_claimed = stored.is_claimed(referrer.index);
+                in_use.push(Referrer { is_converting: is_claimed, ..*referrer });
+                in_use.extend(is_claimed.then_some(Referrer { rows: referrer.index.claims(), ..*referrer }));
+            }
+        }
+        in_use
     }
 
     /// Returns the record types that a cascade from this one can reach.
@@ -92,7 +103,7 @@ impl Referrer {
         key: &Bytes,
     ) -> Result<impl Iterator<Item = Result<RecordKey, Error>> + use<'r>, Error> {
         let record = self.record;
-        let prefix = layout::index_key_prefix(record, self.index, key);
+        let prefix = layout::index_key_prefix(record, self.rows, key);
         let version = self.is_converting.then_some(self.version);
         let scan = rows.scan_prefix(&prefix)?;
 

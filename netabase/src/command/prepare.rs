@@ -1,0 +1,51 @@
+//! The steps that prepare a schema upgrade (`machine::prepare`). In a cluster, from protocol level 3 on.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::schema::{IndexId, RecordId};
+use crate::storage::{UpgradePlan, Violations};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PrepareCommand {
+    /// The step has no effect on another preparation.
+    pub(crate) run: u64,
+    pub(crate) step: PrepareStep,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum PrepareStep {
+    Begin(UpgradePlan),
+    /// The results for some records of one type, as of this round.
+    Checked {
+        record: RecordId,
+        round: u64,
+        records: Vec<CheckedRecord>,
+    },
+    /// Returns some of the records whose target was removed to the unchecked ones.
+    FindOrphans,
+    /// The result of a check that has begun after this round.
+    Report {
+        round: u64,
+        violations: Vec<Violations>,
+    },
+    /// An operator asks for a new report, and perhaps ends the trial.
+    Request {
+        approves: bool,
+    },
+    Freeze,
+    /// Activates all new versions, unless a record is unchecked.
+    Switch,
+    /// Removes some rows of the check, and after the last one the preparation itself.
+    Drop,
+}
+
+/// A key that a record will have in an index with a new constraint.
+pub(crate) type Claim = (IndexId, Bytes);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CheckedRecord {
+    pub(crate) key: Bytes,
+    /// `None` if the record violates the new version.
+    pub(crate) claims: Option<Vec<Claim>>,
+}

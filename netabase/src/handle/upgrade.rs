@@ -1,0 +1,30 @@
+//! The calls that check and finish a schema upgrade.
+
+use super::{Answer, Netabase};
+#[cfg(doc)]
+use crate::Error;
+use crate::schema::Schema;
+
+impl<S: Schema> Netabase<S> {
+    /// Checks that every record fits the schema of this program, and changes none. Succeeds at once if no upgrade is pending.
+    /// See [Try it first](crate::docs::schema_changes#try-it-first).
+    ///
+    /// # Errors
+    /// - [`Error::ConversionStuck`] names a record that prevents the upgrade.
+    /// - [`Error::UpgradePending`] or [`Error::InvalidCall`] if a node still runs the old program.
+    /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
+    pub fn check_upgrade(&self) -> Answer<()> {
+        let node = self.origin.node("check_upgrade");
+        Answer::pending(async move { node?.upgrade(false).await })
+    }
+
+    /// Ends a [trial](crate::Tuning::upgrade_trial), and returns when the new schema is in use. The old program cannot return
+    /// after that. It is safe to repeat the call.
+    ///
+    /// # Errors
+    /// As for [`check_upgrade`](Self::check_upgrade). After [`Error::NoQuorum`] or [`Error::Timeout`], the upgrade may still finish.
+    pub fn finish_upgrade(&self) -> Answer<()> {
+        let node = self.origin.node("finish_upgrade");
+        Answer::pending(async move { node?.upgrade(true).await })
+    }
+}

@@ -1,0 +1,162 @@
+//! Checks all records against a new program before the point of no return.
+//!
+//! ```text
+//! check   the old versions and constraints hold; the leader converts each record on trial, and stores its claims
+//! switch  one round activates all new versions, if no record is unchecked; the new constraints then hold through the claims
+//! convert `machine::convert` replaces each value, and its claims by index rows
+//! ```
+//! Invariants:
+//! - No step before the switch needs the new program, or changes a record. So the old program can return.
+//! - A record that violates the new version stays unchecked.
+
+mod checker;
+mod preparer;
+
+pub(crate) use self::preparer::{Preparer, Programs, upgrade_plan};
+use super::claims::{self, first_keys, has_rows};
+use super::upgrade::activate;
+use super::versions::Versions;
+use crate::Error;
+use crate::batch_size::batch_size;
+use crate::command::{CheckedRecord, PrepareCommand, PrepareStep};
+use crate::schema::{Catalog, IndexId};
+use crate::storage::layout::UpgradeRow;
+use crate::storage::{Draft, Preparation, RisingType, RowsExt, UpgradePhase, UpgradePlan, WriteSet};
+
+/// The most records whose rows one step changes.
+const STEP_RECORDS: usize = 256;
+
+/// Applies a step. One that comes too late has no effect.
+pub(crate) fn execute(
+    catalog: &Catalog,
+    programs: &dyn Programs,
+    versions: &mut Versions,
+    draft: &mut Draft<'_>,
+    PrepareCommand { run, step }: &PrepareCommand,
+    round: u64,
+) -> Result<(), Error> {
+    let mut preparation = match (versions.preparation(), step) {
+        (None, PrepareStep::Begin(plan)) => Preparation {
+            run: *run,
+            plan: plan.clone(),
+            phase: UpgradePhase::Checking,
+            checked_round: None,
+            violations: Vec::new(),
+            requested_round: 0,
+            is_approved: false,
+        },
+        (Some(current), _) if current.run == *run && (current.is_checking() || *step == PrepareStep::Drop) => {
+            current.clone()
+        }
+        _ => return Ok(()),
+    };
+
+    match step {
+        PrepareStep::Begin(_) => {}
+        PrepareStep::Checked { record, round, records } => {
+            let Some(rising) = preparation.plan.rising(*record) else { return Ok(()) };
+            return records.iter().try_for_each(|checked| store_result(draft, rising, *round, checked));
+        }
+        PrepareStep::FindOrphans => return find_orphans(draft, &preparation.plan),
+        PrepareStep::Report { round, violations } => {
+            preparation.checked_round = Some(*round);
+            preparation.violations.clone_from(violations);
+            preparation.is_approved &= violations.is_empty();
+            preparation.phase = UpgradePhase::Checking;
+        }
+        PrepareStep::Request { approves } => {
+            preparation.requested_round = round;
+            preparation.is_approved |= approves;
+        }
+        PrepareStep::Freeze => preparation.phase = UpgradePhase::Frozen,
+        PrepareStep::Switch => {
+            let plan = &preparation.plan;
+            find_orphans(draft, plan)?;
+            // A node may have returned to the old program since the check.
+            let is_supported = plan.rising.iter().all(|it| programs.readable(it.record) >= Some(it.version))
+                && plan.retired.iter().all(|record| programs.have_retired(*record));
+            if !is_supported
+                || has_rows(draft, plan, UpgradeRow::Unchecked)?
+                || has_rows(draft, plan, UpgradeRow::Lost)?
+            {
+                return Ok(());
+            }
+
+            for rising in &plan.rising {
+                activate(catalog, versions, draft, rising.record, rising.version)?;
+            }
+            preparation.phase = UpgradePhase::Switched;
+            preparation.violations.clear();
+        }
+        PrepareStep::Drop => {
+            preparation.phase = UpgradePhase::Dropping;
+            preparation.violations.clear();
+            if !drop_rows(draft, &preparation.plan)? {
+                draft.write(versions.set_preparation(None));
+                return Ok(());
+            }
+        }
+    }
+    draft.write(versions.set_preparation(Some(preparation)));
+    Ok(())
+}
+
+/// Stores the claims of a record, or leaves it unchecked.
+fn store_result(draft: &mut Draft<'_>, rising: &RisingType, round: u64, checked: &CheckedRecord) -> Result<(), Error> {
+    let CheckedRecord { key, claims } = checked;
+    if draft.stored(rising.record, key)?.is_none_or(|(written, _)| written > round) {
+        // That write has left it unchecked.
+        return Ok(());
+    }
+    let mut claims = claims.as_deref();
+    for claim in claims.unwrap_or_default() {
+        if claims::clash(draft, rising, key, claim)?.is_some() {
+            claims = None;
+        }
+    }
+
+    let mut changes = WriteSet::default();
+    claims::remove(draft, rising.record, key, &mut changes)?;
+    claims::add(rising.record, key, claims.unwrap_or_default(), &mut changes);
+    claims::set_flag(draft, UpgradeRow::Unchecked.key(rising.record, key), claims.is_none(), &mut changes)?;
+    draft.write(changes);
+    Ok(())
+}
+
+fn find_orphans(draft: &mut Draft<'_>, plan: &UpgradePlan) -> Result<(), Error> {
+    let mut left = batch_size(STEP_RECORDS);
+    for rising in &plan.rising {
+        for lost in first_keys(draft, UpgradeRow::Lost, rising.record, left)? {
+            let index = IndexId(u32::from_be_bytes(lost.first_chunk().copied().unwrap_or_default()));
+            let claim = (index, lost.slice(lost.len().min(size_of::<IndexId>())..));
+            for key in claims::claimants(draft, rising.record, &claim, left)? {
+                store_result(draft, rising, u64::MAX, &CheckedRecord { key, claims: None })?;
+                left -= 1;
+            }
+            if left == 0 {
+                return Ok(());
+            }
+            draft.write(WriteSet::of_row(draft, UpgradeRow::Lost.key(rising.record, &lost), None)?);
+        }
+    }
+    Ok(())
+}
+
+/// Removes some rows of the check. Returns whether there were any.
+fn drop_rows(draft: &mut Draft<'_>, plan: &UpgradePlan) -> Result<bool, Error> {
+    let kinds = [UpgradeRow::Claims, UpgradeRow::Unchecked, UpgradeRow::Lost];
+    for (record, kind) in plan.rising.iter().flat_map(|rising| kinds.map(|kind| (rising.record, kind))) {
+        let mut changes = WriteSet::default();
+        for key in first_keys(draft, kind, record, batch_size(STEP_RECORDS))? {
+            match kind {
+                UpgradeRow::Claims => claims::remove(draft, record, &key, &mut changes)?,
+                _ => claims::set_flag(draft, kind.key(record, &key), false, &mut changes)?,
+            }
+        }
+        if !changes.rows.is_empty() {
+            draft.write(changes);
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,198 @@
+//! One pass of the check: converts records on trial, and counts those that violate the new version. It runs the user's code.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use crate::Error;
+use crate::batch_size::batch_size;
+use crate::collections::HashMap;
+use crate::command::{CheckedRecord, Claim, PrepareStep, truncate_reason};
+use crate::machine::claims::{Clash, clash};
+use crate::machine::write_rules::WriteRules;
+use crate::schema::{IndexId, RecordVtable};
+use crate::storage::layout::{self, UpgradeRow};
+use crate::storage::{Cause, RisingType, Rows, RowsExt, UpgradePlan, View, Violations, as_slice};
+
+/// How many records one step reads, and for how many it has a result. Most records need none.
+const STEP_READS: usize = 4_096;
+const STEP_RESULTS: usize = 256;
+/// With the claims of one more record, a step still fits into the smallest log entry.
+const STEP_BYTES: usize = 128 << 10;
+const CLAIM_BYTES_MAX: usize = 768 << 10;
+
+pub(super) struct Pass {
+    /// Whether it reads all records, and not only the unchecked ones.
+    reads_all: bool,
+    /// The round after which it has begun.
+    pub(super) round: u64,
+    /// The position of the record type in the plan.
+    position: usize,
+    /// The keys of the rows of that type that are left. Its end is fixed, so that steady inserts cannot prolong the pass.
+    rest: Option<(Bound<Bytes>, Bytes)>,
+    /// The number of records that it has read.
+    pub(super) reads: usize,
+    pub(super) violations: Vec<Violations>,
+}
+
+impl Pass {
+    pub(super) fn new(view: &View, reads_all: bool) -> Pass {
+        Pass { reads_all, round: view.applied(), position: 0, rest: None, reads: 0, violations: Vec::new() }
+    }
+
+    /// Returns `None` at the end.
+    pub(super) fn next(
+        &mut self,
+        view: &View,
+        rules: &WriteRules,
+        plan: &UpgradePlan,
+        record_bytes_max: usize,
+    ) -> Result<Option<PrepareStep>, Error> {
+        while let Some(rising) = plan.rising.get(self.position) {
+            if let Some(vtable) = rules.vtable(rising.record) {
+                let mut step = Step { view, rules, rising, vtable, record_bytes_max, taken: HashMap::default() };
+                if let Some(records) = self.check_next(&mut step)? {
+                    return Ok(Some(PrepareStep::Checked { record: rising.record, round: view.applied(), records }));
+                }
+            }
+            self.position += 1;
+        }
+        Ok(None)
+    }
+
+    /// Returns `None` if no record of this type is left.
+    fn check_next(&mut self, step: &mut Step<'_>) -> Result<Option<Vec<CheckedRecord>>, Error> {
+        let view = step.view;
+        let record = step.rising.record;
+        let prefix =
+            if self.reads_all { layout::record_key(record, &[]) } else { UpgradeRow::Unchecked.key(record, &[]) };
+        let (lower, last) = match self.rest.take() {
+            Some(rest) => rest,
+            None => match view.scan(Bound::Included(&prefix), as_slice(&layout::successor(&prefix)), true)?.next() {
+                Some(row) => (Bound::Included(prefix.clone()), row?.0),
+                None => return Ok(None),
+            },
+        };
+
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        for row in view.scan(as_slice(&lower), Bound::Included(&last), false)?.take(batch_size(STEP_READS)) {
+            let (row_key, _) = row?;
+            let key = row_key.slice(prefix.len()..);
+            self.rest = Some((Bound::Excluded(row_key), last.clone()));
+            self.reads += 1;
+
+            let claims = match step.check(&key)? {
+                Checked::Valid(claims) if claims.is_empty() && self.reads_all => continue,
+                Checked::Valid(claims) => Some(claims),
+                Checked::Violates(violation) => {
+                    match self.violations.last_mut().filter(|known| known.name == violation.name) {
+                        Some(known) => known.records += 1,
+                        None => self.violations.push(violation),
+                    }
+                    None
+                }
+            };
+            bytes += key.len() + claims.as_deref().map_or(0, claim_bytes);
+            records.push(CheckedRecord { key, claims });
+            if records.len() == STEP_RESULTS || bytes >= STEP_BYTES {
+                break;
+            }
+        }
+        Ok(self.rest.is_some().then_some(records))
+    }
+}
+
+fn claim_bytes(claims: &[Claim]) -> usize {
+    claims.iter().map(|(_, index_key)| size_of::<u128>() + index_key.len()).sum()
+}
+
+enum Checked {
+    Valid(Vec<Claim>),
+    Violates(Violations),
+}
+
+struct Step<'s> {
+    view: &'s View,
+    rules: &'s WriteRules,
+    rising: &'s RisingType,
+    vtable: &'s RecordVtable,
+    record_bytes_max: usize,
+    /// The unique claims of this step, which the view lacks, each with the key of its record.
+    taken: HashMap<Claim, Bytes>,
+}
+
+impl Step<'_> {
+    fn check(&mut self, key: &Bytes) -> Result<Checked, Error> {
+        let record = self.rising.record;
+        // An expired record is removed, and never converted.
+        let Some((_, value)) = self.view.record(record, self.vtable, key)? else {
+            return Ok(Checked::Valid(Vec::new()));
+        };
+        let claims = match self.claims(&value) {
+            Ok(claims) => claims,
+            Err(reason) => {
+                return self.violation(key, None, self.rules.unconvertible(record, key, truncate_reason(reason)));
+            }
+        };
+
+        for claim @ (index, index_key) in &claims {
+            let clash = match self.taken.get(claim) {
+                Some(holder) => Clash::Taken(holder.clone()),
+                None => match clash(self.view, self.rising, key, claim)? {
+                    Some(clash) => clash,
+                    None => continue,
+                },
+            };
+            let name = self.vtable.newest_with_index(*index).and_then(|it| it.index(*index)).map_or("?", |it| it.name);
+            return match clash {
+                Clash::Taken(holder) => {
+                    let reason = self.rules.duplicate(record, [&holder, key], name);
+                    self.violation(key, Some(layout::record_key(record, &holder)), reason)
+                }
+                Clash::Orphan(target) => {
+                    let reason = format!("its `{name}` refers to a record that does not exist");
+                    self.violation(
+                        key,
+                        Some(layout::record_key(target, index_key)),
+                        self.rules.unconvertible(record, key, reason),
+                    )
+                }
+            };
+        }
+
+        let is_unique = |(index, _): &&Claim| self.rising.constraints.iter().any(|it| it.unique && it.index == *index);
+        self.taken.extend(claims.iter().filter(is_unique).map(|claim| (claim.clone(), key.clone())));
+        Ok(Checked::Valid(claims))
+    }
+
+    fn claims(&self, value: &[u8]) -> Result<Vec<Claim>, String> {
+        let converted = self.rules.convert(self.rising.record, self.rising.version, value)?;
+        if converted.len() > self.record_bytes_max {
+            return Err(format!(
+                "it would take {} bytes, and `Limits::record_bytes_max` is {}",
+                converted.len(),
+                self.record_bytes_max
+            ));
+        }
+
+        let (version, rows) = self.vtable.stored_rows(&converted)?;
+        let mut claims = Vec::new();
+        for (index, index_keys) in version.indexes.iter().map(|it| IndexId::named(it.name)).zip(rows.index_keys) {
+            if self.rising.constraints.iter().any(|constraint| constraint.index == index) {
+                claims.extend(index_keys.into_iter().map(|index_key| (index, index_key.into())));
+            }
+        }
+        if claim_bytes(&claims) > CLAIM_BYTES_MAX {
+            return Err(format!("its new unique values and references exceed {} KiB", CLAIM_BYTES_MAX >> 10));
+        }
+        Ok(claims)
+    }
+
+    /// `other` is the row key of the second record that causes it.
+    fn violation(&self, key: &[u8], other: Option<Bytes>, reason: String) -> Result<Checked, Error> {
+        let row_keys = other.into_iter().chain([layout::record_key(self.rising.record, key)]);
+        let causes = row_keys.map(|row_key| Cause::of(self.view, row_key)).collect::<Result<_, _>>()?;
+        Ok(Checked::Violates(Violations { name: self.vtable.name.to_owned(), records: 1, reason, causes }))
+    }
+}

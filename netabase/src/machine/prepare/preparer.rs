@@ -1,0 +1,177 @@
+//! Chooses the next step of a preparation, on the leader and in a `Store`.
+
+use super::checker::Pass;
+use crate::Error;
+use crate::command::{PrepareCommand, PrepareStep};
+use crate::machine::claims::has_rows;
+use crate::machine::versions::{StoredVersions, Versions};
+use crate::machine::write_rules::WriteRules;
+use crate::schema::{Catalog, IndexId, IndexVtable, RecordId, RecordVtable};
+use crate::storage::layout::UpgradeRow;
+use crate::storage::{Constraint, Preparation, RisingType, UpgradePhase, UpgradePlan, View};
+
+/// Puts wait for the last pass, so it should be short. It begins after a pass with at most this many records, or once the
+/// passes no longer shrink.
+const SHORT_PASS_RECORDS: usize = 256;
+
+/// The programs that must all support an upgrade.
+pub(crate) trait Programs {
+    /// Returns the newest version that all of them read.
+    fn readable(&self, record: RecordId) -> Option<u8>;
+
+    fn have_retired(&self, record: RecordId) -> bool;
+}
+
+/// The one program of a `Store`.
+impl Programs for Catalog {
+    fn readable(&self, record: RecordId) -> Option<u8> {
+        self.record(record).filter(|vtable| !vtable.retired).map(|vtable| vtable.version)
+    }
+
+    fn have_retired(&self, record: RecordId) -> bool {
+        self.record(record).is_some_and(|vtable| vtable.retired)
+    }
+}
+
+/// Returns the upgrade that all programs support, and that has not switched yet.
+pub(crate) fn upgrade_plan(catalog: &Catalog, programs: &dyn Programs, versions: &Versions) -> UpgradePlan {
+    let mut plan = UpgradePlan::default();
+    for (record, vtable) in catalog.records() {
+        let stored = versions.get(record);
+        if vtable.retired && stored.is_some() && programs.have_retired(record) && !versions.is_retiring(record) {
+            plan.retired.push(record);
+        }
+        if let Some(version) = programs.readable(record).filter(|version| Some(*version) > versions.active(record)) {
+            // This node has just returned to the old program, and is about to announce that.
+            let Some(new) = vtable.at(version) else { return UpgradePlan::default() };
+            let constraints = stored.map(|stored| new_constraints(catalog, new, stored)).unwrap_or_default();
+            plan.rising.push(RisingType { record, version, constraints });
+        }
+    }
+    plan
+}
+
+fn new_constraints(catalog: &Catalog, new: &RecordVtable, stored: &StoredVersions) -> Vec<Constraint> {
+    let constraint = |index: &IndexVtable| Constraint {
+        index: IndexId::named(index.name),
+        unique: index.unique,
+        target: index.reference.and_then(|reference| catalog.target(&reference)).map(|(target, _)| target),
+    };
+    let is_enforced_in = |wanted: &Constraint, version: u8| {
+        new.at(version).and_then(|old| new.same_index_in(wanted.index, old)).map(constraint) == Some(*wanted)
+    };
+    let all = new.indexes.iter().map(constraint).filter(|it| it.unique || it.target.is_some());
+    all.filter(|wanted| !(stored.floor..=stored.active).all(|version| is_enforced_in(wanted, version))).collect()
+}
+
+/// The state of one run. Apply each of its commands before you ask for the next one. After a failure, take a new `Preparer`.
+pub(crate) struct Preparer {
+    catalog: Catalog,
+    rules: WriteRules,
+    record_bytes_max: usize,
+    /// Whether the switch waits for an operator.
+    is_trial: bool,
+    /// `None` before this one has begun a run.
+    run: Option<u64>,
+    pass: Option<Pass>,
+    /// The number of records in the last pass. `None` before the end of the first one, which reads all records.
+    last_reads: Option<usize>,
+}
+
+impl Preparer {
+    pub(crate) fn new(catalog: &Catalog, record_bytes_max: usize, is_trial: bool) -> Preparer {
+        let rules = WriteRules::new(catalog);
+        Preparer {
+            catalog: catalog.clone(),
+            rules,
+            record_bytes_max,
+            is_trial,
+            run: None,
+            pass: None,
+            last_reads: None,
+        }
+    }
+
+    /// Returns `None` if there is nothing to do now. With `is_report_old`, checks the writes since the last report. Runs the user's
+    /// code, so call it on a thread that may block.
+    pub(crate) fn next(
+        &mut self,
+        view: &View,
+        programs: &dyn Programs,
+        is_report_old: bool,
+    ) -> Result<Option<PrepareCommand>, Error> {
+        let versions = Versions::load(view)?;
+        let plan = upgrade_plan(&self.catalog, programs, &versions);
+        let Some(preparation) = versions.preparation() else { return Ok((!plan.is_empty()).then(|| self.begin(plan))) };
+
+        let step = if preparation.phase == UpgradePhase::Switched {
+            is_cleaned_up(&preparation.plan, programs, &versions, !plan.is_empty()).then_some(PrepareStep::Drop)
+        } else if preparation.is_checking() && Some(preparation.run) == self.run && preparation.plan == plan {
+            self.check(view, preparation, is_report_old)?
+        } else {
+            Some(PrepareStep::Drop)
+        };
+        Ok(step.map(|step| PrepareCommand { run: preparation.run, step }))
+    }
+
+    fn begin(&mut self, plan: UpgradePlan) -> PrepareCommand {
+        let run = *self.run.insert(u64::from_be_bytes(crate::entropy::bytes()));
+        self.pass = None;
+        self.last_reads = None;
+        PrepareCommand { run, step: PrepareStep::Begin(plan) }
+    }
+
+    fn check(
+        &mut self,
+        view: &View,
+        preparation: &Preparation,
+        is_report_old: bool,
+    ) -> Result<Option<PrepareStep>, Error> {
+        let plan = &preparation.plan;
+        let may_switch = !self.is_trial || preparation.is_approved;
+        let mut pass = match self.pass.take() {
+            Some(pass) => pass,
+            None if has_rows(view, plan, UpgradeRow::Lost)? => return Ok(Some(PrepareStep::FindOrphans)),
+            None if is_pass_due(view, preparation, may_switch, is_report_old)? => {
+                Pass::new(view, self.last_reads.is_none())
+            }
+            None => return Ok(None),
+        };
+        if let Some(step) = pass.next(view, &self.rules, plan, self.record_bytes_max)? {
+            self.pass = Some(pass);
+            return Ok(Some(step));
+        }
+
+        let has_shrunk = self.last_reads.replace(pass.reads).is_none_or(|before| pass.reads < before);
+        let is_frozen = preparation.phase == UpgradePhase::Frozen;
+        let is_busy =
+            !is_frozen && pass.reads > SHORT_PASS_RECORDS && has_shrunk && has_rows(view, plan, UpgradeRow::Unchecked)?;
+        Ok(Some(if !may_switch || !pass.violations.is_empty() || is_busy {
+            PrepareStep::Report { round: pass.round, violations: pass.violations }
+        } else if is_frozen {
+            PrepareStep::Switch
+        } else {
+            PrepareStep::Freeze
+        }))
+    }
+}
+
+fn is_pass_due(view: &View, preparation: &Preparation, may_switch: bool, is_report_old: bool) -> Result<bool, Error> {
+    for violations in &preparation.violations {
+        if !violations.still_hold(view)? {
+            return Ok(true);
+        }
+    }
+    Ok(preparation.checked_round < Some(preparation.requested_round)
+        || preparation.phase == UpgradePhase::Frozen
+        || (may_switch && preparation.violations.is_empty())
+        || (is_report_old && has_rows(view, &preparation.plan, UpgradeRow::Unchecked)?))
+}
+
+/// Returns whether the records of a switched upgrade are converted or removed. A stuck conversion gives way to the next upgrade,
+/// which may correct it.
+fn is_cleaned_up(plan: &UpgradePlan, programs: &dyn Programs, versions: &Versions, has_next: bool) -> bool {
+    let is_converted = |stored: &StoredVersions| !stored.is_converting() || (has_next && stored.stuck().is_some());
+    plan.rising.iter().all(|rising| versions.get(rising.record).is_none_or(is_converted))
+        && plan.retired.iter().all(|record| versions.get(*record).is_none() || !programs.have_retired(*record))
+}

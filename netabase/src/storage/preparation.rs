@@ -1,0 +1,145 @@
+//! The state of a schema upgrade, from its first check until all records are converted. `machine::prepare` writes it, and queries
+//! read it to name the record that prevents a new index.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::engine::StoreError;
+use super::layout;
+use super::view::Rows;
+use crate::Error;
+use crate::schema::{IndexId, RecordId, codec};
+
+/// The first byte of the row. No row with the versions of a record type begins with it.
+const MARKER: u8 = 0;
+
+/// What an upgrade changes. This is plain data, so the old program can read it, too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UpgradePlan {
+    pub(crate) rising: Vec<RisingType>,
+    pub(crate) retired: Vec<RecordId>,
+}
+
+impl UpgradePlan {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rising.is_empty() && self.retired.is_empty()
+    }
+
+    pub(crate) fn rising(&self, record: RecordId) -> Option<&RisingType> {
+        self.rising.iter().find(|rising| rising.record == record)
+    }
+}
+
+/// A record type that is new, or gets a new version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RisingType {
+    pub(crate) record: RecordId,
+    pub(crate) version: u8,
+    /// Those of the new version that the stored index rows do not enforce already.
+    pub(crate) constraints: Vec<Constraint>,
+}
+
+/// An index that is unique, or refers to other records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Constraint {
+    pub(crate) index: IndexId,
+    pub(crate) unique: bool,
+    pub(crate) target: Option<RecordId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum UpgradePhase {
+    Checking,
+    /// Puts to the rising types wait, so that the check catches up with them.
+    Frozen,
+    Switched,
+    /// The rows of the check are being removed.
+    Dropping,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Preparation {
+    /// Identifies the check of one leader. The next one starts over, since its program may convert in another way.
+    pub(crate) run: u64,
+    pub(crate) plan: UpgradePlan,
+    pub(crate) phase: UpgradePhase,
+    /// The last round whose writes `violations` covers. `None` before the first complete check.
+    pub(crate) checked_round: Option<u64>,
+    pub(crate) violations: Vec<Violations>,
+    /// The round in which an operator last asked for a check.
+    pub(crate) requested_round: u64,
+    /// Whether an operator has ended the trial. A violation takes that back.
+    pub(crate) is_approved: bool,
+}
+
+/// The records of one type that prevent the switch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Violations {
+    /// The stored name of the type.
+    pub(crate) name: String,
+    pub(crate) records: u64,
+    /// The key, the cause and the remedy for the first one.
+    pub(crate) reason: String,
+    /// The records that cause the first one.
+    pub(crate) causes: Vec<Cause>,
+}
+
+/// A record as the check has seen it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cause {
+    row_key: Bytes,
+    /// The round of its last write. `None` if it was missing.
+    round: Option<u64>,
+}
+
+impl Cause {
+    pub(crate) fn of(rows: &(impl Rows + ?Sized), row_key: Bytes) -> Result<Cause, Error> {
+        let round = rows.get(&row_key)?.as_ref().and_then(layout::split_record_value).map(|(round, _)| round);
+        Ok(Cause { row_key, round })
+    }
+}
+
+impl Violations {
+    /// Returns `false` once a write may have corrected the first one.
+    pub(crate) fn still_hold(&self, rows: &(impl Rows + ?Sized)) -> Result<bool, Error> {
+        for cause in &self.causes {
+            if Cause::of(rows, cause.row_key.clone())? != *cause {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn to_error(&self) -> Error {
+        Error::ConversionStuck { record: self.name.clone(), records: self.records, reason: self.reason.clone() }
+    }
+}
+
+impl Preparation {
+    /// Whether the old versions are still in use, and writes must be checked.
+    pub(crate) fn is_checking(&self) -> bool {
+        matches!(self.phase, UpgradePhase::Checking | UpgradePhase::Frozen)
+    }
+
+    /// Fails if a record prevents the pending upgrade.
+    pub(crate) fn check_not_stuck(rows: &(impl Rows + ?Sized)) -> Result<(), Error> {
+        let Some(row) = rows.get(&layout::preparation_key())? else { return Ok(()) };
+        for violations in Preparation::decode(&row)?.violations {
+            if violations.still_hold(rows)? {
+                return Err(violations.to_error());
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        codec::encode(&(MARKER, self)).expect("plain data always encodes").into()
+    }
+
+    pub(crate) fn decode(row: &[u8]) -> Result<Preparation, Error> {
+        match codec::decode(row) {
+            Ok((MARKER, preparation)) => Ok(preparation),
+            _ => Err(StoreError::Damaged("the state of the schema upgrade is invalid".to_owned()).into_error()),
+        }
+    }
+}
