@@ -13,6 +13,7 @@ pub(crate) use self::reserve_file::ReserveFile;
 pub(crate) use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 #[cfg(feature = "paxos")]
 pub(crate) use self::spill_file::CHANGES;
+use self::watched_files::WatchedFiles;
 use crate::error::{Error, Result};
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError,
@@ -29,6 +30,7 @@ mod reserve_file;
 mod space;
 #[cfg(feature = "paxos")]
 mod spill_file;
+mod watched_files;
 
 /// The disk operations that every node needs.
 pub(crate) trait Disk: Debug + Send + Sync {
@@ -45,6 +47,10 @@ pub(crate) trait Disk: Debug + Send + Sync {
     fn free_bytes(&self) -> Option<u64>;
     /// Returns the reserve file. `None` if these disks need none.
     fn reserve_file(&self) -> Option<ReserveFile>;
+    /// Returns the files that must stay in place. `None` for simulated disks.
+    fn watched_files(&self) -> Option<Arc<WatchedFiles>> {
+        None
+    }
 }
 
 /// A data directory that only this process has open.
@@ -57,6 +63,7 @@ pub(crate) struct Directory {
     compact_limits: CompactLimits,
     /// The replicated records. Their compaction must end before another store replaces them.
     pub(crate) store: CurrentEngine,
+    pub(crate) watched: Arc<WatchedFiles>,
     _open: OpenFileGuard,
 }
 
@@ -83,6 +90,8 @@ impl Directory {
         let lock = lock(path).map_err(|error| in_directory(path, error.into_error()))?;
         let disk_full_policy = Arc::new(DiskFullPolicy::default());
         disk_full_policy.set_directory_lock(lock);
+        let watched = Arc::new(WatchedFiles::new(path));
+        watched.watch(LOCK);
         Ok(Directory {
             path: path.to_owned(),
             cache_bytes,
@@ -90,6 +99,7 @@ impl Directory {
             disk_full_policy,
             compact_limits: CompactLimits::default(),
             store: CurrentEngine::default(),
+            watched,
         })
     }
 
@@ -108,7 +118,8 @@ impl Directory {
     pub(crate) fn open_redb_file(&self, [file, copy]: [&str; 2]) -> Result<Arc<CompactingEngine>, StoreError> {
         let engine = RedbEngine::open_file_with_policy(&self.file(file), &self.disk_full_policy, self.cache_bytes);
         let engine = engine.map_err(StoreError::of_own_file)?;
-        let files = DirectoryCompactionFiles::new(&self.path, [file, copy], &self.disk_full_policy, self.cache_bytes);
+        self.watched.watch(file);
+        let files = DirectoryCompactionFiles::new(self, [file, copy]);
         Ok(CompactingEngine::new(Arc::new(engine), Box::new(files), self.compact_limits))
     }
 
@@ -160,6 +171,10 @@ impl Disk for Directory {
 
     fn reserve_file(&self) -> Option<ReserveFile> {
         Some(ReserveFile::new(&self.path))
+    }
+
+    fn watched_files(&self) -> Option<Arc<WatchedFiles>> {
+        Some(Arc::clone(&self.watched))
     }
 }
 

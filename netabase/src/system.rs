@@ -113,6 +113,23 @@ pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
     error.raw_os_error() == Some(if cfg!(windows) { ERROR_CRC } else { EIO })
 }
 
+/// Tells a file from another one that later gets its name, as long as the first one is open.
+#[cfg(feature = "native")]
+pub(crate) type FileId = (u64, u64);
+
+/// Returns the device and the inode of a file.
+#[cfg(all(unix, feature = "native"))]
+pub(crate) fn file_id(path: &Path) -> io::Result<Option<FileId>> {
+    use std::os::unix::fs::MetadataExt;
+    path.metadata().map(|file| Some((file.dev(), file.ino())))
+}
+
+/// On Windows, `std` has no stable way to get the id of a file.
+#[cfg(all(not(unix), feature = "native"))]
+pub(crate) fn file_id(path: &Path) -> io::Result<Option<FileId>> {
+    path.metadata().map(|_| None)
+}
+
 /// Returns the directory that contains `path`.
 pub(crate) fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))

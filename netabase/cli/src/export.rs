@@ -51,10 +51,13 @@ impl Session<'_> {
         for name in &types {
             self.latest(name).await?;
             if !progress.is_hidden() {
-                progress.inc_length(records.count(name, &all).await?);
+                // A damaged page must not prevent the export of the records before it.
+                progress.inc_length(records.count(name, &all).await.unwrap_or(0));
             }
         }
         if as_csv {
+            // CSV has no last line, so a part would look complete.
+            self.inspector.check_directory(&types).await?;
             return export_csv(records, &types, &progress).await;
         }
         for name in &types {
@@ -66,8 +69,9 @@ impl Session<'_> {
                     record: entry.record,
                 }))
             };
-            read_pages(records, name, &all, None, print).await?;
+            read_pages(records, name, &all, None, print).await.map_err(Failure::in_export)?;
         }
+        self.inspector.check_directory(&types).await.map_err(Failure::DamagedExport)?;
         print_text(END)
     }
 }

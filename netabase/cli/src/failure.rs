@@ -12,6 +12,11 @@ pub(crate) enum Failure {
     Database(#[from] Error),
     #[error("{0}\nAdd --stale to read the records as they are.")]
     Stale(Error),
+    #[error(
+        "{0}\nThe export is incomplete: it may lack records, or have wrong ones. To save more, export the other record types by \
+         name, and read this one from its end with `query TYPE --reverse --json`."
+    )]
+    DamagedExport(Error),
     #[error("{0}")]
     Usage(String),
     #[error("{what}: {source}")]
@@ -34,6 +39,13 @@ impl Failure {
         |source| Failure::Io { what: what.into(), source }
     }
 
+    pub(crate) fn in_export(self) -> Failure {
+        match self {
+            Failure::Database(error @ Error::DataDirectory { .. }) => Failure::DamagedExport(error),
+            other => other,
+        }
+    }
+
     /// `--help` lists the codes.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
@@ -49,7 +61,7 @@ impl Failure {
                 | Error::RecordTooLarge { .. } => 2,
                 _ => 1,
             },
-            Failure::Io { .. } | Failure::Output(_) => 1,
+            Failure::Io { .. } | Failure::Output(_) | Failure::DamagedExport(_) => 1,
             Failure::Usage(_) => 2,
             Failure::NotFound { .. } => 3,
             Failure::Import { cause, .. } => cause.exit_code(),

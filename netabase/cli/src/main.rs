@@ -31,6 +31,9 @@ struct Session<'s> {
 #[tokio::main]
 async fn main() -> ExitCode {
     let Arguments { command, options } = Arguments::parse();
+    if options.dir.is_some() && std::env::var_os("RUST_BACKTRACE").is_none() {
+        hide_engine_panics();
+    }
     match run(command, &options).await {
         Ok(()) => ExitCode::SUCCESS,
         // The reader has all that it needs, as in `netabase export | head`.
@@ -50,6 +53,19 @@ async fn main() -> ExitCode {
             failure.exit_code().into()
         }
     }
+}
+
+/// The engines panic on some damaged files. The library catches that and returns an error, but Rust would print the panic first.
+fn hide_engine_panics() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let file = panic.location().map_or("", std::panic::Location::file);
+        let is_engine =
+            |folder: &str| ["redb-", "sled-", "fjall-", "lsm-tree-"].iter().any(|name| folder.starts_with(name));
+        if !file.split(['/', '\\']).any(is_engine) {
+            print(panic);
+        }
+    }));
 }
 
 async fn run(command: Command, options: &Options) -> Result {

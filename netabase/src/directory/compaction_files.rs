@@ -1,11 +1,12 @@
 //! A file with records, and the copy that compaction writes next to it.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::space::LOW_WATER_BYTES;
+use super::{Directory, WatchedFiles};
 use crate::storage::{CompactionFiles, DiskFullPolicy, Engine, OverflowFile, RedbEngine, StoreError, file_backend};
 use crate::sync::lock;
 use crate::system::access::create_private_file;
@@ -16,8 +17,10 @@ use crate::system::{CAN_REPLACE_OPEN_FILES, sync_directory, sync_file};
 #[derive(Debug)]
 pub(super) struct DirectoryCompactionFiles {
     directory: PathBuf,
+    name: String,
     file: PathBuf,
     copy: PathBuf,
+    watched: Arc<WatchedFiles>,
     disk_full_policy: Arc<DiskFullPolicy>,
     cache_bytes: usize,
     /// Set once the latest copy has replaced the file.
@@ -25,18 +28,15 @@ pub(super) struct DirectoryCompactionFiles {
 }
 
 impl DirectoryCompactionFiles {
-    pub(super) fn new(
-        directory: &Path,
-        [file, copy]: [&str; 2],
-        disk_full_policy: &Arc<DiskFullPolicy>,
-        cache_bytes: usize,
-    ) -> Self {
+    pub(super) fn new(directory: &Directory, [file, copy]: [&str; 2]) -> Self {
         DirectoryCompactionFiles {
-            directory: directory.to_owned(),
-            file: directory.join(file),
-            copy: directory.join(copy),
-            disk_full_policy: Arc::clone(disk_full_policy),
-            cache_bytes,
+            directory: directory.path.clone(),
+            name: file.to_owned(),
+            file: directory.file(file),
+            copy: directory.file(copy),
+            watched: Arc::clone(&directory.watched),
+            disk_full_policy: Arc::clone(&directory.disk_full_policy),
+            cache_bytes: directory.cache_bytes,
             in_use: Mutex::default(),
         }
     }
@@ -64,7 +64,9 @@ impl CompactionFiles for DirectoryCompactionFiles {
 
     fn install_copy(&self) -> Result<(), StoreError> {
         sync_file(&self.copy)?;
+        self.watched.forget(&self.name);
         fs::rename(&self.copy, &self.file)?;
+        self.watched.watch(&self.name);
         sync_directory(&self.directory)?;
         lock(&self.in_use).store(true, Ordering::SeqCst);
         Ok(())

@@ -51,6 +51,8 @@ pub(crate) struct EventualRecords {
     catalog: Catalog,
     views: Views,
     pub(crate) scrubbed: std::sync::Weak<crate::storage::ScrubbedEngine>,
+    /// Whether a write was damaged when it was read for another node.
+    pub(crate) has_read_damage: watch::Sender<bool>,
     /// Delivers changes to watchers; closed when the thread ends.
     hub: Arc<Hub>,
     requests: mpsc::Sender<Request>,
@@ -88,9 +90,16 @@ impl EventualRecords {
         self.views.view()
     }
 
-    /// Returns whether the check in the background has found that the rows do not match their checksum.
+    /// Returns whether a fetch or the check in the background has found damaged rows.
     pub(crate) fn is_damaged(&self) -> bool {
-        self.scrubbed.upgrade().is_some_and(|engine| engine.has_found_damage())
+        *self.has_read_damage.borrow() || self.scrubbed.upgrade().is_some_and(|engine| engine.has_found_damage())
+    }
+
+    /// Records that rows for another node could not be read.
+    pub(super) fn on_read_error(&self, error: &Error) {
+        if matches!(error, Error::DataDirectory { .. }) {
+            self.has_read_damage.send_replace(true);
+        }
     }
 
     /// Returns the random id of this copy, which cursors of watches contain.
@@ -322,6 +331,7 @@ impl Committer {
             catalog,
             views,
             scrubbed,
+            has_read_damage: watch::Sender::new(false),
             hub,
             requests,
             durable,

@@ -234,7 +234,7 @@ impl ExchangeParts {
                     // The session also stays after the last page, in case the answer is lost.
                     Some(session) if session.id == id => match session.page(position) {
                         Ok(page) => send(reply, &Answer::Page(page)),
-                        Err(error) => reply.refuse(error.to_string()),
+                        Err(error) => self.refuse_unreadable(reply, &error),
                     },
                     _ => send(reply, &Answer::Expired),
                 },
@@ -244,11 +244,16 @@ impl ExchangeParts {
         }
     }
 
+    fn refuse_unreadable(&self, reply: Reply, error: &Error) {
+        self.records.on_read_error(error);
+        reply.refuse(error.to_string());
+    }
+
     /// Answers whether a peer has the same writes, apart from those of the writers in `pushing`.
     fn answer_comparison(&self, peer: PeerId, vector: VectorHash, pushing: &Vector, reply: Reply) {
         let (own_vector, has_more) = match load_vector_and_rest(&self.records.durable_view()) {
             Ok(loaded) => loaded,
-            Err(error) => return reply.refuse(error.to_string()),
+            Err(error) => return self.refuse_unreadable(reply, &error),
         };
         let compared = own_vector.without(pushing);
         // The peer may lack the rest of a writer whose disk was lost.
@@ -288,7 +293,7 @@ impl ExchangeParts {
                 Some((peer, session?))
             }
             Err(error) => {
-                reply.refuse(error.to_string());
+                self.refuse_unreadable(reply, &error);
                 None
             }
         }

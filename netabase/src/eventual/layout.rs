@@ -22,6 +22,7 @@
 //! author       [0x18][writer BE8][sequence BE8]      -> [author BE8]                the reverse
 //! subscription [0x19][ScopeId 16]                    -> codec(Subscription)         only on a device
 //! refused      [0x1a][id BE8]                        -> codec(Refused)              only on a device
+//! checksum     [0x1b][writer BE8][sequence BE8]      -> [kind][hash BE8]            of the write, see `local_copy/checksums.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -53,6 +54,7 @@ const SPACE_RELAY: u8 = 0x17;
 const SPACE_AUTHOR: u8 = 0x18;
 const SPACE_SUBSCRIPTION: u8 = 0x19;
 const SPACE_REFUSED: u8 = 0x1a;
+const SPACE_CHECKSUM: u8 = 0x1b;
 
 pub(super) fn timestamp_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_TIMESTAMP, record, &[key])
@@ -111,6 +113,10 @@ pub(super) fn unread_prefix() -> [u8; 1] {
 
 pub(super) fn write_key(writer: WriterId, sequence: u64) -> Bytes {
     position_key(SPACE_WRITE, writer, sequence)
+}
+
+pub(super) fn checksum_key((writer, sequence): WritePosition) -> Bytes {
+    position_key(SPACE_CHECKSUM, writer, sequence)
 }
 
 pub(super) fn field_times_key(writer: WriterId, sequence: u64) -> Bytes {

@@ -12,6 +12,7 @@
 //! - An author has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
+mod checksums;
 mod convert;
 mod device;
 mod effect;
@@ -395,7 +396,16 @@ impl Batch<'_> {
     }
 
     /// Adds the rows of a write to the changes that it causes, and makes them.
-    fn store(&mut self, row: &Row, replaced: Option<CurrentWrite>, effect: Effect) {
+    fn store(&mut self, row: &Row, replaced: Option<CurrentWrite>, mut effect: Effect) {
+        if let Some(write) = &replaced {
+            effect.changes.remove(layout::checksum_key(write.position()));
+        }
+        effect.changes.put(layout::checksum_key(row.position()), checksums::checksum_of(row));
+        self.store_keeping_checksum(row, replaced, effect);
+    }
+
+    /// The same for a write that was read from this copy. A new checksum would hide its damage.
+    fn store_keeping_checksum(&mut self, row: &Row, replaced: Option<CurrentWrite>, effect: Effect) {
         let Effect { mut changes, original } = effect;
         self.store_times(row, replaced.as_ref(), &mut changes);
         let Row { record, key, timestamp, sequence, content, .. } = row;

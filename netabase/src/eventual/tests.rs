@@ -3,6 +3,7 @@
 mod audit;
 mod backup;
 mod checkpoints;
+mod checksums;
 mod clocks;
 mod committer;
 mod fields;

@@ -1,16 +1,21 @@
-//! Checks the stored rows of a running node in the background, and keeps what the node has found for its status.
+//! Checks the files and rows of a running node in the background, and keeps what the node has found for its status.
 
 #[cfg(feature = "paxos")]
 mod member;
+#[cfg(target_os = "linux")]
+mod page_cache;
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 #[cfg(feature = "paxos")]
 pub(super) use self::member::DamageHandler;
 use crate::cluster::Event;
+use crate::directory::Disk;
 use crate::error::REPAIR_EVENTUAL;
 use crate::event::EventBus;
+use crate::eventual::EventualRecords;
+use crate::network::Identity;
 use crate::storage::{Scrubbed, ScrubbedEngine, StoreError};
 use crate::sync::lock;
 use crate::tasks::{self, time, time::Instant};
@@ -24,6 +29,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const REPORTS_MAX: usize = 16;
+
+const SAVE_RECORDS: &str = "Stop the writes to this node and take a backup before you stop it, since it can still read its open \
+    files. Then stop it, and run `netabase --dir DIR doctor`";
 
 /// The damage that a node has found in its files since it started.
 #[derive(Debug)]
@@ -52,10 +60,41 @@ impl DamageReports {
     }
 }
 
-/// Checks the rows of `eventual.redb` again and again.
-pub(super) async fn scrub_eventual(engine: Weak<ScrubbedEngine>, interval: Duration, reports: Arc<DamageReports>) {
-    let report = |what| reports.report(format!("`eventual.redb` is damaged ({what}). {REPAIR_EVENTUAL}"));
-    scrub(|| engine.upgrade(), interval, report).await;
+/// Starts to check the rows of `eventual.redb` again and again, and to report the damage that a fetch finds.
+pub(super) fn scrub_eventual(records: &EventualRecords, interval: Duration, reports: Arc<DamageReports>) {
+    let engine = records.scrubbed.clone();
+    let mut has_read_damage = records.has_read_damage.subscribe();
+    tasks::spawn_local(async move {
+        let report = |what| reports.report(format!("`eventual.redb` is damaged ({what}). {REPAIR_EVENTUAL}"));
+        let report_fetches = async {
+            if has_read_damage.wait_for(|has_read| *has_read).await.is_ok() {
+                report("a record for another node is unreadable or does not match its checksum".to_owned());
+            }
+        };
+        tokio::join!(scrub(|| engine.upgrade(), interval, report), report_fetches);
+    });
+}
+
+/// Starts to look for files that are deleted or replaced, and to reload the page cache.
+pub(super) fn watch_files(disk: &dyn Disk, interval: Duration, reports: Arc<DamageReports>) {
+    let Some(files) = disk.watched_files() else { return };
+    files.watch_name(Identity::FILE);
+    #[cfg(target_os = "linux")]
+    tasks::spawn_local(page_cache::reload_files(files.directory().to_owned(), interval));
+
+    tasks::spawn_local(async move {
+        loop {
+            time::sleep(interval.clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            let watched = Arc::clone(&files);
+            let Ok(lost) = tasks::spawn_blocking(move || watched.take_lost()).await else { return };
+            // The node keeps running, since the open file may be the last copy of its records.
+            for name in lost {
+                let path = files.directory().join(name);
+                reports
+                    .report(format!("`{}` was deleted or replaced while the node ran. {SAVE_RECORDS}", path.display()));
+            }
+        }
+    });
 }
 
 /// Checks the rows of a store again and again, until `engine` returns none. A snapshot may replace the engine between two steps.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::damage::{DamageReports, scrub_eventual};
+use super::damage::{DamageReports, scrub_eventual, watch_files};
 use super::node_events::publish_refusals;
 use super::options::Limits;
 use super::{space, twin};
@@ -132,9 +132,10 @@ async fn open(
     })?;
     tasks::spawn_local(driver);
     tasks::spawn_local(publish_refusals(network.clone(), Arc::clone(event_bus)));
-    tasks::spawn_local(space::watch(disk, |_| (), Arc::clone(event_bus)));
+    tasks::spawn_local(space::watch(Arc::clone(&disk), |_| (), Arc::clone(event_bus)));
     let damage = DamageReports::new(event_bus);
-    tasks::spawn_local(scrub_eventual(eventual.exchanged()?.records.scrubbed, scrub_interval, Arc::clone(&damage)));
+    scrub_eventual(&eventual.exchanged()?.records, scrub_interval, Arc::clone(&damage));
+    watch_files(&*disk, scrub_interval, Arc::clone(&damage));
     let node = PrivateNode {
         damage,
         network_id: key.network_id(),

@@ -17,17 +17,19 @@ use super::assemble::founding_roster;
 use super::backup::{BackupParts, BackupSource};
 use super::eventual_starts;
 use super::metadata::{NodeMetadata, StoredMetadata, checked_body, intact_metadata, partly_restored};
-use super::volume::{FJALL, MARKER, METADATA_COPY, METADATA_FILE, SLED, file_bytes, stores_in};
+use super::volume::{
+    FJALL, IN_MEMORY, MARKER, MEMORY, METADATA_COPY, METADATA_FILE, SLED, file_bytes, load_snapshot, stores_in,
+};
 use crate::cluster::Round;
 use crate::consensus::SalvagedLog;
 use crate::directory::{CHANGES, EVENTUAL, JOURNAL, LOCK, LOG, REDB};
-use crate::error::{Error, Result, damaged_directory};
+use crate::error::{Error, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
 use crate::machine::{Roster, Versions};
 use crate::network::{ClusterId, Identity};
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
 use crate::storage::{
-    Engine, FileLock, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine, Store, StoreError, Sum, View, layout,
-    read_file,
+    Engine, FileLock, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine, Store, StoreError,
+    Sum, View, layout, read_file,
 };
 use crate::system::access::create_private_directory;
 use crate::system::space::free_bytes;
@@ -118,16 +120,42 @@ impl LockedDirectory {
         SalvagedLog::read(&file(LOG)?, &file(JOURNAL)?, metadata.log_owner())
     }
 
-    fn open_redb(&self, name: &str) -> Result<Option<Store>> {
-        let path = self.path.join(name);
-        let with_advice =
-            if name == EVENTUAL { StoreError::in_eventual_store } else { StoreError::in_replicated_store };
-        path.exists().then(|| self.open_store(open_read_only(&path).map_err(with_advice)?)).transpose()
+    /// Returns whether the node has last run with `StoreKind::Memory`.
+    pub(crate) fn has_memory_store(&self) -> bool {
+        self.path.join(IN_MEMORY).exists()
     }
 
-    fn open_store(&self, engine: Arc<dyn Engine>) -> Result<Store> {
+    /// Loads the rows with which a store in memory begins.
+    fn open_memory(&self) -> Result<Store> {
+        let engine = Arc::new(MemoryEngine::default());
+        let path = self.path.join(MEMORY);
+        if path.exists() {
+            read_file(&path).and_then(|file| load_snapshot(&engine, &*file)).map_err(StoreError::into_error)?;
+        }
+        Store::open(engine)
+    }
+
+    fn open_redb(&self, name: &str) -> Result<Option<Store>> {
+        let path = self.path.join(name);
+        path.exists().then(|| self.open_store(name == EVENTUAL, open_read_only(&path))).transpose()
+    }
+
+    fn open_store(&self, is_eventual: bool, engine: Result<Arc<dyn Engine>, StoreError>) -> Result<Store> {
+        let file = self.named_file(is_eventual);
+        let engine = engine.map_err(|error| file.explain(error).into_error())?;
         let changes = Box::new(ReadOnlyChanges(self.path.join(CHANGES)));
-        Store::open(SpillingEngine::open(engine, changes).map_err(StoreError::into_error)?)
+        Store::open(SpillingEngine::open(file.wrap(engine), changes).map_err(StoreError::into_error)?)
+    }
+
+    fn named_file(&self, is_eventual: bool) -> NamedFile {
+        if is_eventual {
+            return NamedFile {
+                path: self.path.join(EVENTUAL),
+                advice: format!("Keep a copy of the directory. {REPAIR_EVENTUAL}"),
+            };
+        }
+        let store = [REDB, SLED, FJALL].into_iter().find_map(|name| stores_in(&self.path, name).pop());
+        NamedFile { path: store.unwrap_or_else(|| self.path.join(MEMORY)), advice: store_advice() }
     }
 
     /// sled and fjall change their files when they open them, so they get a copy.
@@ -152,7 +180,7 @@ impl LockedDirectory {
                 .map(|engine| Arc::new(engine) as _),
             _ => Err(StoreError::Foreign(format!("`{name}` needs the cargo feature of its engine"))),
         };
-        Ok(Some((self.open_store(engine.map_err(StoreError::in_replicated_store)?)?, copy)))
+        Ok(Some((self.open_store(false, engine)?, copy)))
     }
 
     fn unreadable(&self, name: &str, error: io::Error) -> Error {
@@ -211,10 +239,16 @@ impl StoppedNode {
         }
     }
 
+    /// Like `open`, but fails if the records were in memory.
+    pub(crate) fn open_records(directory: LockedDirectory) -> Result<Self> {
+        if directory.has_memory_store() { Err(no_store()) } else { StoppedNode::open(directory) }
+    }
+
     pub(crate) fn open(directory: LockedDirectory) -> Result<Self> {
         let metadata = directory.metadata()?;
         let (replicated, copy) = match directory.open_redb(REDB)? {
             Some(store) => (Some(store), None),
+            None if directory.has_memory_store() => (Some(directory.open_memory()?), None),
             None => directory.open_copy()?.unzip(),
         };
         if metadata.is_some() && replicated.is_none() {
@@ -268,6 +302,16 @@ impl StoppedNode {
             }
         }
         Ok(true)
+    }
+
+    /// The same for one store, but fails with the file and the remedy.
+    pub(crate) fn check_rows(&self, is_eventual: bool, is_wanted: &dyn Fn() -> bool) -> Result<()> {
+        let view = self.view(is_eventual)?;
+        if Sum::of_view(&view, is_wanted)? == view.sum() {
+            return Ok(());
+        }
+        let damage = StoreError::Damaged("its rows do not match their checksum".into());
+        Err(self.directory.named_file(is_eventual).explain(damage).into_error())
     }
 
     pub(crate) fn backup_parts(&self) -> BackupParts<BackupSource> {

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::assemble::{BuiltNode, NodeParts, SharedParts};
 use super::bootstrap_options::BootstrapResult;
-use super::damage::{DamageHandler, DamageReports, scrub_eventual};
+use super::damage::{DamageHandler, DamageReports, scrub_eventual, watch_files};
 use super::metadata::Recovery;
 use super::recall::Recaller;
 use super::volume::Volume;
@@ -406,8 +406,9 @@ async fn run(
             Err(error) => return drop(ready.send(Err(error))),
         };
     if let Some(records) = &eventual_records {
-        tasks::spawn_local(scrub_eventual(records.scrubbed.clone(), scrub_interval, Arc::clone(&damage.reports)));
+        scrub_eventual(records, scrub_interval, Arc::clone(&damage.reports));
     }
+    watch_files(&**volume, scrub_interval, Arc::clone(&damage.reports));
     tasks::spawn_local(damage.scrub_replicated(Arc::downgrade(replica), scrub_interval));
     let hub = Hub::new(views.clone(), replica.follow());
     let slot = NodeSlot::default();

@@ -12,6 +12,7 @@
 //!                       fjall the same with store.fjall
 //! store.redb.replaced   the records before the last `rebuild`
 //! store.redb.compact    a shorter copy of store.redb, until it replaces that file
+//! store.memory          empty; in place of the records if they are in memory
 //! changes.redb          changes for watches, of a node that has had many writes
 //! eventual.redb         the eventually consistent records, with eventual.redb.compact like above
 //! left-<cluster>        the files of a cluster that this node had founded before it rejoined an older one
@@ -33,7 +34,7 @@ use redb::backends::FileBackend;
 pub(super) use self::store_directories::stores_in;
 use super::metadata::intact_metadata;
 use crate::consensus::LogFiles;
-use crate::directory::{CHANGES, Directory, Disk, EVENTUAL, JOURNAL, LOG, REDB, sync_directory};
+use crate::directory::{CHANGES, Directory, Disk, EVENTUAL, JOURNAL, LOCK, LOG, REDB, sync_directory};
 use crate::error::{Error, Result};
 use crate::machine::RoundSource;
 use crate::storage::archive::{ArchiveError, ArchiveReader, RandomAccessFile};
@@ -130,7 +131,9 @@ const SLED_NEW: &str = "store.sled.new";
 pub(super) const FJALL: &str = "store.fjall";
 const FJALL_NEW: &str = "store.fjall.new";
 /// The snapshot from which a store in memory is loaded.
-const MEMORY: &str = "store.snapshot";
+pub(super) const MEMORY: &str = "store.snapshot";
+/// Tells a directory whose store is in memory from one that has lost its store.
+pub(super) const IN_MEMORY: &str = "store.memory";
 pub(crate) const MARKER: &str = "install";
 
 /// The name of the records by the name of their [`StoreKind`], including kinds that this program was built without.
@@ -165,6 +168,7 @@ impl Directory {
 
     /// Does nothing if the file does not exist.
     fn rename(&self, name: &str, renamed: &str, failure: &str) -> Result<()> {
+        self.watched.forget(name);
         match fs::rename(self.file(name), self.file(renamed)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::storage(failure, error)),
             _ => Ok(()),
@@ -221,7 +225,10 @@ impl Volume for Directory {
 
     fn write_metadata(&self, metadata: &[u8]) -> Result<()> {
         self.replace(METADATA_FILE, METADATA_FILE_NEW, metadata)?;
-        self.replace(METADATA_COPY, METADATA_FILE_NEW, metadata)
+        self.replace(METADATA_COPY, METADATA_FILE_NEW, metadata)?;
+        self.watched.watch_name(METADATA_FILE);
+        self.watched.watch_name(METADATA_COPY);
+        Ok(())
     }
 
     fn file_bytes(&self) -> (u64, u64) {
@@ -235,6 +242,8 @@ impl Volume for Directory {
     fn open_log(&self) -> Result<LogFiles, StoreError> {
         let database = open_database(self.open_or_create(LOG)?)?;
         let journal = Arc::new(self.open_or_create(JOURNAL)?);
+        self.watched.watch(LOG);
+        self.watched.watch(JOURNAL);
         system::sync_file(&self.file(LOG))?;
         system::sync_directory(&self.path)?;
         Ok(LogFiles { database, journal })
@@ -261,6 +270,12 @@ impl Volume for Directory {
 
     fn open_store(&self, kind: StoreKind) -> Result<Arc<dyn Engine>> {
         self.check_kind(kind)?;
+        if kind != StoreKind::Memory {
+            self.remove(IN_MEMORY)?;
+        } else if !self.file(IN_MEMORY).exists() {
+            self.replace(IN_MEMORY, "store.memory.new", &[])?;
+        }
+
         let engine: Result<Arc<dyn Engine>, StoreError> = match kind {
             StoreKind::Redb => self.open_redb().map(|engine| engine as _),
             StoreKind::Memory => self.open_memory(),
@@ -269,6 +284,8 @@ impl Volume for Directory {
             #[cfg(feature = "fjall")]
             StoreKind::Fjall => self.open_fjall(&self.store_in_use(FJALL)),
         };
+        self.watch_store_directories();
+
         let spilling = |engine| SpillingEngine::open(engine, self.spill_file());
         let engine = if kind == StoreKind::Memory { engine } else { engine.and_then(spilling) };
         engine.map_err(|error| self.with_path(error.in_replicated_store()))
@@ -328,6 +345,7 @@ impl Volume for Directory {
         let _ = round;
         // Stop compaction first: its copy of the old store must not replace the new one.
         self.store.close();
+        self.watched.forget("store.");
         if new.exists() {
             if replaced == ReplacedStore::Kept && kind == StoreKind::Redb && target.exists() {
                 fs::rename(&target, self.file(REDB_REPLACED))
@@ -344,6 +362,8 @@ impl Volume for Directory {
         self.remove("store.redb.new.unfinished")?;
         let replaced = [SLED, FJALL].into_iter().flat_map(|name| self.stores(name).into_iter().rev().skip(1));
         for stale in replaced.chain([self.file(SLED_NEW), self.file(FJALL_NEW)]) {
+            // The lock goes first. Otherwise an engine that is still open would report its missing files as damage.
+            let _ = fs::remove_file(stale.join(LOCK));
             match fs::remove_dir_all(&stale) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
                     return Err(Error::storage(format!("{} cannot be removed", stale.display()), error));
@@ -370,6 +390,7 @@ impl Volume for Directory {
                         .any(|prefix| name.starts_with(prefix))
                 });
                 if belongs {
+                    self.watched.forget(&name.to_string_lossy());
                     fs::rename(self.path.join(&name), archive_path.join(&name))?;
                 }
             }

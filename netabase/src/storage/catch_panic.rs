@@ -16,6 +16,12 @@ pub(crate) fn catch_panic<T>(
         .unwrap_or_else(|panic| Err(StoreError::Damaged(format!("{doing} failed: {}", panic_message(&*panic)))))
 }
 
+/// Like [`catch_panic`], for a call that reads pages of redb. The text of such a panic, like "entered unreachable code", names no cause.
+pub(super) fn catch_page_panic<T>(call: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    catch_unwind(AssertUnwindSafe(call))
+        .unwrap_or_else(|_| Err(StoreError::Damaged("a page cannot be decoded".to_owned())))
+}
+
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")

@@ -24,6 +24,12 @@ pub(crate) trait Engine: Send + Sync + Debug {
         self.snapshot()
     }
 
+    /// For an engine with numbered files that never change: compares the last one below this number with its checksum, and returns its
+    /// number. May run during a write.
+    fn check_file_below(&self, _number: u64) -> Result<Option<u64>, StoreError> {
+        Ok(None)
+    }
+
     /// Writes all rows or none; `None` removes a row. With `sync`, these rows and those of all earlier writes are durable
     /// when this returns. Fastest when the rows are sorted by key. Keys have at least one byte.
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError>;
@@ -85,6 +91,10 @@ pub(crate) enum StoreError {
     Locked,
     #[error("the database is damaged: {0}")]
     Damaged(String),
+    /// Damage, with the name of the file and the remedy.
+    #[cfg(feature = "tools")]
+    #[error("{0}")]
+    Explained(String),
     #[error("this version of Netabase did not write the database: {0}")]
     Foreign(String),
     #[error("{0}")]
@@ -168,6 +178,8 @@ impl StoreError {
                 };
                 Error::storage(format!("{advice} ({error})"), error)
             }
+            #[cfg(feature = "tools")]
+            StoreError::Explained(reason) => Error::DataDirectory { reason },
             StoreError::Closed => Error::ShutDown,
             StoreError::Failed(reason) => Error::Storage {
                 reason: format!("{reason}: start this node again, and check the disk if it fails again"),

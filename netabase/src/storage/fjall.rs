@@ -16,6 +16,7 @@
 
 mod long_keys;
 mod manifest;
+mod tables;
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -74,7 +75,7 @@ impl fmt::Debug for FjallEngine {
 /// An open database, and the lock on its directory, which is released last.
 struct OpenDatabase {
     open: Option<(Keyspace, Database)>,
-    _directory: StoreDirectory,
+    directory: StoreDirectory,
 }
 
 impl OpenDatabase {
@@ -122,7 +123,7 @@ impl FjallEngine {
             let rows = database.keyspace(ROWS_TABLE, KeyspaceCreateOptions::default).map_err(from_fjall)?;
             Ok((rows, database))
         })?;
-        let database = Arc::new(OpenDatabase { open: Some(open), _directory: directory });
+        let database = Arc::new(OpenDatabase { open: Some(open), directory });
         Ok(FjallEngine { database, writer: Mutex::default() })
     }
 
@@ -148,6 +149,10 @@ impl Engine for FjallEngine {
         let _writer = lock(&self.writer);
         let snapshot = catch_panic("reading the database", || Ok(self.database.fjall().1.snapshot()))?;
         Ok(Arc::new(FjallSnapshot { snapshot, database: Arc::clone(&self.database) }))
+    }
+
+    fn check_file_below(&self, number: u64) -> Result<Option<u64>, StoreError> {
+        catch_panic("reading the database", || tables::check_below(&self.database, number))
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {

@@ -30,6 +30,8 @@ mod flush;
 mod kind;
 pub(crate) mod layout;
 mod memory;
+#[cfg(feature = "tools")]
+mod named;
 #[cfg(target_family = "wasm")]
 pub(crate) mod opfs;
 mod pacer;
@@ -75,6 +77,8 @@ pub(crate) use flush::{Spill, SpillDone};
 pub use kind::StoreKind;
 pub(crate) use layout::ROUND_MAX;
 pub(crate) use memory::MemoryEngine;
+#[cfg(feature = "tools")]
+pub(crate) use named::NamedFile;
 pub(crate) use patch::{Base, Patch};
 pub(crate) use patched::PatchedEngine;
 #[cfg(feature = "native")]

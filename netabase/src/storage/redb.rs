@@ -26,7 +26,7 @@ use redb::{
 pub(crate) use self::newest_commit::prefer_newest_commit;
 use self::shared_file::SharedFile;
 pub(crate) use self::unchecked::UncheckedDatabase;
-use super::catch_panic::catch_panic;
+use super::catch_panic::{catch_page_panic, catch_panic};
 use super::disk_full::{DiskFullPolicy, OverflowFile};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, is_empty_range};
 use super::file_lock::lock_file;
@@ -73,7 +73,7 @@ pub(crate) fn file_backend(file: File) -> Result<FileBackend, StoreError> {
 pub(crate) fn open_database(backend: impl StorageBackend) -> Result<Database, StoreError> {
     // With the default policy, writes to a full disk fail. The wrapper only tells them from failed syncs.
     let file = OverflowFile::new(backend, Arc::default()).paced();
-    catch_panic("opening the database", || {
+    catch_page_panic(|| {
         let mut builder = Builder::new();
         builder.set_cache_size(LOG_CACHE_BYTES).set_check_integrity_on_open(true);
         builder.create_with_backend(file).map_err(from_database)
@@ -112,7 +112,7 @@ impl RedbEngine {
 
     /// Like `open_backend`, with this cache size.
     pub(crate) fn open_cached(backend: impl StorageBackend, cache_bytes: usize) -> Result<Self, StoreError> {
-        catch_panic("opening the database", || {
+        catch_page_panic(|| {
             let file: Arc<dyn StorageBackend> = Arc::new(backend);
             let shared = SharedFile(Arc::clone(&file));
             let database =
@@ -249,9 +249,7 @@ fn insert_run(
 /// The table keeps its transaction open, so all readers of a snapshot share one. Beginning a transaction takes a lock and costs
 /// as much as reading one row.
 fn open_rows(database: &Database) -> Result<ReadOnlyTable<&'static [u8], &'static [u8]>, StoreError> {
-    catch_panic("reading the database", || {
-        database.begin_read().map_err(from_redb)?.open_table(ROWS).map_err(from_redb)
-    })
+    catch_page_panic(|| database.begin_read().map_err(from_redb)?.open_table(ROWS).map_err(from_redb))
 }
 
 struct RedbSnapshot {
@@ -262,7 +260,7 @@ struct RedbSnapshot {
 
 impl Snapshot for RedbSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        catch_panic("reading the database", || {
+        catch_page_panic(|| {
             let row = self.table.get(key).map_err(from_redb)?;
             Ok(row.map(|value| Bytes::copy_from_slice(value.value())))
         })
@@ -272,12 +270,10 @@ impl Snapshot for RedbSnapshot {
         if is_empty_range(lower, upper) {
             return Ok(Box::new(std::iter::empty()));
         }
-        let mut range =
-            catch_panic("reading the database", || self.table.range::<&[u8]>((lower, upper)).map_err(from_redb))
-                .map(Some)?;
+        let mut range = catch_page_panic(|| self.table.range::<&[u8]>((lower, upper)).map_err(from_redb)).map(Some)?;
         Ok(Box::new(std::iter::from_fn(move || {
             let rows = range.as_mut()?;
-            let row = catch_panic("reading the database", || {
+            let row = catch_page_panic(|| {
                 let row = if reverse { rows.next_back() } else { rows.next() };
                 let Some(row) = row else { return Ok(None) };
                 let (key, value) = row.map_err(from_redb)?;

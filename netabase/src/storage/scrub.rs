@@ -28,6 +28,8 @@ pub(crate) struct ScrubbedEngine {
     engine: Arc<dyn Engine>,
     /// `None` between passes. Writes and steps take turns with this lock.
     pass: Mutex<Option<Pass>>,
+    /// After the rows, a pass checks the files below this number. It counts down, so that new files do not prolong it.
+    unchecked_files: Mutex<Option<u64>>,
     has_found_damage: AtomicBool,
 }
 
@@ -47,7 +49,12 @@ pub(crate) enum Scrubbed {
 
 impl ScrubbedEngine {
     pub(super) fn new(engine: Arc<dyn Engine>) -> Arc<Self> {
-        Arc::new(ScrubbedEngine { engine, pass: Mutex::new(None), has_found_damage: AtomicBool::new(false) })
+        Arc::new(ScrubbedEngine {
+            engine,
+            pass: Mutex::new(None),
+            unchecked_files: Mutex::new(None),
+            has_found_damage: AtomicBool::new(false),
+        })
     }
 
     /// Returns whether a step has found damage.
@@ -55,17 +62,28 @@ impl ScrubbedEngine {
         self.has_found_damage.load(Ordering::Relaxed)
     }
 
-    /// Reads about this many bytes. After the last step or an error, the next one begins a new pass.
+    /// Reads about this many bytes, or one file of fjall. After the last step or an error, the next one begins a new pass.
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if the rows do not match their checksum, or cannot be decoded.
     pub(crate) fn step(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {
-        let step = self.read_next(bytes_max).map_err(|error| match error {
+        let step = self.check_next(bytes_max).map_err(|error| match error {
             StoreError::Io(error) if is_bad_sector(&error) => StoreError::Damaged(error.to_string()),
             other => other.of_own_file(),
         });
         self.has_found_damage.fetch_or(matches!(step, Err(StoreError::Damaged(_))), Ordering::Relaxed);
         step
+    }
+
+    fn check_next(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {
+        let mut unchecked_files = lock(&self.unchecked_files);
+        let below = unchecked_files.take();
+        if below.is_none() && self.read_next(bytes_max)? == Scrubbed::Partly {
+            return Ok(Scrubbed::Partly);
+        }
+
+        *unchecked_files = self.engine.check_file_below(below.unwrap_or(u64::MAX))?;
+        Ok(if unchecked_files.is_some() { Scrubbed::Partly } else { Scrubbed::Completely })
     }
 
     fn read_next(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {

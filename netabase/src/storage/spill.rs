@@ -163,6 +163,10 @@ impl Engine for SpillingEngine {
     }
 
     /// Lacks the spilled rows.
+    fn check_file_below(&self, number: u64) -> Result<Option<u64>, StoreError> {
+        self.engine.check_file_below(number)
+    }
+
     fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         self.engine.uncached_snapshot()
     }

@@ -59,6 +59,12 @@ impl StoreDirectory {
         Ok(StoreDirectory { files, _lock: lock })
     }
 
+    /// Returns whether the directory is being removed. That begins with its lock.
+    #[cfg(feature = "fjall")]
+    pub(super) fn is_removed(&self) -> bool {
+        !self.files.with_file_name(LOCK).exists()
+    }
+
     /// The path of the engine's own files.
     pub(super) fn files(&self) -> &Path {
         &self.files

@@ -116,7 +116,7 @@ impl Inspector {
     /// [`Error::DataDirectory`] if its node is running, or if a file is damaged.
     pub async fn open(data_dir: impl AsRef<Path>) -> Result<Self> {
         let directory = LockedDirectory::open(data_dir.as_ref())?;
-        let node = tasks::spawn_blocking(move || StoppedNode::open(directory)).await??;
+        let node = tasks::spawn_blocking(move || StoppedNode::open_records(directory)).await??;
         let catalog = node.catalog.clone();
         Ok(Inspector::new(Arc::new(node), catalog))
     }

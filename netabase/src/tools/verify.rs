@@ -1,5 +1,6 @@
 //! Checks the stores, and hashes the records.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
@@ -59,6 +60,29 @@ impl Inspector {
             }
         }
         Ok(Verification { nodes, findings, records, content_hash: Some(hasher.finalize().to_string()) })
+    }
+
+    /// In a directory, compares the stores of these record types with their checksums. Reads do not, so they can return wrong records
+    /// from a damaged file, or skip some. Does nothing in a cluster, whose nodes check their rows by themselves.
+    ///
+    /// # Cancel safety
+    /// Dropping the future stops the check.
+    ///
+    /// # Errors
+    /// [`Error::DataDirectory`](crate::Error::DataDirectory) with the damaged file and the remedy, and
+    /// [`Error::InvalidCall`](crate::Error::InvalidCall) for an unknown record type.
+    pub async fn check_directory(&self, record_types: &[impl AsRef<str>]) -> Result<()> {
+        let Some(node) = self.stopped() else { return Ok(()) };
+        let mut stores = BTreeSet::new();
+        for name in record_types {
+            stores.insert(self.records.describe(name.as_ref())?.eventual);
+        }
+
+        let (_caller, is_awaited) = tasks::caller();
+        tasks::spawn_blocking(move || {
+            stores.into_iter().try_for_each(|is_eventual| node.check_rows(is_eventual, &is_awaited))
+        })
+        .await?
     }
 
     async fn check_stores(&self) -> Result<(usize, Vec<Finding>)> {

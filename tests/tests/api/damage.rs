@@ -1,12 +1,15 @@
 //! Damage to the real files of a single node: what the doctor and the start say, and what a recovery keeps.
 
+#[cfg(unix)]
+mod running;
+
 use std::fs;
 use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use netabase::tools::{Fault, diagnose};
-use netabase::{Netabase, NetabaseSchema, Recovery, Role, Start, Tuning};
+use netabase::tools::{Fault, Inspector, diagnose};
+use netabase::{JsonQuery, Netabase, NetabaseSchema, Recovery, Role, Start, StoreKind, Tuning};
 use netabase_tests::{Note, wait_until};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -162,6 +165,66 @@ async fn a_lost_key_is_reported_and_not_replaced() -> Result {
     fs::remove_file(&key)?;
     site.advises("`netabase backup` and `netabase restore`").await?;
     assert!(!key.exists());
+    Ok(())
+}
+
+/// Regression test: the doctor took a store in memory for a lost one, and so did not check the log.
+#[tokio::test]
+async fn the_doctor_tells_a_store_in_memory_from_a_lost_one() -> Result {
+    let dir = TempDir::new()?;
+    let doctor = || diagnose(None, Some(dir.path()), Duration::from_secs(10));
+    let db = start(dir.path()).store(StoreKind::Memory).await?;
+    db.put_record(note(0)).await?;
+    db.shutdown().await?;
+    assert_eq!(doctor().await?, []);
+    assert!(Inspector::open(dir.path()).await.is_err(), "an export would be empty");
+
+    fs::rename(dir.path().join("log.redb"), dir.path().join("moved"))?;
+    assert!(doctor().await?[0].problem.contains("log.redb"));
+    fs::rename(dir.path().join("moved"), dir.path().join("log.redb"))?;
+
+    start(dir.path()).await?.shutdown().await?;
+    fs::remove_file(dir.path().join("store.redb"))?;
+    assert_eq!(doctor().await?[0].fault, Fault::DamagedFile);
+    Ok(())
+}
+
+/// Regression test: the error had the text of a panic in redb, and named no file.
+#[tokio::test]
+async fn readers_of_a_directory_name_the_file_with_an_undecodable_page() -> Result {
+    let site = Site::new().await?;
+    let path = site.dir.path().join("store.redb");
+    let mut bytes = fs::read(&path)?;
+    for page in bytes.chunks_mut(4_096).filter(|page| page.windows(9).any(|text| text == b"<note 20>")) {
+        page.fill(0xff);
+    }
+    fs::write(&path, bytes)?;
+
+    let inspector = Inspector::open(site.dir.path()).await?;
+    let backup = site.older.path().join("backup");
+    for error in [
+        inspector.records().get_record("note", &20.into()).await.err(),
+        inspector.records().page("note", &JsonQuery::all().limit(100), None).await.err(),
+        inspector.backup(&backup, |_| ()).await.err(),
+        inspector.backup_to(Vec::new(), |_| ()).await.err(),
+    ] {
+        let error = error.ok_or("the page was read")?.to_string();
+        assert!(
+            error.contains("store.redb` is damaged (a page cannot be decoded)") && error.contains("Keep a copy"),
+            "{error}"
+        );
+    }
+    assert!(!backup.exists());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_check_of_a_directory_finds_a_changed_record() -> Result {
+    let site = Site::new().await?;
+    Inspector::open(site.dir.path()).await?.check_directory(&["note"]).await?;
+    site.change_note("store.redb", 30)?;
+    let checked = Inspector::open(site.dir.path()).await?.check_directory(&["note"]).await;
+    assert!(checked.is_err_and(|error| error.to_string().contains("store.redb` is damaged (its rows")));
     Ok(())
 }
 

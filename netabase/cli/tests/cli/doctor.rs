@@ -147,6 +147,38 @@ async fn damaged_file() -> Result {
     Ok(())
 }
 
+/// Regression test: an export printed the panic of redb, and one with wrong records ended like a complete one.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_of_a_damaged_file_does_not_look_complete() -> Result {
+    let cluster = Cluster::start(1, 500).await?;
+    cluster.stop(0).await?;
+    let cli = Cli::in_dir(cluster.path(0));
+    let path = cluster.path("0/store.redb");
+
+    let mut undecodable = fs::read(&path)?;
+    for page in undecodable.chunks_mut(4_096) {
+        if page.windows(9).any(|text| text == b"user-250@") && page.windows(4).any(|text| text == b"Rome") {
+            page.fill(0xff);
+        }
+    }
+    flip_bits(&path)?;
+
+    for (bytes, cause) in [(undecodable, "a page cannot be decoded"), (fs::read(&path)?, "its rows do not match")] {
+        fs::write(&path, bytes)?;
+        let message = format!("store.redb` is damaged ({cause}");
+        let json = cli.run("export", "").await?;
+        json.assert_failure(1, &message);
+        json.assert_failure(1, "The export is incomplete");
+        assert!(!json.errors.contains("panicked") && !json.output.contains(r#""end":"#), "{json:?}");
+
+        let csv = cli.run("export account --csv", "").await?;
+        csv.assert_failure(1, &message);
+        assert_eq!(csv.output, "");
+        cli.text("export post").await?;
+    }
+    Ok(())
+}
+
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn quarantined_node() -> Result {

@@ -137,6 +137,7 @@ impl Cli {
             .env_remove("NETABASE_INVITE")
             .env_remove("NETABASE_MEMBERS_FILE")
             .env_remove("NETABASE_PEERS")
+            .env_remove("RUST_BACKTRACE")
             .envs(self.invite.iter().map(|invite| ("NETABASE_INVITE", invite)));
         if let Some(dir) = &self.dir {
             command.arg("--dir").arg(dir);

@@ -123,7 +123,7 @@ impl Batch<'_> {
             self.count_unread(record, None, effect.original.as_ref())?;
             let row = Row::new(record, key, write.timestamp, write.sequence, content);
             bytes += row.bytes();
-            self.store(&row, Some(write), effect);
+            self.store_keeping_checksum(&row, Some(write), effect);
             if bytes >= STEP_BYTES {
                 return Ok(Some(row_key));
             }

@@ -107,6 +107,7 @@ impl Batch<'_> {
         let bytes = changes.change.as_ref().map_or(0, Change::encoded_bytes);
         changes.remove(layout::timestamp_key(record, key));
         changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
+        changes.remove(layout::checksum_key(write.position()));
         changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
         self.draft.write(changes);
         self.is_changed = true;

@@ -21,6 +21,7 @@ pub(crate) fn lose_records(engine: Arc<dyn Engine>, mut is_lost: impl FnMut() ->
         }
         lost += 1;
         rows.push(layout::write_key(row.timestamp.writer, row.sequence));
+        rows.push(layout::checksum_key(row.position()));
         if let Content::Contribution(_) = row.content {
             rows.push(layout::contribution_key(row.record, &row.key, row.author().0));
         } else {

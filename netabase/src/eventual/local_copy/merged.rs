@@ -224,7 +224,7 @@ impl Batch<'_> {
         if effect.original != write.original || effect.changes != WriteSet::default() {
             self.count_unread(record, write.original.as_ref(), effect.original.as_ref())?;
             let row = Row::new(record, key, write.timestamp, write.sequence, content);
-            self.store(&row, Some(write), effect);
+            self.store_keeping_checksum(&row, Some(write), effect);
         }
         Ok(())
     }
@@ -255,6 +255,7 @@ impl Batch<'_> {
         let (mut changes, (author, _)) = (WriteSet::default(), row.author());
         changes.remove(layout::contribution_key(row.record, &row.key, author));
         changes.remove(layout::write_key(row.timestamp.writer, row.sequence));
+        changes.remove(layout::checksum_key(row.position()));
         changes.remove(layout::relay_key(row.record, &row.key, author));
         changes.remove(layout::author_key(row.position()));
         // Also without a key for folds: a restored copy has none, and the fold has the text of the record.

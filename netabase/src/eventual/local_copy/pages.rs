@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::checksums::has_changed;
 use super::in_order::InOrder;
 use super::stored::{contribution_at, current_write, damaged, stored_times};
 use crate::error::Result;
@@ -106,17 +107,35 @@ pub(super) struct RowReader<'v> {
     view: &'v View,
     timestamps: InOrder<'v>,
     records: InOrder<'v>,
+    checksums: InOrder<'v>,
     has_field_times: bool,
 }
 
 impl<'v> RowReader<'v> {
     pub(super) fn new(view: &'v View) -> Result<Self> {
         let has_field_times = view.scan_prefix(&layout::field_times_prefix())?.next().is_some();
-        Ok(RowReader { view, timestamps: InOrder::new(view), records: InOrder::new(view), has_field_times })
+        Ok(RowReader {
+            view,
+            timestamps: InOrder::new(view),
+            records: InOrder::new(view),
+            checksums: InOrder::new(view),
+            has_field_times,
+        })
     }
 
-    /// Returns `None` if the disk has lost or damaged the row.
+    /// Returns `None` if the disk has lost the row. Fails if the row does not match its checksum.
     pub(super) fn read(&mut self, position: WritePosition, record: RecordId, key: Bytes) -> Result<Option<Row>> {
+        let row = self.read_unchecked(position, record, key)?.filter(|row| row.position() == position);
+        let Some(row) = row else { return Ok(None) };
+
+        let checksum = self.checksums.get(&layout::checksum_key(position))?;
+        if checksum.is_some_and(|checksum| has_changed(&row, &checksum)) {
+            return Err(damaged());
+        }
+        Ok(Some(row))
+    }
+
+    fn read_unchecked(&mut self, position: WritePosition, record: RecordId, key: Bytes) -> Result<Option<Row>> {
         let stored = self.timestamps.get(&layout::timestamp_key(record, &key))?;
         let write = stored.map(|stored| layout::split_timestamp_value(&stored).ok_or_else(damaged)).transpose()?;
         let Some(write) = write.filter(|write| write.position() == position) else {

@@ -69,6 +69,7 @@ impl Batch<'_> {
             let mut changes = WriteSet::default();
             changes.remove(row_key);
             changes.remove(layout::write_key(writer, write.sequence));
+            changes.remove(layout::checksum_key(write.position()));
             self.draft.write(changes);
             self.is_changed = true;
             let mut dropped = Vector::default();

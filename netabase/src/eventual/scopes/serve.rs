@@ -67,7 +67,8 @@ pub(crate) async fn serve_device(
         }
         Ok(Request::Fetch { scope, .. } | Request::Names { scope, .. }) if !may_read(&scope) => Answer::Unavailable,
         Ok(Request::Fetch { scope, above, bytes_max }) => {
-            Answer::Page(scope_page(&records.durable_view(), ScopeId::of(&scope), &above, limited(bytes_max))?)
+            let page = scope_page(&records.durable_view(), ScopeId::of(&scope), &above, limited(bytes_max));
+            Answer::Page(page.inspect_err(|error| records.on_read_error(error))?)
         }
         Ok(Request::Names { scope, from, bytes_max }) => {
             Answer::Names(scope_names(&records.durable_view(), ScopeId::of(&scope), from, limited(bytes_max))?)

@@ -92,7 +92,7 @@ impl Node {
     }
 
     /// Changes a row on the disk, as a fault would, and restarts the node.
-    fn damage(&mut self, row_key: Bytes, row: Option<Bytes>) {
+    pub(super) fn damage(&mut self, row_key: Bytes, row: Option<Bytes>) {
         self.disk.write(&mut [(row_key, row)].into_iter(), true).expect("in memory");
         self.restart();
     }

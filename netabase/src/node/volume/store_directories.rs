@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use std::sync::Arc;
 
+use super::{FJALL, SLED};
 use crate::directory::Directory;
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::storage::{Engine, StoreError};
@@ -26,6 +27,15 @@ pub(in crate::node) fn stores_in(directory: &Path, name: &str) -> Vec<PathBuf> {
 impl Directory {
     pub(super) fn stores(&self, name: &str) -> Vec<PathBuf> {
         stores_in(&self.path, name)
+    }
+
+    /// Watches the file that the engine keeps open. It creates and removes the others by itself.
+    pub(super) fn watch_store_directories(&self) {
+        for (name, file) in [(SLED, "rows/db"), (FJALL, "fjall/lock")] {
+            if let Some(store) = self.stores(name).last().and_then(|store| store.file_name()) {
+                self.watched.watch(Path::new(store).join(file));
+            }
+        }
     }
 
     #[cfg(any(feature = "fjall", feature = "sled"))]

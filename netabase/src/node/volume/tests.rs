@@ -263,3 +263,30 @@ fn an_installed_store_replaces_the_directory_in_use() -> Result<()> {
     }
     Ok(())
 }
+
+#[cfg(unix)]
+#[test]
+fn files_that_the_node_replaces_are_not_lost() -> Result<()> {
+    let root = TempDir::new().unwrap();
+    let directory = open_compacting(&root)?;
+    let engine = directory.open_store(StoreKind::Redb)?;
+    let id = || system::file_id(&directory.file(REDB)).unwrap();
+    let first = id();
+    let began = Instant::now();
+    while id() == first {
+        assert!(began.elapsed() < Duration::from_secs(60), "the file was not compacted");
+        engine.write(&mut [(Bytes::from("z"), Some(vec![7; 1 << 20].into()))].into_iter(), true).unwrap();
+    }
+    assert!(directory.watched.take_lost().is_empty());
+
+    drop(directory.create_new_store(StoreKind::Redb)?);
+    directory.install_new_store(StoreKind::Redb, 1, ReplacedStore::Gone)?;
+    drop(directory.open_log().unwrap());
+    directory.rename_unusable_log()?;
+    assert!(directory.watched.take_lost().is_empty());
+
+    let _installed = directory.open_store(StoreKind::Redb)?;
+    fs::remove_file(directory.file(REDB)).unwrap();
+    assert_eq!(directory.watched.take_lost(), [Path::new(REDB)]);
+    Ok(())
+}

@@ -8,8 +8,8 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 use super::*;
-use crate::storage::CACHE_BYTES;
 use crate::storage::conformance::fixture::{Row, Scratch, files, key, mixed, write};
+use crate::storage::{CACHE_BYTES, Scrubbed, Store};
 
 pub(in crate::storage) fn scratch() -> Scratch<FjallEngine> {
     Scratch::new(|path| FjallEngine::open_directory(path, CACHE_BYTES))
@@ -171,4 +171,37 @@ fn a_damaged_database_is_refused_or_older_and_never_panics() {
     }
     println!("{refused} refused, {older} older, {same} unharmed");
     assert!(refused > 20 && older > 0);
+}
+
+/// Regression test: the check in the background read cached blocks, so the damage showed only at the next start.
+#[test]
+fn a_changed_or_deleted_table_is_found_although_its_rows_are_cached() {
+    use ::fjall::AbstractTree;
+
+    let directory = TempDir::new().unwrap();
+    let engine = Arc::new(open(directory.path()).unwrap());
+    let store = Store::open(engine.clone()).unwrap();
+    // One table comes from the memtable, and one from this large write. The checksum of the rows does not cover its key.
+    engine.write(&mut [(Bytes::from("z"), Some(vec![7; INGESTED_BYTES_MIN].into()))].into_iter(), true).unwrap();
+    let scrubbed = store.scrubbed().upgrade().unwrap();
+    let pass = || {
+        while scrubbed.step(u64::MAX)? == Scrubbed::Partly {}
+        Ok::<(), StoreError>(())
+    };
+    pass().unwrap();
+
+    // Afterwards, no thread of fjall replaces a table.
+    engine.database.rows().major_compact().unwrap();
+    pass().unwrap();
+    let table = engine.database.rows().tree.current_version().iter_tables().next().unwrap().path.to_path_buf();
+    let mut bytes = fs::read(&table).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&table, bytes).unwrap();
+    assert!(matches!(pass(), Err(StoreError::Damaged(_))));
+    fs::remove_file(&table).unwrap();
+    assert!(matches!(pass(), Err(StoreError::Damaged(_))));
+
+    // A node removes a replaced store like this.
+    fs::remove_file(directory.path().join("lock")).unwrap();
+    pass().unwrap();
 }

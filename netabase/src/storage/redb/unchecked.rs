@@ -6,7 +6,7 @@ use std::sync::Arc;
 use redb::{Builder, Database, StorageBackend};
 
 use super::{LOG_CACHE_BYTES, from_database};
-use crate::storage::catch_panic::catch_panic;
+use crate::storage::catch_panic::{catch_page_panic, catch_panic};
 use crate::storage::engine::StoreError;
 use crate::storage::read_only::ReadOnlyFile;
 
@@ -18,7 +18,7 @@ impl UncheckedDatabase {
     pub(crate) fn open(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
         let file = ReadOnlyFile::new(file)?;
         let open = || Builder::new().set_cache_size(LOG_CACHE_BYTES).create_with_backend(file).map_err(from_database);
-        Ok(UncheckedDatabase(Some(catch_panic("opening the database", open)?)))
+        Ok(UncheckedDatabase(Some(catch_page_panic(open)?)))
     }
 }
 

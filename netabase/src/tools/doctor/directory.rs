@@ -150,7 +150,8 @@ fn of_log(node: &StoppedNode) -> Option<Finding> {
         return finding(Fault::DamagedFile, problem, &format!("{}.", repair_advice()));
     }
 
-    let end = Some(mirror.end()).filter(|end| *end > applied)?;
+    // A store in memory is built from the log at every start.
+    let end = Some(mirror.end()).filter(|end| *end > applied && !node.directory.has_memory_store())?;
     let problem =
         format!("The node stopped during writes: its records are at round {applied}, and its log at round {end}.");
     finding(Fault::UnappliedLog, problem, "Nothing is lost. Start the node, and it applies the rest.")
@@ -161,7 +162,10 @@ pub(super) fn in_cluster(node: &StoppedNode, survey: &Survey) -> Vec<Finding> {
     let (member, schema) = (node.metadata.as_ref().map(|metadata| metadata.peer), node.catalog.summary());
     let mut findings = Vec::new();
     let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));
-    if let Some((ours, theirs)) = survey.answers().find_map(|(_, health)| schema.difference(&health.schema)) {
+    // The schema is part of the store.
+    if !node.directory.has_memory_store()
+        && let Some((ours, theirs)) = survey.answers().find_map(|(_, health)| schema.difference(&health.schema))
+    {
         report(
             Fault::OtherSchema,
             &format!("The directory has {ours}, but the cluster has {theirs}."),

@@ -70,7 +70,10 @@ impl Batch<'_> {
         }
         match contribution_at(&self.draft, position, record, key)?.filter(|row| row.position() == position) {
             Some(row) => self.remove_contribution(&row),
-            None => self.set_row(layout::write_key(position.0, position.1), None),
+            None => {
+                self.set_row(layout::write_key(position.0, position.1), None);
+                self.set_row(layout::checksum_key(position), None);
+            }
         }
         Ok(0)
     }

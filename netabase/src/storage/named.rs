@@ -1,0 +1,77 @@
+//! An engine for tools, whose errors name its file and the remedy. A tool reads a file without checking its pages first.
+
+use std::ops::Bound;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::catch_panic::catch_panic;
+use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
+
+/// A file of records, and what to do if it is damaged.
+#[derive(Debug)]
+pub(crate) struct NamedFile {
+    pub(crate) path: PathBuf,
+    pub(crate) advice: String,
+}
+
+impl NamedFile {
+    pub(crate) fn explain(&self, error: StoreError) -> StoreError {
+        let StoreError::Damaged(what) = error else { return error };
+        StoreError::Explained(format!("`{}` is damaged ({what}). {}", self.path.display(), self.advice))
+    }
+
+    pub(crate) fn wrap(self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
+        Arc::new(NamedEngine { engine: Some(engine), file: Arc::new(self) })
+    }
+}
+
+#[derive(Debug)]
+struct NamedEngine {
+    engine: Option<Arc<dyn Engine>>,
+    file: Arc<NamedFile>,
+}
+
+impl NamedEngine {
+    fn engine(&self) -> &dyn Engine {
+        self.engine.as_deref().expect("only `drop` takes the engine")
+    }
+}
+
+impl Engine for NamedEngine {
+    fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        let snapshot = self.engine().snapshot().map_err(|error| self.file.explain(error))?;
+        Ok(Arc::new(NamedSnapshot { snapshot, file: Arc::clone(&self.file) }))
+    }
+
+    fn write(&self, rows: &mut dyn Iterator<Item = NewRow>, sync: bool) -> Result<(), StoreError> {
+        self.engine().write(rows, sync).map_err(|error| self.file.explain(error))
+    }
+}
+
+impl Drop for NamedEngine {
+    fn drop(&mut self) {
+        // redb commits when it closes, and that can panic on damaged pages.
+        let _ = catch_panic("closing the database", || {
+            drop(self.engine.take());
+            Ok(())
+        });
+    }
+}
+
+struct NamedSnapshot {
+    snapshot: Arc<dyn Snapshot>,
+    file: Arc<NamedFile>,
+}
+
+impl Snapshot for NamedSnapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.snapshot.get(key).map_err(|error| self.file.explain(error))
+    }
+
+    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+        let rows = self.snapshot.scan(lower, upper, reverse).map_err(|error| self.file.explain(error))?;
+        Ok(Box::new(rows.map(|row| row.map_err(|error| self.file.explain(error)))))
+    }
+}
