@@ -32,6 +32,8 @@ mod kind;
 pub(crate) mod layout;
 mod marks;
 mod memory;
+#[cfg(feature = "tools")]
+mod named;
 mod numbers;
 #[cfg(target_family = "wasm")]
 pub(crate) mod opfs;
@@ -83,6 +85,8 @@ pub use kind::StoreKind;
 pub(crate) use layout::ROUND_MAX;
 pub(crate) use marks::{Doomed, Mark, PendingRemoval, RemovalPhase, Ticket};
 pub(crate) use memory::MemoryEngine;
+#[cfg(feature = "tools")]
+pub(crate) use named::NamedFile;
 pub(crate) use numbers::{KEPT_NUMBER_MAX, as_number, raise_counter};
 pub(crate) use patch::{Base, Patch};
 pub(crate) use patched::PatchedEngine;
