@@ -1,6 +1,7 @@
 //! Clients of a cluster.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::Cluster;
 use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
@@ -8,7 +9,7 @@ use crate::cluster::Role;
 use crate::error::{Error, Result};
 use crate::handle::Netabase;
 use crate::network::Identity;
-use crate::schema::Schema;
+use crate::schema::{Catalog, Schema};
 
 impl<S: Schema> Cluster<S> {
     /// Returns the handle of a new client that may read and write. A client holds no data and sends its requests to one
@@ -65,6 +66,23 @@ impl<S: Schema> Cluster<S> {
         self.connect(Role::Reader, "").await
     }
 
+    /// Returns the records as the command line gets them: through an admin client that has no Rust types.
+    ///
+    /// # Errors
+    /// As [`Cluster::client`].
+    #[cfg(feature = "tools")]
+    #[doc(hidden)]
+    pub async fn tool(&self) -> Result<crate::handle::JsonRecords> {
+        let connect = |catalog| self.connect_with(catalog, Identity::generate(), Role::Admin, "", None);
+        let client = connect(Catalog::new(&[])?).await?;
+        let description = client.shared.describe().await?;
+        client.shut_down().await;
+
+        let catalog = Catalog::described(description.descriptor, &description.eventual);
+        let origin = crate::handle::Origin::from(connect(catalog.clone()).await?);
+        Ok(crate::handle::JsonRecords::new(origin.0, catalog))
+    }
+
     /// Returns how many watches the running nodes serve, for themselves and for clients. Watches of eventually consistent
     /// records do not count.
     #[must_use]
@@ -83,6 +101,17 @@ impl<S: Schema> Cluster<S> {
         token: &str,
         files: Option<CopyFiles>,
     ) -> Result<Netabase<S>> {
+        self.connect_with(self.catalog.clone(), identity, role, token, files).await.map(Netabase::of)
+    }
+
+    async fn connect_with(
+        &self,
+        catalog: Catalog,
+        identity: Identity,
+        role: Role,
+        token: &str,
+        files: Option<CopyFiles>,
+    ) -> Result<Arc<Client>> {
         let known_cluster = files.as_ref().and_then(CopyFiles::cluster);
         if known_cluster.is_none() {
             self.admit(identity.peer_id(), role).await?;
@@ -91,7 +120,7 @@ impl<S: Schema> Cluster<S> {
         let cluster =
             known_cluster.or_else(|| self.hosts.iter().find_map(|host| host.node.as_ref()).map(|node| node.cluster));
         let parts = ClientParts {
-            catalog: self.catalog.clone(),
+            catalog,
             identity,
             target: ClientTarget {
                 cluster: cluster.ok_or(Error::ShutDown)?,
@@ -104,6 +133,6 @@ impl<S: Schema> Cluster<S> {
             files,
             members_file: None,
         };
-        Ok(Netabase::of(Client::connect(parts).await?))
+        Client::connect(parts).await
     }
 }

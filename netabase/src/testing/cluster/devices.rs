@@ -64,6 +64,16 @@ impl<S: Schema> Cluster<S> {
         device.machine.clone().run(self.connect_as(device.identity.clone(), Role::Client, token, Some(files))).await
     }
 
+    /// Like [`client_with_copy`](Self::client_with_copy), on the simulated disk of a device.
+    ///
+    /// # Errors
+    /// As [`Connect::data_dir`](crate::Connect::data_dir).
+    #[doc(hidden)]
+    pub async fn start_copy(&self, device: &Device) -> Result<Netabase<S>> {
+        let files = CopyFiles::on_disk(Arc::new(device.disks.mount()), device.identity.clone())?;
+        device.machine.clone().run(self.connect_as(device.identity.clone(), Role::Client, "", Some(files))).await
+    }
+
     /// Drops all messages between a device and the nodes, until [`heal`](Self::heal).
     pub fn take_offline(&self, device: &Device) {
         for node in (0..self.len()).map(|host| self.peer_id(host)) {

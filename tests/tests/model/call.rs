@@ -1,0 +1,225 @@
+//! Calls and their outcomes as plain data, which both the model and the ways to the library take.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// A record as a JSON object.
+pub(crate) type Row = Value;
+pub(crate) type Key = Vec<u64>;
+
+/// A record type of the schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) enum Table {
+    Member,
+    Project,
+    Issue,
+    Claim,
+    Task,
+    Note,
+}
+
+impl Table {
+    pub(crate) const AGREED: [Table; 4] = [Table::Member, Table::Project, Table::Issue, Table::Claim];
+
+    pub(crate) fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    pub(crate) fn is_eventual(self) -> bool {
+        !Table::AGREED.contains(&self)
+    }
+
+    pub(crate) fn is_generated(self) -> bool {
+        matches!(self, Table::Project | Table::Issue)
+    }
+
+    pub(crate) fn key_fields(self) -> &'static [&'static str] {
+        match self {
+            Table::Member => &["user", "team"],
+            Table::Note => &["team", "id"],
+            _ => &["id"],
+        }
+    }
+
+    pub(crate) fn key_of(self, row: &Row) -> Key {
+        self.key_fields().iter().map(|field| number(&row[field])).collect()
+    }
+}
+
+pub(crate) fn number(value: &Value) -> u64 {
+    value.as_u64().unwrap_or_else(|| panic!("{value} is not a number"))
+}
+
+/// Returns the elements of a list or an `Option`, or else the value itself.
+pub(crate) fn elements(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(elements) => elements,
+        value => std::slice::from_ref(value),
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Call {
+    pub(crate) table: Table,
+    pub(crate) op: Op,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) enum Op {
+    Get(Key),
+    GetAll(Vec<Key>),
+    Query(Select),
+    First(Select),
+    Count(Select),
+    /// Groups by the first field of the index.
+    CountBy(Select),
+    /// Reads all pages. The limit is the size of one.
+    Pages(Select),
+    Stream(Select),
+    Explain(Select),
+    /// Reads the record from its last write.
+    History(Key),
+    /// Runs the query on a new backup.
+    Backup(Select),
+
+    Put(Row),
+    /// A put in JSON of a record whose merged fields were read as empty.
+    PutChanged(Row),
+    Insert(Row),
+    Create(Row),
+    Update(Key, Edit),
+    Remove(Key),
+    PutAll(Vec<Row>),
+    Import(Vec<Row>),
+    RemoveAll(Select),
+
+    Transaction(Transaction),
+    /// A transaction over HTTP, which ends at its first refusal.
+    Operations(Vec<Call>),
+}
+
+impl Op {
+    pub(crate) fn writes(&self) -> bool {
+        match self {
+            Op::Transaction(transaction) => transaction.calls.iter().any(|call| call.op.writes()),
+            Op::Put(_) | Op::PutChanged(_) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
+            Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::Operations(_) => true,
+            _ => false,
+        }
+    }
+}
+
+/// The closure continues after a refused call.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Transaction {
+    pub(crate) calls: Vec<Call>,
+    pub(crate) aborts: bool,
+    pub(crate) uses_try: bool,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) enum Edit {
+    Set(String, Value),
+    /// Raises the priority, from 3 back to 0. The result shows a lost update.
+    Raise,
+    Like,
+}
+
+impl Edit {
+    pub(crate) fn apply(&self, mut row: Row) -> Row {
+        match self {
+            Edit::Set(field, value) => row[field] = value.clone(),
+            Edit::Raise => row["priority"] = json!((number(&row["priority"]) + 1) % 4),
+            Edit::Like => row["likes"] = json!(number(&row["likes"]) + 1),
+        }
+        row
+    }
+}
+
+/// A query.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct Select {
+    pub(crate) by: Selection,
+    pub(crate) and: Option<Selection>,
+    pub(crate) and_not: Option<Selection>,
+    pub(crate) reverse: bool,
+    pub(crate) limit: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Selection {
+    /// An index or a filter. `None` selects by the key.
+    pub(crate) index: Option<&'static str>,
+    pub(crate) bounds: Bounds,
+}
+
+/// Which values of the first field are selected. A range excludes its end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub(crate) enum Bounds {
+    #[default]
+    Any,
+    Is(u64),
+    Between(u64, u64),
+    /// The first of two fields, and a range of the second one.
+    Leading(u64, u64, u64),
+    Text(&'static str),
+    StartsWith(&'static str),
+    Words(&'static str),
+    Missing,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    Returned(Value),
+    /// A write has succeeded on a handle that returns no details.
+    Done,
+    Refused(Refusal),
+    /// The outcomes in the last run of the closure, and the error of the transaction.
+    Transaction(Vec<Outcome>, Option<Refusal>),
+}
+
+impl Outcome {
+    pub(crate) fn of(value: impl Serialize) -> Outcome {
+        Outcome::Returned(json!(value))
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        matches!(self, Outcome::Refused(_) | Outcome::Transaction(_, Some(_)))
+    }
+}
+
+/// The names in JSON are the codes of the HTTP API.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Refusal {
+    AlreadyExists,
+    UniqueViolation,
+    MissingReference,
+    StillReferenced,
+    CascadeTooLarge,
+    NotAllowed,
+    InvalidRequest,
+    ConditionFailed,
+    Aborted,
+    /// The model never accepts this.
+    Other(String),
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let calls = match &self.op {
+            Op::Transaction(Transaction { calls, .. }) | Op::Operations(calls) => calls,
+            op => return write!(f, "{:?} {}", self.table, show(op)),
+        };
+        f.write_str("transaction")?;
+        calls.iter().try_for_each(|call| write!(f, "\n{:17}{call}", ""))
+    }
+}
+
+/// Returns a short text for the timeline.
+pub(crate) fn show(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("all maps have text keys").replace('"', "")
+}

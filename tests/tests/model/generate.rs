@@ -1,0 +1,172 @@
+//! Draws random calls. It reads the model, so that most calls concern stored records.
+
+mod values;
+
+use netabase::testing::Random;
+
+use self::values::Values;
+use crate::call::{Call, Op, Row, Select, Table, Transaction};
+use crate::reference::{Caller, Model, RowId};
+
+/// An [`Op`] without its arguments.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Kind {
+    Get,
+    GetAll,
+    Query,
+    First,
+    Count,
+    CountBy,
+    Pages,
+    Stream,
+    Explain,
+    History,
+    Backup,
+    Put,
+    PutChanged,
+    Insert,
+    Create,
+    Update,
+    Remove,
+    PutAll,
+    Import,
+    RemoveAll,
+    Transaction,
+    Operations,
+}
+
+impl Kind {
+    /// The reads that all typed handles have.
+    pub(crate) const READS: &[Kind] =
+        &[Kind::Get, Kind::GetAll, Kind::Query, Kind::First, Kind::Count, Kind::CountBy, Kind::Pages];
+    /// The writes of a transaction.
+    pub(crate) const WRITES: &[Kind] =
+        &[Kind::Put, Kind::Insert, Kind::Create, Kind::Update, Kind::Remove, Kind::RemoveAll];
+
+    pub(crate) fn exists_for(self, table: Table) -> bool {
+        match self {
+            Kind::Create => table.is_generated(),
+            Kind::Transaction | Kind::Operations => !table.is_eventual(),
+            _ => true,
+        }
+    }
+}
+
+pub(crate) fn pick<T: Clone>(random: &mut Random, choices: &[T]) -> T {
+    choices[random.index(choices.len())].clone()
+}
+
+pub(crate) fn agreed_table(random: &mut Random) -> Table {
+    use Table::{Claim, Issue, Member, Project};
+    pick(random, &[Member, Project, Project, Project, Issue, Issue, Issue, Issue, Claim, Claim])
+}
+
+pub(crate) struct Generator<'g> {
+    random: &'g mut Random,
+    /// Includes the earlier writes of the call that is being drawn.
+    model: Model,
+    caller: Caller,
+    /// The record that the calls of one step prefer, so that they affect each other.
+    focus: Option<RowId>,
+}
+
+impl<'g> Generator<'g> {
+    pub(crate) fn new(random: &'g mut Random, model: &Model, caller: Caller, focus: Option<RowId>) -> Self {
+        Generator { random, model: model.clone(), caller, focus }
+    }
+
+    pub(crate) fn values(&mut self) -> Values<'_> {
+        Values { random: self.random, model: &self.model, user: self.caller.user, focus: self.focus.as_ref() }
+    }
+
+    pub(crate) fn call(&mut self, kind: Kind, table: Table) -> Call {
+        let mut values = self.values();
+        let op = match kind {
+            Kind::Get => Op::Get(values.key(table)),
+            Kind::GetAll => Op::GetAll((0..values.random.below(6)).map(|_| values.key(table)).collect()),
+            Kind::Query => Op::Query(values.select(table)),
+            Kind::First => Op::First(values.select(table)),
+            Kind::Count => Op::Count(values.select(table)),
+            Kind::CountBy => Op::CountBy(values.select_groups(table)),
+            Kind::Pages => Op::Pages(Select { limit: Some(1 + values.random.index(5)), ..values.select(table) }),
+            Kind::Stream => Op::Stream(values.select(table)),
+            Kind::Explain => Op::Explain(values.select(table)),
+            Kind::History => Op::History(values.key(table)),
+            Kind::Backup => Op::Backup(values.select(table)),
+            Kind::Put => Op::Put(values.row(table)),
+            Kind::PutChanged => Op::PutChanged(values.row(table)),
+            Kind::Insert => Op::Insert(values.row(table)),
+            Kind::Create => Op::Create(values.row(table)),
+            Kind::Update => Op::Update(values.key(table), values.edit(table)),
+            Kind::Remove => Op::Remove(values.key(table)),
+            Kind::RemoveAll => Op::RemoveAll(values.select(table)),
+            Kind::PutAll => Op::PutAll(self.independent_rows(table)),
+            Kind::Import => Op::Import(self.independent_rows(table)),
+            Kind::Transaction => {
+                let count = 1 + self.random.index(5);
+                let calls = self.calls(count, table, &[Kind::READS, Kind::WRITES, Kind::WRITES].concat());
+                let aborts = self.random.happens(150);
+                Op::Transaction(Transaction { calls, aborts, uses_try: self.random.happens(500) })
+            }
+            Kind::Operations => {
+                let count = 2 + self.random.index(2);
+                Op::Operations(self.calls(count, table, &[Kind::Put, Kind::Create, Kind::Remove]))
+            }
+        };
+        Call { table, op }
+    }
+
+    /// Returns a transaction with this many calls of one kind for each table.
+    pub(crate) fn bulk(&mut self, kind: Kind, counts: &[(Table, usize)], aborts: bool) -> Call {
+        let tables = counts.iter().flat_map(|&(table, count)| std::iter::repeat_n(table, count));
+        let calls = tables.map(|table| self.next_in_transaction(kind, table)).collect();
+        Call { table: counts[0].0, op: Op::Transaction(Transaction { calls, aborts, uses_try: false }) }
+    }
+
+    fn calls(&mut self, count: usize, preferred: Table, kinds: &[Kind]) -> Vec<Call> {
+        let mut calls = Vec::new();
+        while calls.len() < count {
+            let table = if self.random.happens(650) { preferred } else { agreed_table(self.random) };
+            let kind = pick(self.random, kinds);
+            if kind.exists_for(table) {
+                calls.push(self.next_in_transaction(kind, table));
+            }
+        }
+        calls
+    }
+
+    fn next_in_transaction(&mut self, kind: Kind, table: Table) -> Call {
+        let call = self.call(kind, table);
+        // The number of a new record is not known yet.
+        if call.op.writes() && kind != Kind::Create {
+            let effect = self.model.effect(self.caller, &call);
+            if !effect.is_refused() {
+                self.model.apply(effect);
+            }
+        }
+        call
+    }
+
+    /// `put_records` stores its records in any order, and may store some after a refused one. So no record depends on another
+    /// one, and only the last one can be refused.
+    fn independent_rows(&mut self, table: Table) -> Vec<Row> {
+        let mut after = self.model.clone();
+        let mut rows: Vec<Row> = Vec::new();
+        for _ in 0..2 + self.random.below(6) {
+            let row = self.values().row(table);
+            let put = Call { table, op: Op::Put(row.clone()) };
+            let effect = after.effect(self.caller, &put);
+            let is_repeated = rows.iter().any(|other| table.key_of(other) == table.key_of(&row));
+            if is_repeated || effect.is_refused() != self.model.effect(self.caller, &put).is_refused() {
+                continue;
+            }
+
+            rows.push(row);
+            if effect.is_refused() {
+                break;
+            }
+            after.apply(effect);
+        }
+        rows
+    }
+}

@@ -1,0 +1,182 @@
+//! Draws keys, records and queries. Each field has few values, so that records collide and queries find something.
+
+use netabase::testing::Random;
+use serde_json::json;
+
+use super::pick;
+use crate::call::{Bounds, Edit, Key, Row, Select, Selection, Table};
+use crate::reference::{FAR_FUTURE_SECONDS, Model, RowId};
+
+const LABELS: &[&str] = &["bug", "bugfix", "docs", "ui"];
+const WORDS: &[&str] = &["Crash", "crashes", "café", "CAFE", "start"];
+const NAMES: &[&str] = &["app", "App", "web", "WEB", "cli", "docs", "ops", "site"];
+
+pub(crate) struct Values<'v> {
+    pub(super) random: &'v mut Random,
+    pub(super) model: &'v Model,
+    pub(super) user: Option<u64>,
+    pub(super) focus: Option<&'v RowId>,
+}
+
+impl Values<'_> {
+    /// Returns mostly the key of a stored record.
+    pub(crate) fn key(&mut self, table: Table) -> Key {
+        self.key_with(table, 800)
+    }
+
+    pub(crate) fn key_with(&mut self, table: Table, stored_per_thousand: u64) -> Key {
+        if let Some((_, key)) = self.focus.filter(|focus| focus.0 == table && self.random.happens(850)) {
+            return key.clone();
+        }
+        let stored: Vec<_> = self.model.rows(table).collect();
+        if !stored.is_empty() && self.random.happens(stored_per_thousand) {
+            return table.key_of(pick(self.random, &stored));
+        }
+
+        let highest = self.model.highest_number(table);
+        match table {
+            Table::Member => vec![self.up_to(2), self.up_to(2)],
+            Table::Note => vec![self.up_to(2), self.up_to(4)],
+            Table::Claim => vec![self.up_to(4)],
+            Table::Task => vec![self.up_to(8)],
+            _ if self.random.happens(200) => vec![self.random.below(highest + 1)],
+            // A key just above the highest one could be a number that a running call has taken.
+            _ => vec![highest + 1_000],
+        }
+    }
+
+    fn up_to(&mut self, last: u64) -> u64 {
+        1 + self.random.below(last)
+    }
+
+    fn target(&mut self, table: Table) -> u64 {
+        self.key_with(table, 960)[0]
+    }
+
+    fn optional_target(&mut self, table: Table) -> Option<u64> {
+        self.random.happens(300).then(|| self.target(table))
+    }
+
+    fn some_of(&mut self, texts: &[&'static str]) -> Vec<&'static str> {
+        (0..self.random.below(3)).map(|_| pick(self.random, texts)).collect()
+    }
+
+    pub(super) fn row(&mut self, table: Table) -> Row {
+        let mut row = match table {
+            Table::Member => json!({"may_write": self.random.happens(850)}),
+            Table::Project => json!({"owner": self.owner(), "name": pick(self.random, NAMES)}),
+            Table::Issue => json!({
+                "owner": self.owner(),
+                "project": self.target(Table::Project),
+                "parent": self.optional_target(Table::Issue),
+                "duplicate_of": self.optional_target(Table::Issue),
+                "labels": self.some_of(LABELS),
+                "title": self.some_of(WORDS).join(", "),
+                "priority": self.random.below(4),
+            }),
+            Table::Claim => {
+                let expires = pick(self.random, &[None, None, Some(FAR_FUTURE_SECONDS), Some(1)]);
+                json!({
+                    "owner": self.owner(),
+                    "issue": self.target(Table::Issue),
+                    "paid_by": self.optional_target(Table::Project),
+                    "desk": self.random.below(4),
+                    "expires": expires.map(|seconds| json!({"secs_since_epoch": seconds, "nanos_since_epoch": 0})),
+                })
+            }
+            Table::Task => json!({"owner": self.owner(), "priority": self.random.below(2)}),
+            Table::Note => json!({
+                "owner": self.owner(),
+                "priority": self.random.below(2),
+                "likes": self.random.below(4),
+                "readers": (1..=2).filter(|_| self.random.happens(300)).collect::<Vec<u64>>(),
+            }),
+        };
+        for (field, value) in table.key_fields().iter().zip(self.key_with(table, 200)) {
+            row[field] = json!(value);
+        }
+        row
+    }
+
+    fn owner(&mut self) -> u64 {
+        match self.user {
+            Some(user) if self.random.happens(500) => user,
+            _ => pick(self.random, &[0, 0, 0, 0, 0, 0, 1, 2]),
+        }
+    }
+
+    pub(super) fn edit(&mut self, table: Table) -> Edit {
+        let fields: &[&str] = match table {
+            Table::Note if self.random.happens(400) => return Edit::Like,
+            Table::Issue | Table::Task | Table::Note if self.random.happens(500) => return Edit::Raise,
+            Table::Member => &["may_write"],
+            Table::Project => &["owner", "name"],
+            Table::Issue => &["owner", "project", "parent", "duplicate_of", "labels", "title"],
+            Table::Claim => &["owner", "issue", "desk", "expires"],
+            Table::Task | Table::Note => &["owner", "priority"],
+        };
+        let field = pick(self.random, fields);
+        Edit::Set(field.to_owned(), self.row(table)[field].take())
+    }
+
+    pub(crate) fn select(&mut self, table: Table) -> Select {
+        Select {
+            by: self.selection(table),
+            and: self.condition(table),
+            and_not: self.condition(table),
+            reverse: self.random.happens(300),
+            limit: self.random.happens(300).then(|| self.random.index(6)),
+        }
+    }
+
+    pub(super) fn select_groups(&mut self, table: Table) -> Select {
+        let select = self.select(table);
+        if select.by.index == Some("title") { Select { by: Selection::default(), ..select } } else { select }
+    }
+
+    fn selection(&mut self, table: Table) -> Selection {
+        let indexes: &[&str] = match table {
+            Table::Member => &[],
+            Table::Project => &["owner", "name"],
+            Table::Issue => &["owner", "project", "parent", "rank", "board", "labels", "title"],
+            Table::Claim => &["owner", "issue", "desk"],
+            Table::Task | Table::Note => &["owner", "priority", "priority"],
+        };
+        if indexes.is_empty() || self.random.happens(300) {
+            let bounds = match self.key(table)[..] {
+                _ if self.random.happens(500) => Bounds::Any,
+                [first, second] => Bounds::Leading(first, second, second + 2),
+                ref key => Bounds::Between(key[0], 2 * key[0] + 1),
+            };
+            return Selection { index: None, bounds };
+        }
+
+        let index = pick(self.random, indexes);
+        let small = self.random.below(3);
+        let bounds = match index {
+            "name" => Bounds::Any,
+            "project" => Bounds::Is(self.target(Table::Project)),
+            "parent" if self.random.happens(500) => pick(self.random, &[Bounds::Any, Bounds::Missing]),
+            "parent" | "issue" => Bounds::Is(self.target(Table::Issue)),
+            "board" => Bounds::Leading(self.target(Table::Project), small, small + 2),
+            "labels" => pick(self.random, &[Bounds::Text("bug"), Bounds::StartsWith("bug"), Bounds::StartsWith("")]),
+            "title" => Bounds::Words(pick(self.random, &["crash", "CAFÉ", "c"])),
+            _ => pick(self.random, &[Bounds::Any, Bounds::Is(small), Bounds::Between(small, small + 2)]),
+        };
+        Selection { index: Some(index), bounds }
+    }
+
+    /// Returns only comparisons for equality, which every way can express.
+    fn condition(&mut self, table: Table) -> Option<Selection> {
+        if table == Table::Member || !self.random.happens(150) {
+            return None;
+        }
+        let (index, bounds) = match (table, self.random.below(4)) {
+            (Table::Issue, 0) => ("labels", Bounds::Text(pick(self.random, LABELS))),
+            (Table::Issue, 1) => ("title", Bounds::Words(pick(self.random, &["cra", "cafe cr"]))),
+            (Table::Issue, 2) => ("rank", Bounds::Is(self.random.below(3))),
+            _ => ("owner", Bounds::Is(self.owner())),
+        };
+        Some(Selection { index: Some(index), bounds })
+    }
+}

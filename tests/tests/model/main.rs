@@ -1,0 +1,57 @@
+//! The model test: random calls through every kind of handle must do what one plain reference model does.
+//!
+//! ```text
+//!                        ┌─▶ ways ─▶ the library, in a simulation ─▶ outcome, records, watches ─┐
+//! seed ─▶ generate ─▶ call                                                                      ├─▶ steps: compare
+//!                        └─▶ reference: an ordered map and full scans ──────────────────────────┘
+//! ```
+//! After each write, the stored records must equal those of the model. So a refused call has changed nothing, and there is no
+//! duplicate and no orphan. Each open watch and live query must arrive at the same records, and show none that the rules hide.
+//!
+//! To add a call, give it an `Op` in `call`, a `Kind` in `generate`, a meaning in `reference`, and a line in each of the `ways`.
+//!
+//! A failure prints its calls and its seed. `NETABASE_SEED` repeats it, and `NETABASE_SEEDS` sets the number of seeds.
+
+mod call;
+mod coverage;
+mod generate;
+mod observers;
+mod reference;
+mod schema;
+mod steps;
+mod ways;
+mod world;
+
+use netabase::testing::Simulation;
+
+const SEEDS: u64 = 200;
+
+/// The error ends the run of a seed.
+type Checked<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+#[test]
+fn every_call_on_every_handle_matches_the_model() {
+    let public_calls = coverage::public_calls();
+    let mut seeds = 0;
+    for run in Simulation::seeds(SEEDS).runs(steps::run) {
+        assert!(run.failure.is_none(), "{run}");
+        seeds += 1;
+    }
+    if seeds < SEEDS {
+        return;
+    }
+
+    // The random seeds may have missed a rare call by chance.
+    for seed in (0..2 * SEEDS).take_while(|_| !coverage::missing(&public_calls).is_empty()) {
+        Simulation::of_seed(seed).run(steps::run);
+    }
+    let missing = coverage::missing(&public_calls);
+    assert!(missing.is_empty(), "these calls never ran: add them to the model, or to `OTHER_CALLS`: {missing:#?}");
+}
+
+#[test]
+fn a_seed_of_the_model_repeats() {
+    for simulation in (0..6).map(Simulation::of_seed) {
+        assert_eq!(simulation.runs(steps::run).next(), simulation.runs(steps::run).next());
+    }
+}

@@ -1,0 +1,125 @@
+//! What reads return: filter all records, and sort them.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::Model;
+use crate::call::{Bounds, Call, Key, Op, Refusal, Row, Select, Selection, Table, elements, number};
+
+/// A field of a key or an index.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(untagged)]
+pub(super) enum Field {
+    Number(u64),
+    Text(String),
+}
+
+impl Field {
+    fn of(value: &Value) -> Field {
+        value.as_str().map_or_else(|| Field::Number(number(value)), |text| Field::Text(text.to_owned()))
+    }
+}
+
+pub(super) fn result(model: &Model, user: Option<u64>, call: &Call) -> Result<Value, Refusal> {
+    let table = call.table;
+    let get = |key: &Key| model.get(table, key).filter(|row| model.may_read(user, table, row));
+    let rows = |select: &Select| query(model, user, table, select);
+    let without_limit = |select: &Select| rows(&Select { limit: None, ..select.clone() });
+
+    Ok(match &call.op {
+        Op::History(_) if user.is_some() => return Err(Refusal::NotAllowed),
+        Op::CountBy(select) if scans(select.by) => return Err(Refusal::InvalidRequest),
+        Op::Get(key) | Op::History(key) => json!(get(key)),
+        Op::GetAll(keys) => keys.iter().map(|key| json!(get(key))).collect(),
+        Op::Query(select) | Op::Stream(select) | Op::Backup(select) => json!(rows(select)),
+        Op::First(select) => json!(rows(select).first()),
+        Op::Count(select) => json!(rows(select).len()),
+        Op::Pages(select) => json!(without_limit(select)),
+        Op::Explain(select) => json!([select.by.index.is_some() && !scans(select.by), select.reverse, select.limit]),
+        Op::CountBy(select) => {
+            let mut groups = BTreeMap::<Field, u64>::new();
+            for value in without_limit(select).into_iter().flat_map(|row| selected_values(table, select.by, row)) {
+                *groups.entry(value[0].clone()).or_default() += 1;
+            }
+            json!(reverse_and_limit(groups.into_iter().collect(), select))
+        }
+        op => unreachable!("{op:?} is not a single read"),
+    })
+}
+
+pub(super) fn query<'m>(model: &'m Model, user: Option<u64>, table: Table, select: &Select) -> Vec<&'m Row> {
+    let readable = model.rows(table).filter(|row| model.may_read(user, table, row));
+    let mut rows: Vec<_> = readable.filter(|row| selects(table, select, row)).collect();
+    if select.by.index.is_some() && !scans(select.by) {
+        // The sort is stable, so records with the same value stay in the order of their keys.
+        rows.sort_by_cached_key(|row| selected_values(table, select.by, row).into_iter().min());
+    }
+    reverse_and_limit(rows, select)
+}
+
+fn reverse_and_limit<T>(mut items: Vec<T>, select: &Select) -> Vec<T> {
+    if select.reverse {
+        items.reverse();
+    }
+    items.truncate(select.limit.unwrap_or(usize::MAX));
+    items
+}
+
+/// Returns whether the selection names a field, but has no index rows to read.
+fn scans(selection: Selection) -> bool {
+    selection.index == Some("owner") || selection.bounds == Bounds::Missing
+}
+
+pub(crate) fn selects(table: Table, select: &Select, row: &Row) -> bool {
+    let holds = |selection: Selection| match selection.bounds {
+        Bounds::Any if selection.index.is_none() => true,
+        Bounds::Missing => index_values(table, selection.index, row).is_empty(),
+        _ => !selected_values(table, selection, row).is_empty(),
+    };
+    holds(select.by) && select.and.is_none_or(holds) && !select.and_not.is_some_and(holds)
+}
+
+fn selected_values(table: Table, selection: Selection, row: &Row) -> Vec<Vec<Field>> {
+    let values = index_values(table, selection.index, row);
+    let is_selected = |value: &&Vec<Field>| match (selection.bounds, &value[..]) {
+        (Bounds::Any, _) => true,
+        (Bounds::Is(wanted), [Field::Number(value)]) => *value == wanted,
+        (Bounds::Between(from, below), [Field::Number(value)]) => (from..below).contains(value),
+        (Bounds::Leading(wanted, from, below), [Field::Number(first), Field::Number(second)]) => {
+            *first == wanted && (from..below).contains(second)
+        }
+        (Bounds::Text(wanted), [Field::Text(text)]) => text == wanted,
+        (Bounds::StartsWith(prefix), [Field::Text(text)]) => text.starts_with(prefix),
+        (Bounds::Words(search), [Field::Text(word)]) => {
+            let mut whole = words(search);
+            let prefix = whole.pop().expect("a search has a word");
+            word.starts_with(&prefix) && whole.into_iter().all(|word| values.contains(&vec![Field::Text(word)]))
+        }
+        _ => unreachable!("{table:?} has no {selection:?}"),
+    };
+    values.iter().filter(is_selected).cloned().collect()
+}
+
+/// Returns the distinct values of a record in an index or a filter, or else its key.
+pub(super) fn index_values(table: Table, index: Option<&str>, row: &Row) -> Vec<Vec<Field>> {
+    let text = |field: &str| row[field].as_str().expect("the field is a text");
+    let mut values: Vec<Vec<Field>> = match index {
+        None => vec![table.key_of(row).into_iter().map(Field::Number).collect()],
+        Some("name") => vec![vec![Field::of(&row["owner"]), Field::Text(text("name").to_lowercase())]],
+        Some("board") => vec![vec![Field::of(&row["project"]), Field::of(&row["priority"])]],
+        Some("rank") if row["priority"] == 0 => vec![],
+        Some("rank") => vec![vec![Field::Number(3 - number(&row["priority"]))]],
+        Some("title") => words(text("title")).into_iter().map(|word| vec![Field::Text(word)]).collect(),
+        Some(field) => elements(&row[field]).iter().map(|element| vec![Field::of(element)]).collect(),
+    };
+    values.sort();
+    values.dedup();
+    values
+}
+
+fn words(text: &str) -> Vec<String> {
+    let words = text.split([' ', ',']).filter(|word| !word.is_empty());
+    words.map(|word| word.to_lowercase().replace('é', "e")).collect()
+}

@@ -1,0 +1,134 @@
+//! What a single write changes, and why it is refused.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::reads::index_values;
+use super::{Caller, Effect, Model, RowId};
+use crate::call::{Call, Op, Refusal, Row, Table, elements, number};
+
+#[derive(Clone, Copy, PartialEq)]
+enum OnRemoval {
+    Restrict,
+    Cascade,
+}
+
+struct Reference {
+    owner: Table,
+    field: &'static str,
+    target: Table,
+    rule: OnRemoval,
+}
+
+const REFERENCES: &[Reference] = &[
+    Reference { owner: Table::Issue, field: "project", target: Table::Project, rule: OnRemoval::Cascade },
+    Reference { owner: Table::Issue, field: "parent", target: Table::Issue, rule: OnRemoval::Cascade },
+    Reference { owner: Table::Issue, field: "duplicate_of", target: Table::Issue, rule: OnRemoval::Restrict },
+    Reference { owner: Table::Claim, field: "issue", target: Table::Issue, rule: OnRemoval::Restrict },
+    Reference { owner: Table::Claim, field: "paid_by", target: Table::Project, rule: OnRemoval::Cascade },
+];
+
+const UNIQUE_INDEXES: &[(Table, &str)] = &[(Table::Project, "name"), (Table::Claim, "desk")];
+
+impl Reference {
+    fn targets(&self, row: &Row) -> Vec<RowId> {
+        elements(&row[self.field]).iter().map(|key| (self.target, vec![number(key)])).collect()
+    }
+}
+
+pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
+    let table = call.table;
+    let user = caller.user;
+    match &call.op {
+        Op::Put(row) if caller.uses_json => put(model, user, table, row.clone()),
+        Op::Put(row) | Op::PutChanged(row) => put(model, user, table, merged(model, table, row.clone())),
+        Op::Insert(row) => {
+            let mut effect = put(model, user, table, row.clone());
+            effect.refuse_if(model.get(table, &table.key_of(row)).is_some(), Refusal::AlreadyExists);
+            effect
+        }
+        Op::Create(row) => Effect { value: row.clone(), ..put(model, user, table, row.clone()) },
+        Op::Update(key, edit) => match model.get(table, key).filter(|row| model.may_read(user, table, row)) {
+            Some(row) => {
+                let row = edit.apply(row.clone());
+                Effect { value: row.clone(), ..put(model, user, table, row) }
+            }
+            None => Effect::default(),
+        },
+        Op::Remove(key) => {
+            let existed = model.get(table, key).is_some();
+            Effect { value: json!(existed), ..remove(model, user, [(table, key.clone())].into()) }
+        }
+        Op::RemoveAll(select) => {
+            let rows = model.query(user, table, select);
+            let selected = rows.iter().map(|row| (table, table.key_of(row))).collect();
+            Effect { value: json!(rows.len()), ..remove(model, user, selected) }
+        }
+        op => unreachable!("{op:?} is not a single write"),
+    }
+}
+
+/// Adds the stored values of the merged fields.
+fn merged(model: &Model, table: Table, mut row: Row) -> Row {
+    if let Some(stored) = model.get(table, &table.key_of(&row)).filter(|_| table == Table::Note) {
+        let readers = elements(&stored["readers"]).iter().chain(elements(&row["readers"]));
+        row["readers"] = json!(readers.map(number).collect::<BTreeSet<_>>());
+        row["likes"] = json!(number(&stored["likes"]) + number(&row["likes"]));
+    }
+    row
+}
+
+fn put(model: &Model, user: Option<u64>, table: Table, row: Row) -> Effect {
+    let id = (table, table.key_of(&row));
+    let mut effect = Effect { value: json!(model.rows.contains_key(&id)), ..Effect::default() };
+    effect.refuse_if(!model.may_write(user, &id, Some(&row)), Refusal::NotAllowed);
+
+    for (_, index) in UNIQUE_INDEXES.iter().filter(|unique| unique.0 == table) {
+        let value = index_values(table, Some(index), &row);
+        let mut others = model.rows(table).filter(|other| table.key_of(other) != id.1);
+        effect
+            .refuse_if(others.any(|other| index_values(table, Some(index), other) == value), Refusal::UniqueViolation);
+    }
+    for target in REFERENCES.iter().filter(|it| it.owner == table).flat_map(|it| it.targets(&row)) {
+        effect.refuse_if(target != id && !model.rows.contains_key(&target), Refusal::MissingReference);
+    }
+
+    effect.changes.insert(id, Some(row));
+    effect
+}
+
+/// One decision for all selected records and their cascades.
+fn remove(model: &Model, user: Option<u64>, selected: BTreeSet<RowId>) -> Effect {
+    let mut removed = selected.clone();
+    loop {
+        let next = surviving_referrers(model, &removed, OnRemoval::Cascade);
+        if next.is_empty() {
+            break;
+        }
+        removed.extend(next);
+    }
+
+    let mut effect = Effect { cascaded: removed.len() - selected.len(), ..Effect::default() };
+    let is_hidden = |id: &RowId| !model.may_read(user, id.0, &model.rows[id]);
+    for id in surviving_referrers(model, &removed, OnRemoval::Restrict) {
+        effect.refuse_if(true, Refusal::StillReferenced);
+        effect.refuse_if(is_hidden(&id), Refusal::NotAllowed);
+    }
+    for id in removed {
+        effect.refuse_if(!model.may_write(user, &id, None), Refusal::NotAllowed);
+        effect.refuse_if(!selected.contains(&id) && is_hidden(&id), Refusal::NotAllowed);
+        effect.changes.insert(id, None);
+    }
+    effect
+}
+
+/// Returns the records that are not removed, and refer to a removed one with this rule.
+fn surviving_referrers(model: &Model, removed: &BTreeSet<RowId>, rule: OnRemoval) -> Vec<RowId> {
+    let refers = |table: Table, row: &Row| {
+        let references = REFERENCES.iter().filter(|it| it.owner == table && it.rule == rule);
+        references.flat_map(|it| it.targets(row)).any(|target| removed.contains(&target))
+    };
+    let referrers = model.rows.iter().filter(|(id, row)| !removed.contains(id) && refers(id.0, row));
+    referrers.map(|(id, _)| id.clone()).collect()
+}

@@ -1,0 +1,144 @@
+//! The ways that a call can take to the library: a place, and an interface. Each adapter only encodes and decodes.
+
+pub(crate) mod http;
+pub(crate) mod json;
+mod typed;
+
+use std::fmt;
+
+use axum::Router;
+use netabase::store::Store;
+use netabase::{Error, JsonRecords, Netabase, QueryPlan, Result};
+
+use crate::call::{Call, Op, Outcome, Refusal, Table};
+use crate::generate::Kind;
+use crate::reference::Caller;
+use crate::schema::{App, StoreApp};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    Store,
+    Leader,
+    Follower,
+    Client,
+    /// A client that the rules limit.
+    User,
+    /// A client with a copy of all eventually consistent records.
+    Copy,
+    Device,
+    /// A client without the Rust types.
+    Tool,
+}
+
+#[derive(Clone)]
+pub(crate) enum Interface {
+    Store(Store<StoreApp>),
+    Typed(Netabase<App>),
+    Linearizable(Netabase<App>),
+    Json(JsonRecords),
+    Http(Router),
+}
+
+#[derive(Clone)]
+pub(crate) struct Way {
+    /// The position of its site in the world.
+    pub(crate) site: usize,
+    pub(crate) place: Place,
+    pub(crate) interface: Interface,
+    pub(crate) caller: Caller,
+    /// With an id, a successful call is made twice.
+    pub(crate) request_id: Option<[u8; 16]>,
+}
+
+impl Way {
+    /// Returns the calls that this way has for a table. A kind that occurs several times is drawn more often.
+    pub(crate) fn kinds(&self, table: Table) -> Vec<Kind> {
+        use Kind::*;
+        let typed = &[Stream, Explain, PutAll, Transaction, Transaction, Transaction, Transaction, Transaction];
+        let json = &[Explain, History, Put, PutChanged, Insert, Create, Remove, RemoveAll, PutAll, Import];
+        let mut kinds = match (&self.interface, self.request_id) {
+            (Interface::Linearizable(_), _) | (_, Some(_)) if table.is_eventual() => vec![],
+            (Interface::Store(_) | Interface::Linearizable(_), Some(_)) => vec![],
+            (Interface::Store(_), _) => [Kind::READS, Kind::WRITES, Kind::WRITES, typed, &[Backup]].concat(),
+            (Interface::Linearizable(_), _) => [Kind::READS, &[Stream]].concat(),
+            (Interface::Typed(_), None) => [Kind::READS, Kind::WRITES, Kind::WRITES, typed].concat(),
+            (Interface::Typed(_), Some(_)) => vec![Put, Insert, Create, Update, Remove, Transaction, Transaction],
+            (Interface::Json(_), None) => [Kind::READS, json].concat(),
+            (Interface::Json(_), Some(_)) => vec![Put, PutChanged, Insert, Remove],
+            (Interface::Http(_), None) if table.is_eventual() => vec![Get, Count, Pages, Put, Put, Insert, Remove],
+            (Interface::Http(_), None) => vec![Get, Count, Pages, Put, Insert, Create, Update, Remove, Operations],
+            (Interface::Http(_), Some(_)) => vec![Put, Insert, Create, Remove, Operations],
+        };
+        kinds.retain(|kind| kind.exists_for(table));
+        kinds
+    }
+
+    /// Returns whether a read includes all acknowledged writes, also on a node that lags.
+    pub(crate) fn is_linearizable(&self) -> bool {
+        matches!(self.interface, Interface::Linearizable(_) | Interface::Http(_))
+    }
+
+    pub(crate) async fn run(&self, call: &Call) -> Outcome {
+        let outcome = self.run_once(call).await;
+        if self.request_id.is_some() && !outcome.is_refused() {
+            // A repeated transaction must not run its closure.
+            let expected = if matches!(call.op, Op::Transaction(_)) { &Outcome::Done } else { &outcome };
+            assert_eq!(&self.run_once(call).await, expected, "a repetition must return the first outcome");
+        }
+        outcome
+    }
+
+    async fn run_once(&self, call: &Call) -> Outcome {
+        let place = self.place;
+        outcome(match (&self.interface, self.request_id) {
+            (Interface::Store(store), _) => typed::on_store(store, call),
+            (Interface::Typed(db), None) => Box::pin(typed::on_handle(place, db, call)).await,
+            (Interface::Typed(db), Some(id)) => Box::pin(typed::with_request_id(place, &db.request_id(id), call)).await,
+            (Interface::Linearizable(db), _) => Box::pin(typed::linearizable(place, &db.linearizable(), call)).await,
+            (Interface::Json(records), None) => Box::pin(json::run(place, records, call)).await,
+            (Interface::Json(records), Some(id)) => Box::pin(json::run(place, &records.request_id(id), call)).await,
+            (Interface::Http(router), _) => {
+                Ok(http::Client::new(self, router).run(call).await.unwrap_or_else(Outcome::Refused))
+            }
+        })
+    }
+}
+
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let interface = match self.interface {
+            Interface::Store(_) | Interface::Typed(_) => "typed",
+            Interface::Linearizable(_) => "linearizable",
+            Interface::Json(_) => "JSON",
+            Interface::Http(_) => "HTTP",
+        };
+        write!(f, "{:?} {}, {interface}", self.place, self.site)?;
+        if let Some(user) = self.caller.user {
+            write!(f, ", as user {user}")?;
+        }
+        f.write_str(if self.request_id.is_some() { ", with a request id" } else { "" })
+    }
+}
+
+fn outcome(result: Result<Outcome>) -> Outcome {
+    result.unwrap_or_else(|error| Outcome::Refused(refusal(error)))
+}
+
+fn refusal(error: Error) -> Refusal {
+    match error {
+        Error::AlreadyExists { .. } => Refusal::AlreadyExists,
+        Error::UniqueViolation { .. } => Refusal::UniqueViolation,
+        Error::MissingReference { .. } => Refusal::MissingReference,
+        Error::StillReferenced { .. } => Refusal::StillReferenced,
+        Error::CascadeTooLarge { .. } => Refusal::CascadeTooLarge,
+        Error::NotAuthorized { .. } => Refusal::NotAllowed,
+        Error::InvalidCall { .. } => Refusal::InvalidRequest,
+        Error::Aborted(_) => Refusal::Aborted,
+        Error::Batch { source, .. } => refusal(*source),
+        error => Refusal::Other(error.to_string()),
+    }
+}
+
+fn plan_outcome(plan: &QueryPlan) -> Outcome {
+    Outcome::of((plan.index.is_some(), plan.reverse, plan.limit))
+}

@@ -1,0 +1,101 @@
+//! Calls through `JsonRecords`.
+
+use netabase::{JsonQuery, JsonRecords, Result};
+use serde_json::{Value, json};
+
+use super::{Place, plan_outcome};
+use crate::call::{Bounds, Call, Op, Outcome, Select, Selection, Table};
+use crate::coverage::covered;
+use crate::reference::is_expired;
+
+pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<Outcome> {
+    let name = &call.table.name();
+    Ok(match &call.op {
+        Op::Get(key) => Outcome::of(covered!(place, db.get_record(name, &json_key(key))).await?),
+        Op::GetAll(keys) => {
+            let keys: Vec<_> = keys.iter().map(|key| json_key(key)).collect();
+            Outcome::of(covered!(place, db.get_records(name, &keys)).await?)
+        }
+        Op::Query(select) => Outcome::of(covered!(place, db.query(name, &query(select))).await?),
+        Op::First(select) => Outcome::of(covered!(place, db.first(name, &query(select))).await?),
+        Op::Count(select) => Outcome::of(covered!(place, db.count(name, &query(select))).await?),
+        Op::CountBy(select) => Outcome::of(covered!(place, db.count_by(name, &query(select), 1)).await?),
+        Op::Explain(select) => plan_outcome(&covered!(place, db.explain(name, &query(select))).await?),
+        Op::Pages(select) => {
+            let mut rows = Vec::new();
+            let mut token = None;
+            loop {
+                let page = covered!(place, db.page(name, &query(select), token.as_ref())).await?;
+                assert!(Some(page.records.len()) <= select.limit, "a page exceeds its limit");
+                rows.extend(page.records.into_iter().map(|entry| entry.record));
+                token = page.next;
+                if token.is_none() {
+                    break Outcome::of(rows);
+                }
+            }
+        }
+        Op::History(key) => {
+            let last = covered!(place, db.history(name, Some(&json_key(key)), 1)).await?.pop();
+            Outcome::of(last.and_then(|write| write.record).filter(|row| !is_expired(row)))
+        }
+
+        Op::Put(row) => Outcome::of(covered!(place, db.put_record(name, row)).await?.existed()),
+        Op::PutChanged(row) => {
+            let mut before = row.clone();
+            if call.table == Table::Note {
+                before["likes"] = json!(0);
+                before["readers"] = json!([]);
+            }
+            Outcome::of(covered!(place, db.put_changed_record(name, &before, row)).await?.existed())
+        }
+        Op::Insert(row) => Outcome::of(covered!(place, db.insert_record(name, row)).await?.existed()),
+        Op::Create(row) => {
+            let row = covered!(place, db.with_new_key(name, row.clone())).await?;
+            db.insert_record(name, &row).await?;
+            Outcome::Returned(row)
+        }
+        Op::Remove(key) => Outcome::of(covered!(place, db.remove_record(name, &json_key(key))).await?.existed()),
+        Op::RemoveAll(select) => Outcome::of(covered!(place, db.remove_records(name, &query(select))).await?),
+        Op::PutAll(rows) => Outcome::of(covered!(place, db.put_records(name, rows.clone())).await?.existed()),
+        Op::Import(rows) => {
+            let checked = covered!(place, db.check_records(name, rows)).await?.into_iter().collect::<Result<_>>()?;
+            let mut existed = false;
+            for receipt in covered!(place, db.put_checked(checked, |_| true)).await? {
+                existed |= receipt?.existed();
+            }
+            Outcome::of(existed)
+        }
+        op => unreachable!("JSON has no {op:?}"),
+    })
+}
+
+pub(super) fn json_key(key: &[u64]) -> Value {
+    if let [only] = key { json!(only) } else { json!(key) }
+}
+
+pub(crate) fn query(select: &Select) -> JsonQuery {
+    let mut query = selection(select.by);
+    if let Some(other) = select.and {
+        query = query.and(selection(other));
+    }
+    if let Some(other) = select.and_not {
+        query = query.and_not(selection(other));
+    }
+    if let Some(limit) = select.limit {
+        query = query.limit(limit);
+    }
+    if select.reverse { query.reverse() } else { query }
+}
+
+fn selection(Selection { index, bounds }: Selection) -> JsonQuery {
+    let query = index.map_or_else(JsonQuery::all, |index| JsonQuery::index(format!("by_{index}")));
+    match bounds {
+        Bounds::Any => query,
+        Bounds::Is(value) => query.equals(value),
+        Bounds::Between(from, below) => query.from(from).below(below),
+        Bounds::Leading(first, from, below) => query.leading(first).from(from).below(below),
+        Bounds::Text(text) | Bounds::Words(text) => query.equals(text),
+        Bounds::StartsWith(prefix) => query.starts_with(prefix),
+        Bounds::Missing => query.missing(),
+    }
+}
