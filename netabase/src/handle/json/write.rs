@@ -13,8 +13,10 @@ use serde_json::Value;
 #[cfg(feature = "tools")]
 pub use self::import::CheckedRecord;
 use super::{JsonQuery, JsonRecords, RecordType, invalid};
-use crate::command::Write;
-use crate::error::Result;
+#[cfg(doc)]
+use crate::Netabase;
+use crate::command::{Applied, Write};
+use crate::error::{Error, Result};
 use crate::handle::Receipt;
 use crate::handle::create::new_key;
 use crate::handle::encode::check_size;
@@ -22,8 +24,6 @@ use crate::handle::pipeline::run_all;
 use crate::handle::removal::remove_all;
 use crate::handle::write::submit;
 use crate::schema::Generator;
-#[cfg(doc)]
-use crate::{Error, Netabase};
 
 impl JsonRecords {
     /// Stores a record, as [`Netabase::put_record`] does.
@@ -155,15 +155,37 @@ impl JsonRecords {
         if !record_type.newest()?.has_merged_fields() {
             return self.submit(record_type, Write::Put { record: record_type.id, value }).await;
         }
+        let origin = self.origin()?;
+        let commit = |replaced, write| origin.write_eventual(self.request, replaced, write);
+        self.put_merged(record_type, record, &key, commit).await.map(Receipt::local)
+    }
+
+    /// Changes the merged fields from their current values to those of `record`. `commit` gets the value that the write
+    /// replaces, and returns `None` if that has changed meanwhile.
+    pub(super) async fn put_merged<Fut: Future<Output = Result<Option<Applied>>>>(
+        &self,
+        record_type: RecordType<'_>,
+        record: &Value,
+        key: &[u8],
+        commit: impl Fn(Option<Bytes>, Write) -> Fut,
+    ) -> Result<Applied> {
+        let mut was_insert_refused = false;
         loop {
-            let before = self.stored(record_type, key.clone()).await?;
+            let before = self.stored(record_type, key.to_vec()).await?;
             let json = before.as_ref().map(|before| record_type.descriptor.to_json(before));
             let (_, value) = self.checked(record_type, record, json.as_ref()).await?;
-            let write = Write::Put { record: record_type.id, value };
-            // Nothing is written if the record has changed meanwhile.
-            if let Some(applied) = self.origin()?.write_eventual(self.request, before, write).await? {
-                return Ok(Receipt::local(applied));
-            }
+
+            // Two puts of a new record with 2 likes would store 4, so the second one must fail and read again. If it still
+            // finds nothing, the rules hide the record, and no insert would ever succeed.
+            let inserts = before.is_none() && !was_insert_refused;
+            let record = record_type.id;
+            let write = if inserts { Write::Insert { record, value } } else { Write::Put { record, value } };
+            was_insert_refused = match commit(before, write).await {
+                Ok(Some(applied)) => return Ok(applied),
+                Ok(None) => false,
+                Err(Error::AlreadyExists { .. }) if inserts => true,
+                Err(error) => return Err(error),
+            };
         }
     }
 

@@ -181,20 +181,15 @@ impl Caller {
     async fn write_eventual(
         &self,
         Encoded { operation, record_type, key, .. }: &Encoded<'_>,
-        mut write: Write,
+        write: Write,
     ) -> Result<()> {
-        loop {
-            let (before, mut replaced) = (self.records.stored(*record_type, key.clone()).await?, None);
-            if let (OperationKind::Put { record, .. }, Write::Put { value, .. }) = (&operation.kind, &mut write) {
-                // Merged fields change from their current values.
-                let current = before.as_ref().map(|before| record_type.descriptor.to_json(before));
-                (*value, replaced) =
-                    (self.records.checked(*record_type, record, current.as_ref()).await?.1, before.clone());
+        let commit = |replaced, write| self.commit_eventual(replaced, write);
+        match &operation.kind {
+            OperationKind::Put { record, .. } if record_type.newest()?.has_merged_fields() => {
+                self.records.put_merged(*record_type, record, key, commit).await.map(drop)
             }
-            // Nothing is written if the record has changed meanwhile.
-            if self.commit_eventual(replaced, write.clone()).await?.is_some() {
-                return Ok(());
-            }
+            // Only a member that breaks the protocol returns `None` here.
+            _ => commit(None, write).await?.map(drop).ok_or(Error::ConnectionLost),
         }
     }
 
