@@ -27,6 +27,7 @@ async fn remove_in_steps(
     vtable: &'static RecordVtable,
     removed: &mut u64,
 ) -> Result<()> {
+    let total_limit = rest.limit;
     let mut is_checked = false;
     while rest.limit != Some(0) {
         // A step without records never waits.
@@ -49,7 +50,8 @@ async fn remove_in_steps(
             break;
         }
         rest.after = next;
-        rest.limit = rest.limit.map(|limit| limit.saturating_sub(rows.len()));
+        // A record that the query no longer selected at the commit does not count.
+        rest.limit = total_limit.map(|limit| limit.saturating_sub(*removed as usize));
     }
     Ok(())
 }
