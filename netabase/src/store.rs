@@ -184,7 +184,7 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// As for [`Store::get_record`].
     pub fn first<R: RecordOf<S>>(&self, query: Query<R>) -> Result<Option<R>> {
-        Ok(self.query(query.limit(1))?.pop())
+        Ok(self.query(query.only_first())?.pop())
     }
 
     /// Returns an iterator over the records that a query selects, in the order of the query.

@@ -242,7 +242,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`query`](Self::query).
     pub async fn first(&self, record_type: &str, query: &JsonQuery) -> Result<Option<Value>> {
-        Ok(self.query(record_type, &query.clone().limit(1)).await?.pop())
+        Ok(self.query(record_type, &query.clone().only_first()).await?.pop())
     }
 
     pub(crate) fn new(backend: Arc<dyn Backend>, catalog: Catalog) -> Self {

@@ -128,7 +128,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As for [`query`](Self::query).
     pub fn first<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Option<R>> {
-        self.query(query.limit(1)).map(|mut found| found.pop())
+        self.query(query.only_first()).map(|mut found| found.pop())
     }
 
     /// Waits until this query can be answered: an index that a new version of the program adds is built in the background.

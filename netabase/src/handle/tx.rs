@@ -101,7 +101,7 @@ impl<S: Schema> Tx<S> {
     /// # Errors
     /// As for [`Tx::query`].
     pub fn first<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<Option<R>> {
-        self.query(query.limit(1)).map(|mut found| found.pop())
+        self.query(query.only_first()).map(|mut found| found.pop())
     }
 
     /// Returns the number of records that a query selects.

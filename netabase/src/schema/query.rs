@@ -90,6 +90,12 @@ impl<R: Record> Query<R> {
         self
     }
 
+    /// Lowers the limit to one record. A limit of 0 stays.
+    pub(crate) fn only_first(self) -> Self {
+        let limit = self.limit.unwrap_or(1).min(1);
+        self.limit(limit)
+    }
+
     /// Returns the records in reverse order.
     pub fn reverse(mut self) -> Self {
         self.reverse = true;

@@ -95,7 +95,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::query`].
     pub fn first<R: RecordOf<S>>(&self, query: Query<R>) -> Result<Option<R>> {
-        Ok(self.query(query.limit(1))?.pop())
+        Ok(self.query(query.only_first())?.pop())
     }
 
     /// Returns the number of records that a query selects, like [`Store::count`](super::Store::count).

@@ -114,6 +114,12 @@ impl JsonQuery {
         self
     }
 
+    /// Lowers the limit to one record. A limit of 0 stays.
+    pub(super) fn only_first(self) -> Self {
+        let limit = self.limit.unwrap_or(1).min(1);
+        self.limit(limit)
+    }
+
     pub(super) fn plan(&self, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Plan> {
         let known = || version.indexes.iter().chain(&version.for_tools.filters);
         let form = |id| known().find(|index| IndexId::named(&index.name) == id).map(|index| index.form.clone());
