@@ -285,8 +285,9 @@ impl Outcome {
     fn of(all: &[Encoded<'_>], operations_hash: Option<[u8; 32]>) -> Outcome {
         let result = |encoded: &Encoded<'_>| {
             let value = encoded.write.as_ref().and_then(Write::value).filter(|_| !encoded.record_type.vtable.eventual);
-            let is_generated =
-                encoded.record_type.vtable.generated && matches!(encoded.operation.kind, OperationKind::Create(_));
+            // The vtable of a tool does not say whether keys are generated.
+            let has_generated_keys = encoded.record_type.newest().is_ok_and(|it| it.for_tools.generated.is_some());
+            let is_generated = has_generated_keys && matches!(encoded.operation.kind, OperationKind::Create(_));
             (is_generated.then(|| encoded.key.clone()), value.map(Tag::of))
         };
         Outcome { operations_hash, results: all.iter().map(result).collect() }
