@@ -99,7 +99,8 @@ pub(super) struct LiveValues {
     origin: Origin,
     plan: Plan,
     vtable: &'static RecordVtable,
-    selector: Selector,
+    /// `None` if the query needs Rust types that a tool lacks. Each change then runs the query again.
+    selector: Option<Selector>,
     changes: Source,
     /// Whether a change may have affected the last result.
     is_stale: bool,
@@ -113,10 +114,8 @@ pub(super) struct LiveValues {
 
 impl LiveValues {
     pub(super) fn start(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Answer<LiveValues> {
-        let selector = match Selector::new(&plan, vtable) {
-            Ok(selector) => selector,
-            Err(error) => return Answer::ready(Err(error)),
-        };
+        // The watch refuses an invalid query.
+        let selector = Selector::new(&plan, vtable).ok();
         let watched = Plan { limit: None, reverse: false, after: None, ..plan.clone() };
         let changes = origin.records(vtable).watch(vtable).start(watched, Start::Now, None);
         let origin = origin.clone();
@@ -179,13 +178,14 @@ impl LiveValues {
 
     fn end_of(&self, values: &[Bytes]) -> Option<(Vec<u8>, Vec<u8>)> {
         let last = values.last().filter(|_| Some(values.len()) == self.plan.limit)?;
-        let key = (self.selector.vtable.rows)(last).ok()?.key;
-        Some((self.selector.position(&key, last).ok()??, key))
+        let selector = self.selector.as_ref()?;
+        let key = (selector.vtable.rows)(last).ok()?.key;
+        Some((selector.position(&key, last).ok()??, key))
     }
 
     fn is_affected_by(&self, change: &Change) -> bool {
-        let Some((index_key, key)) = &self.end else { return true };
-        change.values().any(|value| match self.selector.position(&change.key, value) {
+        let (Some(selector), Some((index_key, key))) = (&self.selector, &self.end) else { return true };
+        change.values().any(|value| match selector.position(&change.key, value) {
             Ok(position) => position.is_some_and(|position| {
                 let order = (&position, &change.key[..]).cmp(&(index_key, key));
                 if self.plan.reverse { order.is_ge() } else { order.is_le() }
