@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!                        ┌─▶ ways ─▶ the library, in a simulation ─▶ outcome, records, watches ─┐
-//! seed ─▶ generate ─▶ call                                                                      ├─▶ steps: compare
+//! seed ─▶ generate ─▶ call                                                                      ├─▶ checker
 //!                        └─▶ reference: an ordered map and full scans ──────────────────────────┘
 //! ```
 //! After each write, the stored records must equal those of the model. So a refused call has changed nothing, and there is no
@@ -13,6 +13,7 @@
 //! A failure prints its calls and its seed. `NETABASE_SEED` repeats it, and `NETABASE_SEEDS` sets the number of seeds.
 
 mod call;
+mod checker;
 mod coverage;
 mod generate;
 mod observers;

@@ -5,6 +5,7 @@ use std::fmt;
 
 use futures::stream::{self, LocalBoxStream};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use netabase::testing::note;
 use netabase::{Change, Error, JsonChange, JsonRecords, Netabase, Result};
 use serde_json::{Value, json};
 
@@ -57,6 +58,7 @@ impl Observer {
         }
         let events = stream::empty().boxed_local();
         let mut observer = Observer { way, mode, table, select, events, result: None, rebuilt: BTreeMap::new() };
+        note(format_args!("open {observer}"));
         observer.start().await?;
         Ok(observer)
     }
@@ -69,7 +71,7 @@ impl Observer {
     }
 
     /// Takes the events that have arrived. The user must have the right to read each record in one of these models.
-    pub(crate) async fn receive(&mut self, models: [&Model; 2]) -> Checked {
+    pub(crate) async fn receive(&mut self, models: &[&Model]) -> Checked {
         while let Some(event) = self.events.next().now_or_never() {
             let event = match event.ok_or("it has ended")? {
                 Err(Error::Lagged { .. }) => Event::Lagged,
@@ -91,7 +93,7 @@ impl Observer {
         Ok(())
     }
 
-    fn check_readable<'r>(&self, models: [&Model; 2], mut rows: impl Iterator<Item = &'r Row>) -> Checked {
+    fn check_readable<'r>(&self, models: &[&Model], mut rows: impl Iterator<Item = &'r Row>) -> Checked {
         match rows.find(|row| !models.iter().any(|model| model.may_read(self.way.caller.user, self.table, row))) {
             Some(row) => Err(format!("it delivers {}, which the rules hide", show(row)).into()),
             None => Ok(()),

@@ -22,6 +22,8 @@ pub(crate) type RowId = (Table, Key);
 pub(crate) struct Model {
     /// Has no expired records.
     rows: BTreeMap<RowId, Rc<Row>>,
+    /// The records that have expired since their last write. The library may still store them.
+    expired: BTreeSet<RowId>,
     /// The generated keys that were ever stored or given out.
     used_numbers: BTreeSet<(Table, u64)>,
 }
@@ -46,6 +48,8 @@ pub(crate) struct Effect {
     changes: BTreeMap<RowId, Option<Row>>,
     /// All reasons to refuse the call. The library may name any of them.
     refusals: Vec<Refusal>,
+    /// Whether the write replaces an expired record, which `Receipt::existed` counts until the log has removed it.
+    may_have_existed: bool,
     /// The number of records that a removal reaches through references.
     cascaded: usize,
 }
@@ -81,7 +85,7 @@ impl Model {
         if call.op.writes() {
             return writes::effect(self, caller, call);
         }
-        match reads::result(self, caller.user, call) {
+        match reads::result(self, caller, call) {
             Ok(value) => Effect { value, ..Effect::default() },
             Err(refusal) => Effect { refusals: vec![refusal], ..Effect::default() },
         }
@@ -91,6 +95,11 @@ impl Model {
         for (id, row) in effect.changes {
             if id.0.is_generated() && row.is_some() {
                 self.used_numbers.insert((id.0, id.1[0]));
+            }
+            if row.as_ref().is_some_and(is_expired) {
+                self.expired.insert(id.clone());
+            } else {
+                self.expired.remove(&id);
             }
             match row.filter(|row| !is_expired(row)) {
                 Some(row) => self.rows.insert(id, Rc::new(row)),

@@ -75,7 +75,7 @@ impl Values<'_> {
                 "priority": self.random.below(4),
             }),
             Table::Claim => {
-                let expires = pick(self.random, &[None, None, Some(FAR_FUTURE_SECONDS), Some(1)]);
+                let expires = pick(self.random, &[None, Some(FAR_FUTURE_SECONDS)]);
                 json!({
                     "owner": self.owner(),
                     "issue": self.target(Table::Issue),

@@ -71,15 +71,17 @@ impl<'m> Judge<'m> {
     /// The records before a refused one stay.
     fn put_all(&mut self, caller: Caller, table: Table, rows: &[Row], outcome: &Outcome) -> Checked {
         let mut existed = false;
+        let mut may_have_existed = false;
         for row in rows {
             let effect = self.model.effect(caller, &Call { table, op: Op::Put(row.clone()) });
             if effect.is_refused() {
                 return compare(&effect, outcome);
             }
+            may_have_existed |= effect.may_have_existed;
             existed |= effect.value == true;
             self.model.apply(effect);
         }
-        compare(&Effect { value: json!(existed), ..Effect::default() }, outcome)
+        compare(&Effect { value: json!(existed), may_have_existed, ..Effect::default() }, outcome)
     }
 
     fn on_device(&mut self, caller: Caller, call: &Call, outcome: &Outcome) -> Checked {
@@ -169,6 +171,7 @@ fn compare(effect: &Effect, outcome: &Outcome) -> Checked {
         Outcome::Refused(refusal) if effect.refusals.contains(refusal) => Ok(()),
         _ if effect.is_refused() => Err(format!("expected one of {:?}, got {}", effect.refusals, show(outcome)).into()),
         Outcome::Returned(value) if *value == effect.value => Ok(()),
+        Outcome::Returned(value) if effect.may_have_existed && *value == true => Ok(()),
         Outcome::Done if !effect.value.is_null() => Ok(()),
         _ => Err(format!("expected {}, got {}", show(&effect.value), show(outcome)).into()),
     }

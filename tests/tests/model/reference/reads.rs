@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::Model;
+use super::{Caller, Model};
 use crate::call::{Bounds, Call, Key, Op, Refusal, Row, Select, Selection, Table, elements, number};
 
 /// A field of a key or an index.
@@ -22,14 +22,17 @@ impl Field {
     }
 }
 
-pub(super) fn result(model: &Model, user: Option<u64>, call: &Call) -> Result<Value, Refusal> {
+pub(super) fn result(model: &Model, caller: Caller, call: &Call) -> Result<Value, Refusal> {
     let table = call.table;
+    let user = caller.user;
     let get = |key: &Key| model.get(table, key).filter(|row| model.may_read(user, table, row));
     let rows = |select: &Select| query(model, user, table, select);
     let without_limit = |select: &Select| rows(&Select { limit: None, ..select.clone() });
 
     Ok(match &call.op {
-        Op::History(_) if user.is_some() => return Err(Refusal::NotAllowed),
+        Op::History(_) if user.is_some() && !(caller.is_device && table == Table::Note) => {
+            return Err(Refusal::NotAllowed);
+        }
         Op::CountBy(select) if scans(select.by) => return Err(Refusal::InvalidRequest),
         Op::Get(key) | Op::History(key) => json!(get(key)),
         Op::GetAll(keys) => keys.iter().map(|key| json!(get(key))).collect(),
@@ -54,7 +57,10 @@ pub(super) fn query<'m>(model: &'m Model, user: Option<u64>, table: Table, selec
     let mut rows: Vec<_> = readable.filter(|row| selects(table, select, row)).collect();
     if select.by.index.is_some() && !scans(select.by) {
         // The sort is stable, so records with the same value stay in the order of their keys.
-        rows.sort_by_cached_key(|row| selected_values(table, select.by, row).into_iter().min());
+        rows.sort_by_cached_key(|row| {
+            let values = selected_values(table, select.by, row).into_iter();
+            if select.reverse { values.max() } else { values.min() }
+        });
     }
     reverse_and_limit(rows, select)
 }

@@ -44,7 +44,7 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
         Op::Put(row) if caller.uses_json => put(model, user, table, row.clone()),
         Op::Put(row) | Op::PutChanged(row) => put(model, user, table, merged(model, table, row.clone())),
         Op::Insert(row) => {
-            let mut effect = put(model, user, table, row.clone());
+            let mut effect = Effect { may_have_existed: false, ..put(model, user, table, row.clone()) };
             effect.refuse_if(model.get(table, &table.key_of(row)).is_some(), Refusal::AlreadyExists);
             effect
         }
@@ -58,7 +58,8 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
         },
         Op::Remove(key) => {
             let existed = model.get(table, key).is_some();
-            Effect { value: json!(existed), ..remove(model, user, [(table, key.clone())].into()) }
+            let may_have_existed = model.expired.contains(&(table, key.clone()));
+            Effect { value: json!(existed), may_have_existed, ..remove(model, user, [(table, key.clone())].into()) }
         }
         Op::RemoveAll(select) => {
             let rows = model.query(user, table, select);
@@ -82,6 +83,7 @@ fn merged(model: &Model, table: Table, mut row: Row) -> Row {
 fn put(model: &Model, user: Option<u64>, table: Table, row: Row) -> Effect {
     let id = (table, table.key_of(&row));
     let mut effect = Effect { value: json!(model.rows.contains_key(&id)), ..Effect::default() };
+    effect.may_have_existed = model.expired.contains(&id);
     effect.refuse_if(!model.may_write(user, &id, Some(&row)), Refusal::NotAllowed);
 
     for (_, index) in UNIQUE_INDEXES.iter().filter(|unique| unique.0 == table) {
