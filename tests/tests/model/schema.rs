@@ -43,6 +43,10 @@ pub(crate) struct Issue {
     parent: Option<u64>,
     #[netabase(references(Self))]
     duplicate_of: Option<u64>,
+    #[netabase(references(Project, clear))]
+    moved_from: Option<u64>,
+    #[netabase(references(Self, clear))]
+    related: Vec<u64>,
     #[netabase(index)]
     labels: Vec<String>,
     #[netabase(index(words))]
@@ -239,6 +243,7 @@ impl Typed for Issue {
             (Some("owner"), bounds) => by_number!(Self::by_owner, bounds),
             (Some("project"), bounds) => by_number!(Self::by_project, bounds),
             (Some("parent"), bounds) => by_number!(Self::by_parent, bounds),
+            (Some("related"), bounds) => by_number!(Self::by_related, bounds),
             (Some("rank"), bounds) => by_number!(Self::by_rank, bounds),
             (Some("board"), Bounds::Leading(project, from, below)) => {
                 Self::by_board(leading(project).then(from..below))

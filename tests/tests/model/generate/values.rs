@@ -70,6 +70,8 @@ impl Values<'_> {
                 "project": self.target(Table::Project),
                 "parent": self.optional_target(Table::Issue),
                 "duplicate_of": self.optional_target(Table::Issue),
+                "moved_from": self.optional_target(Table::Project),
+                "related": (0..2).filter_map(|_| self.optional_target(Table::Issue)).collect::<Vec<_>>(),
                 "labels": self.some_of(LABELS),
                 "title": self.some_of(WORDS).join(", "),
                 "priority": self.random.below(4),
@@ -111,7 +113,7 @@ impl Values<'_> {
             Table::Issue | Table::Task | Table::Note if self.random.happens(500) => return Edit::Raise,
             Table::Member => &["may_write"],
             Table::Project => &["owner", "name"],
-            Table::Issue => &["owner", "project", "parent", "duplicate_of", "labels", "title"],
+            Table::Issue => &["owner", "project", "parent", "duplicate_of", "moved_from", "related", "labels", "title"],
             Table::Claim => &["owner", "issue", "desk", "expires"],
             Table::Task | Table::Note => &["owner", "priority"],
         };
@@ -138,7 +140,7 @@ impl Values<'_> {
         let indexes: &[&str] = match table {
             Table::Member => &[],
             Table::Project => &["owner", "name"],
-            Table::Issue => &["owner", "project", "parent", "rank", "board", "labels", "title"],
+            Table::Issue => &["owner", "project", "parent", "related", "rank", "board", "labels", "title"],
             Table::Claim => &["owner", "issue", "desk"],
             Table::Task | Table::Note => &["owner", "priority", "priority"],
         };
@@ -156,8 +158,8 @@ impl Values<'_> {
         let bounds = match index {
             "name" => Bounds::Any,
             "project" => Bounds::Is(self.target(Table::Project)),
-            "parent" if self.random.happens(500) => pick(self.random, &[Bounds::Any, Bounds::Missing]),
-            "parent" | "issue" => Bounds::Is(self.target(Table::Issue)),
+            "parent" | "related" if self.random.happens(500) => pick(self.random, &[Bounds::Any, Bounds::Missing]),
+            "parent" | "related" | "issue" => Bounds::Is(self.target(Table::Issue)),
             "board" => Bounds::Leading(self.target(Table::Project), small, small + 2),
             "labels" => pick(self.random, &[Bounds::Text("bug"), Bounds::StartsWith("bug"), Bounds::StartsWith("")]),
             "title" => Bounds::Words(pick(self.random, &["crash", "CAFÉ", "c"])),

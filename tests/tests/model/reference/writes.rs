@@ -12,6 +12,7 @@ use crate::call::{Call, Op, Refusal, Row, Table, elements, number};
 enum OnRemoval {
     Restrict,
     Cascade,
+    Clear,
 }
 
 struct Reference {
@@ -25,6 +26,8 @@ const REFERENCES: &[Reference] = &[
     Reference { owner: Table::Issue, field: "project", target: Table::Project, rule: OnRemoval::Cascade },
     Reference { owner: Table::Issue, field: "parent", target: Table::Issue, rule: OnRemoval::Cascade },
     Reference { owner: Table::Issue, field: "duplicate_of", target: Table::Issue, rule: OnRemoval::Restrict },
+    Reference { owner: Table::Issue, field: "moved_from", target: Table::Project, rule: OnRemoval::Clear },
+    Reference { owner: Table::Issue, field: "related", target: Table::Issue, rule: OnRemoval::Clear },
     Reference { owner: Table::Claim, field: "issue", target: Table::Issue, rule: OnRemoval::Restrict },
     Reference { owner: Table::Claim, field: "paid_by", target: Table::Project, rule: OnRemoval::Cascade },
 ];
@@ -117,12 +120,29 @@ fn remove(model: &Model, user: Option<u64>, selected: BTreeSet<RowId>) -> Effect
         effect.refuse_if(true, Refusal::StillReferenced);
         effect.refuse_if(is_hidden(&id), Refusal::NotAllowed);
     }
+    for id in surviving_referrers(model, &removed, OnRemoval::Clear) {
+        let row = cleared(id.0, &model.rows[&id], &removed);
+        effect.refuse_if(is_hidden(&id) || !model.may_write(user, &id, Some(&row)), Refusal::NotAllowed);
+        effect.changes.insert(id, Some(row));
+        effect.cascaded += 1;
+    }
     for id in removed {
         effect.refuse_if(!model.may_write(user, &id, None), Refusal::NotAllowed);
         effect.refuse_if(!selected.contains(&id) && is_hidden(&id), Refusal::NotAllowed);
         effect.changes.insert(id, None);
     }
     effect
+}
+
+fn cleared(table: Table, row: &Row, removed: &BTreeSet<RowId>) -> Row {
+    let mut cleared = row.clone();
+    for Reference { field, target, .. } in
+        REFERENCES.iter().filter(|it| it.owner == table && it.rule == OnRemoval::Clear)
+    {
+        let mut kept = elements(&row[field]).iter().filter(|key| !removed.contains(&(*target, vec![number(key)])));
+        cleared[field] = if row[field].is_array() { kept.cloned().collect() } else { json!(kept.next()) };
+    }
+    cleared
 }
 
 /// Returns the records that are not removed, and refer to a removed one with this rule.
