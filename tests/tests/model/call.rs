@@ -84,6 +84,8 @@ pub(crate) enum Op {
     History(Key),
     /// Runs the query on a new backup.
     Backup(Select),
+    /// Returns whether the last used number is at least this one.
+    HasUsedNumber(u64),
 
     Put(Row),
     /// A put in JSON of a record whose merged fields were read as empty.
@@ -95,6 +97,7 @@ pub(crate) enum Op {
     PutAll(Vec<Row>),
     Import(Vec<Row>),
     RemoveAll(Select),
+    SkipNumbers(u64),
 
     Transaction(Transaction),
     /// A transaction over HTTP, which ends at its first refusal.
@@ -106,7 +109,7 @@ impl Op {
         match self {
             Op::Transaction(transaction) => transaction.calls.iter().any(|call| call.op.writes()),
             Op::Put(_) | Op::PutChanged(_) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
-            Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::Operations(_) => true,
+            Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::SkipNumbers(_) | Op::Operations(_) => true,
             _ => false,
         }
     }

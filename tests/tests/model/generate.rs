@@ -22,6 +22,7 @@ pub(crate) enum Kind {
     Explain,
     History,
     Backup,
+    HasUsedNumber,
     Put,
     PutChanged,
     Insert,
@@ -31,6 +32,7 @@ pub(crate) enum Kind {
     PutAll,
     Import,
     RemoveAll,
+    SkipNumbers,
     Transaction,
     Operations,
 }
@@ -45,7 +47,7 @@ impl Kind {
 
     pub(crate) fn exists_for(self, table: Table) -> bool {
         match self {
-            Kind::Create => table.is_generated(),
+            Kind::Create | Kind::HasUsedNumber | Kind::SkipNumbers => table.is_generated(),
             Kind::Transaction | Kind::Operations => !table.is_eventual(),
             _ => true,
         }
@@ -76,7 +78,7 @@ impl<'g> Generator<'g> {
     }
 
     pub(crate) fn values(&mut self) -> Values<'_> {
-        Values { random: self.random, model: &self.model, user: self.caller.user, focus: self.focus.as_ref() }
+        Values { random: self.random, model: &self.model, caller: self.caller, focus: self.focus.as_ref() }
     }
 
     pub(crate) fn call(&mut self, kind: Kind, table: Table) -> Call {
@@ -100,6 +102,8 @@ impl<'g> Generator<'g> {
             Kind::Update => Op::Update(values.key(table), values.edit(table)),
             Kind::Remove => Op::Remove(values.key(table)),
             Kind::RemoveAll => Op::RemoveAll(values.select(table)),
+            Kind::HasUsedNumber => Op::HasUsedNumber(self.model.highest_number(table)),
+            Kind::SkipNumbers => Op::SkipNumbers(self.model.highest_number(table) + 100),
             Kind::PutAll => Op::PutAll(self.independent_rows(table)),
             Kind::Import => Op::Import(self.independent_rows(table)),
             Kind::Transaction => {

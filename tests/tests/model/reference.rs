@@ -46,6 +46,8 @@ pub(crate) struct Caller {
 pub(crate) struct Effect {
     value: Value,
     changes: BTreeMap<RowId, Option<Row>>,
+    /// A number that is used up without a record.
+    skipped: Option<(Table, u64)>,
     /// All reasons to refuse the call. The library may name any of them.
     refusals: Vec<Refusal>,
     /// Whether the write replaces an expired record, which `Receipt::existed` counts until the log has removed it.
@@ -92,6 +94,7 @@ impl Model {
     }
 
     pub(crate) fn apply(&mut self, effect: Effect) {
+        self.used_numbers.extend(effect.skipped);
         for (id, row) in effect.changes {
             if id.0.is_generated() && row.is_some() {
                 self.used_numbers.insert((id.0, id.1[0]));

@@ -15,7 +15,7 @@ use crate::reference::{Caller, RowId};
 use crate::ways::{Place, Way};
 use crate::world::World;
 
-const STEPS: usize = 50;
+const STEPS: usize = 40;
 
 struct Run {
     random: Random,
@@ -60,9 +60,9 @@ impl Run {
             13..19 if self.world.has(Place::User) => self.change_user().await,
             19..23 if self.world.has(Place::User) => self.change_membership().await,
             23..45 if self.world.has(Place::Follower) => self.lag().await,
-            45..65 => self.race_agreed().await,
-            65..85 => self.race_eventual().await,
-            85..95 => self.expire().await,
+            45..70 => self.race_agreed().await,
+            70..100 => self.race_eventual().await,
+            100..112 => self.expire().await,
             _ => {
                 let table = self.table();
                 let request = self.request(table, None, |_, _, _| true);
@@ -195,11 +195,18 @@ impl Run {
         if self.random.happens(700) { table } else { agreed_table(&mut self.random) }
     }
 
+    /// Returns which calls may take part in the next race. Under rules, half of the races are between users.
+    fn racing_writes(&mut self) -> impl Fn(&Way, Kind) -> bool + use<> {
+        let needs_user = self.world.has(Place::User) && self.random.happens(500);
+        move |way, kind| is_atomic_write(kind) && (!needs_user || way.caller.user.is_some())
+    }
+
     async fn race_agreed(&mut self) -> Checked {
         let table = agreed_table(&mut self.random);
         let focus = self.focus(table);
         let tables = [table, self.related_table(table)];
-        let requests = tables.map(|table| self.request(table, Some(&focus), |_, _, kind| is_atomic_write(kind)));
+        let fits = self.racing_writes();
+        let requests = tables.map(|table| self.request(table, Some(&focus), |_, way, kind| fits(way, kind)));
         self.perform(&requests).await
     }
 
@@ -207,7 +214,8 @@ impl Run {
     async fn race_eventual(&mut self) -> Checked {
         let table = pick(&mut self.random, self.world.eventual_tables());
         let focus = self.focus(table);
-        let fits = |way: &Way, kind| is_atomic_write(kind) && way.place != Place::Device;
+        let is_racing_write = self.racing_writes();
+        let fits = |way: &Way, kind| is_racing_write(way, kind) && way.place != Place::Device;
         let first = self.request(table, Some(&focus), |_, way, kind| fits(way, kind) && kind != Kind::RemoveAll);
         let mut second = self.request(table, Some(&focus), |world, way, kind| {
             // The rules may refuse a later step of a removal if a record changes during the call.

@@ -63,7 +63,7 @@ impl Way {
             (Interface::Linearizable(_), _) => [Kind::READS, &[Stream]].concat(),
             (Interface::Typed(_), None) => [Kind::READS, Kind::WRITES, Kind::WRITES, typed].concat(),
             (Interface::Typed(_), Some(_)) => vec![Put, Insert, Create, Update, Remove, Transaction, Transaction],
-            (Interface::Json(_), None) => [Kind::READS, json].concat(),
+            (Interface::Json(_), None) => [Kind::READS, json, &[HasUsedNumber, SkipNumbers]].concat(),
             (Interface::Json(_), Some(_)) => vec![Put, PutChanged, Insert, Remove],
             (Interface::Http(_), None) if table.is_eventual() => vec![Get, Count, Pages, Put, Put, Insert, Remove],
             (Interface::Http(_), None) => vec![Get, Count, Pages, Put, Insert, Create, Update, Remove, Operations],

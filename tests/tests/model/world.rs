@@ -84,7 +84,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) async fn start(random: &mut Random) -> Result<World> {
         let batch_size = pick(random, &[2, 2, 2, 3, 3, 4, 6, 256]);
-        let nodes = pick(random, &[0, 1, 1, 1, 1, 3, 3, 3]);
+        let nodes = pick(random, &[0, 1, 1, 1, 1, 1, 3, 3]);
         let has_rules = nodes > 0 && random.happens(550);
         note(format_args!("{nodes} nodes, batches of {batch_size}, rules: {has_rules}"));
         limit_batches(batch_size);
@@ -105,6 +105,9 @@ impl World {
             world.sites.push(Site::of_handle(place, db.clone(), None)?.with_router(db.json()?, has_rules)?);
         }
         world.connect_clients(&cluster, random).await?;
+        if random.happens(400) {
+            cluster.delay_messages(Duration::ZERO..Duration::from_millis(3));
+        }
         world.cluster = Some(cluster);
         Ok(world)
     }

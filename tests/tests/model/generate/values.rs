@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::pick;
 use crate::call::{Bounds, Edit, Key, Row, Select, Selection, Table};
-use crate::reference::{FAR_FUTURE_SECONDS, Model, RowId};
+use crate::reference::{Caller, FAR_FUTURE_SECONDS, Model, RowId};
 
 const LABELS: &[&str] = &["bug", "bugfix", "docs", "ui"];
 const WORDS: &[&str] = &["Crash", "crashes", "café", "CAFE", "start"];
@@ -14,7 +14,7 @@ const NAMES: &[&str] = &["app", "App", "web", "WEB", "cli", "docs", "ops", "site
 pub(crate) struct Values<'v> {
     pub(super) random: &'v mut Random,
     pub(super) model: &'v Model,
-    pub(super) user: Option<u64>,
+    pub(super) caller: Caller,
     pub(super) focus: Option<&'v RowId>,
 }
 
@@ -40,7 +40,8 @@ impl Values<'_> {
             Table::Claim => vec![self.up_to(4)],
             Table::Task => vec![self.up_to(8)],
             _ if self.random.happens(200) => vec![self.random.below(highest + 1)],
-            // A key just above the highest one could be a number that a running call has taken.
+            _ if self.focus.is_none() && !self.caller.uses_json => vec![highest + self.up_to(2)],
+            // JSON takes a number before it inserts the record, so no other write of the step may name that number.
             _ => vec![highest + 1_000],
         }
     }
@@ -101,7 +102,7 @@ impl Values<'_> {
     }
 
     fn owner(&mut self) -> u64 {
-        match self.user {
+        match self.caller.user {
             Some(user) if self.random.happens(500) => user,
             _ => pick(self.random, &[0, 0, 0, 0, 0, 0, 1, 2]),
         }
@@ -109,9 +110,13 @@ impl Values<'_> {
 
     pub(super) fn edit(&mut self, table: Table) -> Edit {
         let fields: &[&str] = match table {
+            Table::Member => &["may_write"],
+            // This can take the rights away from the other call of the step.
+            _ if self.focus.is_some() && self.random.happens(300) => {
+                return Edit::Set("owner".to_owned(), json!(self.up_to(2)));
+            }
             Table::Note if self.random.happens(400) => return Edit::Like,
             Table::Issue | Table::Task | Table::Note if self.random.happens(500) => return Edit::Raise,
-            Table::Member => &["may_write"],
             Table::Project => &["owner", "name"],
             Table::Issue => &["owner", "project", "parent", "duplicate_of", "moved_from", "related", "labels", "title"],
             Table::Claim => &["owner", "issue", "desk", "expires"],

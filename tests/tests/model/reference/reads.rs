@@ -37,6 +37,8 @@ pub(super) fn result(model: &Model, caller: Caller, call: &Call) -> Result<Value
         Op::Get(key) | Op::History(key) => json!(get(key)),
         Op::GetAll(keys) => keys.iter().map(|key| json!(get(key))).collect(),
         Op::Query(select) | Op::Stream(select) | Op::Backup(select) => json!(rows(select)),
+        // A user gets no number.
+        Op::HasUsedNumber(number) => json!(user.is_none() || *number == 0),
         Op::First(select) => json!(rows(select).first()),
         Op::Count(select) => json!(rows(select).len()),
         Op::Pages(select) => json!(without_limit(select)),

@@ -69,6 +69,11 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
             let selected = rows.iter().map(|row| (table, table.key_of(row))).collect();
             Effect { value: json!(rows.len()), ..remove(model, user, selected) }
         }
+        Op::SkipNumbers(last) => {
+            let mut effect = Effect { value: json!(last), skipped: Some((table, *last)), ..Effect::default() };
+            effect.refuse_if(user.is_some(), Refusal::NotAllowed);
+            effect
+        }
         op => unreachable!("{op:?} is not a single write"),
     }
 }

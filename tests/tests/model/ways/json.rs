@@ -38,7 +38,9 @@ pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<O
             let last = covered!(place, db.history(name, Some(&json_key(key)), 1)).await?.pop();
             Outcome::of(last.and_then(|write| write.record).filter(|row| !is_expired(row)))
         }
+        Op::HasUsedNumber(number) => Outcome::of(covered!(place, db.last_number(name)).await?.unwrap_or(0) >= *number),
 
+        Op::SkipNumbers(last) => Outcome::of(covered!(place, db.skip_numbers(name, *last)).await.map(|()| last)?),
         Op::Put(row) => Outcome::of(covered!(place, db.put_record(name, row)).await?.existed()),
         Op::PutChanged(row) => {
             let mut before = row.clone();
