@@ -8,7 +8,7 @@ use super::vtables::record_vtable;
 use crate::cluster::client_message::ServerError;
 use crate::command::{Action, Command, NumbersCommand, NumbersStep, Read, Refusal, Transaction, Write};
 use crate::level::Level;
-use crate::machine::OpenTransaction;
+use crate::machine::{OpenTransaction, are_unchanged};
 use crate::schema::RecordId;
 use crate::storage::KEPT_NUMBER_MAX;
 
@@ -60,7 +60,9 @@ impl ClientRequestHandler {
             _ => Transaction::default(),
         };
 
-        let mut seen = OpenTransaction::new(self.parts.views.view());
+        let view = self.parts.views.view();
+        let mut seen = OpenTransaction::new(view.clone());
+        let mut has_refused_write = false;
         for write in command.writes() {
             let vtable = record_vtable(&self.parts.catalog, write.record())?;
             if write.value().is_some() && self.write_rules.key(write).is_none() {
@@ -68,13 +70,21 @@ impl ClientRequestHandler {
             }
             if let Some(record) = access.forbidden(&mut seen, &self.write_rules, vtable, write)? {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
-                let is_applied = self.parts.replica.machine().has_outcome(*session, *number);
-                return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });
+                if self.parts.replica.machine().has_outcome(*session, *number) {
+                    return Ok(Ok(command));
+                }
+                // The closure has seen other records than the rules. Its next run may write something else.
+                let is_outdated = has_refused_write
+                    || !are_unchanged(&view, &transaction.reads, |record| self.parts.catalog.record(record))?;
+                return Ok(Err(if is_outdated { Refusal::Conflict } else { Refusal::NotAllowed { record } }));
             }
             match seen.write(&self.write_rules, &self.parts.catalog, write)? {
                 Ok(()) => transaction.writes.extend(seen.take_writes()),
                 // The log refuses it, too.
-                Err(_) => transaction.writes.push(write.clone()),
+                Err(_) => {
+                    has_refused_write = true;
+                    transaction.writes.push(write.clone());
+                }
             }
         }
 

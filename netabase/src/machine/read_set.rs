@@ -213,7 +213,7 @@ fn too_many_rows() -> Error {
 ///
 /// Expiry is evaluated in the version in which a row is stored, so nodes with different newest versions decide the
 /// same.
-pub(super) fn are_unchanged<'g>(
+pub(crate) fn are_unchanged<'g>(
     rows: &dyn Rows,
     reads: &[Read],
     vtable_of: impl Fn(RecordId) -> Option<&'g RecordVtable>,
