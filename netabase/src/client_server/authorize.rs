@@ -8,7 +8,7 @@ use super::vtables::record_vtable;
 use crate::cluster::client_message::ServerError;
 use crate::command::{Action, Command, NumbersCommand, NumbersStep, Read, Refusal, Transaction, Write};
 use crate::level::Level;
-use crate::machine::{OpenTransaction, are_unchanged};
+use crate::machine::{OpenTransaction, are_unchanged, recorded};
 use crate::schema::RecordId;
 use crate::storage::KEPT_NUMBER_MAX;
 
@@ -59,6 +59,10 @@ impl ClientRequestHandler {
             Action::Transact(transaction) => Transaction { writes: Vec::new(), ..Transaction::clone(transaction) },
             _ => Transaction::default(),
         };
+        let with_transaction = |transaction| {
+            let action = Action::Transact(Arc::new(transaction));
+            Command::Execute { session: *session, number: *number, floor: *floor, action }
+        };
 
         let view = self.parts.views.view();
         let mut seen = OpenTransaction::new(view.clone());
@@ -72,6 +76,12 @@ impl ClientRequestHandler {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
                 if self.parts.replica.machine().has_outcome(*session, *number) {
                     return Ok(Ok(command));
+                }
+                // A repetition must get its first outcome, also if the user has lost the right since.
+                if let Some(name) = &transaction.name
+                    && recorded(&view, name.id)?.is_some()
+                {
+                    return Ok(Ok(with_transaction(Transaction { name: transaction.name, ..Transaction::default() })));
                 }
                 // The closure has seen other records than the rules. Its next run may write something else.
                 let is_outdated = has_refused_write
@@ -93,7 +103,6 @@ impl ClientRequestHandler {
             return Ok(Ok(command));
         }
         transaction.reads.extend(seen.into_reads());
-        let action = Action::Transact(Arc::new(transaction));
-        Ok(Ok(Command::Execute { session: *session, number: *number, floor: *floor, action }))
+        Ok(Ok(with_transaction(transaction)))
     }
 }
