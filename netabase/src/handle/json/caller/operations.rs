@@ -84,11 +84,30 @@ struct Outcome {
 impl Caller {
     /// The outcome of more might exceed the 4 KiB that are stored for a repetition.
     pub(crate) const OPERATIONS_MAX: usize = 100;
+    /// How often a request generates its keys again. Each time takes a round.
+    const NEW_KEYS_MAX: usize = 4;
 
     pub(crate) async fn run(&self, operations: &[Operation], idempotency_key: Option<&str>) -> Result<Vec<Written>> {
         if !(1..=Self::OPERATIONS_MAX).contains(&operations.len()) {
             return Err(invalid(format!("a transaction needs 1 to {} operations", Self::OPERATIONS_MAX)));
         }
+
+        // Another write may have chosen a generated key itself. Like `create_record`, take the next one then.
+        for _ in 0..Self::NEW_KEYS_MAX {
+            match self.run_once(operations, idempotency_key).await {
+                Err(Error::AlreadyExists { record, .. }) if self.generates_key(operations, &record) => {}
+                result => return result,
+            }
+        }
+        self.run_once(operations, idempotency_key).await
+    }
+
+    fn generates_key(&self, operations: &[Operation], record_type: &str) -> bool {
+        operations.iter().any(|it| it.record_type == record_type && matches!(it.kind, OperationKind::Create(_)))
+            && self.version(record_type).is_ok_and(|version| version.for_tools.generated.is_some())
+    }
+
+    async fn run_once(&self, operations: &[Operation], idempotency_key: Option<&str>) -> Result<Vec<Written>> {
         let mut encoded = Vec::with_capacity(operations.len());
         for (position, operation) in operations.iter().enumerate() {
             encoded.push(self.encode(operation).await.map_err(|error| match error {
