@@ -57,6 +57,8 @@ impl Receipt {
     }
 
     /// Returns whether a record with this key existed before the write. After `put_records`: whether any of them did.
+    ///
+    /// An expired record (`ttl`) can count until it is removed from the disk.
     #[must_use]
     pub fn existed(&self) -> bool {
         self.existed
