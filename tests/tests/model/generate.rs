@@ -70,15 +70,30 @@ pub(crate) struct Generator<'g> {
     caller: Caller,
     /// The record that the calls of one step prefer, so that they affect each other.
     focus: Option<RowId>,
+    /// Whether an explicit key may be the next generated one. Not in races: JSON takes a number in a call of its own, and a
+    /// request id stores the refusal of its commit.
+    may_name_next_number: bool,
 }
 
 impl<'g> Generator<'g> {
     pub(crate) fn new(random: &'g mut Random, model: &Model, caller: Caller, focus: Option<RowId>) -> Self {
-        Generator { random, model: model.clone(), caller, focus }
+        Generator { random, model: model.clone(), caller, may_name_next_number: focus.is_none(), focus }
     }
 
     pub(crate) fn values(&mut self) -> Values<'_> {
-        Values { random: self.random, model: &self.model, caller: self.caller, focus: self.focus.as_ref() }
+        Values {
+            random: self.random,
+            model: &self.model,
+            user: self.caller.user,
+            may_name_next_number: self.may_name_next_number,
+            focus: self.focus.as_ref(),
+        }
+    }
+
+    /// Returns a record for the calls of a race. It may be missing.
+    pub(crate) fn focus(mut self, table: Table) -> RowId {
+        self.may_name_next_number = false;
+        (table, self.values().key_with(table, 600))
     }
 
     pub(crate) fn call(&mut self, kind: Kind, table: Table) -> Call {
@@ -140,6 +155,8 @@ impl<'g> Generator<'g> {
     }
 
     fn next_in_transaction(&mut self, kind: Kind, table: Table) -> Call {
+        // A refused transaction over HTTP does not show its numbers, so the model could not tell what such a key names.
+        self.may_name_next_number &= !(self.caller.uses_json && kind == Kind::Create);
         let call = self.call(kind, table);
         // The number of a new record is not known yet.
         if call.op.writes() && kind != Kind::Create {

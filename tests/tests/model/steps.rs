@@ -82,10 +82,6 @@ impl Run {
         }
     }
 
-    fn focus(&mut self, table: Table) -> RowId {
-        (table, self.generator().values().key_with(table, 600))
-    }
-
     /// Draws ways and kinds of calls until they fit.
     fn request(&mut self, table: Table, focus: Option<&RowId>, fits: impl Fn(&World, &Way, Kind) -> bool) -> Request {
         loop {
@@ -171,7 +167,7 @@ impl Run {
     /// Makes a call on a follower that has missed an acknowledged write.
     async fn lag(&mut self) -> Checked {
         let table = agreed_table(&mut self.random);
-        let focus = self.focus(table);
+        let focus = self.generator().focus(table);
         let missed =
             self.request(table, Some(&focus), |_, way, kind| way.place == Place::Leader && is_atomic_write(kind));
         let late = loop {
@@ -203,7 +199,7 @@ impl Run {
 
     async fn race_agreed(&mut self) -> Checked {
         let table = agreed_table(&mut self.random);
-        let focus = self.focus(table);
+        let focus = self.generator().focus(table);
         let tables = [table, self.related_table(table)];
         let fits = self.racing_writes();
         let requests = tables.map(|table| self.request(table, Some(&focus), |_, way, kind| fits(way, kind)));
@@ -213,7 +209,7 @@ impl Run {
     /// Eventually consistent writes have an order only within one copy. A device uploads two of them as one.
     async fn race_eventual(&mut self) -> Checked {
         let table = pick(&mut self.random, self.world.eventual_tables());
-        let focus = self.focus(table);
+        let focus = self.generator().focus(table);
         let is_racing_write = self.racing_writes();
         let fits = |way: &Way, kind| is_racing_write(way, kind) && way.place != Place::Device;
         let first = self.request(table, Some(&focus), |_, way, kind| fits(way, kind) && kind != Kind::RemoveAll);

@@ -156,6 +156,7 @@ impl World {
             way.caller.user = pick(random, &[None, Some(1), Some(2)]);
         }
         way.request_id = random.happens(250).then(|| u128::from(random.next_number()).to_le_bytes());
+        way.caller.has_request_id = way.request_id.is_some();
         way
     }
 
@@ -165,6 +166,7 @@ impl World {
             user,
             uses_json: matches!(interface, Interface::Json(_) | Interface::Http(_)),
             is_device: place == Place::Device,
+            has_request_id: false,
             cascade_max: (place != Place::Store).then_some(self.batch_size),
         };
         Way { site, place, interface, caller, request_id: None }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::pick;
 use crate::call::{Bounds, Edit, Key, Row, Select, Selection, Table};
-use crate::reference::{Caller, FAR_FUTURE_SECONDS, Model, RowId};
+use crate::reference::{FAR_FUTURE_SECONDS, Model, RowId};
 
 const LABELS: &[&str] = &["bug", "bugfix", "docs", "ui"];
 const WORDS: &[&str] = &["Crash", "crashes", "café", "CAFE", "start"];
@@ -14,7 +14,8 @@ const NAMES: &[&str] = &["app", "App", "web", "WEB", "cli", "docs", "ops", "site
 pub(crate) struct Values<'v> {
     pub(super) random: &'v mut Random,
     pub(super) model: &'v Model,
-    pub(super) caller: Caller,
+    pub(super) user: Option<u64>,
+    pub(super) may_name_next_number: bool,
     pub(super) focus: Option<&'v RowId>,
 }
 
@@ -40,8 +41,7 @@ impl Values<'_> {
             Table::Claim => vec![self.up_to(4)],
             Table::Task => vec![self.up_to(8)],
             _ if self.random.happens(200) => vec![self.random.below(highest + 1)],
-            _ if self.focus.is_none() && !self.caller.uses_json => vec![highest + self.up_to(2)],
-            // JSON takes a number before it inserts the record, so no other write of the step may name that number.
+            _ if self.may_name_next_number => vec![highest + self.up_to(2)],
             _ => vec![highest + 1_000],
         }
     }
@@ -102,7 +102,7 @@ impl Values<'_> {
     }
 
     fn owner(&mut self) -> u64 {
-        match self.caller.user {
+        match self.user {
             Some(user) if self.random.happens(500) => user,
             _ => pick(self.random, &[0, 0, 0, 0, 0, 0, 1, 2]),
         }

@@ -113,6 +113,13 @@ impl<'m> Judge<'m> {
                 expected = effect.refusals.pop();
             }
             charge_cascade(&mut caller, &mut effect);
+
+            // The other call of a race can make a write invalid after the closure has made it.
+            let final_refusal = refusal.filter(|refusal| caller.has_request_id || **refusal == Refusal::NotAllowed);
+            if !outcome.is_refused() && final_refusal.is_some_and(|refusal| effect.refusals.contains(refusal)) {
+                self.model = rolled_back;
+                return compare(&Effect { refusals: Vec::new(), ..effect }, outcome);
+            }
             self.conclude(effect, outcome).map_err(|error| format!("{call}: {error}"))?;
 
             // A `Store` rolls its counter back with the records. A cluster has given the number out.
