@@ -24,6 +24,10 @@ pub(crate) enum Mode {
     WatchFromNow,
 }
 
+impl Mode {
+    pub(crate) const ALL: &[Mode] = &[Mode::Live, Mode::WatchWithCurrent, Mode::WatchFromNow];
+}
+
 enum Event {
     Result(Vec<Row>),
     Change {

@@ -15,7 +15,7 @@ use crate::reference::{Caller, RowId};
 use crate::ways::{Place, Way};
 use crate::world::World;
 
-const STEPS: usize = 40;
+const STEPS: usize = 30;
 
 struct Run {
     random: Random,
@@ -57,12 +57,14 @@ impl Run {
         match self.random.below(200) {
             0 => self.create_many().await,
             1..13 => self.observe().await,
-            13..19 if self.world.has(Place::User) => self.change_user().await,
-            19..23 if self.world.has(Place::User) => self.change_membership().await,
-            23..45 if self.world.has(Place::Follower) => self.lag().await,
-            45..70 => self.race_agreed().await,
-            70..100 => self.race_eventual().await,
-            100..112 => self.expire().await,
+            13..20 if self.world.has(Place::User) => self.change_user().await,
+            20..24 if self.world.has(Place::User) => self.change_membership().await,
+            24..34 if self.world.has(Place::User) => self.race_for_key().await,
+            34..56 if self.world.has(Place::Follower) => self.lag().await,
+            56..80 => self.race_agreed().await,
+            80..100 => self.race_eventual().await,
+            100..110 => self.expire().await,
+            110..120 => self.remove_project().await,
             _ => {
                 let table = self.table();
                 let request = self.request(table, None, |_, _, _| true);
@@ -113,6 +115,12 @@ impl Run {
         if rounds >= CREATES as u64 { Err(format!("{CREATES} numbers took {rounds} rounds").into()) } else { Ok(()) }
     }
 
+    /// A project has the largest cascades.
+    async fn remove_project(&mut self) -> Checked {
+        let request = self.request(Table::Project, None, |_, _, kind| kind == Kind::Remove);
+        self.perform(&[request]).await
+    }
+
     /// Lets a claim expire. Then makes a call that concerns it, before the log has removed it.
     async fn expire(&mut self) -> Checked {
         let key = self.generator().values().key_with(Table::Claim, 1_000);
@@ -143,19 +151,26 @@ impl Run {
         }
         let way = Way { request_id: None, ..self.world.random_way(&mut self.random) };
         let table = if way.caller.user.is_some() && self.random.happens(400) { Table::Note } else { self.table() };
-        let mode = pick(&mut self.random, &[Mode::Live, Mode::WatchWithCurrent, Mode::WatchFromNow]);
+        let mode = pick(&mut self.random, Mode::ALL);
         let select = self.generator().values().select(table);
 
         self.checker.add_observer(&self.world, Observer::open(way, mode, table, select).await?).await
     }
 
+    /// Gives a client with an open observer another token. Then writes records of both users.
     async fn change_user(&mut self) -> Checked {
         let way = self.request(Table::Task, None, |_, way, _| way.place == Place::User).way;
+        let table = pick(&mut self.random, &[Table::Member, Table::Issue, Table::Task, Table::Note]);
+        let observer = Observer::open(way.clone(), pick(&mut self.random, Mode::ALL), table, Select::default()).await?;
+        self.checker.add_observer(&self.world, observer).await?;
+
         let user = if way.caller.user == Some(1) { 2 } else { 1 };
         note(format_args!("User {} gets the token of user {user}", way.site));
-
         self.world.set_user(way.site, user);
-        self.checker.follow_user(&self.world, way.site, user).await
+        self.checker.follow_user(&self.world, way.site, user).await?;
+
+        let records = self.generator().call(Kind::PutAll, table);
+        self.directly(records).await
     }
 
     async fn change_membership(&mut self) -> Checked {
@@ -225,6 +240,20 @@ impl Run {
             let by = Selection { index: Some("priority"), bounds: Bounds::Is(priority) };
             *select = Select { by, limit: pick(&mut self.random, &[None, Some(1), Some(2)]), ..Select::default() };
         }
+        self.perform(&[first, second]).await
+    }
+
+    /// Two users put the same eventually consistent record. The rule for one put must see the other one.
+    async fn race_for_key(&mut self) -> Checked {
+        let table = pick(&mut self.random, self.world.eventual_tables());
+        let focus = self.generator().focus(table);
+        let fits = |way: &Way, kind| kind == Kind::Put && way.caller.user.is_some() && way.place != Place::Device;
+        let first = self.request(table, Some(&focus), |_, way, kind| fits(way, kind));
+        let second = self.request(table, Some(&focus), |world, way, kind| {
+            fits(way, kind)
+                && world.share_copy(&first.way, way, table)
+                && (way.site != first.way.site || world.has(Place::Follower))
+        });
         self.perform(&[first, second]).await
     }
 
