@@ -8,7 +8,7 @@ use super::vtables::record_vtable;
 use crate::cluster::client_message::ServerError;
 use crate::command::{Action, Command, NumbersCommand, NumbersStep, Read, Refusal, Transaction, Write};
 use crate::level::Level;
-use crate::machine::OpenTransaction;
+use crate::machine::{OpenTransaction, are_unchanged, recorded};
 use crate::schema::RecordId;
 use crate::storage::KEPT_NUMBER_MAX;
 
@@ -68,8 +68,14 @@ impl ClientRequestHandler {
             Action::Transact(transaction) => Transaction { writes: Vec::new(), ..Transaction::clone(transaction) },
             _ => Transaction::default(),
         };
+        let with_transaction = |transaction| {
+            let action = Action::Transact(Arc::new(transaction));
+            Command::Execute { session: *session, number: *number, floor: *floor, action }
+        };
 
-        let mut seen = OpenTransaction::new(self.parts.views.view());
+        let view = self.parts.views.view();
+        let mut seen = OpenTransaction::new(view.clone());
+        let mut has_refused_write = false;
         for write in command.writes() {
             let vtable = record_vtable(&self.parts.catalog, write.record())?;
             if write.value().is_some() && self.write_rules.key(write).is_none() {
@@ -77,13 +83,27 @@ impl ClientRequestHandler {
             }
             if let Some(record) = access.forbidden(&mut seen, &self.write_rules, vtable, write)? {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
-                let is_applied = self.parts.replica.machine().has_outcome(*session, *number);
-                return Ok(if is_applied { Ok(command) } else { Err(Refusal::NotAllowed { record }) });
+                if self.parts.replica.machine().has_outcome(*session, *number) {
+                    return Ok(Ok(command));
+                }
+                // A repetition must get its first outcome, also if the user has lost the right since.
+                if let Some(name) = &transaction.name
+                    && recorded(&view, name.id)?.is_some()
+                {
+                    return Ok(Ok(with_transaction(Transaction { name: transaction.name, ..Transaction::default() })));
+                }
+                // The closure has seen other records than the rules. Its next run may write something else.
+                let is_outdated = has_refused_write
+                    || !are_unchanged(&view, &transaction.reads, |record| self.parts.catalog.record(record))?;
+                return Ok(Err(if is_outdated { Refusal::Conflict } else { Refusal::NotAllowed { record } }));
             }
             match seen.write(&self.write_rules, &self.parts.catalog, write)? {
                 Ok(()) => transaction.writes.extend(seen.take_writes()),
                 // The log refuses it, too.
-                Err(_) => transaction.writes.push(write.clone()),
+                Err(_) => {
+                    has_refused_write = true;
+                    transaction.writes.push(write.clone());
+                }
             }
         }
 
@@ -91,7 +111,6 @@ impl ClientRequestHandler {
             return Ok(Ok(command));
         }
         transaction.reads.extend(seen.into_reads());
-        let action = Action::Transact(Arc::new(transaction));
-        Ok(Ok(Command::Execute { session: *session, number: *number, floor: *floor, action }))
+        Ok(Ok(with_transaction(transaction)))
     }
 }

@@ -84,11 +84,30 @@ struct Outcome {
 impl Caller {
     /// The outcome of more might exceed the 4 KiB that are stored for a repetition.
     pub(crate) const OPERATIONS_MAX: usize = 100;
+    /// How often a request generates its keys again. Each time takes a round.
+    const NEW_KEYS_MAX: usize = 4;
 
     pub(crate) async fn run(&self, operations: &[Operation], idempotency_key: Option<&str>) -> Result<Vec<Written>> {
         if !(1..=Self::OPERATIONS_MAX).contains(&operations.len()) {
             return Err(invalid(format!("a transaction needs 1 to {} operations", Self::OPERATIONS_MAX)));
         }
+
+        // Another write may have chosen a generated key itself. Like `create_record`, take the next one then.
+        for _ in 0..Self::NEW_KEYS_MAX {
+            match self.run_once(operations, idempotency_key).await {
+                Err(Error::AlreadyExists { record, .. }) if self.generates_key(operations, &record) => {}
+                result => return result,
+            }
+        }
+        self.run_once(operations, idempotency_key).await
+    }
+
+    fn generates_key(&self, operations: &[Operation], record_type: &str) -> bool {
+        operations.iter().any(|it| it.record_type == record_type && matches!(it.kind, OperationKind::Create(_)))
+            && self.version(record_type).is_ok_and(|version| version.for_tools.generated.is_some())
+    }
+
+    async fn run_once(&self, operations: &[Operation], idempotency_key: Option<&str>) -> Result<Vec<Written>> {
         let mut encoded = Vec::with_capacity(operations.len());
         for (position, operation) in operations.iter().enumerate() {
             encoded.push(self.encode(operation).await.map_err(|error| match error {
@@ -181,20 +200,15 @@ impl Caller {
     async fn write_eventual(
         &self,
         Encoded { operation, record_type, key, .. }: &Encoded<'_>,
-        mut write: Write,
+        write: Write,
     ) -> Result<()> {
-        loop {
-            let (before, mut replaced) = (self.records.stored(*record_type, key.clone()).await?, None);
-            if let (OperationKind::Put { record, .. }, Write::Put { value, .. }) = (&operation.kind, &mut write) {
-                // Merged fields change from their current values.
-                let current = before.as_ref().map(|before| record_type.descriptor.to_json(before));
-                (*value, replaced) =
-                    (self.records.checked(*record_type, record, current.as_ref()).await?.1, before.clone());
+        let commit = |replaced, write| self.commit_eventual(replaced, write);
+        match &operation.kind {
+            OperationKind::Put { record, .. } if record_type.newest()?.has_merged_fields() => {
+                self.records.put_merged(*record_type, record, key, commit).await.map(drop)
             }
-            // Nothing is written if the record has changed meanwhile.
-            if self.commit_eventual(replaced, write.clone()).await?.is_some() {
-                return Ok(());
-            }
+            // Only a member that breaks the protocol returns `None` here.
+            _ => commit(None, write).await?.map(drop).ok_or(Error::ConnectionLost),
         }
     }
 
@@ -290,8 +304,9 @@ impl Outcome {
     fn of(all: &[Encoded<'_>], operations_hash: Option<[u8; 32]>) -> Outcome {
         let result = |encoded: &Encoded<'_>| {
             let value = encoded.write.as_ref().and_then(Write::value).filter(|_| !encoded.record_type.vtable.eventual);
-            let is_generated =
-                encoded.record_type.vtable.generated && matches!(encoded.operation.kind, OperationKind::Create(_));
+            // The vtable of a tool does not say whether keys are generated.
+            let has_generated_keys = encoded.record_type.newest().is_ok_and(|it| it.for_tools.generated.is_some());
+            let is_generated = has_generated_keys && matches!(encoded.operation.kind, OperationKind::Create(_));
             (is_generated.then(|| encoded.key.clone()), value.map(Tag::of))
         };
         Outcome { operations_hash, results: all.iter().map(result).collect() }
