@@ -18,7 +18,7 @@ use syn::{Attribute, Expr, ExprLit, Lit, LitStr, Path, Token, Type};
 
 pub(crate) use self::change::{Added, Json, Renamed};
 pub(crate) use self::filter::filtered;
-pub(crate) use self::index::{CompoundIndex, FieldIndex, FieldList};
+pub(crate) use self::index::{CompoundIndex, FieldIndex, FieldList, Versions};
 pub(crate) use self::reference::Reference;
 pub(crate) use self::version::{PreviousStruct, VersionNumber};
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
@@ -82,6 +82,8 @@ pub(crate) struct Field {
     pub(crate) unique: Option<FieldIndex>,
     pub(crate) filter: Option<FieldIndex>,
     pub(crate) reference: Option<Reference>,
+    /// Each `index`, `unique` and `references`, in the written order. The fields above have only the first of each word.
+    pub(crate) declarations: Vec<Declaration>,
     pub(crate) generated: Option<Ident>,
     pub(crate) scope: Option<Ident>,
     pub(crate) merge: Option<Ident>,
@@ -91,7 +93,26 @@ pub(crate) struct Field {
     pub(crate) store: Option<Ident>,
 }
 
+/// An `index`, a `unique` or a `references` on a field. A word may be repeated for other versions.
+pub(crate) struct Declaration {
+    pub(crate) word: Ident,
+    pub(crate) versions: Versions,
+}
+
 impl Field {
+    fn declare(&mut self, word: &Ident, versions: &Versions, mistakes: &mut Mistakes) {
+        if let Some(other) = self.declarations.iter().find(|it| it.word == *word && it.versions.overlap(versions)) {
+            let remedy = match versions.changes().chain(other.versions.changes()).map(|change| change.value).max() {
+                Some(version) => {
+                    format!("write `retired = {version}` in the old one and `since = {version}` in the new one")
+                }
+                None => "remove one".to_owned(),
+            };
+            mistakes.at(word, format!("`{word}` appears twice: {remedy}"));
+        }
+        self.declarations.push(Declaration { word: word.clone(), versions: versions.clone() });
+    }
+
     pub(crate) fn is_indexed(&self) -> bool {
         self.index.is_some() || self.unique.is_some() || self.filter.is_some() || self.reference.is_some()
     }
@@ -146,10 +167,18 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
                 bare(&item, mistakes);
                 once(&mut field.key, Some(item.word.clone()), &item, mistakes);
             }
-            keyword::INDEX => once(&mut field.index, Some(index::of_field(&item, mistakes)), &item, mistakes),
-            keyword::UNIQUE => once(&mut field.unique, Some(index::of_field(&item, mistakes)), &item, mistakes),
+            keyword::INDEX | keyword::UNIQUE => {
+                let index = index::of_field(&item, mistakes);
+                field.declare(&item.word, &index.versions, mistakes);
+                let slot = if item.word == keyword::INDEX { &mut field.index } else { &mut field.unique };
+                slot.get_or_insert(index);
+            }
             keyword::FILTER => once(&mut field.filter, Some(index::of_field(&item, mistakes)), &item, mistakes),
-            keyword::REFERENCES => once(&mut field.reference, Some(reference::of(&item, mistakes)), &item, mistakes),
+            keyword::REFERENCES => {
+                let reference = reference::of(&item, mistakes);
+                field.declare(&item.word, &reference.versions, mistakes);
+                field.reference.get_or_insert(reference);
+            }
             keyword::GENERATED => {
                 bare(&item, mistakes);
                 once(&mut field.generated, Some(item.word.clone()), &item, mistakes);

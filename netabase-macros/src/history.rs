@@ -145,14 +145,7 @@ impl<'a> History<'a> {
         }
         let fields = self.fields.iter().filter(|field| field.exists_in(version)).map(|versioned| {
             let (Field { attrs, ty, .. }, is_stored) = (versioned.field, versioned.is_stored_in(version));
-            let has = |index: &Option<attr::FieldIndex>| index.as_ref().is_some_and(|it| it.versions.contain(version));
-            let ours = filtered(attrs, NETABASE, |word, _| match word {
-                _ if !is_stored => false,
-                keyword::INDEX => has(&versioned.attributes.index),
-                keyword::UNIQUE => has(&versioned.attributes.unique),
-                keyword::REFERENCES => versioned.attributes.reference.iter().any(|it| it.versions.contain(version)),
-                _ => true,
-            });
+            let ours = versioned.attributes_in(version);
             let is_retired_later = is_stored && versioned.attributes.retired.is_some();
             let serde = filtered(attrs, SERDE, |word, _| is_kept(word) && !(is_retired_later && word == "skip"));
             let ident = versioned.ident_in(version);

@@ -48,6 +48,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `renamed(2, from = "town")` | a field | version 2 has given the field its name |
 /// | `store` | a field | stores the field although serde skips it |
 /// | `index(since = 2)`, `index(retired = 3)` | a field, the struct | version 2 has added the index, or version 3 has removed it |
+/// | `index(retired = 2), index(lowercase, since = 2)` | a field, the struct | version 2 has changed the index; also `unique` and `references` |
 /// | `since(2, "State::Refunded")` | the struct | version 2 has added this variant, or this field of a nested struct |
 /// | `json`, `json(since = 2)` | the struct | stores the record as JSON, see `netabase::docs::types` |
 /// | `index(name = "by_town")`, `unique(name = "by_town")` | a field | the same with another name |

@@ -197,13 +197,10 @@ pub enum Error {
     },
 
     /// The schema of this program differs from that of the data directory, the backup or another node.
-    #[error(
-        "the schemas differ (ours: {ours}, theirs: {theirs}): use the program that wrote the data, or declare the \
-         change: `name` on a renamed struct, `since` on a new field, `version` and `from` for the rest"
-    )]
+    #[error("the schemas differ (ours: {ours}, theirs: {theirs}){}", general_remedy(.ours, .theirs))]
     SchemaMismatch {
-        /// The first record type that differs, in this program: with the field that differs, or with its fingerprint. If one
-        /// attribute declares the change, it follows.
+        /// The first record type that differs, in this program: with the field that differs, or with its fingerprint. A
+        /// remedy may follow after a semicolon.
         ours: String,
         /// The same for the other schema.
         theirs: String,
@@ -387,6 +384,17 @@ impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
+}
+
+/// Returns the end of the message of [`Error::SchemaMismatch`]. It would contradict a remedy for the specific difference.
+fn general_remedy(ours: &str, theirs: &str) -> &'static str {
+    // The semicolon in `[u8; 4]` starts no remedy.
+    let has_remedy = |text: &str| text.split("; ").skip(1).any(|rest| !rest.starts_with(char::is_numeric));
+    if has_remedy(ours) || has_remedy(theirs) {
+        return "";
+    }
+    ": use the program that wrote the data, or declare the change: `name` on a renamed struct, `since` on a new field, \
+     `version` and `from` for the rest"
 }
 
 impl Error {

@@ -40,7 +40,7 @@ pub(crate) struct CompoundIndex {
 }
 
 /// `since = 2` and `retired = 3` among the arguments of an index.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Versions {
     pub(crate) since: Option<VersionNumber>,
     retired: Option<VersionNumber>,
@@ -54,6 +54,10 @@ impl Versions {
     pub(crate) fn contain(&self, version: u8) -> bool {
         self.since.as_ref().is_none_or(|since| since.value <= version)
             && self.retired.as_ref().is_none_or(|retired| version < retired.value)
+    }
+
+    pub(super) fn overlap(&self, other: &Versions) -> bool {
+        (1..=u8::MAX).any(|version| self.contain(version) && other.contain(version))
     }
 
     /// Returns whether the item is one of the two.

@@ -8,6 +8,7 @@ use crate::diagnostics::Mistakes;
 use crate::keyword;
 
 /// `version = 2`, `since = 2` or `retired = 2`
+#[derive(Clone)]
 pub(crate) struct VersionNumber {
     pub(crate) word: Ident,
     pub(crate) value: u8,

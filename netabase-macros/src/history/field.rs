@@ -1,11 +1,13 @@
 //! One field of a struct with several versions: in which of them it exists, and under which name.
 
+use std::cell::Cell;
+
 use proc_macro2::Ident;
 use syn::ext::IdentExt;
-use syn::{Field, Type};
+use syn::{Attribute, Field, Type};
 
-use crate::attr;
 use crate::diagnostics::Mistakes;
+use crate::{attr, keyword};
 
 pub(super) struct VersionedField<'a> {
     pub(super) field: &'a Field,
@@ -14,10 +16,8 @@ pub(super) struct VersionedField<'a> {
 
 impl VersionedField<'_> {
     pub(super) fn changes(&self) -> impl Iterator<Item = &attr::VersionNumber> {
-        let attr::Field { since, retired, renamed, index, unique, reference, .. } = &self.attributes;
-        let indexes =
-            index.iter().chain(unique).map(|index| &index.versions).chain(reference.iter().map(|it| &it.versions));
-        let indexes = indexes.flat_map(|versions| versions.changes());
+        let attr::Field { since, retired, renamed, declarations, .. } = &self.attributes;
+        let indexes = declarations.iter().flat_map(|declaration| declaration.versions.changes());
         since.iter().chain(retired).chain(renamed.iter().map(|renamed| &renamed.version)).chain(indexes)
     }
 
@@ -27,6 +27,19 @@ impl VersionedField<'_> {
 
     pub(super) fn is_stored_in(&self, version: u8) -> bool {
         self.exists_in(version) && self.attributes.retired.as_ref().is_none_or(|retired| version < retired.value)
+    }
+
+    /// Returns the items of `#[netabase(…)]` that hold for a version.
+    pub(super) fn attributes_in(&self, version: u8) -> Vec<Attribute> {
+        let seen = Cell::new(0);
+        attr::filtered(&self.field.attrs, keyword::NETABASE, |word, _| match word.trim_start_matches("r#") {
+            _ if !self.is_stored_in(version) => false,
+            keyword::INDEX | keyword::UNIQUE | keyword::REFERENCES => {
+                let declaration = self.attributes.declarations.get(seen.replace(seen.get() + 1));
+                declaration.is_some_and(|declaration| declaration.versions.contain(version))
+            }
+            _ => true,
+        })
     }
 
     /// Returns today's name.
@@ -41,7 +54,7 @@ impl VersionedField<'_> {
 
     /// Reports a `since` or `retired` that would lose records or values. `next` is the next free version.
     pub(super) fn check(&self, is_ttl: bool, next: u8, mistakes: &mut Mistakes) {
-        let (attr::Field { since, retired, key, unique, .. }, ty) = (&self.attributes, &self.field.ty);
+        let (attr::Field { since, retired, key, declarations, .. }, ty) = (&self.attributes, &self.field.ty);
         let is_skipped = attr::serde(&self.field.attrs).iter().any(|word| word == "skip");
         let is_option =
             matches!(ty, Type::Path(ty) if ty.path.segments.last().is_some_and(|last| last.ident == "Option"));
@@ -60,9 +73,10 @@ impl VersionedField<'_> {
             }
             _ => {}
         }
+        let starts_unique = declarations.iter().any(|it| it.word == keyword::UNIQUE && it.versions.since.is_none());
         if since.is_some() && !is_option && is_ttl {
             mistakes.at(ty, "all stored records would expire with the default of this field: make it an `Option`");
-        } else if since.is_some() && !is_option && unique.as_ref().is_some_and(|it| it.versions.since.is_none()) {
+        } else if since.is_some() && !is_option && starts_unique {
             mistakes.at(ty, "all stored records would have the same value in this unique field: make it an `Option`");
         }
     }

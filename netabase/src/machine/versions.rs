@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::level::Level;
-use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable};
+use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, missing_version_remedy};
 use crate::storage::{ConversionPass, Rows, StoreError, WriteSet, layout};
 
 /// The versions of every record type that may be written, and the active protocol level once it is above the first.
@@ -230,7 +230,12 @@ impl Versions {
                 }
                 return Err(Error::SchemaMismatch {
                     ours: format!("one without {}", name(record)),
-                    theirs: format!("one with {} version {}, which is in use", name(record), stored.active),
+                    theirs: format!(
+                        "one with {} version {}, which is in use; if this program is older than the data, run a release \
+                         with that record type; to remove its records, keep its variant with `#[netabase(retired)]`",
+                        name(record),
+                        stored.active
+                    ),
                 });
             };
             if let Some(missing) = (stored.floor..=stored.active).find(|version| vtable.at(*version).is_none()) {
@@ -243,7 +248,7 @@ impl Versions {
 
 /// Returns the error for a program that lacks a version in use.
 pub(super) fn unknown_version(name: &str, ours: u8, theirs: u8) -> Error {
-    let theirs = format!("`{name}` version {theirs}, which is in use");
+    let theirs = format!("`{name}` version {theirs}, which is in use; {}", missing_version_remedy(ours, theirs));
     Error::SchemaMismatch { ours: format!("`{name}` version {ours}"), theirs }
 }
 

@@ -1,13 +1,16 @@
 //! The schema as plain data. It is stored in the node's directory, compared with the schemas of peers, and readable
 //! without the Rust types.
 
+mod declaration;
 mod describe;
 mod difference;
+mod remedy;
 mod stored;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::describe::describe;
+pub(crate) use self::remedy::missing_version_remedy;
 use self::stored::StoredVersion;
 use super::codec;
 use super::codec::Encoding;
@@ -83,7 +86,6 @@ pub(crate) struct IndexDescriptor {
     pub(crate) form: KeyForm,
 }
 
-#[cfg(feature = "json")]
 impl IndexDescriptor {
     /// Returns the fields that the index covers. Its form names them, unless it has the name of its only field.
     pub(crate) fn fields(&self) -> Vec<String> {
@@ -242,8 +244,8 @@ impl Descriptor {
             for ours in &our.versions {
                 let Some(theirs) = their.version(ours.version).filter(|theirs| !ours.is_same(theirs)) else { continue };
                 let show = |difference: String| format!("`{}` version {} {difference}", our.name, ours.version);
-                let next = our.versions.last().map_or(ours.version, |newest| newest.version).saturating_add(1);
-                let remedy = ours.remedy(theirs, next).map(|remedy| format!("; {remedy}")).unwrap_or_default();
+                let remedy =
+                    self.remedy(our, their, ours.version).map(|remedy| format!("; {remedy}")).unwrap_or_default();
                 let (ours, theirs) = (show(ours.difference(theirs)) + &remedy, show(theirs.difference(ours)));
                 return Err(Error::SchemaMismatch { ours, theirs });
             }

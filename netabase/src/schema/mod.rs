@@ -44,6 +44,7 @@ pub(crate) use self::catalog::{Catalog, RECORD_TYPES_MAX};
 pub use self::codec::Encoding;
 pub(crate) use self::descriptor::Descriptor;
 pub use self::descriptor::describe;
+pub(crate) use self::descriptor::missing_version_remedy;
 #[cfg(any(test, feature = "json"))]
 pub(crate) use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form};

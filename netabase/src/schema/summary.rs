@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::descriptor::{Descriptor, RecordDescriptor, are_same};
+use super::descriptor::{Descriptor, RecordDescriptor, are_same, missing_version_remedy};
 use super::ids::RecordId;
 use crate::collections::SortedMap;
 
@@ -96,8 +96,9 @@ impl Summary {
                 return Some((format!("`{name}` version {newest}"), format!("no `{name}`")));
             };
             let missing = (*oldest..=*newest).find(|version| !known.contains_key(version))?;
+            let remedy = missing_version_remedy(versions(known).max().unwrap_or(0), missing);
             let known: Vec<String> = versions(known).map(|version| version.to_string()).collect();
-            Some((format!("`{name}` version {missing}"), format!("`{name}` version {}", known.join(", "))))
+            Some((format!("`{name}` version {missing}; {remedy}"), format!("`{name}` version {}", known.join(", "))))
         })
     }
 

@@ -324,7 +324,7 @@ fn changed_stored_bytes_are_a_schema_mismatch() {
     let (ours, theirs) = difference::<base::Thing, other_index::Thing>().expect("they differ");
     assert!(
         theirs.contains("unique `age`")
-            && ours.contains("write `unique(retired = 2)` for `age` and `index(since = 2)`"),
+            && ours.contains("`age` as `#[netabase(unique(retired = 2), index(since = 2))]`"),
         "{ours} {theirs}"
     );
     // Schemas without a common record type never conflict.

@@ -2,6 +2,7 @@
 
 mod changes;
 mod hidden;
+mod hints;
 mod matrix;
 mod pairs;
 mod untraced;

@@ -256,7 +256,8 @@ fn an_old_program_stops_when_a_newer_version_is_activated() {
     old.reads(1, 2);
     old.reads(2, 2);
     let Err(Error::SchemaMismatch { ours, theirs }) = old.upgrade() else { panic!("an old program must stop") };
-    assert_eq!((ours.as_str(), theirs.as_str()), ("`account` version 1", "`account` version 2, which is in use"));
+    assert_eq!(ours, "`account` version 1");
+    assert!(theirs.starts_with("`account` version 2, which is in use; this program is older"), "{theirs}");
     assert!(old.upgrade().is_err(), "the machine accepts nothing more");
 }
 

@@ -1,8 +1,7 @@
-//! Says how two descriptions of the same version differ, and how a program declares that change.
+//! Says how two descriptions of the same version differ.
 
 use super::{IndexDescriptor, VersionDescriptor};
 use crate::schema::codec::Encoding;
-use crate::schema::expiry::EXPIRY;
 
 impl VersionDescriptor {
     /// Describes this version where the other one differs, such as "with `age: u8` in `Account`".
@@ -18,27 +17,6 @@ impl VersionDescriptor {
         } else {
             format!("with {}", self.show_indexes())
         }
-    }
-
-    /// Says how the program with this version declares its change from `stored`, as version `next`.
-    pub(super) fn remedy(&self, stored: &VersionDescriptor, next: u8) -> Option<String> {
-        if self.encoding != stored.encoding {
-            return Some(match self.encoding {
-                Encoding::Json => format!("add `#[netabase(json(since = {next}))]` to the record"),
-                Encoding::Bincode => "add `#[netabase(json)]` to the record".to_owned(),
-            });
-        }
-        if self.shape.difference(&stored.shape).is_some() {
-            return self.shape.remedy(&stored.shape, next);
-        }
-        let (ours, theirs) = (self.bare_indexes(), stored.bare_indexes());
-        let only_in = |one: &[IndexDescriptor], other: &[IndexDescriptor], word: &str| {
-            let index = one.iter().find(|index| !other.contains(index) && index.name != EXPIRY)?;
-            Some(format!("`{}({word} = {next})` for `{}`", if index.unique { "unique" } else { "index" }, index.name))
-        };
-        let changes = [only_in(&theirs, &ours, "retired"), only_in(&ours, &theirs, "since")];
-        let changes: Vec<String> = changes.into_iter().flatten().collect();
-        (!changes.is_empty()).then(|| format!("write {}", changes.join(" and ")))
     }
 
     fn show_indexes(&self) -> String {

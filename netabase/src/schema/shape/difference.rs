@@ -45,7 +45,7 @@ impl Shape {
             (Some((new, form)), Some((old, before)), false) if form == before => {
                 format!("if `{old}` was renamed, add `#[serde(rename = \"{old}\")]` to `{new}`")
             }
-            (_, Some((old, _)), true) => format!("keep `{old}`, with `#[netabase(retired = {next})]`"),
+            (_, Some((old, _)), true) => format!("keep `{old}`, with `#[netabase(retired = {next})] #[serde(skip)]`"),
             (Some((new, _)), None, true) => format!("add `#[netabase(since = {next})]` to `{new}`"),
             (Some((new, _)), None, false) => {
                 format!("add `#[netabase(since({next}, \"{owner}::{new}\"))]` to the record")

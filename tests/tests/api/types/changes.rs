@@ -129,7 +129,7 @@ fn an_undeclared_change_is_refused_with_its_attribute() -> Result<()> {
     refused!({ #[netabase(key)] state: old::State, #[netabase(key)] id: u64, parcels: Vec<old::Delivery> }
         r#"#[netabase(renamed(2, from = "deliveries"))]"#);
     refused!({ #[netabase(key)] state: old::State, #[netabase(key, index)] id: u64, deliveries: Vec<old::Delivery> }
-        "`index(since = 2)` for `id`");
+        "`id` as `#[netabase(index(since = 2))]`");
     refused!({ #[netabase(key)] state: old::State, #[netabase(key)] id: u64, deliveries: serde_json::Value }
         "#[netabase(json(since = 2))]");
     Ok(())
