@@ -14,6 +14,7 @@ use crate::cluster::Round;
 use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, RecordedCall, ServerError, Values};
 use crate::command::RequestId;
 use crate::error::Error;
+use crate::eventual::check_not_stuck;
 use crate::machine::{last_number, recorded};
 use crate::schema::{KeyForm, Plan, RecordId, RecordVtable};
 use crate::storage::{Group, PageKeys, Pages, Row, RowsExt, View, groups};
@@ -51,6 +52,10 @@ impl ClientRequestHandler {
         let (mut values, mut bytes) = (Vec::new(), 0);
         for key in keys {
             let value = view.record(record, vtable, key)?.map(|(_, value)| value);
+            // No read rule can be asked about a stuck record, so its existence stays hidden from users.
+            if value.is_none() && client.access.is_unlimited() {
+                check_not_stuck(&view, record, vtable, key)?;
+            }
             let value = value.filter(|value| client.access.may_read(record, value));
             bytes += value.as_ref().map_or(1, |value| value.len());
             values.push(value);

@@ -22,6 +22,7 @@
 //! author       [0x18][writer BE8][sequence BE8]      -> [author BE8]                the reverse
 //! subscription [0x19][ScopeId 16]                    -> codec(Subscription)         only on a device
 //! refused      [0x1a][id BE8]                        -> codec(Refused)              only on a device
+//! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -53,6 +54,7 @@ const SPACE_RELAY: u8 = 0x17;
 const SPACE_AUTHOR: u8 = 0x18;
 const SPACE_SUBSCRIPTION: u8 = 0x19;
 const SPACE_REFUSED: u8 = 0x1a;
+const SPACE_STUCK: u8 = 0x1e;
 
 pub(super) fn timestamp_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_TIMESTAMP, record, &[key])
@@ -107,6 +109,15 @@ pub(super) fn unread_key(record: RecordId) -> Bytes {
 
 pub(super) fn unread_prefix() -> [u8; 1] {
     [SPACE_UNREAD]
+}
+
+/// [`split_timestamp_key`] also splits this key.
+pub(super) fn stuck_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_STUCK, record, &[key])
+}
+
+pub(super) fn stuck_prefix() -> [u8; 1] {
+    [SPACE_STUCK]
 }
 
 pub(super) fn write_key(writer: WriterId, sequence: u64) -> Bytes {

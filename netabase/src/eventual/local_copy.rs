@@ -40,6 +40,7 @@ mod scope_pages;
 mod scope_sizes;
 mod scope_writers;
 mod stored;
+mod stuck;
 mod tombstones;
 mod unread;
 mod uploads;
@@ -71,6 +72,7 @@ use self::scope_sizes::ScopeSizes;
 pub(crate) use self::scope_writers::CopyRole;
 use self::scope_writers::ScopeWriters;
 use self::stored::{contribution_by, current_write, damaged};
+pub(crate) use self::stuck::{check_not_stuck, stuck_records};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
@@ -189,6 +191,7 @@ impl LocalCopy {
             store,
         };
         copy.convert(&stored_versions)?;
+        copy.retry_stuck()?;
         copy.finish = Finish::load(&copy.store.view())?;
         Ok(copy)
     }
@@ -396,7 +399,7 @@ impl Batch<'_> {
 
     /// Adds the rows of a write to the changes that it causes, and makes them.
     fn store(&mut self, row: &Row, replaced: Option<CurrentWrite>, effect: Effect) {
-        let Effect { mut changes, original } = effect;
+        let Effect { mut changes, original, stuck } = effect;
         self.store_times(row, replaced.as_ref(), &mut changes);
         let Row { record, key, timestamp, sequence, content, .. } = row;
         let (record, sequence, writer) = (*record, *sequence, timestamp.writer);
@@ -425,6 +428,11 @@ impl Batch<'_> {
             let row_key = layout::timestamp_key(record, key);
             self.gap.fill(&row_key);
             changes.put(row_key, layout::timestamp_value(&write));
+            if let Some(mark) = stuck {
+                changes.put(layout::stuck_key(record, key), mark);
+            } else if replaced.as_ref().is_some_and(|write| write.original.is_some()) && self.can_be_stuck(record) {
+                changes.remove(layout::stuck_key(record, key));
+            }
         }
         if let Some(write) = replaced {
             changes.remove(layout::write_key(write.timestamp.writer, write.sequence));

@@ -62,7 +62,7 @@ pub(crate) use self::local_copy::MERGED_BYTES_MAX;
 pub use self::local_copy::keep_tombstones;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::local_copy::lose_records;
-pub(crate) use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights};
+pub(crate) use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records};
 #[cfg(feature = "client")]
 pub(crate) use self::peers::ClusterNodes;
 pub(crate) use self::peers::Peers;

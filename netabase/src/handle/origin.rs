@@ -7,8 +7,11 @@ use bytes::Bytes;
 
 use super::Answer;
 use super::backend::{Backend, Running, refused_on_client};
+use super::status::Status;
 use crate::error::Result;
+use crate::eventual::stuck_records;
 use crate::read::StoredType;
+use crate::schema::RecordId;
 
 /// The node or the client connection behind a handle, which runs as long as a clone exists. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -30,6 +33,20 @@ impl Origin {
     /// Fails on a client, which cannot do what `call` does.
     pub(super) fn check_node(&self, call: &str) -> Result<()> {
         if self.is_client() { Err(refused_on_client(call)) } else { Ok(()) }
+    }
+
+    /// Returns the status of the backend, with the state of each record type in its eventually consistent copy.
+    pub(super) async fn status(&self) -> Result<Status> {
+        let mut status = self.0.status().await?;
+        // The disk of a failed node may be unreadable.
+        let Some(copy) = self.exchanged("status").ok().filter(|_| status.failure.is_none()) else { return Ok(status) };
+
+        let view = copy.records.view();
+        for known in &mut status.records {
+            let record = RecordId::named(&known.name);
+            known.stuck = known.stuck.take().or(stuck_records(&view, record)?);
+        }
+        Ok(status)
     }
 
     /// Returns the stored value under `key`.

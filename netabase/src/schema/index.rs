@@ -10,10 +10,14 @@
 //! A *filter* is declared like an index, but has no rows. A query computes its keys for each record that it reads.
 
 use super::key::{Key, KeyForm};
+use super::record::RecordVtable;
 use super::reference::{Clear, OnRemoval, Reference, Target};
 
 /// The most rows that one record may have in all indexes with several keys per record.
 pub(crate) const INDEX_ROWS_MAX: usize = 4_096;
+/// The same for an eventually consistent record with earlier versions. No node can refuse a long text that an earlier version has
+/// stored without the index.
+const UPGRADED_ROWS_MAX: usize = 65_536;
 /// The most bytes in the keys of those rows.
 const INDEX_BYTES_MAX: usize = 4 << 20;
 
@@ -100,7 +104,7 @@ pub fn combinations(fields: &[IndexKeys]) -> IndexKeys {
         for key in firsts.iter().flat_map(|first| field.iter().map(move |next| [&first[..], next].concat())) {
             bytes += key.len();
             keys.push(key);
-            if keys.len() > INDEX_ROWS_MAX || bytes > INDEX_BYTES_MAX {
+            if keys.len() > UPGRADED_ROWS_MAX || bytes > INDEX_BYTES_MAX {
                 break;
             }
         }
@@ -110,6 +114,21 @@ pub fn combinations(fields: &[IndexKeys]) -> IndexKeys {
 
 /// Fails if a record with a key of this size would take too many index rows.
 pub(super) fn check_rows(indexes: &[IndexVtable], index_keys: &[IndexKeys], key_bytes: usize) -> Result<(), String> {
+    check_rows_within(indexes, index_keys, key_bytes, INDEX_ROWS_MAX)
+}
+
+/// Like [`check_rows`], for all indexes of a record type, and with its limit.
+pub(super) fn check_rows_of(vtable: &RecordVtable, index_keys: &[IndexKeys], key_bytes: usize) -> Result<(), String> {
+    let rows_max = if vtable.eventual && vtable.before.is_some() { UPGRADED_ROWS_MAX } else { INDEX_ROWS_MAX };
+    check_rows_within(vtable.indexes, index_keys, key_bytes, rows_max)
+}
+
+fn check_rows_within(
+    indexes: &[IndexVtable],
+    index_keys: &[IndexKeys],
+    key_bytes: usize,
+    rows_max: usize,
+) -> Result<(), String> {
     let (mut rows, mut bytes) = (0, 0);
     for (index, keys) in indexes.iter().zip(index_keys) {
         if index.many.is_none() {
@@ -120,10 +139,10 @@ pub(super) fn check_rows(indexes: &[IndexVtable], index_keys: &[IndexKeys], key_
         }
         rows += keys.len();
         bytes += keys.iter().map(|key| key.len() + key_bytes).sum::<usize>();
-        if rows > INDEX_ROWS_MAX || bytes > INDEX_BYTES_MAX {
+        if rows > rows_max || bytes > INDEX_BYTES_MAX {
             return Err(format!(
                 "it has too many keys in the index `{}`: the elements, words and computed keys of a record may take \
-                 {INDEX_ROWS_MAX} rows and {} MiB together; index less of it, or split it into several records",
+                 {rows_max} rows and {} MiB together; index less of it, or split it into several records",
                 index.name,
                 INDEX_BYTES_MAX >> 20
             ));

@@ -8,7 +8,7 @@ use std::slice::from_ref;
 use super::codec::Encoding;
 use super::descriptor::RecordDescriptor;
 use super::ids::IndexId;
-use super::index::{IndexKeys, IndexVtable, check_rows};
+use super::index::{IndexKeys, IndexVtable, check_rows, check_rows_of};
 use super::key::Key;
 use super::merge::{MergedField, NewMergedFields, SeparateFields};
 use super::query::Query;
@@ -303,7 +303,7 @@ fn rows<R: Record>(value: &[u8]) -> Result<RecordRows, String> {
     } else {
         catch_panic(value, |value| Ok(all_rows(&R::__decode(value)?)))?
     };
-    check_rows(vtable.indexes, &rows.index_keys, rows.key.len())?;
+    check_rows_of(vtable, &rows.index_keys, rows.key.len())?;
     Ok(rows)
 }
 

@@ -25,7 +25,7 @@ pub(crate) use self::format::RecordRows;
 pub use self::format::{Declared, ValueFormat};
 pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
 use super::codec::Encoding;
-use super::index::check_rows;
+use super::index::check_rows_of;
 use super::record::{Record, unknown_version};
 use crate::error::Error;
 
@@ -43,7 +43,7 @@ pub fn encode<R: Record>(record: &R) -> Result<Vec<u8>, Error> {
                 computed::append(&mut value, Some(&computed));
             }
             computed::fill(indexes, &mut rows.index_keys, computed)?;
-            check_rows(indexes, &rows.index_keys, rows.key.len())?;
+            check_rows_of(&R::__VTABLE, &rows.index_keys, rows.key.len())?;
         }
         Ok(value)
     };

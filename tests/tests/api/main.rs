@@ -36,6 +36,7 @@ mod runtimes;
 mod same_calls;
 mod slow_transactions;
 mod starting;
+mod stuck_records;
 mod transactions;
 mod types;
 mod upgrading_eventual;

@@ -48,20 +48,9 @@ impl LocalCopy {
         for record in changed {
             self.step(|batch| batch.begin_conversion(record))?;
             while self.step(|batch| batch.remove_index_rows(record))? {}
-            let (mut next, mut failed) = (None, 0);
-            loop {
-                next = self.step(|batch| batch.convert_rows(record, next.as_ref(), &mut failed))?;
-                if next.is_none() {
-                    break;
-                }
-            }
-            if failed > 0 {
-                tracing::warn!(
-                    record = self.catalog.record(record).map_or("?", |vtable| vtable.name),
-                    failed,
-                    "some records cannot be converted to the new version, and are not shown: correct `From` in the next \
-                     version"
-                );
+            let mut after = None;
+            while let Some(last) = self.step(|batch| batch.convert_rows(record, after.as_ref()))? {
+                after = Some(last);
             }
             let versions = newest.get(&record).map(|versions| Versions::value_of(*versions)).transpose()?;
             self.store.write_rows_at_open(vec![(store_layout::version_key(record), versions)])?;
@@ -69,7 +58,7 @@ impl LocalCopy {
         Ok(())
     }
 
-    fn step<T>(&mut self, step: impl FnOnce(&mut Batch<'_>) -> Result<T>) -> Result<T> {
+    pub(super) fn step<T>(&mut self, step: impl FnOnce(&mut Batch<'_>) -> Result<T>) -> Result<T> {
         let mut batch = self.begin();
         let result = step(&mut batch)?;
         batch.install()?;
@@ -100,9 +89,8 @@ impl Batch<'_> {
         Ok(next.is_some())
     }
 
-    /// Converts the next records of a type, and counts those that it can no longer show. Returns the row after which the
-    /// next call must start.
-    fn convert_rows(&mut self, record: RecordId, after: Option<&Bytes>, failed: &mut u64) -> Result<Option<Bytes>> {
+    /// Converts the next records of a type. Returns the row after which the next call must start.
+    fn convert_rows(&mut self, record: RecordId, after: Option<&Bytes>) -> Result<Option<Bytes>> {
         let (rows, next) = next_rows(&self.draft, &layout::timestamp_key(record, &[]), after)?;
         let mut bytes = 0;
         for (row_key, row) in rows {
@@ -116,9 +104,7 @@ impl Batch<'_> {
             let mut effect = self.effect_of_content(&self.draft, record, &key, &content)?;
             if was_shown {
                 // The record is still the same, so watchers get no change.
-                let change = effect.changes.change.take();
-                let has_failed = change.is_none() && !self.needs_other_program(record, content.value());
-                *failed += u64::from(has_failed);
+                effect.changes.change = None;
             }
             self.count_unread(record, None, effect.original.as_ref())?;
             let row = Row::new(record, key, write.timestamp, write.sequence, content);

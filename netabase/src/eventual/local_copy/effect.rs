@@ -11,6 +11,8 @@ pub(super) struct Effect {
     pub(super) changes: WriteSet,
     /// See [`CurrentWrite::original`].
     pub(super) original: Option<Bytes>,
+    /// Why this program cannot convert the record.
+    pub(super) stuck: Option<Bytes>,
 }
 
 impl Effect {
@@ -18,7 +20,7 @@ impl Effect {
     pub(super) fn new(changes: WriteSet, value: Option<&Bytes>) -> Self {
         let stored = changes.change.as_ref().and_then(|change| change.after.as_ref());
         let original = value.filter(|value| stored != Some(value)).cloned();
-        Effect { changes, original }
+        Effect { changes, original, stuck: None }
     }
 
     /// Drops the changes if the record keeps its value, so that watchers get none.
@@ -33,6 +35,6 @@ impl Effect {
     pub(super) fn of_plain(changes: WriteSet, plain: &Bytes) -> Self {
         let stored = changes.change.as_ref().and_then(|change| merge::plain(change.after.as_ref()?));
         let original = (stored.as_ref() != Some(plain)).then(|| plain.clone());
-        Effect { changes, original }
+        Effect { changes, original, stuck: None }
     }
 }

@@ -140,7 +140,8 @@ impl Batch<'_> {
         let row = self.next_row(record, key.clone(), time, content)?;
         let row = Row { field_times: self.times_of(record, &write)?, ..row };
         // The record does not change, so this also works if this program cannot read it.
-        let effect = Effect { changes: WriteSet::default(), original: write.original };
+        let effect =
+            Effect { changes: WriteSet::default(), original: write.original, stuck: self.stuck_mark(record, key)? };
         self.store_own(row, effect)
     }
 

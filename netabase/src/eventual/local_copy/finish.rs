@@ -105,6 +105,9 @@ impl Batch<'_> {
     pub(super) fn remove_row(&mut self, record: RecordId, key: &Bytes, write: &CurrentWrite) -> Result<usize> {
         let mut changes = self.hide(record, key)?;
         let bytes = changes.change.as_ref().map_or(0, Change::encoded_bytes);
+        if self.can_be_stuck(record) {
+            changes.remove(layout::stuck_key(record, key));
+        }
         changes.remove(layout::timestamp_key(record, key));
         changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
         changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));

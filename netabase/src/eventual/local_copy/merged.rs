@@ -63,6 +63,9 @@ impl Batch<'_> {
         if let Some(refusal) = self.refuse_unread(record, replaced.as_ref()) {
             return Ok(Err(refusal));
         }
+        if matches!(write, Write::Insert { .. }) && self.stuck_mark(record, &key)?.is_some() {
+            return Ok(Err(Refusal::AlreadyExists { record }));
+        }
         // Other nodes get the plain fields in the version in which they were written.
         let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
         let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
@@ -101,7 +104,7 @@ impl Batch<'_> {
         if let Some(own) = own {
             join.note_change(writer, own.len());
             let content = Content::Contribution(Contribution { generation, changes: own });
-            let effect = Effect { changes: std::mem::take(&mut effect.changes), original: None };
+            let effect = Effect { changes: std::mem::take(&mut effect.changes), ..Effect::default() };
             let row = self.next_row(record, key.clone(), HybridTime::default(), content)?;
             self.store_own(row, effect)?;
         }
@@ -221,7 +224,7 @@ impl Batch<'_> {
             _ => self.effect_of_content(&self.draft, record, &key, &content)?,
         };
         effect.skip_if_unchanged();
-        if effect.original != write.original || effect.changes != WriteSet::default() {
+        if effect.original != write.original || effect.changes != WriteSet::default() || effect.stuck.is_some() {
             self.count_unread(record, write.original.as_ref(), effect.original.as_ref())?;
             let row = Row::new(record, key, write.timestamp, write.sequence, content);
             self.store(&row, Some(write), effect);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Batch;
 use super::effect::Effect;
 use super::stored::stored_value;
-use crate::command::{Outcome, Refusal, Write};
+use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp};
 use crate::schema::RecordId;
@@ -45,6 +45,12 @@ impl Batch<'_> {
             // Nothing changes if the write was refused, or if there was no record to remove.
             _ => return Ok(outcome),
         };
+        let was_stuck = is_unread && self.stuck_mark(write.record(), &key)?.is_some();
+        if was_stuck && matches!(write, Write::Insert { .. }) {
+            return Ok(Err(Refusal::AlreadyExists { record: write.record() }));
+        }
+        let outcome = outcome.map(|applied| Applied { existed: applied.existed || was_stuck, ..applied });
+
         let content = value.cloned().map_or(Content::Removal, Content::Record);
         let time = self.next_time(write.record(), replaced.as_ref());
         let field_times = self.times_after(replaced.as_ref(), changes.change.as_ref(), time)?;

@@ -106,6 +106,7 @@ impl Batch<'_> {
         content: &Content,
         value: Option<Bytes>,
     ) -> Result<Effect> {
+        let mut stuck = None;
         if let Some(value) = value.filter(|_| !self.needs_other_program(record, content.value())) {
             let write = Write::Put { record, value };
             let (changes, outcome) = self.write_rules.apply(rows, self.versions, &write, self.next_round())?;
@@ -113,10 +114,10 @@ impl Batch<'_> {
             match content {
                 Content::PlainFields { value, .. } if is_stored => return Ok(Effect::of_plain(changes, value)),
                 _ if is_stored => return Ok(Effect::new(changes, content.value())),
-                _ => {}
+                _ => stuck = self.new_stuck_mark(key, &write, &outcome),
             }
         }
-        Ok(Effect { changes: self.hide(record, key)?, original: content.value().cloned() })
+        Ok(Effect { changes: self.hide(record, key)?, original: content.value().cloned(), stuck })
     }
 
     /// Returns the changes after which this program does not show a record.

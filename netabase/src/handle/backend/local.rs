@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{Part, Reads, RecordSource};
 use crate::error::Result;
 use crate::event::{Event, Hub, Watcher};
-use crate::eventual::EventualStore;
+use crate::eventual::{EventualStore, check_not_stuck};
 use crate::handle::Answer;
 use crate::handle::change::check_log;
 use crate::handle::watch::{Feed, Source, StartWatch};
@@ -51,7 +51,10 @@ fn read<T>(records: &impl LocalRecords, vtable: &RecordVtable, read: impl FnOnce
 }
 
 fn value_in(view: &View, record: StoredType, key: &[u8]) -> Result<Option<Bytes>> {
-    Ok(view.record(record.id, record.vtable, key)?.map(|(_round, value)| value))
+    match view.record(record.id, record.vtable, key)? {
+        Some((_round, value)) => Ok(Some(value)),
+        None => check_not_stuck(view, record.id, record.vtable, key).map(|()| None),
+    }
 }
 
 impl<L: LocalRecords> Reads for L {
