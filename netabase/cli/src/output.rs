@@ -68,6 +68,36 @@ pub(crate) fn table(header: &[impl ToString], rows: impl IntoIterator<Item = Vec
     table.trim_fmt()
 }
 
+/// A table with a column for each field. During an upgrade, records have the fields of different versions.
+pub(crate) struct RecordTable {
+    fields: Vec<String>,
+    rows: Vec<Vec<String>>,
+}
+
+impl RecordTable {
+    pub(crate) fn new(fields: Vec<String>) -> Self {
+        RecordTable { fields, rows: Vec::new() }
+    }
+
+    pub(crate) fn add(&mut self, record: &Value) {
+        let has_columns = self.fields.iter().any(|field| record.get(field).is_some());
+        let Some(values) = record.as_object().filter(|_| has_columns) else {
+            return self.rows.push(vec![cell(record)]);
+        };
+
+        for name in values.keys() {
+            if !self.fields.contains(name) {
+                self.fields.push(name.clone());
+            }
+        }
+        self.rows.push(self.fields.iter().map(|field| values.get(field).map(cell).unwrap_or_default()).collect());
+    }
+
+    pub(crate) fn into_text(self) -> String {
+        table(&self.fields, self.rows)
+    }
+}
+
 /// Returns a value in one short line. A string only has quotes if it would be misread without them.
 pub(crate) fn cell(value: &Value) -> String {
     let is_clear = |text: &&str| {

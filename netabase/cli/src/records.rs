@@ -9,7 +9,7 @@ use crate::Session;
 use crate::arguments::{Order, RecordName, Selection};
 use crate::failure::{Failure, Result};
 use crate::import::{self, Text};
-use crate::output::{cell, print_json, print_text, record_text, table};
+use crate::output::{RecordTable, cell, print_json, print_text, record_text, table};
 
 /// The default number of records in a table.
 const TABLE_RECORDS: usize = 100;
@@ -40,13 +40,13 @@ impl Session<'_> {
             let print = |page: Vec<JsonEntry>| print_json(page.iter().map(|entry| &entry.record));
             return read_pages(records, name, &query, order.limit, print).await.map(drop);
         }
-        let (fields, mut rows) = (records.describe(name)?.fields, Vec::new());
+        let mut found = RecordTable::new(records.describe(name)?.fields);
         let collect = |page: Vec<JsonEntry>| {
-            rows.extend(page.iter().map(|entry| row(&fields, &entry.record)));
+            page.iter().for_each(|entry| found.add(&entry.record));
             Ok(())
         };
         let has_more = read_pages(records, name, &query, order.limit.or(Some(TABLE_RECORDS)), collect).await?;
-        print_text(&table(&fields, rows))?;
+        print_text(&found.into_text())?;
         if has_more && order.limit.is_none() {
             eprintln!("These are the first {TABLE_RECORDS} records. For more, add --limit or --json.");
         }
@@ -60,8 +60,11 @@ impl Session<'_> {
         let query = limit.into_iter().fold(selection.query(records, order.reverse)?, JsonQuery::limit);
         let (fields, mut live) = (records.describe(name)?.fields, records.live(name, &query).await?);
         while let Some(found) = live.next().await.transpose()? {
-            self.options
-                .print(&found, || table(&fields, found.iter().map(|it| row(&fields, it)).collect::<Vec<_>>()) + "\n")?;
+            self.options.print(&found, || {
+                let mut table = RecordTable::new(fields.clone());
+                found.iter().for_each(|record| table.add(record));
+                table.into_text() + "\n"
+            })?;
         }
         Ok(())
     }
@@ -164,13 +167,6 @@ fn read_record(argument: Option<String>) -> Result<Value> {
         None => Box::new(io::stdin().lock()),
     };
     import::read_record(Text::new(input, None)?)
-}
-
-fn row(fields: &[String], record: &Value) -> Vec<String> {
-    match fields.iter().any(|field| record.get(field).is_some()) {
-        true => fields.iter().map(|field| cell(&record[field])).collect(),
-        false => vec![cell(record)],
-    }
 }
 
 /// Passes the result of a query to `each`, page by page. Returns whether the limit has ended it.

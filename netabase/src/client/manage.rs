@@ -9,8 +9,9 @@ use super::ask::{RETRY_DELAY, ask_node, into_error};
 use super::failure::RequestFailure;
 use super::shared::Shared;
 use crate::cluster::client_message::{Request, ServerError};
-use crate::cluster::tool_message::{AdminRequest, Description, Health, ToolRequest};
+use crate::cluster::tool_message::{AdminRequest, Description, Health, StuckRecords, ToolRequest};
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::network::Network;
 use crate::tasks::time::{self, Instant};
 
@@ -52,4 +53,12 @@ pub(crate) async fn ask_health(
         Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => Err(Error::NotAuthorized { reason }),
         answer => Ok(answer.ok().map(|health| (health, time::now() - asked))),
     }
+}
+
+/// Returns the records that a node cannot convert. Empty if it does not answer, or has a protocol level below 3.
+pub(crate) async fn ask_stuck(network: &Network, node: PeerId) -> Vec<StuckRecords> {
+    if network.level_with(node) < Some(Level::THIRD) {
+        return Vec::new();
+    }
+    ask_node(network, node, &Request::Tool(ToolRequest::Stuck), HEALTH_TIMEOUT).await.unwrap_or_default()
 }

@@ -44,7 +44,7 @@ use libp2p::{Multiaddr, PeerId};
 
 pub(crate) use self::copy::CopyFiles;
 #[cfg(feature = "tools")]
-pub(crate) use self::manage::ask_health;
+pub(crate) use self::manage::{ask_health, ask_stuck};
 pub(crate) use self::read::MemberReader;
 pub(crate) use self::run::{PredictedRefusals, Run, RunResult};
 pub(crate) use self::shared::Shared;

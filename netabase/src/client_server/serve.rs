@@ -187,9 +187,12 @@ impl ClientRequestHandler {
             None => (roster.member(&id).map(|member| member.role), None),
         };
         let peer = shared.map_or(from, |shared| derived_id(shared, connection));
-        let asks_for_health = || matches!(codec::decode(&payload), Ok(Request::Tool(ToolRequest::Health)));
-        if role.is_some_and(MemberRole::is_node) && asks_for_health() {
-            return send(reply, self.health());
+        if role.is_some_and(MemberRole::is_node) {
+            match codec::decode(&payload) {
+                Ok(Request::Tool(ToolRequest::Health)) => return send(reply, self.health()),
+                Ok(Request::Tool(ToolRequest::Stuck)) => return send(reply, self.stuck()),
+                _ => {}
+            }
         }
         let Some(permission) = role.and_then(Permission::of) else {
             let status = self.parts.local_status.borrow();

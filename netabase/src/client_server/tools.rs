@@ -17,7 +17,7 @@ use super::serve::{ClientRequestHandler, ClientServerParts, send, stopping_error
 use super::vtables::record_vtable;
 use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
-use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, ToolRequest};
+use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, StuckRecords, ToolRequest};
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
 use crate::network::Reply;
@@ -44,6 +44,7 @@ impl ClientRequestHandler {
                 send(reply, record_vtable(&self.parts.catalog, record).map(|vtable| vtable.example(version)))
             }
             ToolRequest::Health => send(reply, self.health()),
+            ToolRequest::Stuck => send(reply, self.stuck()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client.peer, &*node, request, reply).await,
                 Err(error) => send::<()>(reply, Err(error)),
@@ -82,6 +83,10 @@ impl ClientRequestHandler {
 
     pub(super) fn health(&self) -> Result<Health, ServerError> {
         Ok(self.node()?.health()?)
+    }
+
+    pub(super) fn stuck(&self) -> Result<Vec<StuckRecords>, ServerError> {
+        Ok(self.node()?.stuck()?)
     }
 
     fn describe(&self) -> Description {

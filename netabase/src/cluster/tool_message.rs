@@ -21,7 +21,7 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. This is the only request that other nodes may send, too.
+    /// [`Health`]. Other nodes may send only this request and `Stuck`.
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
@@ -29,6 +29,8 @@ pub(crate) enum ToolRequest {
     Complete { record: RecordId, values: Vec<Bytes> },
     /// A made-up value that this version accepts: `Option<Bytes>`. From protocol level 2 on.
     Example { record: RecordId, version: u8 },
+    /// The records that cannot be converted: `Vec<StuckRecords>`. From protocol level 3 on.
+    Stuck,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +62,15 @@ pub(crate) struct Description {
     pub(crate) descriptor: Descriptor,
     /// The record types with `consistency = "eventual"`.
     pub(crate) eventual: Vec<RecordId>,
+}
+
+/// The records of one type that cannot be converted to its next version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StuckRecords {
+    pub(crate) name: String,
+    pub(crate) records: u64,
+    /// The key of the first one, the cause, and the remedy.
+    pub(crate) reason: String,
 }
 
 /// The report of a node about itself.

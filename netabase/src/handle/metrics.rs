@@ -12,6 +12,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::Netabase;
+use crate::client_server::ManagedNode as _;
 use crate::error::Result;
 use crate::eventual::ClusterNodes as _;
 use crate::network::Refused;
@@ -104,6 +105,7 @@ impl Collector for NodeMetrics {
         if let Some(bytes) = volume.free_bytes() {
             out.gauge("disk_free_bytes", "The free space on the disk.", bytes)?;
         }
+        out.stuck_records(&node)?;
         out.refusals(node.network.refusals().all())
     }
 }
@@ -127,6 +129,19 @@ impl Scrape<'_> {
         let count = buckets.iter().map(|(_, count)| count).sum();
         let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
         metric.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
+    }
+
+    fn stuck_records(&mut self, node: &Node) -> fmt::Result {
+        let Ok(stuck) = node.stuck() else { return Ok(()) };
+        let help = "Records that cannot be converted to the next version of their type.";
+        let mut metric = self.0.encode_descriptor("stuck_records", help, None, MetricType::Gauge)?;
+        for (_, vtable) in node.catalog.records() {
+            let records = stuck.iter().find(|stuck| stuck.name == vtable.name).map_or(0, |stuck| stuck.records);
+            metric
+                .encode_family(&[("record", vtable.name)])?
+                .encode_gauge(&i64::try_from(records).unwrap_or(i64::MAX))?;
+        }
+        Ok(())
     }
 
     fn refusals(&mut self, refused: Refused) -> fmt::Result {

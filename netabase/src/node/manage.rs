@@ -9,12 +9,15 @@ use super::backup::{BackupParts, BackupSource};
 use super::thread::Node;
 use crate::client_server::{ManagedNode, WriteBackup};
 use crate::clock;
-use crate::cluster::tool_message::{Health, PeerHealth};
+use crate::cluster::tool_message::{Health, PeerHealth, StuckRecords};
 use crate::cluster::{Invite, Role, Round};
 use crate::command::InviteHash;
 use crate::directory::LOW_WATER_BYTES;
 use crate::error::{Error, Result};
-use crate::eventual::ClusterNodes as _;
+use crate::eventual::{ClusterNodes as _, stuck_records};
+use crate::machine::Versions;
+use crate::schema::Catalog;
+use crate::storage::View;
 
 impl Node {
     /// Returns all records for a backup, with every write that this node has applied.
@@ -62,6 +65,11 @@ impl ManagedNode for Node {
         })
     }
 
+    fn stuck(&self) -> Result<Vec<StuckRecords>> {
+        let eventual = self.eventual()?.map(|exchanged| exchanged.records.view());
+        stuck_in(&self.catalog, &self.replica()?.versions(), eventual.as_ref())
+    }
+
     fn damaged_rows(&self) -> Option<String> {
         let (replica, eventual) = self.status_sources().ok()?;
         let store = replica.machine().scrubbed().upgrade()?;
@@ -92,4 +100,18 @@ impl ManagedNode for Node {
             Ok((round, Box::new(write) as WriteBackup))
         })
     }
+}
+
+/// Returns the records that cannot be converted, from both stores of a node.
+pub(super) fn stuck_in(catalog: &Catalog, versions: &Versions, eventual: Option<&View>) -> Result<Vec<StuckRecords>> {
+    let mut all = Vec::new();
+    for (record, vtable) in catalog.records() {
+        let agreed = versions.get(record).and_then(|stored| stored.stuck());
+        let stuck = match eventual.filter(|_| vtable.eventual) {
+            Some(view) => stuck_records(view, record)?,
+            None => agreed.map(|(records, reason)| (records, reason.to_owned())),
+        };
+        all.extend(stuck.map(|(records, reason)| StuckRecords { name: vtable.name.to_owned(), records, reason }));
+    }
+    Ok(all)
 }

@@ -16,9 +16,11 @@ use tempfile::TempDir;
 use super::assemble::founding_roster;
 use super::backup::{BackupParts, BackupSource};
 use super::eventual_starts;
+use super::manage::stuck_in;
 use super::metadata::{NodeMetadata, StoredMetadata, checked_body, intact_metadata, partly_restored};
 use super::volume::{FJALL, MARKER, METADATA_COPY, METADATA_FILE, SLED, file_bytes, stores_in};
 use crate::cluster::Round;
+use crate::cluster::tool_message::StuckRecords;
 use crate::consensus::SalvagedLog;
 use crate::directory::{CHANGES, EVENTUAL, JOURNAL, LOCK, LOG, REDB};
 use crate::error::{Error, Result, damaged_directory};
@@ -253,6 +255,12 @@ impl StoppedNode {
     pub(crate) fn has_older_eventual_store(&self) -> bool {
         let is_older = |metadata| matches!(eventual_starts::is_older(metadata, self.eventual.as_ref()), Ok(true));
         self.metadata.as_ref().is_some_and(is_older)
+    }
+
+    /// Returns the records that the last program could not convert.
+    pub(crate) fn stuck(&self) -> Result<Vec<StuckRecords>> {
+        let versions = self.replicated.as_ref().map(|store| Versions::load(&store.view())).transpose()?;
+        stuck_in(&self.catalog, &versions.unwrap_or_default(), self.eventual.as_ref().map(Store::view).as_ref())
     }
 
     pub(crate) fn roster(&self) -> Result<Roster> {

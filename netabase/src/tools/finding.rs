@@ -54,6 +54,8 @@ pub enum Fault {
     WrongClock,
     /// The last writes of a stopped node are only in its log.
     UnappliedLog,
+    /// Records cannot be converted to the next version of their type.
+    StuckConversion,
 }
 
 impl Finding {
@@ -91,6 +93,7 @@ impl fmt::Display for Fault {
             Fault::LostVote => "Lost vote",
             Fault::WrongClock => "Wrong clock",
             Fault::UnappliedLog => "Unapplied log",
+            Fault::StuckConversion => "Stuck conversion",
         })
     }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use libp2p::{Multiaddr, PeerId};
 
-use crate::client::{Shared, ask_health};
+use crate::client::{Shared, ask_health, ask_stuck};
 use crate::client_server::ManagedNode as _;
 use crate::clock;
-use crate::cluster::tool_message::Health;
+use crate::cluster::tool_message::{Health, StuckRecords};
 use crate::error::{Error, Result};
 use crate::network::{ClusterId, Network};
 use crate::node::Node;
@@ -29,6 +29,7 @@ pub(super) struct SurveyedNode {
     pub(super) addresses: Vec<Multiaddr>,
     /// `None` if the node does not answer.
     pub(super) health: Option<Health>,
+    pub(super) stuck: Vec<StuckRecords>,
     /// How far its clock is ahead of that of this machine.
     pub(super) clock_offset_ms: i128,
 }
@@ -46,6 +47,7 @@ impl Survey {
         let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, time::now()).await?;
         if let Some(this_node) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
             this_node.health = Some(node.health()?);
+            this_node.stuck = node.stuck()?;
         }
         Ok(Survey { cluster: node.cluster, nodes })
     }
@@ -77,11 +79,13 @@ async fn ask_all(
         let clock_offset_ms = answer.as_ref().map_or(0, |(health, round_trip)| {
             i128::from(health.clock_ms) + (round_trip.as_millis() / 2) as i128 - i128::from(clock::now_ms())
         });
+        let stuck = if answer.is_some() { ask_stuck(network, peer).await } else { Vec::new() };
         Ok(SurveyedNode {
             peer,
             is_voter: voters.contains(&peer),
             addresses,
             health: answer.map(|(health, _)| health),
+            stuck,
             clock_offset_ms,
         })
     };

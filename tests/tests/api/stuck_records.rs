@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use netabase::prelude::*;
+use netabase::tools::Inspector;
 use netabase::{NetworkKey, Schema, Start};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
@@ -142,4 +143,30 @@ async fn a_record_of_an_old_peer_is_reported() -> Result {
     assert_eq!(stuck(&returned).await.0, 0);
     assert_eq!(returned.count(Note::all()).await?, 1);
     Ok(returned.shutdown().await?)
+}
+
+/// The console shows the findings of the overview.
+#[tokio::test]
+async fn the_overview_and_the_metrics_name_stuck_records() -> Result {
+    let dir = directory_with(&["odd"]).await?;
+    let db = start::<Faulty>(dir.path()).await?;
+    let mut registry = prometheus_client::registry::Registry::default();
+    db.metrics(&mut registry)?;
+    let mut scrape = String::new();
+    prometheus_client::encoding::text::encode(&mut scrape, &registry)?;
+    assert!(scrape.contains(r#"netabase_stuck_records{record="note"} 1"#), "no such metric");
+
+    // This node has no stuck record itself, so it must ask the first one.
+    let other_dir = tempfile::tempdir()?;
+    let other = start::<Corrected>(other_dir.path()).join(db.invite(Role::Learner).await?).await?;
+    let mut overviews = vec![db.inspector()?.overview().await?, other.inspector()?.overview().await?];
+    let (_, reason) = stuck(&db).await;
+    other.shutdown().await?;
+    db.shutdown().await?;
+
+    overviews.push(Inspector::open(dir.path()).await?.overview().await?);
+    for overview in overviews {
+        assert!(overview.findings.iter().any(|finding| finding.problem.contains(&reason)), "{overview:?}");
+    }
+    Ok(())
 }

@@ -263,3 +263,41 @@ async fn an_export_does_not_silently_lack_the_writes_in_the_log() -> Result {
     assert_eq!(cli.text("count account --stale").await?, "1");
     Ok(())
 }
+
+/// Regression: the doctor found no fault, and `query` showed `null` for the renamed field of the record at fault.
+#[tokio::test(flavor = "multi_thread")]
+async fn stuck_conversion() -> Result {
+    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    struct User {
+        #[netabase(key)]
+        id: u64,
+        town: String,
+    }
+
+    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "user")]
+    struct NewUser {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(renamed(2, from = "town"), unique(since = 2))]
+        city: String,
+    }
+
+    let dir = tempfile::tempdir()?;
+    let db = start::<User>(dir.path()).await?;
+    db.put_records([1, 2].map(|id| User { id, town: "Paris".into() })).await?;
+    db.shutdown().await?;
+
+    let db = start::<NewUser>(dir.path()).await?;
+    let cli = Cli::of(&db, Role::Admin).await?;
+    assert!(expect(&cli, &["stuck-conversion"]).await?["problem"].to_string().contains("`user`"));
+    assert!(cli.text("status").await?.contains("Stuck conversion"));
+    let table = cli.text("query user").await?;
+    assert!(table.matches("Paris").count() == 2 && !table.contains("null"), "{table}");
+    db.shutdown().await?;
+    expect(&Cli::in_dir(dir.path()), &["stuck-conversion"]).await?;
+
+    let db = start::<NewUser>(dir.path()).await?;
+    db.remove_record::<NewUser>(2).await?;
+    expect(&Cli::of(&db, Role::Admin).await?, &[]).await.map(drop)
+}

@@ -2,7 +2,8 @@
 
 use libp2p::{Multiaddr, PeerId};
 
-use crate::cluster::tool_message::Health;
+use crate::cluster::tool_message::{Health, StuckRecords};
+use crate::collections::SortedMap;
 use crate::directory::LOW_WATER_BYTES;
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::{Survey, SurveyedNode};
@@ -16,6 +17,7 @@ pub(in crate::tools) fn of_cluster(survey: &Survey) -> Vec<Finding> {
         findings.extend(connections(survey, node));
         findings.extend(node.health.iter().flat_map(|health| of_node(node, health)));
     }
+    findings.extend(conversions(survey));
     findings.sort_by_key(|finding| finding.fault);
     findings
 }
@@ -106,6 +108,24 @@ pub(super) fn full_disk(member: Option<PeerId>, owner: &str, free_bytes: Option<
         LOW_WATER_BYTES >> 20
     );
     Finding::new(Fault::FullDisk, member, problem, advice)
+}
+
+/// Returns one finding per record type, from the node with the greatest round that reports one.
+fn conversions(survey: &Survey) -> Vec<Finding> {
+    let mut nodes: Vec<_> = survey.answers().collect();
+    nodes.sort_by_key(|(_, health)| health.applied);
+
+    let mut newest = SortedMap::new();
+    for stuck in nodes.into_iter().flat_map(|(node, _)| &node.stuck) {
+        newest.insert(&stuck.name, stuck);
+    }
+    newest.values().map(|stuck| stuck_conversion(stuck)).collect()
+}
+
+pub(super) fn stuck_conversion(StuckRecords { name, records, reason }: &StuckRecords) -> Finding {
+    let problem = format!("The new version of `{name}` does not fit {records} of its records: {reason}.");
+    let advice = "Correct or remove that record, or start a corrected program. Then check again for the next record.";
+    Finding::new(Fault::StuckConversion, None, problem, advice)
 }
 
 /// The right time is that of most machines, including this one. In a tie, it is that of this machine.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use libp2p::PeerId;
 
-use super::cluster::full_disk;
+use super::cluster::{full_disk, stuck_conversion};
 use crate::directory::LOW_WATER_BYTES;
 use crate::error::{Error, REPAIR_EVENTUAL, Result, repair_advice, store_advice};
 use crate::node::{EVENTUAL_IS_OLDER, LockedDirectory, REFETCH_EVENTUAL, StoppedNode};
@@ -86,6 +86,8 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
     let member = node.metadata.as_ref().map(|metadata| metadata.peer);
     let low = node.directory.free_bytes().filter(|free| *free < LOW_WATER_BYTES);
     let mut findings = Vec::from_iter(low.map(|_| full_disk(member, "this directory", low)));
+    // The check of the files reports unreadable rows.
+    findings.extend(node.stuck().unwrap_or_default().iter().map(stuck_conversion));
     let Some(metadata) = &node.metadata else { return findings };
     findings.extend(metadata.quarantine.map(|round| quarantine(metadata.peer, round)));
     let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));
