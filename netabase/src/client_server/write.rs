@@ -99,6 +99,11 @@ impl ClientRequestHandler {
         if let Some(refusal) = self.unread(access, &write) {
             return Err(refusal.into_error(&self.parts.catalog).into());
         }
+        let record = write.record();
+        let is_retired = self.parts.catalog.record(record).is_some_and(|vtable| vtable.retired);
+        if is_retired && self.parts.replica.versions().active(record).is_none() {
+            return Ok(Some(Err(Refusal::UnknownRecord { record })));
+        }
         let replaced = match replaces {
             None => None,
             // The answer must not confirm a guess of a value that the client may not read.

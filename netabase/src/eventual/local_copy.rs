@@ -35,6 +35,8 @@ mod recent_joins;
 mod removal;
 mod repair;
 mod requests;
+#[cfg(feature = "paxos")]
+mod retired;
 mod rights;
 mod scope_pages;
 mod scope_sizes;
@@ -158,7 +160,9 @@ impl LocalCopy {
     ) -> Result<Self> {
         let engine = PatchedEngine::open(engine, layout::patched_prefixes(catalog)).map_err(StoreError::into_error)?;
         let mut store = Store::open(engine)?;
-        let stored_versions = bind_schema(&mut store, catalog, RoundSource::Eventual, &catalog.newest())?;
+        // A retired type stays readable and writable here, until the cluster has agreed to remove it.
+        let newest = catalog.records().map(|(record, vtable)| (record, vtable.version)).collect();
+        let stored_versions = bind_schema(&mut store, catalog, RoundSource::Eventual, &newest)?;
         let view = store.view();
         let id = match store.meta(META_ID)?.as_deref().and_then(|id| id.try_into().ok()) {
             Some(id) => ClusterId(id),

@@ -46,6 +46,7 @@ mod progress;
 mod pushed;
 mod pushes;
 mod pushing;
+mod retired;
 mod row;
 mod schemas;
 mod scopes;

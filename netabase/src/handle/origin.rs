@@ -45,6 +45,10 @@ impl Origin {
         for known in &mut status.records {
             let record = RecordId::named(&known.name);
             known.stuck = known.stuck.take().or(stuck_records(&view, record)?);
+            // A user deletes the variant when no version is active. Nothing would remove the remaining records then.
+            if copy.records.has_retired_records(record)? {
+                known.active.get_or_insert(known.newest);
+            }
         }
         Ok(status)
     }

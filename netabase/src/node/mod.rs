@@ -53,6 +53,8 @@ mod recover_alone;
 #[cfg(feature = "paxos")]
 mod restore;
 #[cfg(feature = "paxos")]
+mod retire;
+#[cfg(feature = "paxos")]
 mod snapshot_files;
 #[cfg(feature = "tools")]
 mod stopped;

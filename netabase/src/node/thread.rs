@@ -15,6 +15,7 @@ use super::bootstrap_options::BootstrapResult;
 use super::damage::{DamageHandler, DamageReports, scrub_eventual};
 use super::metadata::Recovery;
 use super::recall::Recaller;
+use super::retire::Retirement;
 use super::volume::Volume;
 use super::{node_events, recover_alone, space};
 use crate::client_server::{self, ClientServer, NodeSlot};
@@ -418,6 +419,15 @@ async fn run(
         };
     if let Some(records) = &eventual_records {
         tasks::spawn_local(scrub_eventual(records.scrubbed.clone(), scrub_interval, Arc::clone(&damage.reports)));
+        for (record, _) in records.catalog().records().filter(|(_, vtable)| vtable.retired) {
+            let retirement = Retirement {
+                record,
+                records: records.clone(),
+                replica: Arc::clone(replica),
+                reads: shared.reads.clone(),
+            };
+            tasks::spawn_local(retirement.run());
+        }
     }
     tasks::spawn_local(damage.scrub_replicated(Arc::downgrade(replica), scrub_interval));
     let hub = Hub::new(views.clone(), replica.follow());

@@ -84,9 +84,6 @@ impl Catalog {
             let reason = if vtable.expires() {
                 "has `consistency = \"eventual\"` and `ttl`, which nodes do not support together yet: remove one of \
                  them, or use `netabase::store::Store`"
-            } else if vtable.retired {
-                "has `consistency = \"eventual\"`, so the nodes cannot agree to retire it: remove its records, and keep \
-                 its variant without `retired`"
             } else if !self.keeps_merged_fields(vtable) {
                 "has other fields with `merge` than an earlier version, or other types in them, which cannot be converted: \
                  give the new record type another `name`, and copy the records"

@@ -31,6 +31,7 @@ mod private_network;
 mod queries;
 mod recovering;
 mod refused_calls;
+mod retiring_eventual;
 mod returning_clients;
 mod runtimes;
 mod same_calls;

@@ -28,7 +28,7 @@ impl LocalCopy {
     pub(super) fn convert(&mut self, stored: &Versions) -> Result<()> {
         let before = stored.stored();
         let newest: SortedMap<RecordId, (u8, u8)> =
-            self.catalog.newest().into_iter().map(|(record, version)| (record, (version, version))).collect();
+            self.catalog.records().map(|(record, vtable)| (record, (vtable.version, vtable.version))).collect();
         let mut changed: HashSet<RecordId> = before.keys().chain(newest.keys()).copied().collect();
         changed.retain(|record| before.get(record) != newest.get(record));
         // The program may have got the variant or the field that it lacked, without a new version.

@@ -79,6 +79,13 @@ impl<S: Schema> Start<S> {
 pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -> Result<Arc<PrivateNode>> {
     // Before anything is created: the schema may have an unsupported combination.
     catalog.only_eventual()?;
+    if let Some((_, vtable)) = catalog.records().find(|(_, vtable)| vtable.retired) {
+        let reason = format!(
+            "the nodes of a private network cannot agree to retire `{}`: remove its records, and then delete its variant",
+            vtable.name
+        );
+        return Err(crate::Error::Configuration { option: "schema", reason });
+    }
     let (listen, peers) = (options.listen_addresses()?, options.peers()?);
     wait_until_unlocked(&options.data_dir).await;
     let disk = Directory::open(&options.data_dir, options.tuning.cache_bytes)?;
