@@ -13,9 +13,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use super::failure::ReadFailure;
+use super::failure::{ReadFailure, RequestFailure};
 use super::read::{MemberReader, first_keys};
 use super::shared::PendingGet;
+use crate::cluster::client_message::ServerError;
 use crate::collections::HashMap;
 use crate::schema::RecordId;
 use crate::tasks;
@@ -62,6 +63,13 @@ async fn send(reader: MemberReader, record: RecordId, batch: Batch, _turn: Arc<O
                     let _ = get.value.send(value);
                 }
                 keys = &keys[answered..];
+            }
+            // The member cannot convert the record with the first key.
+            Err(failure @ ReadFailure::Request(RequestFailure::ServerError(ServerError::Codec { .. }))) => {
+                if let Some(get) = waiting.next() {
+                    let _ = get.value.send(Err(failure));
+                }
+                keys = &keys[1..];
             }
             Err(failure) => {
                 for get in waiting {

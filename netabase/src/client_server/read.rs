@@ -54,7 +54,11 @@ impl ClientRequestHandler {
             let value = view.record(record, vtable, key)?.map(|(_, value)| value);
             // No read rule can be asked about a stuck record, so its existence stays hidden from users.
             if value.is_none() && client.access.is_unlimited() {
-                check_not_stuck(&view, record, vtable, key)?;
+                match check_not_stuck(&view, record, vtable, key) {
+                    // The keys may belong to different callers, so only the first one of a request fails.
+                    Err(_) if !values.is_empty() => break,
+                    checked => checked?,
+                }
             }
             let value = value.filter(|value| client.access.may_read(record, value));
             bytes += value.as_ref().map_or(1, |value| value.len());

@@ -9,9 +9,10 @@ use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
 use crate::eventual::local_copy::{LocalCopy, RefusedRow, load_unread, page};
 use crate::eventual::row::{Content, Row, Vector, WriterId};
+use crate::eventual::{layout, stuck_records};
 use crate::machine::verify;
 use crate::schema::{Catalog, Key, Record};
-use crate::storage::{Engine, RedbEngine, RowsExt, StoreError};
+use crate::storage::{Engine, RedbEngine, RowsExt, Store, StoreError, layout as store_layout};
 use crate::testing::{ForgetfulDisk, Fuse, Random, Unsynced};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, crate::NetabaseSchema)]
@@ -283,6 +284,23 @@ fn a_record_that_cannot_be_converted_is_kept() -> Result<()> {
     assert_same_content(&nodes);
     nodes[0].start(Program::V1)?;
     assert_eq!(nodes[0].notes().len(), 2);
+    Ok(())
+}
+
+/// The releases up to 0.1.2 have stored no mark for such a record.
+#[test]
+fn a_record_that_an_earlier_release_has_hidden_is_marked() -> Result<()> {
+    let mut node = Node::of(Program::V1)?;
+    node.write(&put(1, "unconvertible"))?;
+    node.start(Program::V2)?;
+    let marks = [layout::stuck_key(record(), &1_u64.to_bytes()), store_layout::meta_key("stuck")];
+    let mut store = Store::open(Arc::clone(&node.disk))?;
+    store.write_rows_at_open(marks.map(|row_key| (row_key, None)).into())?;
+    assert_eq!(stuck_records(&store.view(), record())?, None);
+    drop(store);
+
+    node.start(Program::V2)?;
+    assert!(matches!(stuck_records(&node.copy.durable_view(), record())?, Some((1, _))));
     Ok(())
 }
 
