@@ -74,10 +74,12 @@ fn keys_of_part(record: &Record, Part { field, source, ty }: &Part) -> TokenStre
         Source::Lowercase => quote!(<#declared as #private::Texts>::lowercase_keys(&self.#member)),
         Source::Words => {
             let here = record.runtime.private_at(place(member));
+            // With the span of a field that a user's macro has passed, `self` would not resolve.
+            let this = quote!(self);
             // The compiler's message shows the path by which a macro was called.
             quote_spanned!(place(member)=> {
                 use #here::word_keys;
-                word_keys!(<#declared as #private::Texts>::word_keys(&self.#member))
+                word_keys!(<#declared as #private::Texts>::word_keys(&#this.#member))
             })
         }
     }
