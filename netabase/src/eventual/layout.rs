@@ -23,6 +23,7 @@
 //! subscription [0x19][ScopeId 16]                    -> codec(Subscription)         only on a device
 //! refused      [0x1a][id BE8]                        -> codec(Refused)              only on a device
 //! checksum     [0x1b][writer BE8][sequence BE8]      -> [kind][hash BE8]            of the write, see `local_copy/checksums.rs`
+//! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -55,6 +56,7 @@ const SPACE_AUTHOR: u8 = 0x18;
 const SPACE_SUBSCRIPTION: u8 = 0x19;
 const SPACE_REFUSED: u8 = 0x1a;
 const SPACE_CHECKSUM: u8 = 0x1b;
+const SPACE_STUCK: u8 = 0x1e;
 
 pub(super) fn timestamp_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_TIMESTAMP, record, &[key])
@@ -109,6 +111,15 @@ pub(super) fn unread_key(record: RecordId) -> Bytes {
 
 pub(super) fn unread_prefix() -> [u8; 1] {
     [SPACE_UNREAD]
+}
+
+/// [`split_timestamp_key`] also splits this key.
+pub(super) fn stuck_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_STUCK, record, &[key])
+}
+
+pub(super) fn stuck_prefix() -> [u8; 1] {
+    [SPACE_STUCK]
 }
 
 pub(super) fn write_key(writer: WriterId, sequence: u64) -> Bytes {

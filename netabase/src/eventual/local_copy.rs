@@ -36,11 +36,14 @@ mod recent_joins;
 mod removal;
 mod repair;
 mod requests;
+#[cfg(feature = "paxos")]
+mod retired;
 mod rights;
 mod scope_pages;
 mod scope_sizes;
 mod scope_writers;
 mod stored;
+mod stuck;
 mod tombstones;
 mod unread;
 mod uploads;
@@ -72,6 +75,7 @@ use self::scope_sizes::ScopeSizes;
 pub(crate) use self::scope_writers::CopyRole;
 use self::scope_writers::ScopeWriters;
 use self::stored::{contribution_by, current_write, damaged};
+pub(crate) use self::stuck::{check_not_stuck, stuck_records};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
@@ -157,7 +161,9 @@ impl LocalCopy {
     ) -> Result<Self> {
         let engine = PatchedEngine::open(engine, layout::patched_prefixes(catalog)).map_err(StoreError::into_error)?;
         let mut store = Store::open(engine)?;
-        let stored_versions = bind_schema(&mut store, catalog, RoundSource::Eventual, &catalog.newest())?;
+        // A retired type stays readable and writable here, until the cluster has agreed to remove it.
+        let newest = catalog.records().map(|(record, vtable)| (record, vtable.version)).collect();
+        let stored_versions = bind_schema(&mut store, catalog, RoundSource::Eventual, &newest)?;
         let view = store.view();
         let id = match store.meta(META_ID)?.as_deref().and_then(|id| id.try_into().ok()) {
             Some(id) => ClusterId(id),
@@ -190,6 +196,7 @@ impl LocalCopy {
             store,
         };
         copy.convert(&stored_versions)?;
+        copy.retry_stuck()?;
         copy.finish = Finish::load(&copy.store.view())?;
         Ok(copy)
     }
@@ -406,7 +413,7 @@ impl Batch<'_> {
 
     /// The same for a write that was read from this copy. A new checksum would hide its damage.
     fn store_keeping_checksum(&mut self, row: &Row, replaced: Option<CurrentWrite>, effect: Effect) {
-        let Effect { mut changes, original } = effect;
+        let Effect { mut changes, original, stuck } = effect;
         self.store_times(row, replaced.as_ref(), &mut changes);
         let Row { record, key, timestamp, sequence, content, .. } = row;
         let (record, sequence, writer) = (*record, *sequence, timestamp.writer);
@@ -435,6 +442,11 @@ impl Batch<'_> {
             let row_key = layout::timestamp_key(record, key);
             self.gap.fill(&row_key);
             changes.put(row_key, layout::timestamp_value(&write));
+            if let Some(mark) = stuck {
+                changes.put(layout::stuck_key(record, key), mark);
+            } else if replaced.as_ref().is_some_and(|write| write.original.is_some()) && self.can_be_stuck(record) {
+                changes.remove(layout::stuck_key(record, key));
+            }
         }
         if let Some(write) = replaced {
             changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
