@@ -110,8 +110,8 @@ pub enum Error {
     /// The cascades of a transaction exceed 256 records or 4 MiB, so nothing was written. Outside of transactions, a cascade can
     /// have any size. Records that lose a reference count, too, and may have 512 KiB.
     #[error(
-        "the removal would take more than 256 records or 4 MiB with it in one step, through the `{index}` of \
-         `{record}`: remove the record outside of a transaction"
+        "the removal would concern more than 256 records, remove more than 4 MiB or change more than 512 KiB in one step, \
+         among others through the `{index}` of `{record}`: remove the record outside of a transaction"
     )]
     CascadeTooLarge {
         /// The stored name of a record type that refers to the removed record.

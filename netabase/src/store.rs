@@ -282,10 +282,12 @@ impl<S: Schema> Store<S> {
 
     /// Removes the record with this key. [`Receipt::existed`] returns whether there was one.
     ///
-    /// Records that refer to it with `cascade` are removed in the same commit, however many they are.
+    /// Records that refer to it with `cascade` are removed in the same commit, however many they are. Those with `clear` lose
+    /// their reference.
     ///
     /// # Errors
-    /// [`Error::StillReferenced`] if a record refers to it without `cascade`; otherwise as for [`Store::put_record`].
+    /// [`Error::StillReferenced`] if a record refers to it without `cascade` or `clear`; otherwise as for
+    /// [`Store::put_record`].
     pub fn remove_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Result<Receipt> {
         let key = Bytes::from(key.into_key().to_bytes());
         self.write(Write::Remove { record: RecordId::of_member::<S, R>(), key })

@@ -76,6 +76,8 @@ fn keys_of_part(record: &Record, Part { field, source, ty }: &Part) -> TokenStre
             let here = record.runtime.private_at(place(member));
             // With the span of a field that a user's macro has passed, `self` would not resolve.
             let this = quote!(self);
+            // Inside a user's macro, `self` must have the span of the function that declares it.
+            let field = quote!(self.#member);
             // The compiler's message shows the path by which a macro was called.
             quote_spanned!(place(member)=> {
                 use #here::word_keys;

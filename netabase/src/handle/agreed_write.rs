@@ -5,10 +5,11 @@ use std::sync::Arc;
 use super::Receipt;
 use super::idempotent;
 use super::origin::Origin;
-use super::removal::with_cascade;
+use super::removal::{CONFLICTS_MAX, with_cascade};
 use super::transaction::{Run, TransactOptions, transact};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::schema::RecordVtable;
 
 /// Submits a write, and waits until it is applied here. With a request id, a repetition counts once.
@@ -60,9 +61,11 @@ pub(super) fn may_meet_expired(origin: &Origin, vtable: &RecordVtable, write: &W
 /// Writes in a transaction, which runs again after a conflict, and for a limited time while an expired record prevents the
 /// write.
 pub(super) async fn write_in_transaction(origin: &Origin, request: Option<RequestId>, write: Write) -> Result<Receipt> {
+    let can_mark = write.value().is_none() && origin.level()? >= Level::THIRD;
+    let runs_max = can_mark.then_some(CONFLICTS_MAX);
     let write = &write;
     let closure = move |run: Arc<Run>| async move { run.write(write.clone()) };
-    transact(origin, TransactOptions { request, ..TransactOptions::default() }, closure)
+    transact(origin, TransactOptions { request, runs_max, ..TransactOptions::default() }, closure)
         .await
         .map(|(receipt, ())| receipt)
 }

@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::schema::{Plan, Query, RecordOf, RecordVtable, Schema};
 
 #[cfg(feature = "client")]
-pub(super) use self::agreed::{remove_values, with_cascade};
+pub(super) use self::agreed::{CONFLICTS_MAX, remove_values, with_cascade};
 
 impl<S: Schema> Netabase<S> {
     /// Removes the records that a query selects, however many they are. Returns their number, without those of cascades.

@@ -215,7 +215,8 @@ impl<S: Schema> Tx<S> {
         Answer::pending(async move { remove_values(&run, record, &R::__VTABLE, &found.await?).await })
     }
 
-    /// Removes the record with this key, if there is one, and the records that refer to it with `cascade`.
+    /// Removes the record with this key, if there is one, and the records that refer to it with `cascade`. Those with `clear`
+    /// lose their reference.
     ///
     /// # Errors
     /// [`Error::StillReferenced`] or [`Error::CascadeTooLarge`], and otherwise as for [`Tx::put_record`].

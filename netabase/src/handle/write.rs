@@ -130,6 +130,8 @@ impl<S: Schema> Netabase<S> {
     /// order. This is not a transaction: other callers may see some of the records before the rest is stored. Returns one
     /// receipt for all: as of its round, all records are stored.
     ///
+    /// Records with different keys can overtake each other. So store a record in an earlier call than those that refer to it.
+    ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};

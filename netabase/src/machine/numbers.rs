@@ -49,7 +49,7 @@ pub(crate) fn last_number(rows: &dyn Rows, record: RecordId) -> Result<u64, Erro
 pub(crate) fn take_number(draft: &mut Draft<'_>, record: RecordId, round: u64) -> Result<Outcome, Error> {
     draft.count_removed_numbers()?;
     let Some(number) = last_number(draft, record)?.checked_add(1) else {
-        let reason = "no number is left for its key: remove the last record".to_owned();
+        let reason = "no number is left for its key: remove the last record if you chose its key, or else choose all further keys".to_owned();
         return Ok(Err(Refusal::undecodable(record, reason)));
     };
 

@@ -158,6 +158,8 @@ pub(crate) struct Doomed {
 }
 
 impl Doomed {
+    pub(super) const NONE: Doomed = Doomed { is_sweeping: false };
+
     pub(crate) fn of(rows: &(impl Rows + ?Sized)) -> Result<Doomed, Error> {
         let phase = PendingRemoval::load(rows)?.map(|pending| pending.phase);
         Ok(Doomed { is_sweeping: phase == Some(RemovalPhase::Sweeping) })

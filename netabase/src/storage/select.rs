@@ -287,6 +287,11 @@ impl<R: Rows + ?Sized> Select<'_, R> {
         self.skipping_at_most(batch_size(PAGE_SKIPPED_MAX))
     }
 
+    /// Includes the doomed records. For a watch, each of them exists until the round that reports its removal.
+    pub(crate) fn with_doomed(self) -> Self {
+        Select { doomed: Doomed::NONE, ..self }
+    }
+
     pub(crate) fn skipping_at_most(self, rows: usize) -> Self {
         Select { skipped_left: rows, ..self }
     }

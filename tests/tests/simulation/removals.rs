@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Simulation, limit_batches, spawn};
-use netabase::{Error, Netabase, NetabaseSchema, Record as _, Result};
+use netabase::{Change, ClientRules, Error, Netabase, NetabaseSchema, Record as _, Result};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -95,7 +95,7 @@ async fn kill_after(rounds: u64, issues: u64) -> Result<bool> {
         assert!(is_removed(&survivor, issues).await?);
     }
     // The project is swept last.
-    while !matches!(changes.next().await.expect("the node runs")?, netabase::Change::Remove { .. }) {}
+    while !matches!(changes.next().await.expect("the node runs")?, Change::Remove { .. }) {}
     cluster.converged().await?;
     cluster.shutdown().await?;
     Ok(has_happened)
@@ -221,5 +221,49 @@ fn a_small_removal_clears_references_in_one_round() {
             cluster.shutdown().await?;
         }
         Ok(())
+    });
+}
+
+#[test]
+fn a_watch_that_starts_during_the_sweep_shows_each_record_before_its_removal() {
+    Simulation::seeds(1).run(async |_| -> Result<()> {
+        limit_batches(2);
+        let cluster = start(40).await?;
+        let db = cluster.node(0);
+        let mut early = db.watch(Issue::all()).await?;
+        let removal = spawn(db.remove_record::<Project>(1));
+        early.next().await.expect("the node runs")?;
+
+        let mut late = db.watch(Issue::all()).with_current().await?;
+        let mut shown = HashSet::new();
+        loop {
+            match late.next().await.expect("the node runs")? {
+                Change::Put { record, .. } => assert!(shown.insert(record.id)),
+                Change::Remove { key, .. } => assert!(shown.remove(&key.0), "{key:?} was never shown"),
+            }
+            if shown.is_empty() {
+                break;
+            }
+        }
+        removal.await.expect("it does not panic")?;
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn a_rule_may_read_more_for_a_cascade_than_one_transaction() {
+    Simulation::seeds(1).run(async |_| -> Result<()> {
+        let rules = ClientRules::new(|_| Some(()))
+            .allow_reads(|_, _: &Issue| true)
+            .allow_writes(|_, _, _: Option<&Project>| true)
+            .allow_writes_with(|_, _, _: Option<&Issue>, agreed| Ok(agreed.query(Project::all())?.len() == 60));
+        let cluster = Cluster::<App>::start(1).client_rules(rules).await?;
+        let db = cluster.node(0);
+        db.put_records((0..60).map(|id| Project { id })).await?;
+        db.put_records((0..200).map(|id| Issue { id, project: 1, code: id })).await?;
+
+        cluster.client_with_token("ada").await?.remove_record::<Project>(1).await?;
+        assert_eq!(db.count(Issue::all()).await?, 0);
+        cluster.shutdown().await
     });
 }

@@ -20,8 +20,8 @@ use crate::level::Level;
 use crate::machine::CascadeBudget;
 use crate::schema::{Plan, RecordId, RecordVtable};
 
-/// After this many conflicts, a removal by query marks its records, which locks them.
-const CONFLICTS_MAX: u32 = 4;
+/// After this many conflicts, a removal marks its records, which locks them.
+pub(in crate::handle) const CONFLICTS_MAX: u32 = 4;
 /// How often the records are marked. The leader takes the marks away if their member or the caller pauses for seconds.
 const ATTEMPTS_MAX: u32 = 3;
 
@@ -116,8 +116,9 @@ where
     }
 }
 
+/// A write rule also refuses if its reads for all records exceed the limit of one transaction. With marks, they have no limit.
 fn needs_marks(error: &Error) -> bool {
-    matches!(error, Error::CascadeTooLarge { .. } | Error::Conflict)
+    matches!(error, Error::CascadeTooLarge { .. } | Error::Conflict | Error::NotAuthorized { .. })
 }
 
 /// Makes a large removal. `decide` gets the write that decides it, and the number of roots. `None` if there is no root.
@@ -146,7 +147,7 @@ where
             // The decision stands even if this wait fails, since the leader finishes it.
             let _ = cluster.end_removal(ticket).await;
         }
-        if !decided.as_ref().is_err_and(needs_marks) {
+        if !matches!(decided, Err(Error::CascadeTooLarge { .. } | Error::Conflict)) {
             return decided.map(Some);
         }
     }

@@ -233,3 +233,20 @@ fn rules_limit_groups_numbers_removals_and_computed_keys() {
         cluster.shutdown().await
     });
 }
+
+/// The generated code once named `self` with the span of the field, which a user's macro hides.
+#[test]
+fn a_macro_can_add_the_derive_to_a_struct_with_a_word_index() -> Result<()> {
+    macro_rules! record {
+        ($item:item) => {
+            #[derive(Clone, serde::Serialize, serde::Deserialize, netabase::NetabaseSchema)]
+            $item
+        };
+    }
+    record! { struct Memo { #[netabase(key)] id: u64, #[netabase(index(words))] text: String } }
+
+    let store = netabase::store::Store::<Memo>::open("", netabase::StoreKind::Memory)?;
+    store.put_record(Memo { id: 1, text: "Buy milk".into() })?;
+    assert_eq!(store.count(Memo::by_text("milk"))?, 1);
+    Ok(())
+}
