@@ -47,6 +47,19 @@ impl Shared {
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RequestFailure> {
+        let plan = self.plan_for(member, request).await;
+        self.leave_if_failed(member, &plan);
+        let translated = plan?.map(|plan| Box::new(request.clone().with_plan(Some(plan))));
+        self.ask_unchanged(member, translated.as_deref().unwrap_or(request), timeout).await
+    }
+
+    /// Like `ask`, but does not adapt a plan to the member.
+    pub(super) async fn ask_unchanged<T: DeserializeOwned>(
+        &self,
+        member: CurrentMember,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<T, RequestFailure> {
         let is_cancellable = request.may_take_long() && self.network.level_with(member.peer) >= Some(Level::SECOND);
         let id = is_cancellable.then(|| u64::from_be_bytes(entropy::bytes()));
         let cancellable =

@@ -24,10 +24,12 @@ mod copy;
 mod device_link;
 mod failure;
 mod get_sender;
+mod key_check;
 #[cfg(feature = "tools")]
 mod manage;
 mod member_selector;
 pub(crate) mod nesting;
+mod older_member;
 mod read;
 mod removal;
 mod run;

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::ask::into_error;
 use super::failure::{ReadFailure, RequestFailure};
+use super::older_member::{SCANNED_RECORDS_MAX, select_among};
 use super::shared::{CurrentMember, PendingGet, Shared};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
@@ -23,7 +24,7 @@ use crate::level::Level;
 use crate::machine::Recorded;
 use crate::network::Channel;
 use crate::schema::{After, KeyForm, Plan, RecordId, codec};
-use crate::storage::{Group, PageKeys};
+use crate::storage::{Group, PageKeys, groups_of_values};
 use crate::tasks::time;
 
 /// How long a member may take to count or hash all rows.
@@ -99,20 +100,44 @@ impl MemberReader {
         if next.is_none() {
             return Ok(values.into());
         }
-        self.shared.from_one_snapshot(|snapshot| snapshot.query(plan.clone())).await
+        match self.shared.from_one_snapshot(|snapshot| snapshot.query(plan.clone())).await {
+            Err(error) => self.scan_after(error, &plan).await,
+            values => values,
+        }
+    }
+
+    /// Runs a plan here, if it has failed because the member's index has other keys. Otherwise returns the error.
+    async fn scan_after(&self, error: Error, plan: &Plan) -> Result<Vec<Bytes>> {
+        let Some(vtable) = self.shared.scannable(plan, &error) else { return Err(error) };
+        let all = Plan::all(plan.record);
+        if self.count_at_member(&all).await? > SCANNED_RECORDS_MAX as u64 {
+            return Err(error);
+        }
+        let values = self.shared.from_one_snapshot(|snapshot| snapshot.query(all.clone())).await?;
+        select_among(values, plan, vtable)
     }
 
     /// Returns the first values that a plan selects.
     pub(crate) async fn page(&self, plan: Plan) -> Result<Rows> {
-        self.shared.check_index(&plan)?;
+        self.shared.check_plan(&plan)?;
         let request = || self.request(Read::Page { plan: plan.clone() });
-        let Page { applied, values, next } = self.shared.read(request).await?;
+        let Page { applied, values, next } = match self.shared.read(request).await {
+            Ok(page) => page,
+            Err(error) => return Ok((self.scan_after(error, &plan).await?.into(), None)),
+        };
         self.shared.raise_seen_round(applied);
         Ok((values.into(), next))
     }
 
     pub(crate) async fn count(&self, plan: Plan) -> Result<u64> {
-        self.shared.check_index(&plan)?;
+        match self.count_at_member(&plan).await {
+            Err(error) => Ok(self.scan_after(error, &plan).await?.len() as u64),
+            count => count,
+        }
+    }
+
+    async fn count_at_member(&self, plan: &Plan) -> Result<u64> {
+        self.shared.check_plan(plan)?;
         let request = || self.request(Read::Count { plan: plan.clone() });
         let Count { applied, count } = self.shared.read_long(request).await?;
         self.shared.raise_seen_round(applied);
@@ -124,7 +149,13 @@ impl MemberReader {
     }
 
     pub(crate) async fn groups(&self, plan: Plan, form: KeyForm) -> Result<Vec<Group>> {
-        self.read_plan(&plan, Read::Groups { plan: plan.clone(), form }).await
+        let error = match self.read_plan(&plan, Read::Groups { plan: plan.clone(), form: form.clone() }).await {
+            Err(error) => error,
+            groups => return groups,
+        };
+        let Some(vtable) = self.shared.scannable(&plan, &error) else { return Err(error) };
+        let values = self.scan_after(error, &Plan { limit: None, after: None, ..plan.clone() }).await?;
+        groups_of_values(&values, &plan, vtable, &form)
     }
 
     /// Returns 0 if the member is below protocol level 3.
@@ -137,7 +168,7 @@ impl MemberReader {
 
     async fn read_plan<T: DeserializeOwned>(&self, plan: &Plan, read: Read) -> Result<T> {
         self.shared.check_member_level()?;
-        self.shared.check_index(plan)?;
+        self.shared.check_plan(plan)?;
         let (applied, answer) = self.shared.read_long(|| self.request(read.clone())).await?;
         self.shared.raise_seen_round(applied);
         Ok(answer)
@@ -178,7 +209,7 @@ impl Shared {
     }
 
     pub(crate) async fn entries(&self, plan: &Plan) -> Result<Entries> {
-        self.check_index(plan)?;
+        self.check_plan(plan)?;
         let request = || Request::Tool(ToolRequest::Entries { seen: self.seen(), plan: plan.clone() });
         let entries: Entries = self.read_long(request).await?;
         self.raise_seen_round(entries.applied);

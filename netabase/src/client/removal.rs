@@ -16,7 +16,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 impl Shared {
     pub(crate) async fn mark_removal(&self, roots: Roots) -> Result<MarkedRemoval> {
         if let Roots::Query(plan) = &roots {
-            self.check_index(plan)?;
+            self.check_plan(plan)?;
         }
         let (applied, marked) = self.ask_patiently(|| Request::MarkRemoval { roots: roots.clone() }).await?;
         self.raise_seen_round(applied);

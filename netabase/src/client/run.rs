@@ -22,6 +22,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
 use super::nesting::is_nested;
+use super::older_member::select_among;
 use super::read::rest;
 use super::shared::{CurrentMember, Shared};
 use crate::cluster::client_message::{LeaseRef, Page, Request, ServerError, Step, StepResult};
@@ -29,7 +30,7 @@ use crate::collections::HashMap;
 use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
-use crate::machine::EXPIRY_REMOVAL_TIMEOUT;
+use crate::machine::{EXPIRY_REMOVAL_TIMEOUT, explain_changed_index};
 use crate::schema::{Plan, RecordId};
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
@@ -112,6 +113,8 @@ struct SentWrites {
     member: Option<CurrentMember>,
     /// The number of writes that the member has.
     sent: usize,
+    /// Whether a step has succeeded. One that has failed may not have reached the member.
+    has_lease: bool,
 }
 
 impl Run {
@@ -168,8 +171,18 @@ impl Run {
         self.step(Step::Get { record, key: key.into() }).await
     }
 
-    pub(crate) async fn query(&self, mut plan: Plan) -> Result<Vec<Bytes>> {
-        self.shared.check_index(&plan)?;
+    pub(crate) async fn query(&self, plan: Plan) -> Result<Vec<Bytes>> {
+        let error = match self.query_at_member(plan.clone()).await {
+            Err(error) => error,
+            values => return values,
+        };
+        let vtable = self.shared.scannable(&plan, &error).ok_or(error)?;
+        let values = self.query_at_member(Plan::all(plan.record)).await.map_err(explain_changed_index)?;
+        select_among(values, &plan, vtable)
+    }
+
+    async fn query_at_member(&self, mut plan: Plan) -> Result<Vec<Bytes>> {
+        self.shared.check_plan(&plan)?;
         let mut all = Vec::new();
         loop {
             lock(&self.state).check_running()?;
@@ -216,7 +229,7 @@ impl Run {
     /// must run again, and the caller does not get this error.
     async fn step<T: DeserializeOwned>(&self, step: Step) -> Result<T> {
         let mut sent_writes = self.sent_writes.lock().await;
-        let new = sent_writes.member.is_none();
+        let new = !sent_writes.has_lease;
         let member = match sent_writes.member {
             Some(member) => member,
             None => self.shared.member_until(time::now() + self.shared.timeout).await?,
@@ -248,6 +261,7 @@ impl Run {
                     }
                 }
                 sent_writes.sent += writes.len();
+                sent_writes.has_lease = true;
                 if as_predicted { Ok(result) } else { Err(self.run_again()) }
             }
             Ok(_) => Err(self.run_again()),

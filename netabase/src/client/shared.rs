@@ -10,6 +10,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
 use super::copy::KnownCluster;
 use super::failure::ReadFailure;
+use super::older_member::OlderMembers;
 use super::token::Token;
 use super::write_slots::WriteSlots;
 use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     active: Mutex<SortedMap<RecordId, u8>>,
     /// The version in which the member returns each type of eventually consistent records.
     eventual: Mutex<SortedMap<RecordId, u8>>,
+    pub(super) older_members: OlderMembers,
     /// Notified when the member could not pass commands on, because it knows no leader.
     pub(super) leader_missing: Notify,
     /// The client's copy of the eventually consistent records, if it keeps one.
@@ -102,6 +104,7 @@ impl Shared {
             record_bytes_max: AtomicUsize::new(0),
             active: Mutex::default(),
             eventual: Mutex::default(),
+            older_members: OlderMembers::default(),
             leader_missing: Notify::new(),
             copy: OnceLock::new(),
             event_bus: EventBus::new(),
@@ -138,22 +141,15 @@ impl Shared {
         lock(&self.active).get(&record).copied()
     }
 
-    /// Fails if the index of a plan has other keys in this program than it has in the store: the member would search
-    /// for keys that do not exist.
-    pub(super) fn check_index(&self, plan: &Plan) -> Result<()> {
-        if !plan.conditions.is_empty() {
-            self.check_member_level()?;
-        }
-        let (Some(index), Some(vtable)) = (plan.index, self.catalog.record(plan.record)) else { return Ok(()) };
-        let eventual = lock(&self.eventual).get(&plan.record).copied();
-        let version = eventual.or_else(|| self.active(plan.record));
-        let written = version.and_then(|version| vtable.at(version)?.index(index));
-        match (vtable.index(index), written) {
-            (Some(ours), Some(written)) if !ours.has_form_of(written) => {
-                Err(Error::IndexNotReady { record: vtable.name.to_owned(), index: ours.name.to_owned() })
-            }
-            _ => Ok(()),
-        }
+    /// Returns the newest version in which the member returns records of this type.
+    pub(super) fn stored_version(&self, record: RecordId) -> Option<u8> {
+        let eventual = lock(&self.eventual).get(&record).copied();
+        eventual.or_else(|| self.active(record))
+    }
+
+    /// Fails if the protocol level of the member is too low for the plan.
+    pub(super) fn check_plan(&self, plan: &Plan) -> Result<()> {
+        if plan.conditions.is_empty() { Ok(()) } else { self.check_member_level() }
     }
 
     /// Returns `false` if the current member is known to have a lower protocol level.

@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::event::{Event, Start};
 use crate::level::Level;
 use crate::network::ClusterId;
-use crate::schema::Plan;
+use crate::schema::{Plan, Selector};
 use crate::storage::{Change, ChangePosition};
 use crate::tasks::time::{self, Instant};
 
@@ -50,6 +50,8 @@ enum Asked {
 pub(crate) struct Watch {
     shared: Arc<Shared>,
     plan: Plan,
+    /// Filters the changes, if a member with an older program may send those of all records (`older_member`).
+    selector: Option<Box<Selector>>,
     /// The log that numbers the changes, and in which `next` is a position.
     log: ClusterId,
     next: Start,
@@ -71,17 +73,19 @@ impl Watch {
     /// [`Error::Compacted`] if the requested changes are no longer kept; [`Error::Overloaded`] if there are too many
     /// watches.
     pub(crate) async fn begin(shared: Arc<Shared>, plan: Plan, log: Option<ClusterId>, start: Start) -> Result<Watch> {
-        shared.check_index(&plan)?;
+        shared.check_plan(&plan)?;
         let slot = Arc::clone(&shared.watches).try_acquire_owned();
         let slot = slot.map_err(|_| Error::Overloaded { limit: WATCHES_MAX })?;
         let token = shared.token.hash();
         let follower = Follower { id: entropy::bytes(), notices: 0, token: None };
         let first = WatchRequest { seen: 0, plan: plan.clone(), log, start: start.clone(), wait_ms: 0 };
         let ask = || request(&shared, first.clone(), follower);
+        let selector = own_selector(&shared, &plan)?;
         let watched: Watched = shared.read(ask).await?;
         let mut watch = Watch {
             shared,
             plan,
+            selector,
             log: watched.log,
             next: start,
             ready: VecDeque::new(),
@@ -179,7 +183,9 @@ impl Watch {
                 self.ready.extend(lagged.map(|missed| Err(Error::Lagged { missed })));
                 for change in events {
                     let event = self.event(change);
-                    self.ready.push_back(Ok(event));
+                    if self.selects(&event.change) {
+                        self.ready.push_back(Ok(event));
+                    }
                 }
                 self.next = next;
             }
@@ -199,10 +205,22 @@ impl Watch {
         }
     }
 
+    fn selects(&self, change: &Change) -> bool {
+        let Some(selector) = &self.selector else { return true };
+        change.values().any(|value| matches!(selector.position(&change.key, value), Ok(Some(_))))
+    }
+
     fn event(&self, change: WatchedChange) -> Event {
         let WatchedChange { place, round, key, before, after } = change;
         Event { place, round, change: Arc::new(Change { record: self.plan.record, key, before, after }) }
     }
+}
+
+/// Returns `None` if each member can filter the changes.
+fn own_selector(shared: &Shared, plan: &Plan) -> Result<Option<Box<Selector>>> {
+    let may_be_newer = plan.version.is_some() && shared.active(plan.record) < plan.version;
+    let vtable = shared.catalog.record(plan.record).filter(|vtable| may_be_newer && vtable.before.is_some());
+    vtable.map(|vtable| Selector::new(plan, vtable).map(Box::new)).transpose()
 }
 
 /// Returns the request for the current member, with the round that the client has seen by now.

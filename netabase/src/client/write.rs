@@ -116,8 +116,9 @@ impl Shared {
         timeout: Duration,
         request: impl Fn(WriteId) -> Request,
     ) -> Result<Option<Outcome>, RequestFailure> {
+        let plan = self.plan_for(member, &request(id)).await?;
         loop {
-            let answer = self.ask_peer(member.peer, &request(id), timeout).await;
+            let answer = self.ask_peer(member.peer, &request(id).with_plan(plan.clone()), timeout).await;
             let is_lost = match &answer {
                 Err(RequestFailure::NotSent) => id.repeated,
                 Err(failure) if failure.is_permanent() => id.repeated,

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::eventual::{EventualRecords, UserRights};
 use crate::machine::{Affected, Effect, OpenTransaction, WriteRules};
 use crate::schema::{After, Plan, RecordId, RecordVtable};
-use crate::storage::{PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, View, not_in_index};
+use crate::storage::{MixedIndex, PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, View, not_in_index};
 
 /// Whether a check asks the write rules that read agreed records.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,17 +21,16 @@ pub(super) enum ReadingRules {
 impl Access {
     /// Refuses a plan whose success or error would tell something about a record that the client may not read.
     pub(crate) fn check_plan(&self, rows: &dyn Rows, plan: &Plan, vtable: &RecordVtable) -> Result<()> {
-        if let Some(index) = plan.index.filter(|_| !self.is_unlimited())
-            && let Err(Error::ConversionStuck { record, records, .. }) =
-                rows.check_index_complete(plan.record, index, vtable)
+        if !self.is_unlimited()
+            && let Err(Error::ConversionStuck { record, records, .. }) = MixedIndex::of(rows, plan, vtable)
         {
             // The reason has the keys of records that this client may not be allowed to read.
             let reason = "ask an operator to correct the records that `status()` names on a node".to_owned();
             return Err(Error::ConversionStuck { record, records, reason });
         }
         // Otherwise the success of the query would show that this record has a key between the bounds.
-        if let (Some(After::Key(key)), Some(index)) = (&plan.after, plan.index.and_then(|id| vtable.index(id)))
-            && index.many.is_some()
+        if let (Some(After::Key(key)), Some(id)) = (&plan.after, plan.index)
+            && vtable.versions().filter_map(|version| version.index(id)).any(|index| index.many.is_some())
             && !rows.stored(plan.record, key)?.is_some_and(|(_, value)| self.may_read(plan.record, &value))
         {
             return Err(not_in_index(vtable));

@@ -70,7 +70,7 @@ impl ClientRequestHandler {
     ) -> Result<Page, ServerError> {
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
         let view = self.view(client, seen, lease_ref, newest).await?;
-        let vtable = vtable(&self.parts.catalog, &view, &plan, &client.access)?;
+        let vtable = vtable(&self.parts.catalog, &view, &plan, client)?;
         let applied = applied(&view, vtable);
         if client.access.is_unlimited() {
             let mut pages = Pages::of(plan);
@@ -94,6 +94,10 @@ impl ClientRequestHandler {
     pub(super) async fn last_number(&self, client: &Client, seen: Round, record: RecordId) -> Result<u64, ServerError> {
         let view = self.view_since(seen).await?;
         Ok(if client.access.is_unlimited() { last_number(&view, record)? } else { 0 })
+    }
+
+    pub(super) fn newest_version(&self, record: RecordId) -> Result<u8, ServerError> {
+        Ok(record_vtable(&self.parts.catalog, record)?.version)
     }
 
     pub(super) async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {
@@ -138,7 +142,7 @@ impl ClientRequestHandler {
     ) -> Result<(Round, T), ServerError> {
         let permit = self.long_read_permit().await?;
         let view = self.view_of(record_vtable(&self.parts.catalog, plan.record)?, seen).await?;
-        let (vtable, access) = (vtable(&self.parts.catalog, &view, &plan, &client.access)?, client.access.clone());
+        let (vtable, access) = (vtable(&self.parts.catalog, &view, &plan, client)?, client.access.clone());
         Ok((applied(&view, vtable), read_long(permit, move || read(&view, &plan, vtable, &access)).await?))
     }
 

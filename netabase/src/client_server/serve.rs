@@ -272,6 +272,7 @@ impl ClientRequestHandler {
                         send(reply, self.measure(self.groups(client, seen, plan, form)).await);
                     }
                     Read::Removable { plan } => send(reply, self.read_plan(client, seen, plan, is_removable).await),
+                    Read::Version { record } => send(reply, self.newest_version(record)),
                     Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
                     Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
                     Read::Recorded { id } => send(reply, self.measure(self.recorded(seen, id)).await),

@@ -136,7 +136,7 @@ impl ClientRequestHandler {
         client.permission.check_write()?;
         self.confirm().await?;
         if let Roots::Query(plan) = &roots {
-            vtable(&self.parts.catalog, &self.parts.views.view(), plan, &client.access)?;
+            vtable(&self.parts.catalog, &self.parts.views.view(), plan, client)?;
         }
         if self.parts.replica.versions().level() < Level::THIRD {
             return Err(ServerError::malformed("a large removal needs protocol level 3"));

@@ -97,7 +97,7 @@ impl ClientRequestHandler {
         plan: Plan,
     ) -> Result<StepResult<Page>, ServerError> {
         self.step(client, writes, |handler, run| {
-            let vtable = vtable(&handler.parts.catalog, run.open_transaction.rows(), &plan, &client.access)?;
+            let vtable = vtable(&handler.parts.catalog, run.open_transaction.rows(), &plan, client)?;
             let (record, limit) = (plan.record, plan.limit.unwrap_or(usize::MAX));
             if limit == 0 {
                 return Ok(Page { applied: 0, values: Vec::new(), next: None });

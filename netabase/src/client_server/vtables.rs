@@ -1,9 +1,10 @@
 //! Finds the vtable for the request of a client, and refuses unknown record types and indexes.
 
-use super::access::Access;
+use super::access::Client;
 use crate::cluster::client_message::ServerError;
+use crate::level::Level;
 use crate::schema::{Catalog, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{Rows, RowsExt};
+use crate::storage::{MixedIndex, Rows, RowsExt, not_ready};
 
 /// Returns the vtable of this record type.
 pub(super) fn record_vtable(catalog: &Catalog, record: RecordId) -> Result<&'static RecordVtable, ServerError> {
@@ -15,12 +16,36 @@ pub(super) fn vtable(
     catalog: &Catalog,
     rows: &dyn Rows,
     plan: &Plan,
-    access: &Access,
+    client: &Client,
 ) -> Result<&'static RecordVtable, ServerError> {
     let newest = record_vtable(catalog, plan.record)?;
     let is_inner = plan.indexes().any(|index| index == IndexId::expiry());
-    let vtable = if is_inner { None } else { rows.vtable_for_plan(plan, newest)? };
-    let vtable = vtable.ok_or_else(|| ServerError::malformed("a plan over an unknown index"))?;
-    access.check_plan(rows, plan, vtable)?;
-    Ok(vtable)
+    if is_inner || plan.index.is_some_and(|index| newest.newest_with_index(index).is_none()) {
+        return Err(ServerError::malformed("a plan over an unknown index"));
+    }
+    check_version(rows, plan, newest, client.level)?;
+    client.access.check_plan(rows, plan, newest)?;
+    Ok(newest)
+}
+
+/// Refuses a plan whose keys this member could misread.
+fn check_version(rows: &dyn Rows, plan: &Plan, newest: &RecordVtable, level: Level) -> Result<(), ServerError> {
+    match (plan.version, plan.index) {
+        (Some(version), _) if version != newest.version => {
+            let active = rows.versions_of(plan.record)?.map_or(version, |(_, active)| active);
+            if (active..newest.version).contains(&version) {
+                return Ok(());
+            }
+            let [member, client] = [newest.version, version].map(|it| format!("`{}` version {it}", newest.name));
+            Err(ServerError::SchemaMismatch { member, client })
+        }
+        // Such a client does not state its version. Just after the switch, it may still have the old one.
+        (None, Some(index))
+            if level < Level::THIRD
+                && matches!(MixedIndex::of(rows, plan, newest), Ok(Some(mixed)) if mixed.has_other_keys()) =>
+        {
+            Err(not_ready(newest, index).into())
+        }
+        _ => Ok(()),
+    }
 }

@@ -67,7 +67,7 @@ impl ClientRequestHandler {
             Some(records) if newest.eventual => (records.hub(), records.copy(), records.durable_view()),
             _ => (&self.parts.hub, self.parts.cluster, self.view_since(seen.max(base)).await?),
         };
-        let (applied, vtable) = (view.applied(), vtable(&self.parts.catalog, &view, &plan, &client.access)?);
+        let (applied, vtable) = (view.applied(), vtable(&self.parts.catalog, &view, &plan, client)?);
         drop(view);
         let is_same_log = client_log.is_none_or(|client_log| client_log == log) && base <= applied;
         let start = match start {

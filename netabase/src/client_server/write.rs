@@ -44,7 +44,7 @@ impl ClientRequestHandler {
             records.ok_or_else(|| ServerError::malformed("the removal needs consensus, or has too many keys"))?;
 
         let remove = async {
-            let vtable = vtable(&self.parts.catalog, &records.view(), &plan, &client.access)?;
+            let vtable = vtable(&self.parts.catalog, &records.view(), &plan, client)?;
             let applied = records.remove_selected(client.access.rights(), plan, *vtable, keys).await;
             Ok(Some(Ok(applied.map_err(write_error)?)))
         };

@@ -191,6 +191,8 @@ pub(crate) enum Read {
     Removable { plan: Plan },
     /// The greatest generated number that is used up: `u64`. From protocol level 3 on.
     LastNumber { record: RecordId },
+    /// The newest version of a record type in the member's program: `u8`. From protocol level 3 on.
+    Version { record: RecordId },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -40,6 +40,8 @@ pub(crate) mod relay;
 #[cfg(feature = "client")]
 mod removal_message;
 #[cfg(feature = "client")]
+mod request_plan;
+#[cfg(feature = "client")]
 pub(crate) mod submit;
 #[cfg(feature = "client")]
 pub(crate) mod tool_message;

@@ -16,8 +16,11 @@ pub(crate) struct Filter {
 
 impl Filter {
     /// Creates the filter of a plan. Order, limit and start position of the plan do not matter for changes.
-    pub(crate) fn new(plan: &Plan, vtable: RecordVtable) -> Result<Filter> {
-        Ok(Filter { record: plan.record, selector: Selector::new(&Plan { reverse: false, ..plan.clone() }, &vtable)? })
+    pub(crate) fn new(plan: &Plan, vtable: RecordVtable, active: Option<u8>) -> Result<Filter> {
+        Ok(Filter {
+            record: plan.record,
+            selector: Selector::with_active(&Plan { reverse: false, ..plan.clone() }, &vtable, active)?,
+        })
     }
 
     pub(super) fn matches(&self, change: &Change) -> bool {

@@ -10,7 +10,7 @@ use std::ops::Bound;
 
 use super::filter::Filter;
 use crate::collections::{HashMap, SortedMap};
-use crate::schema::{Bounds, RecordId, RecordVtable, lower_rank, upper_rank};
+use crate::schema::{Bounds, LazyKeys, Lookup, RecordId, RecordVtable, lower_rank, upper_rank};
 use crate::storage::Change;
 
 /// The id of a watcher, unique in its hub.
@@ -30,8 +30,7 @@ pub(super) struct FilterIndex {
 struct RecordFilters {
     vtable: RecordVtable,
     keys: KeyFilters,
-    /// The key is the position of the index in the record type's list.
-    indexes: SortedMap<usize, KeyFilters>,
+    indexes: SortedMap<Lookup, KeyFilters>,
 }
 
 impl FilterIndex {
@@ -75,9 +74,10 @@ impl FilterIndex {
         let Some(record_filters) = self.records.get_mut(&change.record) else { return };
         record_filters.keys.find(&change.key, found);
         if !record_filters.indexes.is_empty() {
-            for rows in change.values().filter_map(|value| (record_filters.vtable.rows)(value).ok()) {
+            for value in change.values() {
+                let mut keys = LazyKeys::new(&record_filters.vtable, value);
                 for (index, key_filters) in record_filters.indexes.iter_mut() {
-                    rows.index_keys.get(*index).into_iter().flatten().for_each(|key| key_filters.find(key, found));
+                    keys.get(*index).into_iter().flatten().for_each(|key| key_filters.find(key, found));
                 }
             }
             // The record may match before and after the change, and with several keys.
@@ -224,7 +224,8 @@ mod tests {
             |(record, index, lower, upper, exact)| {
                 let upper = if exact { lower.clone() } else { upper };
                 let index = index.map(|index| IndexId::named(VTABLE.indexes[index].name));
-                Filter::new(&crate::schema::Plan { lower, upper, index, ..plan(RecordId(record)) }, VTABLE).unwrap()
+                Filter::new(&crate::schema::Plan { lower, upper, index, ..plan(RecordId(record)) }, VTABLE, None)
+                    .unwrap()
             },
         );
         prop::collection::vec(filter, 0..30)

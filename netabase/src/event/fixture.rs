@@ -61,7 +61,17 @@ pub(super) fn value(first: &[u8], second: Option<&[u8]>, payload: usize) -> Byte
 
 pub(super) fn plan(record: RecordId) -> Plan {
     let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-    Plan { record, index: None, lower, upper, limit: None, reverse: false, after: None, conditions: Vec::new() }
+    Plan {
+        record,
+        index: None,
+        lower,
+        upper,
+        limit: None,
+        reverse: false,
+        after: None,
+        version: None,
+        conditions: Vec::new(),
+    }
 }
 
 /// Selects the records with exactly this first index key.

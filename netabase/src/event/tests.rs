@@ -295,7 +295,7 @@ proptest! {
         }
         let base = stage.applied();
         let there = selected(&stage, &plan);
-        let filter = filter::Filter::new(&plan, fixture::VTABLE).unwrap();
+        let filter = filter::Filter::new(&plan, fixture::VTABLE, None).unwrap();
         let mut reader = stage.watch(&plan, Start::Current).expect("the watch starts");
         let (mut events, mut changes) = (Vec::new(), Vec::new());
         for step in meanwhile {

@@ -26,7 +26,7 @@ use super::inbox::{Inbox, TakeResult};
 use super::{Event, PAGE_BYTES};
 use crate::error::{Error, Result};
 use crate::schema::{Plan, RecordVtable};
-use crate::storage::{ChangePosition, Changes, View};
+use crate::storage::{ChangePosition, Changes, RowsExt, View};
 
 /// The start position of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,8 +70,8 @@ impl Watcher {
     /// # Errors
     /// [`Error::Compacted`] if the change table no longer has the start position.
     pub(crate) fn start(hub: Arc<Hub>, plan: &Plan, vtable: RecordVtable, start: Start) -> Result<Watcher> {
-        let filter = Filter::new(plan, vtable)?;
         let view = hub.view().ok_or_else(|| hub.failure().unwrap_or(Error::ShutDown))?;
+        let filter = Filter::new(plan, vtable, view.version_for(plan, &vtable)?)?;
         let from = match &start {
             Start::At(place) => ChangePosition::start_of(1).max(*place),
             Start::Now | Start::Current => ChangePosition::after_round(view.applied()),

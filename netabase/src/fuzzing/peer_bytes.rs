@@ -124,7 +124,7 @@ fn request(bytes: &[u8]) {
             keys.iter().for_each(|key| drop(view.record(record, vtable, key).expect("reads cannot fail")));
         }
         Request::Read { read: Read::Recorded { id }, .. } => drop(recorded(&view, id).expect("reads cannot fail")),
-        Request::Read { read: Read::LastNumber { record }, .. } => {
+        Request::Read { read: Read::LastNumber { record } | Read::Version { record }, .. } => {
             crate::machine::last_number(&view, record).expect("reads cannot fail");
         }
         Request::Submit { commands } => commands.into_iter().for_each(|bytes| drop(command(bytes))),

@@ -242,6 +242,7 @@ fn read(view: &View) {
                 limit: Some(20),
                 reverse: false,
                 after: None,
+                version: None,
                 conditions: Vec::new(),
             };
             if let Ok(rows) = view.select(&plan, vtable) {

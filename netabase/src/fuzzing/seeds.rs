@@ -196,6 +196,7 @@ fn plan(index: Option<&str>) -> Plan {
         limit: Some(5),
         reverse: index.is_none(),
         after: index.map(|_| After::Key(b"aa\0\0".to_vec())),
+        version: None,
         conditions: Vec::new(),
     }
 }

@@ -10,6 +10,7 @@ use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
@@ -21,16 +22,19 @@ use crate::error::{Error, Result};
 use crate::event::Start;
 use crate::schema::{Plan, Query, Record, RecordOf, RecordVtable, Schema, Selector};
 use crate::storage::Change;
+use crate::tasks::time;
 
 /// After this many changes, other tasks may run.
 const CHANGES_PER_POLL: usize = 1_024;
+/// The pause before a query runs again whose index is not ready.
+const INDEX_PAUSE: Duration = Duration::from_millis(250);
 
 impl<S: Schema> Netabase<S> {
     /// Returns the result of a query, and again whenever it has changed.
     ///
     /// Unlike a [`watch`](Self::watch), this takes any query, also with `limit` and `reverse`. A change outside of the result
     /// does not run the query again. A slow reader skips results, and gets the newest one. On a client, the result also
-    /// follows the token and the rights of its user.
+    /// follows the token and the rights of its user. While a new index is being built, the first result waits for it.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -104,6 +108,7 @@ pub(super) struct LiveValues {
     /// Whether a change may have affected the last result.
     is_stale: bool,
     reading: Option<Answer<Vec<Bytes>>>,
+    pause: Option<Answer<()>>,
     /// The hash of the token with which the query last ran.
     token: Option<[u8; 32]>,
     result: Option<Vec<Bytes>>,
@@ -128,6 +133,7 @@ impl LiveValues {
             changes,
             is_stale: true,
             reading: None,
+            pause: None,
             token: None,
             result: None,
             end: None,
@@ -146,6 +152,16 @@ impl LiveValues {
             if let Some(reading) = &mut self.reading {
                 let values = ready!(Pin::new(reading).poll(cx));
                 (self.reading, self.is_stale) = (None, values.is_err());
+                if let Err(error @ (Error::IndexNotReady { .. } | Error::ConversionStuck { .. })) = &values {
+                    self.pause = Some(Answer::pending(async {
+                        time::sleep(INDEX_PAUSE).await;
+                        Ok(())
+                    }));
+                    // Somebody must correct the records of a stuck conversion, so the caller gets that error.
+                    if matches!(error, Error::IndexNotReady { .. }) {
+                        continue;
+                    }
+                }
                 let values = values?;
                 if self.result.as_ref() != Some(&values) {
                     self.end = self.end_of(&values);
@@ -157,6 +173,11 @@ impl LiveValues {
             }
             if !self.is_stale {
                 return Poll::Pending;
+            }
+            if let Some(pause) = &mut self.pause {
+                let paused = ready!(Pin::new(pause).poll(cx));
+                self.pause = None;
+                paused?;
             }
             self.reading = Some(self.origin.records(self.vtable).query(self.plan.clone(), self.vtable));
         }
@@ -179,7 +200,7 @@ impl LiveValues {
 
     fn end_of(&self, values: &[Bytes]) -> Option<(Vec<u8>, Vec<u8>)> {
         let last = values.last().filter(|_| Some(values.len()) == self.plan.limit)?;
-        let key = (self.selector.vtable.rows)(last).ok()?.key;
+        let key = self.selector.key_of(last).ok()?;
         Some((self.selector.position(&key, last).ok()??, key))
     }
 

@@ -67,6 +67,7 @@ pub(crate) use self::{
     level::announcement,
     machine::{Attempt, CommandAnswer, DueUpgrade, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
+    read_set::explain_changed_index,
     requests::{Recorded, recorded},
     roster::{Roster, Voter},
     sessions::WriteReply,

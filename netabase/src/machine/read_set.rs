@@ -7,6 +7,7 @@
 //! - A record that had expired when it was read, and was therefore not returned, counts like a removed one. Its removal
 //!   causes no conflict.
 //! - The transaction's own writes are not noted.
+//! - Ranges are those of stored rows, also during an upgrade: an old program checks them, too, and cannot convert a record.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use crate::Error;
 use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, Refusal, Write};
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{Doomed, Row, Rows, RowsExt, TransactionView, as_slice, layout};
+use crate::storage::{Doomed, MixedIndex, Row, Rows, RowsExt, TransactionView, as_slice, layout};
 
 /// The reads of a transaction so far.
 #[derive(Debug)]
@@ -117,7 +118,10 @@ impl ReadSet {
         }
         let hidden_by_ms = branch.read_at_ms().filter(|_| vtable.expires()).unwrap_or(0);
         let read = Range { record: plan.record, index: plan.index, lower, upper, hides: Some((hidden_by_ms, vtable)) };
-        self.add_range(branch, read)?;
+        match MixedIndex::of(branch, plan, vtable)? {
+            Some(index) => self.add_mixed_range(branch, &index, read)?,
+            None => self.add_range(branch, read)?,
+        }
         Ok((values, last.filter(|_| is_full && !is_over)))
     }
 
@@ -188,6 +192,27 @@ impl ReadSet {
         self.add_range(branch, Range { record, index: Some(index), lower: Bound::Included(prefix), upper, hides: None })
     }
 
+    /// Notes the stored rows from which a range of this index comes.
+    fn add_mixed_range(&mut self, branch: &TransactionView, index: &MixedIndex, range: Range<'_>) -> Result<(), Error> {
+        let Range { record, lower, upper, hides, .. } = range;
+        let prefix = layout::record_prefix(record);
+        // Only records can show that a `From` keeps the keys.
+        let is_unknown = index.may_have_other_keys() && branch.below().scan_prefix(&prefix)?.next().is_none();
+        if !index.has_other_keys() && !is_unknown {
+            return index.stored_bounds(&(lower, upper)).into_iter().try_for_each(|(index, (lower, upper))| {
+                self.add_range(branch, Range { record, index: Some(index), lower, upper, hides })
+            });
+        }
+
+        // A record with any stored key may belong into the range, so all records count.
+        let lower = Bound::Included(Bytes::copy_from_slice(&prefix));
+        let upper = layout::successor(&prefix);
+        if self.ranges.iter().any(|noted| noted.lower == lower && noted.upper == upper) {
+            return Ok(());
+        }
+        self.add_range(branch, Range { record, index: None, lower, upper, hides }).map_err(explain_changed_index)
+    }
+
     fn add_range(&mut self, branch: &TransactionView, range: Range<'_>) -> Result<(), Error> {
         let mut budget = self.budget;
         let seen = digest(branch.below(), &range, &mut budget)?;
@@ -198,6 +223,16 @@ impl ReadSet {
         self.ranges.push(RangeRead { record, index, lower, upper, hidden_by_ms, seen });
         Ok(())
     }
+}
+
+/// Replaces the usual advice for a transaction that has read all records instead of an index.
+pub(crate) fn explain_changed_index(error: Error) -> Error {
+    let Error::TransactionTooLarge { .. } = error else { return error };
+    let reason = format!(
+        "an upgrade changes the keys of the index that it queries, so it reads all records of the type, and more than \
+         {RANGE_ROWS_MAX} rows in all: finish the upgrade, or find the records with `db.query` and read them by their keys"
+    );
+    Error::TransactionTooLarge { reason }
 }
 
 fn too_many_rows() -> Error {

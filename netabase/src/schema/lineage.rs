@@ -1,22 +1,68 @@
-//! Relates the indexes of different versions of a record type.
+//! Relates the indexes of different versions of a record type. Filters count as indexes here.
 
 use super::ids::IndexId;
 use super::index::IndexVtable;
 use super::record::RecordVtable;
+
+/// What the declarations tell about the keys that a record has in two versions of an index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeyChange {
+    None,
+    /// A hand-written `From` lies between the versions. Only the records can tell.
+    Possible,
+    /// The type or the source of the keys has changed, as with a new `lowercase`.
+    Declared,
+}
+
+/// What an index is in another version.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Counterpart {
+    pub(crate) index: &'static IndexVtable,
+    pub(crate) change: KeyChange,
+}
+
+impl Counterpart {
+    pub(crate) fn id(&self) -> IndexId {
+        IndexId::named(self.index.name)
+    }
+}
 
 impl RecordVtable {
     /// Returns the index of `other`, an earlier or later version, that certainly gives each record the same keys as this
     /// version's `index`. Its name, uniqueness and reference may differ. A hand-written `From` may change any value, so the
     /// result is `None` across one.
     pub(crate) fn same_index_in(&self, index: IndexId, other: &RecordVtable) -> Option<&'static IndexVtable> {
-        let ours = self.indexes.iter().find(|ours| IndexId::named(ours.name) == index)?;
+        let ours = self.index_or_filter(index)?;
         if self.version == other.version {
             return Some(ours);
         }
 
         let definition = ours.definition?;
-        let same = other.indexes.iter().filter(|theirs| theirs.definition == Some(definition));
+        let same = self.of_same_kind(ours, other).iter().filter(|theirs| theirs.definition == Some(definition));
         // A version may have several indexes over the same fields.
         same.min_by_key(|theirs| (theirs.name != ours.name, theirs.unique != ours.unique))
+    }
+
+    /// Follows an index back to an earlier version, by its definition or else by its name. `None` if it is newer.
+    pub(crate) fn counterpart(&self, index: IndexId, version: u8) -> Option<Counterpart> {
+        let mut found = Counterpart { index: self.index_or_filter(index)?, change: KeyChange::None };
+        for later in self.versions().take_while(|later| later.version > version) {
+            let earlier = later.before?;
+            if let Some(same) = later.same_index_in(found.id(), earlier) {
+                found.index = same;
+                continue;
+            }
+
+            let index = later.of_same_kind(found.index, earlier).iter().find(|it| it.name == found.index.name)?;
+            let looks_same = index.has_form_of(found.index) && index.is_computed == found.index.is_computed;
+            let change = if looks_same { KeyChange::Possible } else { KeyChange::Declared };
+            found = Counterpart { index, change: found.change.max(change) };
+        }
+        Some(found)
+    }
+
+    /// Returns the filters of `other` for one of our filters, and its indexes otherwise.
+    fn of_same_kind(&self, ours: &IndexVtable, other: &RecordVtable) -> &'static [IndexVtable] {
+        if self.filters.iter().any(|filter| filter.name == ours.name) { other.filters } else { other.indexes }
     }
 }

@@ -22,6 +22,7 @@ mod json;
 mod key;
 mod lineage;
 mod log_entry;
+mod lookup;
 pub(crate) mod merge;
 mod outline;
 mod plan;
@@ -70,7 +71,9 @@ pub use self::key::{
 pub(crate) use self::key::{decode_all, shown};
 #[cfg(feature = "console")]
 pub(crate) use self::key::{folded::lowercase, spelling::is_same_word, words::split as split_words};
+pub(crate) use self::lineage::KeyChange;
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
+pub(crate) use self::lookup::{LazyKeys, Lookup};
 pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
 };

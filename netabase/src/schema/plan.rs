@@ -22,17 +22,29 @@ pub(crate) struct Plan {
     pub(crate) after: Option<After>,
     /// Only the records that meet all of these count. From protocol level 2 on.
     pub(crate) conditions: Vec<Condition>,
+    /// The version of the record type whose indexes and filters the plan names. `None` if it names none, or those of the version
+    /// in which records are written, as a query in JSON does. From protocol level 3 on.
+    pub(crate) version: Option<u8>,
 }
 
 impl Plan {
     /// Selects all records of a type, in the order of their keys.
-    #[cfg(any(test, feature = "dht", feature = "testing"))]
     pub(crate) fn all(record: RecordId) -> Plan {
         Plan::of(record, None, Bounds::everything())
     }
 
     pub(crate) fn of(record: RecordId, index: Option<IndexId>, Bounds { lower, upper }: Bounds) -> Plan {
-        Plan { record, index, lower, upper, limit: None, reverse: false, after: None, conditions: Vec::new() }
+        Plan {
+            record,
+            index,
+            lower,
+            upper,
+            limit: None,
+            reverse: false,
+            after: None,
+            conditions: Vec::new(),
+            version: None,
+        }
     }
 
     pub(crate) fn bounds(&self) -> Bounds {
@@ -111,14 +123,15 @@ enum Rest {
     None,
     After(After),
     Conditions(Option<After>, Vec<Condition>),
+    Versioned(Option<After>, Vec<Condition>, u8),
 }
 
 impl From<Plan> for SentPlan {
-    fn from(Plan { record, index, lower, upper, limit, reverse, after, conditions }: Plan) -> Self {
-        let rest = if conditions.is_empty() {
-            after.map_or(Rest::None, Rest::After)
-        } else {
-            Rest::Conditions(after, conditions)
+    fn from(Plan { record, index, lower, upper, limit, reverse, after, conditions, version }: Plan) -> Self {
+        let rest = match version {
+            Some(version) => Rest::Versioned(after, conditions, version),
+            None if conditions.is_empty() => after.map_or(Rest::None, Rest::After),
+            None => Rest::Conditions(after, conditions),
         };
         SentPlan(record, index, Bounds { lower, upper }, limit, reverse, rest)
     }
@@ -126,11 +139,12 @@ impl From<Plan> for SentPlan {
 
 impl From<SentPlan> for Plan {
     fn from(SentPlan(record, index, bounds, limit, reverse, rest): SentPlan) -> Self {
-        let (after, conditions) = match rest {
-            Rest::None => (None, Vec::new()),
-            Rest::After(after) => (Some(after), Vec::new()),
-            Rest::Conditions(after, conditions) => (after, conditions),
+        let (after, conditions, version) = match rest {
+            Rest::None => (None, Vec::new(), None),
+            Rest::After(after) => (Some(after), Vec::new(), None),
+            Rest::Conditions(after, conditions) => (after, conditions, None),
+            Rest::Versioned(after, conditions, version) => (after, conditions, Some(version)),
         };
-        Plan { limit, reverse, after, conditions, ..Plan::of(record, index, bounds) }
+        Plan { limit, reverse, after, conditions, version, ..Plan::of(record, index, bounds) }
     }
 }

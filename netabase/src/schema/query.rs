@@ -166,7 +166,9 @@ impl<R: Record> Query<R> {
         let form = |id| R::__VTABLE.index_or_filter(id).map(|index| (index.form)());
         // No row comes after a record that is not in the index.
         let limit = if self.start.is_some() && after.is_none() { Some(0) } else { self.limit };
-        Plan { limit, reverse: self.reverse, after, ..self.search.clone().into_plan(record, form) }
+        let plan = self.search.clone().into_plan(record, form);
+        let version = (plan.index.is_some() || !plan.conditions.is_empty()).then_some(R::__VTABLE.version);
+        Plan { limit, reverse: self.reverse, after, version, ..plan }
     }
 }
 

@@ -3,13 +3,13 @@
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::slice::from_ref;
 
 use super::codec::Encoding;
 use super::descriptor::RecordDescriptor;
 use super::ids::IndexId;
 use super::index::{IndexKeys, IndexVtable, check_rows};
 use super::key::Key;
+use super::lookup::check_complete;
 use super::merge::{MergedField, NewMergedFields, SeparateFields};
 use super::query::Query;
 use super::scope::ScopeVtable;
@@ -131,6 +131,8 @@ pub struct RecordVtable {
     pub indexes: &'static [IndexVtable],
     /// Decodes a stored value of this version or an earlier one, and returns its key and index keys as of this version.
     pub rows: fn(value: &[u8]) -> Result<RecordRows, String>,
+    /// Returns the index keys of a value after its conversion to this version. Unlike `rows`, applies no limits.
+    pub converted_keys: fn(value: &[u8]) -> Result<Vec<IndexKeys>, String>,
     /// The filters, in declaration order.
     pub filters: &'static [IndexVtable],
     /// Decodes a stored value of this version or an earlier one, and returns its keys in each filter.
@@ -168,6 +170,7 @@ impl RecordVtable {
             version,
             indexes: &[],
             rows: |_| Err(NO_TYPES.into()),
+            converted_keys: |_| Err(NO_TYPES.into()),
             filters: &[],
             filter_keys: |_| Err(NO_TYPES.into()),
             generated: false,
@@ -205,11 +208,11 @@ impl RecordVtable {
         Ok((vtable, rows))
     }
 
-    pub(crate) fn index(&self, id: IndexId) -> Option<&IndexVtable> {
+    pub(crate) fn index(&self, id: IndexId) -> Option<&'static IndexVtable> {
         self.indexes.iter().find(|index| IndexId::named(index.name) == id)
     }
 
-    pub(crate) fn index_or_filter(&self, id: IndexId) -> Option<&IndexVtable> {
+    pub(crate) fn index_or_filter(&self, id: IndexId) -> Option<&'static IndexVtable> {
         self.index(id).or_else(|| self.filters.iter().find(|filter| IndexId::named(filter.name) == id))
     }
 
@@ -228,12 +231,9 @@ impl RecordVtable {
         })
     }
 
-    /// Returns the newest version whose definition of this index equals the one in the `active` version. If the active
-    /// version has no such index, returns the newest version that has one.
-    pub(crate) fn version_for_index(&self, id: IndexId, active: Option<u8>) -> Option<&RecordVtable> {
-        let written = active.and_then(|version| self.at(version)?.index(id));
-        let is_same = |index: &IndexVtable| written.is_none_or(|written| written.is_same(index));
-        self.versions().find(|vtable| vtable.index(id).is_some_and(is_same))
+    /// Returns this version if it has the index, and otherwise the newest one that has it.
+    pub(crate) fn version_with_index(&self, id: IndexId, version: u8) -> Option<&RecordVtable> {
+        self.at(version).filter(|vtable| vtable.index(id).is_some()).or_else(|| self.newest_with_index(id))
     }
 }
 
@@ -251,7 +251,16 @@ pub const fn vtable<R: Record>(
     before: Option<&'static RecordVtable>,
 ) -> RecordVtable {
     let (rows, convert, format) = (rows::<R>, convert::<R>, R::__format);
-    RecordVtable { indexes, rows, convert, format, describe, before, ..RecordVtable::untyped(R::NAME, version) }
+    RecordVtable {
+        indexes,
+        rows,
+        converted_keys: converted_keys::<R>,
+        convert,
+        format,
+        describe,
+        before,
+        ..RecordVtable::untyped(R::NAME, version)
+    }
 }
 
 /// Marks a record type as eventually consistent: its writes do not go through consensus.
@@ -315,15 +324,14 @@ pub(super) fn all_rows<R: Record>(record: &R) -> RecordRows {
     rows
 }
 
+fn converted_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
+    catch_panic(value, |value| Ok(all_rows(&R::__decode(value)?).index_keys))
+}
+
 fn filter_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
     let keys = catch_panic(value, |value| Ok(R::__decode(value)?.__filter_keys()))?;
     for (filter, keys) in R::__VTABLE.filters.iter().zip(&keys) {
-        // The combinations of several fields are incomplete above the limits.
-        if let Err(reason) = check_rows(from_ref(filter), from_ref(keys), 0)
-            && (filter.form)().fields().len() > 1
-        {
-            return Err(reason);
-        }
+        check_complete(filter, keys)?;
     }
     Ok(keys)
 }

@@ -186,6 +186,7 @@ impl<'s> Draft<'s> {
         let Draft { views, below, mut pending, changes, sum, table, unflushed, .. } = self;
         unflushed.changes += table.append(round, &changes, &below.layers, &mut pending)?;
         unflushed.writes += changes.count();
+        below.corrections.on_round(round, &pending);
         drop(below);
         let mut newest = views.write();
         debug_assert!(round > newest.applied, "rounds are installed in order");
@@ -211,6 +212,14 @@ impl Rows for Draft<'_> {
 
     fn may_have_removal(&self) -> bool {
         self.may_have_removal
+    }
+
+    fn view_below(&self) -> Option<&View> {
+        Some(&self.below)
+    }
+
+    fn pending(&self) -> Option<&Pending> {
+        Some(&self.pending)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {

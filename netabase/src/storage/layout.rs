@@ -70,7 +70,7 @@ pub(super) const META_SPILLED: &str = "spilled";
 
 const ROUND_BYTES: usize = 8;
 const RECORD_PREFIX_BYTES: usize = 1 + 4;
-const INDEX_PREFIX_BYTES: usize = 1 + 4 + 4;
+pub(super) const INDEX_PREFIX_BYTES: usize = 1 + 4 + 4;
 const SESSION_KEY_BYTES: usize = 1 + 8 + 4;
 
 pub(crate) fn record_prefix(record: RecordId) -> [u8; RECORD_PREFIX_BYTES] {

@@ -21,6 +21,7 @@ mod changes;
 #[cfg(feature = "handle")]
 mod compact;
 mod conversion_pass;
+mod corrections;
 mod disk_full;
 mod draft;
 mod engine;
@@ -93,7 +94,8 @@ pub(crate) use scrub::{Scrubbed, ScrubbedEngine};
 #[cfg(test)]
 pub(crate) use select::PAGE_SKIPPED_MAX;
 pub(crate) use select::{
-    Group, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups, groups_of_values, not_in_index,
+    Group, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, as_slice, groups, groups_of_values,
+    not_in_index, not_ready,
 };
 #[cfg(feature = "sled")]
 pub(crate) use sled::SledEngine;

@@ -4,6 +4,7 @@
 //! becomes a bound on rows that includes or excludes everything with that prefix.
 
 mod groups;
+mod mixed;
 mod pages;
 
 use std::collections::BTreeMap;
@@ -12,12 +13,13 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 pub(crate) use self::groups::{Group, groups, groups_of_values};
+pub(crate) use self::mixed::MixedIndex;
+use self::mixed::PlanRows;
 pub(crate) use self::pages::{PAGE_BYTES, PAGE_ROWS, PAGE_SKIPPED_MAX, PageKeys, Pages};
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
 use super::layout;
 use super::marks::Doomed;
-use super::scan::Scan;
 use super::view::Rows;
 use crate::Error;
 use crate::batch_size::batch_size;
@@ -130,7 +132,7 @@ pub(crate) trait RowsExt: Rows {
             rows: self.scan_plan(plan, vtable)?,
             record: plan.record,
             over_index: plan.index.is_some(),
-            selector: Selector::new(plan, vtable)?,
+            selector: self.selector(plan, vtable)?,
             is_from_start: plan.after.is_none(),
             first_index_key: None,
             counted_rows: BTreeMap::new(),
@@ -161,19 +163,20 @@ pub(crate) trait RowsExt: Rows {
     }
 
     /// Scans the rows that the plan reads: those of the record type, or of its index.
-    fn scan_plan(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Scan<'_>, Error> {
+    fn scan_plan(&self, plan: &Plan, vtable: &RecordVtable) -> Result<PlanRows<'_, Self>, Error> {
+        let mixed = MixedIndex::of(self, plan, vtable)?;
         let (lower, upper) = self.plan_bounds(plan, vtable)?;
-        self.scan(as_slice(&lower), as_slice(&upper), plan.reverse)
+        match mixed {
+            Some(mixed) => mixed.scan(self, (lower, upper), plan.reverse),
+            None => self.scan(as_slice(&lower), as_slice(&upper), plan.reverse).map(PlanRows::Stored),
+        }
     }
 
     /// Returns the bounds of the rows that the plan reads.
     fn plan_bounds(&self, plan: &Plan, vtable: &RecordVtable) -> Result<RowBounds, Error> {
         Ok(match plan.index {
             None => record_bounds(plan),
-            Some(index) => {
-                self.check_index_complete(plan.record, index, vtable)?;
-                index_bounds(plan, index, self.row_to_resume_after(plan, index, vtable)?)
-            }
+            Some(index) => index_bounds(plan, index, self.row_to_resume_after(plan, index, vtable)?),
         })
     }
 
@@ -198,17 +201,16 @@ pub(crate) trait RowsExt: Rows {
         }
     }
 
-    /// Chooses the version of the record type with which to run a plan from another program. Its index is that of the
-    /// version in which records are written, which both programs have. Returns `None` if the index is unknown.
-    fn vtable_for_plan<'g>(&self, plan: &Plan, newest: &'g RecordVtable) -> Result<Option<&'g RecordVtable>, Error> {
-        let Some(index) = plan.index else { return Ok(Some(newest)) };
-        let stored = self.versions_of(plan.record)?;
-        let Some(vtable) = newest.version_for_index(index, stored.map(|(_, active)| active)) else { return Ok(None) };
-        match stored {
-            // The index exists only in older versions. Records in the version written now have no rows in it.
-            Some((_, active)) if vtable.at(active).is_none() => Err(not_ready(vtable, index)),
-            _ => Ok(Some(vtable)),
+    fn selector(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Selector, Error> {
+        Selector::with_active(plan, vtable, self.version_for(plan, vtable)?)
+    }
+
+    /// Returns the version in which records are written, if the meaning of the plan depends on it.
+    fn version_for(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Option<u8>, Error> {
+        if plan.version.is_some() || vtable.before.is_none() || plan.indexes().next().is_none() {
+            return Ok(None);
         }
+        Ok(self.versions_of(plan.record)?.map(|(_, active)| active))
     }
 
     /// Returns the oldest and the newest version in which rows of a record type may be stored; `None` if the type is
@@ -227,7 +229,7 @@ pub(crate) trait RowsExt: Rows {
             Some(After::Row { index_key, key }) => Ok(row(index_key, key)),
             Some(After::Key(key)) => {
                 let index_key = match self.stored(plan.record, key)? {
-                    Some((_, value)) => Selector::new(plan, vtable)?.counted_row(&value)?,
+                    Some((_, value)) => self.selector(plan, vtable)?.counted_row(&value)?,
                     None => None,
                 };
                 // Without the record, its key does not determine a position in the index.
@@ -255,7 +257,7 @@ pub(crate) fn not_in_index(vtable: &RecordVtable) -> Error {
     Error::InvalidCall { call: "after", reason }
 }
 
-fn not_ready(vtable: &RecordVtable, index: IndexId) -> Error {
+pub(crate) fn not_ready(vtable: &RecordVtable, index: IndexId) -> Error {
     let name = vtable.newest_with_index(index).and_then(|vtable| vtable.index(index)).map_or("?", |index| index.name);
     Error::IndexNotReady { record: vtable.name.to_owned(), index: name.to_owned() }
 }
@@ -263,7 +265,7 @@ fn not_ready(vtable: &RecordVtable, index: IndexId) -> Error {
 /// The records that a plan selects. Ends after the first error.
 pub(crate) struct Select<'a, R: ?Sized> {
     source: &'a R,
-    rows: Scan<'a>,
+    rows: PlanRows<'a, R>,
     record: RecordId,
     over_index: bool,
     selector: Selector,
@@ -437,7 +439,7 @@ pub(crate) fn as_slice(bound: &Bound<Bytes>) -> Bound<&[u8]> {
     bound.as_ref().map(|bytes| &bytes[..])
 }
 
-fn damaged(what: &str) -> Error {
+pub(super) fn damaged(what: &str) -> Error {
     StoreError::Damaged(what.to_owned()).into_error()
 }
 

@@ -55,7 +55,8 @@ impl Store {
         let (durable_base, unflushed) = (Arc::clone(&base), Unflushed::default());
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
         let has_removal = layers.get(layout::REMOVAL_KEY)?.is_some();
-        let views = Views::new(View { layers, applied, sum, has_removal, taken_at_ms: None });
+        let views =
+            Views::new(View { layers, applied, sum, has_removal, corrections: Arc::default(), taken_at_ms: None });
         Ok(Store {
             engine: ScrubbedEngine::new(engine),
             views,
@@ -78,7 +79,8 @@ impl Store {
         let (base, keep_alive) = (Arc::clone(&self.durable_base), Arc::clone(&self.views.read().layers.keep_alive));
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive };
         let has_removal = !matches!(layers.get(layout::REMOVAL_KEY), Ok(None));
-        View { layers, has_removal, applied: self.durable, sum: self.durable_sum, taken_at_ms: None }
+        let corrections = Arc::clone(&self.views.read().corrections);
+        View { layers, has_removal, corrections, applied: self.durable, sum: self.durable_sum, taken_at_ms: None }
     }
 
     pub(crate) fn views(&self) -> Views {
@@ -190,6 +192,7 @@ impl Store {
         (newest.layers.active, newest.layers.flushing) = (Overlay::new(), None);
         newest.layers.base = Arc::clone(&self.durable_base);
         (newest.applied, newest.sum) = (self.durable, self.durable_sum);
+        newest.corrections = Arc::default();
         (self.unflushed, self.flushing_bytes) = (Unflushed::default(), 0);
     }
 

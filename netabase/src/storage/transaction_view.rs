@@ -41,6 +41,14 @@ impl Rows for TransactionView {
         self.below.has_removal
     }
 
+    fn view_below(&self) -> Option<&View> {
+        Some(&self.below)
+    }
+
+    fn pending(&self) -> Option<&Pending> {
+        Some(&self.pending)
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.below.layers.get_below(&self.pending, key)
     }

@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWrite
 use bytes::Bytes;
 use imbl::OrdMap;
 
+use super::corrections::CorrectionCache;
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::scan::Scan;
@@ -77,6 +78,15 @@ pub(crate) trait Rows {
         true
     }
 
+    /// The view from which these rows differ only by [`pending`](Self::pending), if there is one.
+    fn view_below(&self) -> Option<&View> {
+        None
+    }
+
+    fn pending(&self) -> Option<&Pending> {
+        None
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
     /// Returns the rows between the bounds in key order, or in reverse.
@@ -135,6 +145,7 @@ pub(crate) struct View {
     pub(super) applied: u64,
     pub(super) sum: Sum,
     pub(super) has_removal: bool,
+    pub(super) corrections: Arc<CorrectionCache>,
     /// When a reader took the view.
     pub(super) taken_at_ms: Option<u64>,
 }
@@ -158,6 +169,10 @@ impl Rows for View {
 
     fn may_have_removal(&self) -> bool {
         self.has_removal
+    }
+
+    fn view_below(&self) -> Option<&View> {
+        Some(self)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {

@@ -302,8 +302,7 @@ mod town {
     }
 }
 
-/// Two versions can have an index with the same name but different keys. A client must get the right records or an
-/// error.
+/// Two versions can have an index with the same name but different keys. A client must get the right records.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_with_other_keys_in_another_version_is_not_confused() -> netabase::Result<()> {
     use town::{Town, TownV2};
@@ -313,10 +312,9 @@ async fn an_index_with_other_keys_in_another_version_is_not_confused() -> netaba
     let paris = Town { id: 1, code: "75000".into(), country: "France".into() };
     voter.put_record(paris.clone()).await?;
     let later = Netabase::<TownV2>::connect(voter.invite(Role::Client).await?).await?;
-    let found = later.query(TownV2::by_code(75_000)).await;
-    assert!(matches!(found, Err(Error::IndexNotReady { .. })), "a member with the old program: {found:?}");
-    let counted = later.count(TownV2::by_code(75_000)).await;
-    assert!(matches!(counted, Err(Error::IndexNotReady { .. })), "{counted:?}");
+    let found = later.query(TownV2::by_code(75_000)).await?;
+    assert_eq!(Vec::from_iter(found.iter().map(|town| town.id)), [1], "at a member with the old program");
+    assert_eq!(later.count(TownV2::by_code(75_000)).await?, 1);
     later.shutdown().await?;
 
     let learner = Netabase::<Town>::start().data_dir(other.path()).join(voter.invite(Role::Learner).await?).await?;

@@ -14,6 +14,7 @@ mod swarm;
 mod sync_model;
 mod time_limits;
 mod tracker;
+mod upgrade_queries;
 
 /// Held by each test that keeps all cores busy. Several of them at once would make healthy nodes time out.
 static CORES: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -123,9 +123,8 @@ impl Check {
             }
         };
 
-        let vtable = view.vtable_for_plan(plan, newest)?.unwrap_or(newest);
         let mut keys = Vec::new();
-        for row in readable(view, plan, vtable, &self.access)? {
+        for row in readable(view, plan, newest, &self.access)? {
             let row = row?;
             if !may_remove(Some(&row.value)) {
                 return Ok(None);

@@ -35,7 +35,17 @@ fn read_person(machine: &Machine, id: u8) -> Read {
 
 fn people(reverse: bool) -> Plan {
     let (lower, upper) = (Bound::Included(vec![2]), Bound::Excluded(vec![5]));
-    Plan { record: person_id(), index: None, lower, upper, limit: None, reverse, after: None, conditions: Vec::new() }
+    Plan {
+        record: person_id(),
+        index: None,
+        lower,
+        upper,
+        limit: None,
+        reverse,
+        after: None,
+        version: None,
+        conditions: Vec::new(),
+    }
 }
 
 fn read_plan(view: View, plan: &Plan) -> Read {
@@ -256,6 +266,7 @@ fn run(write_rules: &WriteRules, view: View, steps: &[Step]) -> (Vec<String>, Tr
                     limit: *limit,
                     reverse: *reverse,
                     after: None,
+                    version: None,
                     conditions: Vec::new(),
                 };
                 let (found, _) = read_set.query(&branch, &plan, vtable, Extent::All).expect("few rows");

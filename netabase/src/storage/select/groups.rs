@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{RowsExt, damaged, layout};
 use crate::Error;
-use crate::schema::{Bounds, IndexId, KeyForm, Plan, RecordVtable, successor};
+use crate::schema::{Bounds, KeyForm, Plan, RecordVtable, Selector, successor};
 
 /// The limits of a result.
 const GROUPS_MAX: usize = 10_000;
@@ -66,17 +66,10 @@ pub(crate) fn groups_of_values(
     form: &KeyForm,
 ) -> Result<Vec<Group>, Error> {
     let bounds = plan.bounds();
+    let selector = Selector::new(plan, vtable)?;
     let mut counts = BTreeMap::<Bytes, u64>::new();
     for value in values {
-        let (stored, mut rows) =
-            vtable.stored_rows(value).map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
-        let keys = match plan.index {
-            None => vec![rows.key],
-            Some(id) => {
-                let position = stored.indexes.iter().position(|index| IndexId::named(index.name) == id);
-                position.map(|position| rows.index_keys.swap_remove(position)).unwrap_or_default()
-            }
-        };
+        let keys = selector.sort_keys(value)?;
 
         // A record with the index keys ("a", 1) and ("a", 2) counts once for "a".
         let selected = keys.iter().filter(|key| bounds.contains(key));

@@ -51,7 +51,17 @@ fn by_city() -> IndexId {
 
 fn plan(index: Option<IndexId>) -> Plan {
     let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-    Plan { record: PERSON, index, lower, upper, limit: None, reverse: false, after: None, conditions: Vec::new() }
+    Plan {
+        record: PERSON,
+        index,
+        lower,
+        upper,
+        limit: None,
+        reverse: false,
+        after: None,
+        version: None,
+        conditions: Vec::new(),
+    }
 }
 
 fn selected(store: &Store, plan: &Plan) -> Vec<u8> {

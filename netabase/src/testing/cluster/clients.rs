@@ -8,7 +8,7 @@ use crate::cluster::Role;
 use crate::error::{Error, Result};
 use crate::handle::Netabase;
 use crate::network::Identity;
-use crate::schema::Schema;
+use crate::schema::{Catalog, Schema};
 
 impl<S: Schema> Cluster<S> {
     /// Returns the handle of a new client that may read and write. A client holds no data and sends its requests to one
@@ -37,6 +37,14 @@ impl<S: Schema> Cluster<S> {
     /// ```
     pub async fn client(&self) -> Result<Netabase<S>> {
         self.connect(Role::Client, "").await
+    }
+
+    /// Like [`client`](Self::client), for a program with the schema `T`.
+    ///
+    /// # Errors
+    /// Also [`Error::SchemaMismatch`] if that program cannot read the stored records.
+    pub async fn client_with<T: Schema>(&self) -> Result<Netabase<T>> {
+        self.connect_with(Catalog::of::<T>()?, Identity::generate(), Role::Client, "", None).await
     }
 
     /// Like [`client`](Self::client), with a copy of the eventually consistent records in this directory.
@@ -83,6 +91,17 @@ impl<S: Schema> Cluster<S> {
         token: &str,
         files: Option<CopyFiles>,
     ) -> Result<Netabase<S>> {
+        self.connect_with(self.catalog.clone(), identity, role, token, files).await
+    }
+
+    async fn connect_with<T: Schema>(
+        &self,
+        catalog: Catalog,
+        identity: Identity,
+        role: Role,
+        token: &str,
+        files: Option<CopyFiles>,
+    ) -> Result<Netabase<T>> {
         let known_cluster = files.as_ref().and_then(CopyFiles::cluster);
         if known_cluster.is_none() {
             self.admit(identity.peer_id(), role).await?;
@@ -91,7 +110,7 @@ impl<S: Schema> Cluster<S> {
         let cluster =
             known_cluster.or_else(|| self.hosts.iter().find_map(|host| host.node.as_ref()).map(|node| node.cluster));
         let parts = ClientParts {
-            catalog: self.catalog.clone(),
+            catalog,
             identity,
             target: ClientTarget {
                 cluster: cluster.ok_or(Error::ShutDown)?,

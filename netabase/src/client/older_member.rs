@@ -1,0 +1,179 @@
+//! Queries at a member whose program lacks this client's version of a record type, and so cannot convert records to it.
+//!
+//! | The index in the member's version | The client |
+//! | --- | --- |
+//! | has the same keys | uses the member's name for it |
+//! | may have other keys | compares the keys of all records (`key_check`), and uses the index while they are equal |
+//! | has other keys | reads all records, and selects among them |
+//! | does not exist | fails with `IndexNotReady` |
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+
+use super::failure::RequestFailure;
+use super::key_check::KeyCheck;
+use super::shared::{CurrentMember, Shared};
+use crate::cluster::client_message::{Read, Request, ServerError, WatchRequest};
+use crate::collections::SortedMap;
+use crate::error::{Error, Result};
+use crate::event::Start;
+use crate::level::Level;
+use crate::schema::{After, Condition, IndexId, KeyChange, Plan, RecordId, RecordVtable, Selector};
+use crate::storage::not_in_index;
+use crate::sync::lock;
+
+/// The most records that a client reads for one query, to select among them itself.
+pub(super) const SCANNED_RECORDS_MAX: usize = 250_000;
+
+/// What a client has found out about the versions of its members.
+#[derive(Default)]
+pub(super) struct OlderMembers {
+    /// The newest version of each record type, at the last member that was asked for it.
+    versions: Mutex<SortedMap<RecordId, (CurrentMember, u8)>>,
+    key_checks: Mutex<SortedMap<(RecordId, u8), Arc<KeyCheck>>>,
+}
+
+impl Shared {
+    /// Returns the plan that this member needs instead of the one in the request, if any.
+    pub(super) async fn plan_for(
+        &self,
+        member: CurrentMember,
+        request: &Request,
+    ) -> Result<Option<Plan>, RequestFailure> {
+        let Some(plan) = request.plan().filter(|plan| plan.version.is_some()) else { return Ok(None) };
+        let reads_versions = self.network.level_with(member.peer).ok_or(RequestFailure::NotSent)? >= Level::THIRD;
+
+        let mut translated = None;
+        if let Some((ours, stored)) = self.newer_than_stored(plan) {
+            // Boxed, so that the future of every request stays small.
+            let version = if reads_versions { Box::pin(self.version_at(member, plan.record)).await? } else { stored };
+            if version < ours.version {
+                translated = Some(Box::pin(self.translate(member, request, plan, ours, version)).await?);
+            }
+        }
+
+        if reads_versions {
+            return Ok(translated);
+        }
+        Ok(Some(Plan { version: None, ..translated.unwrap_or_else(|| plan.clone()) }))
+    }
+
+    /// Returns the record type, if a plan has failed only because the member's index has other keys.
+    pub(super) fn scannable(&self, plan: &Plan, error: &Error) -> Option<&'static RecordVtable> {
+        let (ours, stored) = self.newer_than_stored(plan).filter(|_| matches!(error, Error::IndexNotReady { .. }))?;
+        plan.index.is_none_or(|index| ours.counterpart(index, stored).is_some()).then_some(ours)
+    }
+
+    /// Returns the record type and the version in which the member stores it, if the plan has a later version.
+    fn newer_than_stored(&self, plan: &Plan) -> Option<(&'static RecordVtable, u8)> {
+        let ours = self.catalog.record(plan.record).filter(|ours| ours.before.is_some())?;
+        let stored = self.stored_version(plan.record)?;
+        (stored < plan.version?).then_some((ours, stored))
+    }
+
+    async fn version_at(&self, member: CurrentMember, record: RecordId) -> Result<u8, RequestFailure> {
+        let known = lock(&self.older_members.versions).get(&record).copied();
+        if let Some((_, version)) = known.filter(|(asked, _)| *asked == member) {
+            return Ok(version);
+        }
+
+        let request = Request::Read { seen: 0, linearizable: false, view: None, read: Read::Version { record } };
+        let version = self.ask_unchanged(member, &request, self.timeout).await?;
+        lock(&self.older_members.versions).insert(record, (member, version));
+        Ok(version)
+    }
+
+    async fn translate(
+        &self,
+        member: CurrentMember,
+        request: &Request,
+        plan: &Plan,
+        ours: &'static RecordVtable,
+        version: u8,
+    ) -> Result<Plan, RequestFailure> {
+        let mut compared = None;
+        for id in plan.indexes() {
+            let is_usable = match ours.counterpart(id, version).map(|counterpart| counterpart.change) {
+                Some(KeyChange::None) => true,
+                // Any later write may have other keys. So the watch gets all changes, and filters them.
+                _ if watches_changes(request) => return Ok(Plan::all(plan.record)),
+                Some(KeyChange::Possible) => {
+                    if compared.is_none() {
+                        let check = self.key_check(plan.record, ours, version);
+                        compared = Some(check.catch_up(self, member).await?);
+                    }
+                    // Without a record, nothing shows that the keys of a transaction's own writes are equal.
+                    let needs_records = matches!(request, Request::Transact { .. });
+                    compared.as_ref().is_some_and(|it| !it.changed.contains(&id) && (it.has_records || !needs_records))
+                }
+                Some(KeyChange::Declared) | None => false,
+            };
+            if !is_usable {
+                let index = ours.index_or_filter(id).map_or("?", |index| index.name).to_owned();
+                let record = ours.name.to_owned();
+                return Err(RequestFailure::ServerError(ServerError::IndexNotReady { record, index }));
+            }
+        }
+
+        let index = plan.index.map(|id| earlier_id(id, ours, version));
+        let conditions = earlier_conditions(&plan.conditions, ours, version);
+        Ok(Plan { index, conditions, version: Some(version), ..plan.clone() })
+    }
+
+    fn key_check(&self, record: RecordId, ours: &'static RecordVtable, version: u8) -> Arc<KeyCheck> {
+        let new = || Arc::new(KeyCheck::new(record, ours, version));
+        Arc::clone(lock(&self.older_members.key_checks).get_or_insert_with((record, version), new))
+    }
+}
+
+fn watches_changes(request: &Request) -> bool {
+    let (Request::Watch { start, .. } | Request::Follow { watch: WatchRequest { start, .. }, .. }) = request else {
+        return false;
+    };
+    matches!(start, Start::Now | Start::At(_))
+}
+
+fn earlier_id(id: IndexId, ours: &RecordVtable, version: u8) -> IndexId {
+    ours.counterpart(id, version).map_or(id, |counterpart| counterpart.id())
+}
+
+fn earlier_conditions(conditions: &[Condition], ours: &RecordVtable, version: u8) -> Vec<Condition> {
+    let earlier = |condition: &Condition| match condition {
+        Condition::Has(index, bounds) => Condition::Has(index.map(|id| earlier_id(id, ours, version)), bounds.clone()),
+        Condition::Not(conditions) => Condition::Not(earlier_conditions(conditions, ours, version)),
+        Condition::Layout(id, _) => match ours.counterpart(*id, version) {
+            Some(counterpart) => Condition::Layout(counterpart.id(), (counterpart.index.form)().layout()),
+            None => condition.clone(),
+        },
+    };
+    conditions.iter().map(earlier).collect()
+}
+
+/// Runs a plan on all values of its record type.
+pub(super) fn select_among(values: Vec<Bytes>, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>> {
+    let selector = Selector::new(plan, vtable)?;
+    let mut start = match &plan.after {
+        Some(after) if plan.index.is_none() => Some((Vec::new(), after.key().to_vec())),
+        Some(After::Row { index_key, key }) => Some((index_key.clone(), key.clone())),
+        Some(After::Key(_)) | None => None,
+    };
+
+    let mut selected = Vec::new();
+    for value in values {
+        let key = selector.key_of(&value)?;
+        if start.is_none() && plan.after.as_ref().is_some_and(|after| after.key() == key) {
+            start = selector.counted_row(&value)?.map(|index_key| (index_key, key.clone()));
+        }
+        if let Some(index_key) = selector.position(&key, &value)? {
+            selected.push(((index_key, key), value));
+        }
+    }
+
+    if plan.after.is_some() {
+        let start = start.ok_or_else(|| not_in_index(vtable))?;
+        selected.retain(|(position, _)| if plan.reverse { *position < start } else { *position > start });
+    }
+    selected.sort_unstable_by(|(one, _), (other, _)| if plan.reverse { other.cmp(one) } else { one.cmp(other) });
+    Ok(selected.into_iter().map(|(_, value)| value).take(plan.limit.unwrap_or(usize::MAX)).collect())
+}

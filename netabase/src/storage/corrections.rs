@@ -1,0 +1,236 @@
+//! How an index differs from its stored rows, while records are stored in an earlier version than a query's.
+//!
+//! ```text
+//! first query ─▶ convert each old record ─▶ keys equal to the stored ones? ─ no ─▶ keep its right rows in memory
+//! later query ─▶ the same, but only for the records that were written in between
+//! ```
+//! Most conversions leave most indexes alone. Then the corrections are empty, and queries read the stored rows.
+//!
+//! Invariants:
+//! - Only readers run the user's code. The writer just notes which record rows a round has written. The change table would not
+//!   do: it lacks conversions, and a `Store` has none.
+//! - Nothing is noted before the first such query, or after the last record is converted.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use imbl::OrdMap;
+
+use super::draft::ROW_OVERHEAD_BYTES;
+use super::layout;
+use super::select::{RowsExt, as_slice, damaged};
+use super::view::{Pending, Rows, View};
+use crate::batch_size::batch_size;
+use crate::error::Result;
+use crate::schema::{IndexKeys, LazyKeys, Lookup, RecordId, RecordVtable};
+use crate::sync::lock;
+
+/// After more writes between two queries, the second one examines all records again.
+const WRITTEN_KEYS_MAX: usize = 65_536;
+/// The most memory for the corrections of one index. That is enough for more than a million records.
+const CORRECTIONS_BYTES_MAX: usize = 512 << 20;
+
+/// An index whose keys may differ from the stored ones.
+pub(super) struct Comparison<'v> {
+    pub(super) record: RecordId,
+    /// The version of the query.
+    pub(super) vtable: &'v RecordVtable,
+    pub(super) index: Lookup,
+    /// The prefix of the corrected rows.
+    pub(super) prefix: &'v [u8],
+    /// The stored index of each version in which the keys may differ.
+    pub(super) stored: &'v BTreeMap<u8, Lookup>,
+}
+
+impl Comparison<'_> {
+    /// Returns the right keys of a record, if it is stored with other ones.
+    fn other_keys(&self, value: &[u8]) -> Result<Option<IndexKeys>, String> {
+        let Some(stored) = value.first().and_then(|version| self.stored.get(version)) else { return Ok(None) };
+        let right = LazyKeys::new(self.vtable, value).take(self.index)?;
+        let stored = LazyKeys::new(self.vtable, value).take(*stored)?;
+        Ok((right != stored).then_some(right))
+    }
+}
+
+/// The corrections of one index as of one view. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct Corrections {
+    /// By the key of each record whose stored rows do not count: the keys of its right rows, or why it has none.
+    records: OrdMap<Bytes, Result<Vec<Bytes>, String>>,
+    rows: OrdMap<Bytes, Bytes>,
+    bytes: usize,
+}
+
+impl Corrections {
+    /// Returns `None` if the corrections need too much memory.
+    pub(super) fn of<R: Rows + ?Sized>(rows: &R, comparison: &Comparison<'_>) -> Result<Option<Corrections>> {
+        let Some(view) = rows.view_below() else { return Corrections::of_all(rows, comparison) };
+        let Some(corrections) = view.corrections.as_of(view, comparison)? else { return Ok(None) };
+        let own_writes = rows.pending().into_iter().flat_map(|pending| written_keys(pending, comparison.record));
+        corrections.updated(rows, comparison, own_writes)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Whether some record is known to have other keys.
+    pub(super) fn has_moved_records(&self) -> bool {
+        self.bytes > 0
+    }
+
+    /// Returns whether the stored rows of a record are wrong. Fails if it cannot be converted.
+    pub(super) fn has_moved(&self, key: &[u8]) -> Result<bool, &str> {
+        self.records.get(key).map_or(Ok(false), |rows| rows.as_ref().map(|_| true).map_err(String::as_str))
+    }
+
+    /// Returns the first right row of a moved record in a range, or the last one.
+    pub(super) fn first_row(&self, range: (Bound<&[u8]>, Bound<&[u8]>), reverse: bool) -> Option<(Bytes, Bytes)> {
+        let mut rows = self.rows.range::<_, [u8]>(range);
+        let row = if reverse { rows.next_back() } else { rows.next() };
+        row.map(|(key, value)| (key.clone(), value.clone()))
+    }
+
+    fn of_all<R: Rows + ?Sized>(rows: &R, comparison: &Comparison<'_>) -> Result<Option<Corrections>> {
+        let mut corrections = Corrections::default();
+        for row in rows.scan_prefix(&layout::record_prefix(comparison.record))? {
+            let (row_key, row_value) = row?;
+            let record = layout::split_record_key(&row_key).zip(layout::split_record_value(&row_value));
+            let (key, (_, value)) = record.ok_or_else(|| damaged("a record row is too short"))?;
+            corrections.examine(comparison, &key, &value);
+            if corrections.bytes > CORRECTIONS_BYTES_MAX {
+                return Ok(None);
+            }
+        }
+        Ok(Some(corrections))
+    }
+
+    fn updated<R: Rows + ?Sized>(
+        mut self,
+        rows: &R,
+        comparison: &Comparison<'_>,
+        written: impl IntoIterator<Item = Bytes>,
+    ) -> Result<Option<Corrections>> {
+        for key in written {
+            if let Some(Ok(row_keys)) = self.records.remove(&key) {
+                self.bytes -= memory(&key, &row_keys);
+                row_keys.iter().for_each(|row_key| drop(self.rows.remove(row_key)));
+            }
+            if let Some((_, value)) = rows.stored(comparison.record, &key)? {
+                self.examine(comparison, &key, &value);
+            }
+        }
+        Ok((self.bytes <= CORRECTIONS_BYTES_MAX).then_some(self))
+    }
+
+    fn examine(&mut self, comparison: &Comparison<'_>, key: &[u8], value: &[u8]) {
+        let Some(index_keys) = comparison.other_keys(value).transpose() else { return };
+        let row_keys = index_keys.map(|index_keys| {
+            let mut row_keys = Vec::with_capacity(index_keys.len());
+            for index_key in index_keys {
+                let row_key = Bytes::from([comparison.prefix, &index_key, key].concat());
+                self.rows.insert(row_key.clone(), layout::index_value(&index_key));
+                row_keys.push(row_key);
+            }
+            self.bytes += memory(key, &row_keys);
+            row_keys
+        });
+        self.records.insert(Bytes::copy_from_slice(key), row_keys);
+    }
+}
+
+fn memory(key: &[u8], row_keys: &[Bytes]) -> usize {
+    row_keys.iter().map(Bytes::len).chain([key.len()]).map(|bytes| bytes + ROW_OVERHEAD_BYTES).sum()
+}
+
+fn written_keys(pending: &Pending, record: RecordId) -> impl Iterator<Item = Bytes> {
+    let prefix = layout::record_prefix(record);
+    let (lower, upper) = layout::prefix_range(&prefix);
+    pending.range::<[u8], _>((lower, as_slice(&upper))).filter_map(|(row_key, _)| layout::split_record_key(row_key))
+}
+
+/// The newest corrections of each index. All views of one store share it.
+#[derive(Default)]
+pub(super) struct CorrectionCache(Mutex<Followed>);
+
+#[derive(Default)]
+struct Followed {
+    /// The last round that was installed.
+    round: u64,
+    types: BTreeMap<RecordId, FollowedType>,
+}
+
+#[derive(Default)]
+struct FollowedType {
+    /// The newest version of a query.
+    version: u8,
+    /// `written` has all writes after this round.
+    since_round: u64,
+    written: VecDeque<(u64, Bytes)>,
+    /// Each has its own lock, so that the writer never waits for a reader that examines records.
+    indexes: BTreeMap<Lookup, Arc<Mutex<Cached>>>,
+}
+
+#[derive(Default)]
+enum Cached {
+    #[default]
+    Nothing,
+    AsOf(u64, Corrections),
+    TooLarge,
+}
+
+impl CorrectionCache {
+    /// Notes the writes of a round, before any view has them.
+    pub(super) fn on_round(&self, round: u64, pending: &Pending) {
+        let mut followed = lock(&self.0);
+        followed.round = round;
+        followed.types.retain(|record, followed| {
+            followed.written.extend(written_keys(pending, *record).map(|key| (round, key)));
+            let surplus = followed.written.len().saturating_sub(batch_size(WRITTEN_KEYS_MAX));
+            if let Some((dropped_round, _)) = followed.written.drain(..surplus).next_back() {
+                followed.since_round = dropped_round;
+            }
+
+            let Some(row) = pending.get(&layout::version_key(*record)[..]) else { return true };
+            row.as_ref().and_then(|row| layout::split_versions(row)).is_some_and(|(floor, _)| floor < followed.version)
+        });
+    }
+
+    fn as_of(&self, view: &View, comparison: &Comparison<'_>) -> Result<Option<Corrections>> {
+        let entry = self.follow(comparison);
+        let mut cached = lock(&entry);
+        let corrections = match &*cached {
+            Cached::TooLarge => None,
+            Cached::Nothing => Corrections::of_all(view, comparison)?,
+            Cached::AsOf(round, known) => match self.written_between(comparison.record, *round, view.applied) {
+                Some(written) => known.clone().updated(view, comparison, written)?,
+                None => Corrections::of_all(view, comparison)?,
+            },
+        };
+
+        // The view of a transaction may be older than that of the last query.
+        if !matches!(*cached, Cached::AsOf(round, _) if round >= view.applied) {
+            *cached = corrections.clone().map_or(Cached::TooLarge, |newest| Cached::AsOf(view.applied, newest));
+        }
+        Ok(corrections)
+    }
+
+    fn follow(&self, comparison: &Comparison<'_>) -> Arc<Mutex<Cached>> {
+        let Followed { round, types } = &mut *lock(&self.0);
+        let new = || FollowedType { since_round: *round, ..FollowedType::default() };
+        let followed = types.entry(comparison.record).or_insert_with(new);
+        followed.version = followed.version.max(comparison.vtable.version);
+        Arc::clone(followed.indexes.entry(comparison.index).or_default())
+    }
+
+    /// Returns the keys of the records in which the views of two rounds may differ. `None` if they were not all noted.
+    fn written_between(&self, record: RecordId, one: u64, other: u64) -> Option<BTreeSet<Bytes>> {
+        let all = lock(&self.0);
+        let followed = all.types.get(&record).filter(|it| one == other || it.since_round <= one.min(other))?;
+        let end_of = |round: u64| followed.written.partition_point(|(written, _)| *written <= round);
+        let written = followed.written.range(end_of(one.min(other))..end_of(one.max(other)));
+        Some(written.map(|(_, key)| key.clone()).collect())
+    }
+}

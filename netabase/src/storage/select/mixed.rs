@@ -1,0 +1,211 @@
+//! Reads an index while records are stored in other versions than the query's. A record has the index rows of its own version.
+//!
+//! ```text
+//! rows under the old name ─┐
+//! rows under the new name ─┼─▶ merged, without the stored rows of corrected records ─▶ rows as the query's version has them
+//! corrected rows ──────────┘
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::{RowBounds, RowsExt, as_slice, damaged, layout, not_ready};
+use crate::error::{Error, Result};
+use crate::schema::{IndexId, KeyChange, Lookup, Plan, RecordId, RecordVtable};
+use crate::storage::corrections::{Comparison, Corrections};
+use crate::storage::engine::is_empty_range;
+use crate::storage::{Rows, Scan};
+
+/// An index whose rows are not simply those under its name.
+pub(crate) struct MixedIndex {
+    record: RecordId,
+    record_name: &'static str,
+    id: IndexId,
+    /// The name of the index in each version that is stored, or may be stored later.
+    stored: BTreeMap<u8, IndexId>,
+    change: KeyChange,
+    corrections: Corrections,
+}
+
+impl MixedIndex {
+    /// Returns `None` if the plan can read the stored rows as they are. Fails if its index is new and not built yet.
+    pub(crate) fn of<R: Rows + ?Sized>(rows: &R, plan: &Plan, newest: &RecordVtable) -> Result<Option<MixedIndex>> {
+        let record = plan.record;
+        let Some(id) = plan.index.filter(|_| newest.before.is_some()) else { return Ok(None) };
+        let Some((floor, active)) = rows.versions_of(record)? else { return Ok(None) };
+        let asked =
+            newest.version_with_index(id, plan.version.unwrap_or(active)).ok_or_else(|| not_ready(newest, id))?;
+        if asked.version == newest.version && asked.version == floor {
+            return Ok(None);
+        }
+        if (newest.format)().is_err() {
+            // A tool that reads a directory has neither the definitions of the indexes nor the conversions.
+            return rows.check_index_complete(record, id, newest).map(|()| None);
+        }
+
+        let mut stored = BTreeMap::new();
+        let mut uncertain = BTreeMap::new();
+        let mut change = KeyChange::None;
+        for other in newest.versions().take_while(|other| other.version >= floor) {
+            if let Some(same) = asked.same_index_in(id, other) {
+                stored.insert(other.version, IndexId::named(same.name));
+            } else if other.version < asked.version {
+                let Some(counterpart) = asked.counterpart(id, other.version) else {
+                    rows.check_index_complete(record, id, &RecordVtable { name: newest.name, ..*asked })?;
+                    return Err(not_ready(newest, id));
+                };
+                stored.insert(other.version, counterpart.id());
+                uncertain.insert(other.version, Lookup::new(other, counterpart.id()));
+                change = change.max(counterpart.change);
+            } else if other.version <= active {
+                let reason =
+                    format!("version {active} of `{}` no longer has its index: update the program", newest.name);
+                return Err(Error::InvalidCall { call: "query", reason });
+            }
+        }
+
+        let mut corrections = Corrections::default();
+        if !uncertain.is_empty() {
+            let prefix = &layout::index_prefix(record, id);
+            let comparison =
+                Comparison { record, vtable: asked, index: Lookup::new(asked, id), prefix, stored: &uncertain };
+            corrections = Corrections::of(rows, &comparison)?.ok_or_else(|| not_ready(newest, id))?;
+        }
+        Ok(Some(MixedIndex { record, record_name: newest.name, id, stored, change, corrections }))
+    }
+
+    /// Whether the stored keys are known to differ from those of the query.
+    pub(crate) fn has_other_keys(&self) -> bool {
+        self.change == KeyChange::Declared || self.corrections.has_moved_records()
+    }
+
+    pub(crate) fn may_have_other_keys(&self) -> bool {
+        self.change != KeyChange::None
+    }
+
+    /// Returns the same bounds in each stored index.
+    pub(crate) fn stored_bounds(&self, (lower, upper): &RowBounds) -> Vec<(IndexId, RowBounds)> {
+        let ours = layout::index_prefix(self.record, self.id);
+        let in_index = |id: IndexId| {
+            let theirs = layout::index_prefix(self.record, id);
+            let moved = |row_key: &Bytes| match (row_key.strip_prefix(&ours), layout::successor(&theirs)) {
+                (Some(rest), _) => Bytes::from([&theirs, rest].concat()),
+                // The only other bound is the end of the index.
+                (None, Bound::Excluded(end)) => end,
+                (None, _) => row_key.clone(),
+            };
+            (id, (lower.as_ref().map(moved), upper.as_ref().map(moved)))
+        };
+        BTreeSet::from_iter(self.stored.values().copied()).into_iter().map(in_index).collect()
+    }
+
+    pub(super) fn scan<R: Rows + ?Sized>(
+        self,
+        source: &R,
+        bounds: RowBounds,
+        reverse: bool,
+    ) -> Result<PlanRows<'_, R>> {
+        if self.corrections.is_empty() && self.stored.values().all(|id| *id == self.id) {
+            return source.scan(as_slice(&bounds.0), as_slice(&bounds.1), reverse).map(PlanRows::Stored);
+        }
+
+        let mut stored = Vec::new();
+        for (id, (lower, upper)) in self.stored_bounds(&bounds) {
+            let mut rest = source.scan(as_slice(&lower), as_slice(&upper), reverse)?;
+            stored.push(StoredRows { id, head: rest.next().transpose()?, rest });
+        }
+        let mut merged = MergedRows { source, index: self, stored, corrected: None, corrected_rest: bounds, reverse };
+        merged.take_corrected();
+        Ok(PlanRows::Merged(Box::new(merged)))
+    }
+}
+
+/// The rows that a plan reads. Index rows may have the prefix of any version's index. Ends after the first error.
+#[allow(clippy::large_enum_variant, reason = "the usual case needs no allocation")]
+pub(crate) enum PlanRows<'a, R: ?Sized> {
+    Stored(Scan<'a>),
+    Merged(Box<MergedRows<'a, R>>),
+}
+
+impl<R: Rows + ?Sized> Iterator for PlanRows<'_, R> {
+    type Item = Result<(Bytes, Bytes)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        match self {
+            PlanRows::Stored(rows) => rows.next(),
+            PlanRows::Merged(rows) => rows.next_row().inspect_err(|_| rows.end()).transpose(),
+        }
+    }
+}
+
+struct StoredRows<'a> {
+    id: IndexId,
+    head: Option<(Bytes, Bytes)>,
+    rest: Scan<'a>,
+}
+
+pub(crate) struct MergedRows<'a, R: ?Sized> {
+    source: &'a R,
+    index: MixedIndex,
+    stored: Vec<StoredRows<'a>>,
+    /// The next corrected row, and the bounds of those after it.
+    corrected: Option<(Bytes, Bytes)>,
+    corrected_rest: RowBounds,
+    reverse: bool,
+}
+
+impl<R: Rows + ?Sized> MergedRows<'_, R> {
+    fn next_row(&mut self) -> Result<Option<(Bytes, Bytes)>> {
+        loop {
+            let heads = self.stored.iter().map(|rows| &rows.head).chain([&self.corrected]).enumerate();
+            let heads = heads.filter_map(|(at, head)| Some((head.as_ref()?.0.get(layout::INDEX_PREFIX_BYTES..), at)));
+            let Some((_, first)) = (if self.reverse { heads.max() } else { heads.min() }) else { return Ok(None) };
+            let Some(rows) = self.stored.get_mut(first) else { return Ok(self.take_corrected()) };
+
+            let id = rows.id;
+            if let Some(row) = std::mem::replace(&mut rows.head, rows.rest.next().transpose()?)
+                && self.counts(id, &row)?
+            {
+                return Ok(Some(row));
+            }
+        }
+    }
+
+    fn counts(&self, id: IndexId, (row_key, row_value): &(Bytes, Bytes)) -> Result<bool> {
+        let (_, key) =
+            layout::split_index_row(row_key, row_value).ok_or_else(|| damaged("an index row is too short"))?;
+        // Another version may use the same name for another index, as when two fields swap their names.
+        if self.stored.len() > 1 {
+            let stored = self.source.stored(self.index.record, &key)?;
+            let (_, value) = stored.ok_or_else(|| damaged("an index row refers to a missing record"))?;
+            if value.first().and_then(|version| self.index.stored.get(version)) != Some(&id) {
+                return Ok(false);
+            }
+        }
+
+        let has_moved = self.index.corrections.has_moved(&key).map_err(|reason| Error::Codec {
+            record: self.index.record_name.to_owned(),
+            reason: format!(
+                "the query reaches a record that cannot be converted ({reason}): store it again or remove it"
+            ),
+        })?;
+        Ok(!has_moved)
+    }
+
+    fn take_corrected(&mut self) -> Option<(Bytes, Bytes)> {
+        let (lower, upper) = &mut self.corrected_rest;
+        let range = Some((as_slice(lower), as_slice(upper))).filter(|(lower, upper)| !is_empty_range(*lower, *upper));
+        let next = range.and_then(|range| self.index.corrections.first_row(range, self.reverse));
+        if let Some((row_key, _)) = &next {
+            *(if self.reverse { upper } else { lower }) = Bound::Excluded(row_key.clone());
+        }
+        std::mem::replace(&mut self.corrected, next)
+    }
+
+    fn end(&mut self) {
+        self.stored.clear();
+        self.corrected = None;
+    }
+}

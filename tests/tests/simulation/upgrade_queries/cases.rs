@@ -1,0 +1,182 @@
+//! Single situations during an upgrade.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use netabase::prelude::*;
+use netabase::store::Store;
+use netabase::testing::{Cluster, Simulation};
+use netabase::{Agreed, Error, JsonQuery, Query, RecordOf, Result, Schema};
+use serde::{Deserialize, Serialize};
+
+use super::{Converted, Old, Renamed, event, soon, upgrade};
+
+/// Returns a cluster with this many events, and its only node with the new program.
+async fn one_upgraded<T: Schema>(events: u64) -> Result<(Cluster<Old>, Netabase<T>)> {
+    let mut cluster = Cluster::<Old>::start(3).await?;
+    cluster.node(0).put_records((0..events).map(event)).await?;
+    cluster.converged().await?;
+    let db = upgrade(&mut cluster, 0).await?;
+    Ok((cluster, db))
+}
+
+/// Regression: after a change from seconds to milliseconds, a clean-up job removed all fresh records.
+#[test]
+fn a_large_removal_uses_the_new_unit() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db) = one_upgraded::<Converted>(630).await?;
+        assert_eq!(db.remove_records(Converted::by_at(..1_000)).await?, 0);
+        assert_eq!(db.remove_records(Converted::by_at(..6_000)).await?, 350);
+        assert_eq!(db.count(Converted::by_at(..)).await?, 280);
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: the conversion moved a record into the selection without a change, so a live query never showed it.
+#[test]
+fn a_live_query_shows_records_that_are_not_converted_yet() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db) = one_upgraded::<Converted>(1).await?;
+        let mut live = db.live(Converted::by_at(1_000..)).await?;
+        assert_eq!(live.next().await.expect("the node runs")?, [event(0).into()]);
+        let mut watch = db.watch(Converted::by_at(1_000..)).with_current().await?;
+        assert!(matches!(soon(watch.next()).await, Some(Some(Ok(_)))));
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn json_uses_the_version_in_which_records_are_written() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db) = one_upgraded::<Renamed>(36).await?;
+        assert_eq!(db.json()?.count("event", &JsonQuery::index("at").equals(1)).await?, 4);
+        assert_eq!(db.json()?.count("event", &JsonQuery::index("room").equals(1)).await?, 9);
+        cluster.shutdown().await
+    });
+}
+
+/// Returns how often a transaction runs, if an old node stores a record between its query and its commit.
+async fn runs_with<R: Schema + RecordOf<R> + Agreed>(query: Query<R>, stored: Old) -> Result<u64> {
+    let (cluster, db) = one_upgraded::<R>(9).await?;
+    let runs = AtomicU64::new(0);
+    let transaction = db.transaction(async |tx| {
+        tx.remove_records(query.clone()).await?;
+        if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+            cluster.node(1).put_record(stored.clone()).await?;
+        }
+        Ok(())
+    });
+    transaction.await?;
+    assert_eq!(db.count(query).await?, 0);
+    cluster.converged().await?;
+    cluster.shutdown().await?;
+    Ok(runs.into_inner())
+}
+
+#[test]
+fn a_transaction_conflicts_with_an_old_record_that_enters_its_range() {
+    Simulation::seeds(1).run(async |_| {
+        let stored = Old { at: 5, room: 1, ..event(100) };
+        assert_eq!(runs_with(Converted::by_at(5_000), stored.clone()).await?, 2);
+        assert_eq!(runs_with(Converted::by_room(1), stored.clone()).await?, 2);
+        assert_eq!(runs_with(Renamed::by_hall(1), stored.clone()).await?, 2);
+        // An index with the same keys causes no more conflicts than usual.
+        assert_eq!(runs_with(Converted::by_room(2), stored.clone()).await?, 1);
+        assert_eq!(runs_with(Renamed::by_hall(2), stored).await?, 1);
+        Ok::<_, Error>(())
+    });
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+struct Note {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index)]
+    folder: Option<u64>,
+    text: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "note")]
+struct Searchable {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index)]
+    folder: Option<u64>,
+    #[netabase(index(words, since = 2))]
+    text: String,
+}
+
+/// Regression: each `next` failed at once, so a loop that logs errors took a whole core.
+#[test]
+fn a_live_query_waits_for_a_new_index() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<Note>::start(3).await?;
+        cluster.node(0).put_record(Note { id: 1, folder: None, text: "milk".into() }).await?;
+        let client = cluster.client_with::<Searchable>().await?;
+        let on_client = client.live(Searchable::by_text("milk")).await?;
+        let db = upgrade::<_, Searchable>(&mut cluster, 0).await?;
+        let mut both = [db.live(Searchable::by_text("milk")).await?, on_client];
+        for live in &mut both {
+            assert!(soon(live.next()).await.is_none());
+        }
+
+        for host in [1, 2] {
+            upgrade::<_, Searchable>(&mut cluster, host).await?;
+        }
+        for live in &mut both {
+            assert_eq!(live.next().await.expect("it runs")?.len(), 1);
+        }
+        client.shutdown().await?;
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: a query on another index failed with "too many keys in the index `text`".
+#[test]
+fn a_text_that_is_too_long_for_a_new_index_breaks_no_other_query() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("notes");
+    let text = (0..5_000).map(|number| format!("w{number} ")).collect();
+    Store::<Note>::open(&path, StoreKind::Redb)?.put_record(Note { id: 1, folder: None, text })?;
+    assert_eq!(Store::<Searchable>::open(&path, StoreKind::Redb)?.count(Searchable::by_folder(None))?, 1);
+    Ok(())
+}
+
+#[test]
+fn a_query_converts_only_the_records_that_were_written_since_the_last_one() {
+    static CONVERSIONS: AtomicU64 = AtomicU64::new(0);
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "event", version = 2, from = Old)]
+    struct Counted {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(index)]
+        room: u64,
+    }
+    impl From<Old> for Counted {
+        fn from(Old { id, room, .. }: Old) -> Self {
+            CONVERSIONS.fetch_add(1, Ordering::Relaxed);
+            Counted { id, room }
+        }
+    }
+
+    Simulation::of_seed(1).run(async |_| {
+        let mut cluster = Cluster::<Old>::start(3).await?;
+        cluster.node(0).put_records((0..40).map(event)).await?;
+        let db = upgrade::<_, Counted>(&mut cluster, 0).await?;
+        let client = cluster.client_with::<Counted>().await?;
+        for (db, room) in [(&db, 1), (&client, 2)] {
+            assert_eq!(db.linearizable().count(Counted::by_room(room)).await?, 10);
+            cluster.node(1).put_record(event(40 + room)).await?;
+            CONVERSIONS.store(0, Ordering::Relaxed);
+            assert_eq!(db.linearizable().count(Counted::by_room(room)).await?, 11);
+            assert!(CONVERSIONS.load(Ordering::Relaxed) <= 1);
+            if room == 1 {
+                // From now on, the client has a member with the old program.
+                cluster.stop(0).await?;
+            }
+        }
+        client.shutdown().await?;
+        cluster.shutdown().await
+    });
+}
