@@ -110,7 +110,7 @@ impl ManagedNode for Node {
 pub(super) fn stuck_in(catalog: &Catalog, versions: &Versions, eventual: Option<&View>) -> Result<Vec<StuckRecords>> {
     let mut all = Vec::new();
     for (record, vtable) in catalog.records() {
-        let agreed = versions.get(record).and_then(|stored| stored.stuck());
+        let agreed = versions.stuck(record);
         let stuck = match eventual.filter(|_| vtable.eventual) {
             Some(view) => stuck_records(view, record)?,
             None => agreed.map(|(records, reason)| (records, reason.to_owned())),

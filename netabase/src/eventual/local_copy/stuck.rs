@@ -136,7 +136,7 @@ impl Batch<'_> {
         let content = read_content(&self.draft, record, &key, &write)?;
         let effect = self.effect_of_content(&self.draft, record, &key, &content)?;
         let row = Row::new(record, key, write.timestamp, write.sequence, content);
-        self.store(&row, Some(write), effect);
+        self.store_keeping_checksum(&row, Some(write), effect);
         Ok(row.bytes())
     }
 }

@@ -40,6 +40,14 @@ impl<S: Schema> Cluster<S> {
         self.connect(Role::Client, "").await
     }
 
+    /// Like [`client`](Self::client), for a program with the schema `T`.
+    ///
+    /// # Errors
+    /// Also [`Error::SchemaMismatch`] if that program cannot read the stored records.
+    pub async fn client_with<T: Schema>(&self) -> Result<Netabase<T>> {
+        self.connect_with(Catalog::of::<T>()?, Identity::generate(), Role::Client, "", None).await.map(Netabase::of)
+    }
+
     /// Like [`client`](Self::client), with a copy of the eventually consistent records in this directory.
     ///
     /// # Errors
