@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::codec::Encoding;
 use super::descriptor::RecordDescriptor;
 use super::ids::IndexId;
-use super::index::{IndexKeys, IndexVtable, check_rows, check_rows_of};
+use super::index::{IndexKeys, IndexVtable, check_rows_of};
 use super::key::Key;
 use super::lookup::check_complete;
 use super::merge::{MergedField, NewMergedFields, SeparateFields};
