@@ -16,7 +16,7 @@ use crate::network::ClusterId;
 use crate::schema::{IndexId, KeyChange, LazyKeys, Lookup, Plan, RecordId, RecordVtable};
 
 /// How long the member may look for current records. It answers as soon as it has some, or has read all.
-const CURRENT_WAIT_MS: u32 = 5_000;
+const CURRENT_WAIT_MS: u32 = 250;
 
 /// The result of the comparisons so far.
 #[derive(Clone, Default)]

@@ -180,3 +180,68 @@ fn a_query_converts_only_the_records_that_were_written_since_the_last_one() {
         cluster.shutdown().await
     });
 }
+
+#[test]
+fn only_a_query_that_reaches_an_unconvertible_record_fails() -> Result<()> {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "event", version = 2, from = Old)]
+    struct Faulty {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(index)]
+        room: u64,
+    }
+    impl From<Old> for Faulty {
+        fn from(Old { id, room, .. }: Old) -> Self {
+            assert_ne!(id, 1, "a bug in the conversion");
+            Faulty { id, room: room + 10 }
+        }
+    }
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("events");
+    Store::<Old>::open(&path, StoreKind::Redb)?.put_records((0..8).map(event))?;
+    let store = Store::<Faulty>::open(&path, StoreKind::Redb)?;
+    assert_eq!(store.count(Faulty::by_room(12))?, 2);
+    assert!(matches!(store.remove_records(Faulty::by_room(..10)), Err(Error::Codec { .. })));
+    store.remove_record::<Faulty>(1)?;
+    assert_eq!(store.count(Faulty::by_room(..))?, 7);
+    Ok(())
+}
+
+#[test]
+fn a_new_client_queries_eventually_consistent_records_at_an_old_node() {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(consistency = "eventual")]
+    struct Vote {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(index)]
+        stars: u64,
+    }
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "vote", consistency = "eventual", version = 2, from = Vote)]
+    struct Capped {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(index)]
+        stars: u64,
+    }
+    impl From<Vote> for Capped {
+        fn from(Vote { id, stars }: Vote) -> Self {
+            Capped { id, stars: stars.min(5) }
+        }
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let cluster = Cluster::<Vote>::start(1).await?;
+        cluster.node(0).put_records((1..=5).map(|id| Vote { id, stars: id })).await?;
+        let client = cluster.client_with::<Capped>().await?;
+        assert_eq!(client.remove_records(Capped::by_stars(..3)).await?, 2);
+        cluster.node(0).put_record(Vote { id: 9, stars: 9 }).await?;
+        assert_eq!(client.count(Capped::by_stars(5)).await?, 2);
+        assert!(matches!(client.remove_records(Capped::by_stars(6..)).await, Err(Error::IndexNotReady { .. })));
+        client.shutdown().await?;
+        cluster.shutdown().await
+    });
+}

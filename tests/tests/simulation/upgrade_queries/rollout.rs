@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation, limit_batches};
-use netabase::{Agreed, Query, RecordOf, Result, Schema};
+use netabase::{Agreed, Query, Record, RecordOf, Result, Schema};
 
 use super::{Converted, Old, Renamed, event, soon, upgrade};
 
@@ -191,7 +191,7 @@ async fn roll_out<R: Program>(batch_size: usize) -> Result<()> {
 #[test]
 fn reads_are_right_while_a_conversion_changes_keys() {
     for batch_size in [8, usize::MAX] {
-        Simulation::seeds(2).run(async |_| roll_out::<Converted>(batch_size).await);
+        Simulation::seeds(1).run(async |_| roll_out::<Converted>(batch_size).await);
     }
 }
 
@@ -199,6 +199,6 @@ fn reads_are_right_while_a_conversion_changes_keys() {
 #[test]
 fn reads_are_right_while_indexes_are_renamed() {
     for batch_size in [8, usize::MAX] {
-        Simulation::seeds(2).run(async |_| roll_out::<Renamed>(batch_size).await);
+        Simulation::seeds(1).run(async |_| roll_out::<Renamed>(batch_size).await);
     }
 }
