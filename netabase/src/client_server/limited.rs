@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::access::Access;
+use super::watch_rights::WatchRights;
 use crate::batch_size::batch_size;
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::{Error, Result};
@@ -122,9 +123,17 @@ pub(super) fn readable<'a>(
     vtable: &RecordVtable,
     access: &'a Access,
 ) -> Result<impl Iterator<Item = Result<Row>> + use<'a>> {
+    filtered(view, plan, vtable, |row| access.may_read(plan.record, &row.value))
+}
+
+fn filtered<'a, F: FnMut(&Row) -> bool>(
+    view: &'a View,
+    plan: &Plan,
+    vtable: &RecordVtable,
+    mut may_read: F,
+) -> Result<impl Iterator<Item = Result<Row>> + use<'a, F>> {
     let all = view.select(&Plan { limit: None, ..plan.clone() }, vtable)?;
-    let is_hidden = |row: &Row| !access.may_read(plan.record, &row.value);
-    Ok(all.filter(move |row| !row.as_ref().is_ok_and(is_hidden)).take(plan.limit.unwrap_or(usize::MAX)))
+    Ok(all.filter(move |row| row.as_ref().map_or(true, &mut may_read)).take(plan.limit.unwrap_or(usize::MAX)))
 }
 
 /// Returns the first selected records that the client may read, and whether there may be more.
@@ -134,9 +143,35 @@ pub(crate) fn readable_rows(
     vtable: &RecordVtable,
     access: &Access,
 ) -> Result<(Vec<Row>, bool)> {
+    readable_rows_for_watches(view, plan, vtable, access, &[])
+}
+
+/// Like [`readable_rows`], and reports the rights in each scope to these watches of the client.
+pub(super) fn readable_rows_for_watches(
+    view: &View,
+    plan: &Plan,
+    vtable: &RecordVtable,
+    access: &Access,
+    watches: &[WatchRights],
+) -> Result<(Vec<Row>, bool)> {
+    let mut reported = None;
+    let may_read = |row: &Row| {
+        let is_readable = access.may_read(plan.record, &row.value);
+        if !watches.is_empty()
+            && let Some(scope) = vtable.scope_of(&row.key)
+        {
+            let current = Some((row.key.slice_ref(scope), is_readable));
+            if reported != current {
+                watches.iter().for_each(|watch| watch.note_read(scope, is_readable));
+                reported = current;
+            }
+        }
+        is_readable
+    };
+
     let mut rows = Vec::new();
     let mut bytes = 0;
-    for row in readable(view, plan, vtable, access)? {
+    for row in filtered(view, plan, vtable, may_read)? {
         let row = row?;
         bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
         rows.push(row);

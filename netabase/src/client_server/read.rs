@@ -7,7 +7,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::access::{Access, Client};
 use super::lease::Lease;
-use super::limited::{readable_count, readable_rows};
+use super::limited::{readable_count, readable_rows, readable_rows_for_watches};
 use super::serve::{ClientRequestHandler, stopping_error};
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
@@ -89,7 +89,9 @@ impl ClientRequestHandler {
         }
         // This can read many rows to find a few.
         let (permit, access) = (self.long_read_permit().await?, client.access.clone());
-        let (rows, has_more) = read_long(permit, move || readable_rows(&view, &plan, vtable, &access)).await?;
+        let watches = if vtable.scope.is_some() { self.watches.borrow().of_client(client.peer) } else { Vec::new() };
+        let read = move || readable_rows_for_watches(&view, &plan, vtable, &access, &watches);
+        let (rows, has_more) = read_long(permit, read).await?;
         let next = rows.last().filter(|_| has_more).map(Row::place);
         Ok(Page { applied, values: rows.into_iter().map(|row| row.value).collect(), next })
     }

@@ -8,11 +8,13 @@
 //! Invariants:
 //! - The current rights alone decide what a watch delivers. The limits here can delay a notice, but never reveal a record.
 //! - Each change is compared, too. Otherwise a reader would keep a record whose removal it may no longer see.
+//! - So is each query of the client. Otherwise a live query would keep what it read under a right that lasted only a moment.
 //! - A renewed token with the same rights is no change, unless the selection is too large to compare.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::access::Access;
@@ -44,6 +46,8 @@ pub(crate) struct WatchRights {
     /// Whether each scope was readable. Empty unless the rule for scopes decides.
     scopes: Arc<BTreeMap<Vec<u8>, bool>>,
     scopes_bytes: usize,
+    /// Whether a query of the client had other rights in one of the scopes. All clones share it.
+    has_differing_read: Arc<AtomicBool>,
     compared_at: Instant,
     compared_round: Option<u64>,
     /// The number of scopes or records in the last comparison.
@@ -71,6 +75,7 @@ impl WatchRights {
             earlier: access.clone(),
             scopes: Arc::default(),
             scopes_bytes: 0,
+            has_differing_read: Arc::default(),
             compared_at: Instant::now(),
             compared_round: access.agreed_round(),
             compared: 0,
@@ -101,6 +106,13 @@ impl WatchRights {
         false
     }
 
+    /// Compares the right that a query of the client had in a scope.
+    pub(super) fn note_read(&self, scope: &[u8], is_readable: bool) {
+        if self.scopes.get(scope).is_some_and(|was_readable| *was_readable != is_readable) {
+            self.has_differing_read.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Compares the rights for the whole selection, if that is due. Cancel safe.
     pub(crate) async fn have_changed(
         &mut self,
@@ -109,6 +121,10 @@ impl WatchRights {
         view: View,
         has_new_token: bool,
     ) -> bool {
+        if self.has_differing_read.load(Ordering::Relaxed) {
+            return true;
+        }
+
         let is_scoped = access.scoped_type(selection.plan.record).is_some();
         let round = access.agreed_round();
         let compared = u32::try_from(self.compared).unwrap_or(u32::MAX);

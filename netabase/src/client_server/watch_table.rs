@@ -3,7 +3,7 @@
 //! Invariant: an entry may be dropped at any time. Its watch then gets a notice if its rights may have changed.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use libp2p::PeerId;
@@ -17,11 +17,15 @@ const KEPT_TIME: Duration = Duration::from_secs(600);
 const TABLE_BYTES_MAX: usize = 64 << 20;
 /// The memory for an entry with its user, in addition to its scopes.
 const ENTRY_BYTES: usize = 512;
+/// How many watches of a client are compared with its queries. It has at most 256, but closed ones keep their entries.
+const COMPARED_WATCHES_MAX: usize = 512;
 
 #[derive(Default)]
 pub(super) struct WatchTable {
     /// By the secret id of the watch alone, since a client with a shared invite has another peer id on each connection.
     entries: BTreeMap<[u8; 16], Entry>,
+    /// The ids of the entries of each client, in the order of their last use.
+    by_client: BTreeMap<PeerId, BTreeSet<(Instant, [u8; 16])>>,
     bytes: usize,
 }
 
@@ -51,18 +55,39 @@ impl WatchTable {
         }
     }
 
+    /// Returns the rights of the watches that a client has used last.
+    pub(super) fn of_client(&self, client: PeerId) -> Vec<WatchRights> {
+        let ids = self.by_client.get(&client).into_iter().flatten().rev().take(COMPARED_WATCHES_MAX);
+        ids.filter_map(|(_, id)| self.entries.get(id)).map(|entry| entry.rights.clone()).collect()
+    }
+
     pub(super) fn keep(&mut self, now: Instant, client: PeerId, follower: &Follower, rights: WatchRights) {
         let entry = Entry { client, rights, notices: follower.notices, used_at: now };
+        self.remove(follower.id);
         self.bytes += entry.bytes();
-        self.bytes -= self.entries.insert(follower.id, entry).map_or(0, |replaced| replaced.bytes());
+        self.entries.insert(follower.id, entry);
+        self.by_client.entry(client).or_default().insert((now, follower.id));
         if self.bytes > TABLE_BYTES_MAX {
             self.shrink();
         }
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        self.entries.retain(|_, entry| now - entry.used_at < KEPT_TIME);
-        self.bytes = self.entries.values().map(Entry::bytes).sum();
+        let expired = self.entries.iter().filter(|(_, entry)| now - entry.used_at >= KEPT_TIME);
+        for id in expired.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.remove(id);
+        }
+    }
+
+    fn remove(&mut self, id: [u8; 16]) {
+        let Some(entry) = self.entries.remove(&id) else { return };
+        self.bytes -= entry.bytes();
+
+        let of_client = self.by_client.entry(entry.client).or_default();
+        of_client.remove(&(entry.used_at, id));
+        if of_client.is_empty() {
+            self.by_client.remove(&entry.client);
+        }
     }
 
     /// Frees a quarter of the table. The oldest entries of the clients that use most of it go first.
@@ -82,7 +107,7 @@ impl WatchTable {
         while self.bytes > TABLE_BYTES_MAX / 4 * 3
             && let Some((_, id)) = ranked.pop()
         {
-            self.bytes -= self.entries.remove(&id).map_or(0, |entry| entry.bytes());
+            self.remove(id);
         }
     }
 }

@@ -22,6 +22,7 @@ test_in_simulation!(
     a_watch_discards_the_unread_records_of_the_earlier_user,
     a_renewed_token_does_not_disturb_a_watch,
     a_live_query_follows_scopes_in_both_directions,
+    a_watch_reports_a_short_right_under_which_its_client_has_read,
     a_live_query_follows_the_user_of_its_token,
     a_removal_leaves_a_record_that_is_no_longer_selected,
     a_refused_removal_removes_nothing,
@@ -287,6 +288,20 @@ async fn a_live_query_follows_scopes_in_both_directions() -> Result<()> {
         node.remove_record::<Grant>((1, 3)).await?;
         assert_eq!(shown(&mut live, SECOND / 2).await?.len(), 5);
     }
+    cluster.shutdown().await
+}
+
+/// The member compared the rights only every 250 ms. So a live query that read in between kept the records of that moment.
+async fn a_watch_reports_a_short_right_under_which_its_client_has_read() -> Result<()> {
+    let (cluster, node, db) = started(1, rules()).await?;
+    node.put_record(Seat { team: 3, id: 1, owner: 1 }).await?;
+    let mut watch = db.watch(Seat::all()).await?;
+    assert!(tokio::time::timeout(2 * SECOND, watch.next()).await.is_err());
+
+    node.put_record(Grant { user: 1, team: 3 }).await?;
+    assert_eq!(db.query(Seat::all()).await?.len(), 1);
+    node.remove_record::<Grant>((1, 3)).await?;
+    assert!(matches!(tokio::time::timeout(SECOND, watch.next()).await, Ok(Some(Err(Error::Lagged { .. })))));
     cluster.shutdown().await
 }
 
