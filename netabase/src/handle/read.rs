@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Answer, Netabase, Page, PageToken, QueryPlan, typed};
-use crate::error::Error;
-use crate::schema::{IntoKey, Key, Query, RecordOf, Schema};
+use super::{Answer, Netabase, Origin, Page, PageToken, QueryPlan, typed};
+use crate::error::{Error, Result};
+use crate::schema::{IntoKey, Key, Plan, Query, RecordOf, RecordVtable, Schema};
+use crate::storage::Preparation;
 use crate::tasks::time;
 
 impl<S: Schema> Netabase<S> {
@@ -133,7 +134,8 @@ impl<S: Schema> Netabase<S> {
 
     /// Waits until this query can be answered: an index that a new version of the program adds is built in the background.
     ///
-    /// Until then the query fails with [`Error::IndexNotReady`](crate::Error::IndexNotReady).
+    /// Until then the query fails with [`Error::IndexNotReady`](crate::Error::IndexNotReady). If the index has become unique or
+    /// a reference, the call also waits until the cluster enforces that.
     ///
     /// # Errors
     /// [`Error::ConversionStuck`](crate::Error::ConversionStuck) if the index cannot be built, such as a unique index over
@@ -144,6 +146,7 @@ impl<S: Schema> Netabase<S> {
             loop {
                 match origin.records(&R::__VTABLE).count(plan.clone(), &R::__VTABLE).await {
                     Err(Error::IndexNotReady { .. }) => time::sleep(INDEX_POLL_INTERVAL).await,
+                    Ok(_) if awaits_constraint(&origin, &plan, &R::__VTABLE)? => time::sleep(INDEX_POLL_INTERVAL).await,
                     read => return read.map(drop),
                 }
             }
@@ -274,3 +277,21 @@ impl<S: Schema> Netabase<S> {
 
 /// How often the index is checked while it is being built.
 const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns whether the index of a plan has a constraint that the active version lacks. Fails if a record prevents the switch.
+fn awaits_constraint(origin: &Origin, plan: &Plan, ours: &RecordVtable) -> Result<bool> {
+    let Some((id, index)) = plan.index.and_then(|id| Some((id, ours.index(id)?))) else { return Ok(false) };
+    if !index.unique && index.reference.is_none() {
+        return Ok(false);
+    }
+    let Some(active) = origin.active(plan.record)?.and_then(|active| ours.at(active)) else { return Ok(false) };
+
+    let old = ours.same_index_in(id, active).or_else(|| active.index(id).filter(|old| old.has_form_of(index)));
+    if old.is_some_and(|old| old.unique >= index.unique && old.reference.is_some() >= index.reference.is_some()) {
+        return Ok(false);
+    }
+    if let Some(local) = origin.records(ours).local() {
+        Preparation::check_not_stuck(&local.view_of(ours)?)?;
+    }
+    Ok(true)
+}

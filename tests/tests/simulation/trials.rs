@@ -35,6 +35,7 @@ struct OldUser {
     #[netabase(unique)]
     login: u64,
     phone: u64,
+    #[netabase(index)]
     team: u64,
     guest_of: Option<u64>,
     #[netabase(references(Team, cascade))]
@@ -49,7 +50,7 @@ struct User {
     handle: u64,
     #[netabase(unique(since = 2))]
     phone: u64,
-    #[netabase(references(Team, cascade, since = 2))]
+    #[netabase(index, references(Team, cascade, since = 2))]
     team: u64,
     #[netabase(references(Team, clear, since = 2))]
     guest_of: Option<u64>,
@@ -133,6 +134,7 @@ fn a_trial_names_violations_and_lets_the_old_program_return() {
             db.remove_record::<Team>(1).await?;
             let orphans = db.check_upgrade().await;
             assert!(matches!(orphans, Err(Error::ConversionStuck { records: 15, .. })), "{orphans:?}");
+            assert!(matches!(db.wait_for_index(User::by_team(1)).await, Err(Error::ConversionStuck { .. })));
 
             let old = roll_out::<Old>(&mut cluster).await?;
             old.put_record(Team { id: 1 }).await?;

@@ -27,9 +27,12 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("tasks", &["simulated", "system"]),
     ("timing", &[]),
     ("schema", &[]),
-    ("command", &["clock", "schema"]),
+    (
+        "command",
+        &["clock", "schema", "storage::Mark", "storage::Ticket", "storage::UpgradePlan", "storage::Violations"],
+    ),
     ("storage", &["clock", "schema", "system"]),
-    ("machine", &["schema", "command", "storage"]),
+    ("machine", &["entropy", "schema", "command", "storage"]),
     ("network", &["clock", "entropy", "simulated", "system", "tasks"]),
     ("directory", &["storage", "system", "tasks"]),
     (
@@ -48,6 +51,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "schema::RecordId",
             "schema::Summary",
             "storage::ReadOnlyFile",
+            "storage::RemovalPhase",
             "storage::StoreError",
             "storage::catch_panic",
             "storage::open_database",
@@ -62,7 +66,19 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("event", &["schema", "storage", "tasks"]),
     (
         "client_server",
-        &["cluster", "schema", "command", "storage", "machine", "network", "consensus", "event", "eventual", "tasks"],
+        &[
+            "cluster",
+            "entropy",
+            "schema",
+            "command",
+            "storage",
+            "machine",
+            "network",
+            "consensus",
+            "event",
+            "eventual",
+            "tasks",
+        ],
     ),
     (
         "eventual",
