@@ -296,12 +296,12 @@ async fn a_watch_reports_a_short_right_under_which_its_client_has_read() -> Resu
     let (cluster, node, db) = started(1, rules()).await?;
     node.put_record(Seat { team: 3, id: 1, owner: 1 }).await?;
     let mut watch = db.watch(Seat::all()).await?;
-    assert!(tokio::time::timeout(2 * SECOND, watch.next()).await.is_err());
+    assert!(timeout(2 * SECOND, watch.next()).await.is_err());
 
     node.put_record(Grant { user: 1, team: 3 }).await?;
     assert_eq!(db.query(Seat::all()).await?.len(), 1);
     node.remove_record::<Grant>((1, 3)).await?;
-    assert!(matches!(tokio::time::timeout(SECOND, watch.next()).await, Ok(Some(Err(Error::Lagged { .. })))));
+    assert!(matches!(timeout(SECOND, watch.next()).await, Ok(Some(Err(Error::Lagged { .. })))));
     cluster.shutdown().await
 }
 
