@@ -45,6 +45,8 @@ pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
         quote!(#encode(&__record, __version))
     };
     Some(quote! {
+        const __WRITES_BEFORE: #private::bool = true;
+
         fn __encode_as(
             &self,
             __version: #private::u8,

@@ -38,6 +38,8 @@ pub(crate) enum PrepareStep {
     Switch,
     /// Removes some rows of the check, and after the last one the preparation itself.
     Drop,
+    /// Like `Switch`, but the unchecked records stay in their versions until they are corrected.
+    SwitchDespiteViolations,
 }
 
 /// A key that a record will have in an index with a new constraint.

@@ -69,14 +69,14 @@ pub(crate) fn execute(
             preparation.is_approved |= approves;
         }
         PrepareStep::Freeze => preparation.phase = UpgradePhase::Frozen,
-        PrepareStep::Switch => {
+        PrepareStep::Switch | PrepareStep::SwitchDespiteViolations => {
             let plan = &preparation.plan;
             find_orphans(draft, plan)?;
             // A node may have returned to the old program since the check.
             let is_supported = plan.rising.iter().all(|it| programs.readable(it.record) >= Some(it.version))
                 && plan.retired.iter().all(|record| programs.have_retired(*record));
             if !is_supported
-                || has_rows(draft, plan, UpgradeRow::Unchecked)?
+                || (*step == PrepareStep::Switch && has_rows(draft, plan, UpgradeRow::Unchecked)?)
                 || has_rows(draft, plan, UpgradeRow::Lost)?
             {
                 return Ok(());

@@ -66,6 +66,10 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
     #[doc(hidden)]
     fn __encode(&self) -> Result<Vec<u8>, Error>;
 
+    /// Whether `__encode_as` can write the previous version.
+    #[doc(hidden)]
+    const __WRITES_BEFORE: bool = false;
+
     /// Returns the stored value in an earlier version, for cluster members that cannot read this one. `None` if the
     /// record cannot be written in that version.
     #[doc(hidden)]
@@ -147,6 +151,8 @@ pub struct RecordVtable {
     /// The vtable of the previous version. `None` if that version cannot be read. Its `name` can differ from the stored
     /// name.
     pub before: Option<&'static RecordVtable>,
+    /// Whether records can also be written in the previous version.
+    pub writes_before: bool,
     /// Whether the record type is declared `consistency = "eventual"`: its writes do not go through consensus.
     pub eventual: bool,
     /// Whether the record type is declared `publish`: nodes with a DHT send copies of its records there.
@@ -178,6 +184,7 @@ impl RecordVtable {
             format: || Err(NO_TYPES.into()),
             describe: || Err(NO_TYPES.into()),
             before: None,
+            writes_before: false,
             eventual: false,
             published: false,
             retired: false,

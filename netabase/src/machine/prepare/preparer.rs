@@ -8,7 +8,7 @@ use crate::machine::versions::{StoredVersions, Versions};
 use crate::machine::write_rules::WriteRules;
 use crate::schema::{Catalog, IndexId, IndexVtable, RecordId, RecordVtable};
 use crate::storage::layout::UpgradeRow;
-use crate::storage::{Constraint, Preparation, RisingType, UpgradePhase, UpgradePlan, View};
+use crate::storage::{Constraint, Preparation, RisingType, UpgradePhase, UpgradePlan, View, Violations};
 
 /// Puts wait for the last pass, so it should be short. It begins after a pass with at most this many records, or once the
 /// passes no longer shrink.
@@ -142,17 +142,36 @@ impl Preparer {
             return Ok(Some(step));
         }
 
+        let is_forced = self.must_switch_despite(view, &pass.violations)?;
+        if is_forced {
+            pass.violations.clear();
+        }
+
         let has_shrunk = self.last_reads.replace(pass.reads).is_none_or(|before| pass.reads < before);
         let is_frozen = preparation.phase == UpgradePhase::Frozen;
         let is_busy =
             !is_frozen && pass.reads > SHORT_PASS_RECORDS && has_shrunk && has_rows(view, plan, UpgradeRow::Unchecked)?;
         Ok(Some(if !may_switch || !pass.violations.is_empty() || is_busy {
             PrepareStep::Report { round: pass.round, violations: pass.violations }
+        } else if is_frozen && is_forced {
+            PrepareStep::SwitchDespiteViolations
         } else if is_frozen {
             PrepareStep::Switch
         } else {
             PrepareStep::Freeze
         }))
+    }
+
+    /// With `from` and without `into`, a program can write no record of that type before the switch, not even to correct a
+    /// violation. Released programs do correct them, so only a trial waits for such records.
+    fn must_switch_despite(&self, view: &View, violations: &[Violations]) -> Result<bool, Error> {
+        let versions = Versions::load(view)?;
+        let is_unwritable = |violations: &Violations| {
+            let record = RecordId::named(&violations.name);
+            let mut all = self.catalog.record(record).into_iter().flat_map(RecordVtable::versions);
+            all.any(|vtable| Some(vtable.version) > versions.active(record) && !vtable.writes_before)
+        };
+        Ok(!self.is_trial && !violations.is_empty() && violations.iter().all(is_unwritable))
     }
 }
 
