@@ -20,10 +20,13 @@ mod records;
 #[path = "../../fixtures/bin/scoped.rs"]
 mod scoped;
 mod single;
+#[path = "../../fixtures/bin/staff.rs"]
+mod staff;
 #[path = "../../fixtures/bin/tracker.rs"]
 mod tracker;
 #[path = "../../fixtures/bin/types.rs"]
 mod types;
+mod upgrades;
 mod values;
 
 use std::fs::{self, File};

@@ -26,6 +26,7 @@ const FORMATS: &[(&str, &str)] = &[
 const OPENED: &[&str] = &[
     "backup.tar.gz",
     "browser.tar.gz",
+    "converting.tar.gz",
     "copy.tar.gz",
     "edited.tar.gz",
     "engines.tar.gz",
@@ -45,7 +46,10 @@ const OPENED: &[&str] = &[
     "removing.tar.gz",
     "scoped.tar.gz",
     "spilled.tar.gz",
+    "stuck.tar.gz",
+    "switched.tar.gz",
     "tracker.tar.gz",
+    "trial.tar.gz",
     "types.tar.gz",
 ];
 
