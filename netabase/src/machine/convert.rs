@@ -18,6 +18,7 @@ use bytes::Bytes;
 use super::versions::StoredVersions;
 use super::write_rules::{Obstacle, TakenKeys, WriteRules};
 use crate::Error;
+use crate::batch_size::batch_size;
 use crate::command::truncate_reason;
 #[cfg(feature = "client")]
 use crate::command::{Action, Conversion, ConvertedValue};
@@ -50,7 +51,7 @@ pub(super) fn step(
     let mut ended = true;
     let mut taken = TakenKeys::new();
     for row in remaining_rows(rows, record, &pass)? {
-        if looked_at == STEP_ROWS || bytes >= STEP_BYTES {
+        if looked_at == batch_size(STEP_ROWS) || bytes >= STEP_BYTES {
             ended = false;
             break;
         }
@@ -107,7 +108,7 @@ pub(super) fn prepare(
     let mut conversion = Conversion { record, version: stored.active, now_ms, values: Vec::new() };
     let value_bytes_max = Action::bytes_max(record_bytes_max) - conversion.bytes();
     let (mut read_bytes, mut new_bytes) = (0, 0);
-    for row in remaining_rows(rows, record, &current_pass(stored))?.take(STEP_ROWS) {
+    for row in remaining_rows(rows, record, &current_pass(stored))?.take(batch_size(STEP_ROWS)) {
         if read_bytes >= STEP_BYTES || new_bytes >= STEP_BYTES {
             break;
         }
