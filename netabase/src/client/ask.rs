@@ -50,7 +50,17 @@ impl Shared {
         let plan = self.plan_for(member, request).await;
         self.leave_if_failed(member, &plan);
         let translated = plan?.map(|plan| Box::new(request.clone().with_plan(Some(plan))));
-        self.ask_unchanged(member, translated.as_deref().unwrap_or(request), timeout).await
+        let answer = self.ask_unchanged(member, translated.as_deref().unwrap_or(request), timeout).await;
+
+        // After a quick restart with another program, the member is connected again before this client has left it. The next
+        // greeting shows whether the schemas really differ.
+        if matches!(answer, Err(RequestFailure::ServerError(ServerError::SchemaMismatch { .. })))
+            && request.plan().is_some_and(|plan| self.has_asked_for_version(plan.record))
+        {
+            self.leave(member);
+            return Err(RequestFailure::NotSent);
+        }
+        answer
     }
 
     /// Like `ask`, but does not adapt a plan to the member.

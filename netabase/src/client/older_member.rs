@@ -72,6 +72,11 @@ impl Shared {
         (stored < plan.version?).then_some((ours, stored))
     }
 
+    /// Returns whether plans for this record type may rest on an earlier answer of a member.
+    pub(super) fn has_asked_for_version(&self, record: RecordId) -> bool {
+        lock(&self.older_members.versions).get(&record).is_some()
+    }
+
     async fn version_at(&self, member: CurrentMember, record: RecordId) -> Result<u8, RequestFailure> {
         let known = lock(&self.older_members.versions).get(&record).copied();
         if let Some((_, version)) = known.filter(|(asked, _)| *asked == member) {

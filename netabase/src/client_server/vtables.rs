@@ -19,11 +19,12 @@ pub(super) fn vtable(
     client: &Client,
 ) -> Result<&'static RecordVtable, ServerError> {
     let newest = record_vtable(catalog, plan.record)?;
+    // First, since a later version may have indexes that this member lacks.
+    check_version(rows, plan, newest, client.level)?;
     let is_inner = plan.indexes().any(|index| index == IndexId::expiry());
     if is_inner || plan.index.is_some_and(|index| newest.newest_with_index(index).is_none()) {
         return Err(ServerError::malformed("a plan over an unknown index"));
     }
-    check_version(rows, plan, newest, client.level)?;
     client.access.check_plan(rows, plan, newest)?;
     Ok(newest)
 }
