@@ -184,6 +184,11 @@ impl Shared {
     pub(crate) async fn confirm_reads(&self) -> Result<()> {
         let confirmed: Confirmed = self.read(|| Request::Confirm).await?;
         self.raise_seen_round(confirmed.applied);
+
+        // Otherwise this client would write the old version after a switch, until its next regular greeting.
+        if self.awaits_upgrade() {
+            self.on_welcome(&self.greet().await?);
+        }
         Ok(())
     }
 

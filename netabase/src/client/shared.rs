@@ -141,6 +141,11 @@ impl Shared {
         lock(&self.active).get(&record).copied()
     }
 
+    /// Returns whether this program has a later version of some record type than the cluster writes.
+    pub(super) fn awaits_upgrade(&self) -> bool {
+        self.catalog.records().any(|(record, ours)| self.active(record).is_some_and(|active| active < ours.version))
+    }
+
     /// Returns the newest version in which the member returns records of this type.
     pub(super) fn stored_version(&self, record: RecordId) -> Option<u8> {
         let eventual = lock(&self.eventual).get(&record).copied();
