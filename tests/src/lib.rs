@@ -2,6 +2,7 @@
 //! store.
 
 pub mod boards;
+pub mod chain;
 mod error;
 mod host;
 pub mod machine;

@@ -20,6 +20,7 @@ mod observers;
 mod reference;
 mod schema;
 mod steps;
+mod upgrades;
 mod ways;
 mod world;
 
