@@ -16,7 +16,6 @@ type HashKeys = std::hash::RandomState;
 #[cfg(any(test, feature = "testing"))]
 use crate::simulated::HashKeys;
 
-#[cfg(feature = "handle")]
 pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
 pub(crate) type HashSet<T> = std::collections::HashSet<T, HashKeys>;
 

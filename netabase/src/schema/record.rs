@@ -266,6 +266,7 @@ pub const fn vtable<R: Record>(
         format,
         describe,
         before,
+        writes_before: R::__WRITES_BEFORE,
         ..RecordVtable::untyped(R::NAME, version)
     }
 }

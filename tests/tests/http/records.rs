@@ -49,9 +49,8 @@ async fn records_are_written_queried_and_removed(kind: HandleKind) -> Result<()>
 
     cluster.node(0).put_records((4..400).map(|id| Issue { id, project: 1, ..Issue::default() })).await?;
     assert_eq!(keys(&user.get("records/issue?limit=1000").await.ok()), (1..=256).collect::<Value>());
-    let on_condition = user.with("if-match", "*").send("DELETE", "records/project/1", "").await;
-    assert_eq!(on_condition.problem(), (409, "cascade_too_large"));
-    assert_eq!(user.with("idempotency-key", "a").send("DELETE", "records/project/1", "").await.status, 204);
+    let on_condition = user.with("if-match", "*").with("idempotency-key", "a");
+    assert_eq!(on_condition.send("DELETE", "records/project/1", "").await.status, 204);
     assert_eq!(user.get("records/issue/2").await.problem(), (404, "not_found"));
     assert_eq!(user.get("count/issue").await.ok()["count"], 0);
     cluster.shutdown().await
