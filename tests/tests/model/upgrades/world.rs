@@ -179,12 +179,15 @@ impl World {
         let model = self.model.switched_to(newest_possible).unwrap_or_else(|| self.model.clone());
         for Client { app, by, live, shown } in self.clients.iter_mut().filter(|it| it.app.release() >= model.active) {
             let expected = model.select(app.release(), by);
+            let mut may_be_late = shown.is_none() && by.since() == model.active;
             loop {
                 let is_right = shown.as_ref().map_or(by.since() > self.converted, |it| model.are_equal(it, &expected));
                 let patience = Duration::from_secs(if is_right { 0 } else { 20 });
                 match timeout(patience, live.next()).await {
                     Ok(Some(Ok(users))) => *shown = Some(users),
                     Ok(Some(Err(Error::ConversionStuck { .. }))) if by.since() > model.active => {}
+                    // The answer to the request of the last check may be from before the switch.
+                    Ok(Some(Err(Error::ConversionStuck { .. }))) if may_be_late => may_be_late = false,
                     Err(_) if is_right => break,
                     next => {
                         let query = format!("the live query of release {} for {by:?}", app.release());
