@@ -4,9 +4,8 @@
 //! compares those of the records that were written since.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
-
-use tokio::sync::Mutex;
+use std::sync::Mutex;
+use std::time::Duration;
 
 use super::failure::RequestFailure;
 use super::shared::{CurrentMember, Shared};
@@ -14,9 +13,13 @@ use crate::cluster::client_message::{Request, ServerError, TokenHash, Watched};
 use crate::event::Start;
 use crate::network::ClusterId;
 use crate::schema::{IndexId, KeyChange, LazyKeys, Lookup, Plan, RecordId, RecordVtable};
+use crate::sync::lock;
+use crate::tasks::time;
 
 /// How long the member may look for current records. It answers as soon as it has some, or has read all.
 const CURRENT_WAIT_MS: u32 = 250;
+/// How long a call waits for the page of another one. That may be a live query whose caller does not poll it for a long time.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of the comparisons so far.
 #[derive(Clone, Default)]
@@ -32,8 +35,8 @@ pub(super) struct KeyCheck {
     vtable: &'static RecordVtable,
     /// Each index that may have changed, in both versions.
     indexes: Vec<(IndexId, [Lookup; 2])>,
-    /// Numbers the calls of `catch_up`.
-    calls: AtomicU64,
+    /// Keeps concurrent calls from reading the same page of all records.
+    turn: tokio::sync::Mutex<()>,
     progress: Mutex<Progress>,
 }
 
@@ -44,8 +47,6 @@ struct Progress {
     next: Option<(ClusterId, Start)>,
     /// Another user may read other records.
     token: TokenHash,
-    /// The last run began after this many calls, and so serves all of them.
-    served_calls: u64,
 }
 
 impl KeyCheck {
@@ -55,25 +56,20 @@ impl KeyCheck {
             let counterpart = vtable.counterpart(id, version).filter(|it| it.change == KeyChange::Possible)?;
             Some((id, [Lookup::new(vtable, id), Lookup::new(vtable.at(version)?, counterpart.id())]))
         });
-        KeyCheck { record, vtable, indexes: indexes.collect(), calls: AtomicU64::new(0), progress: Mutex::default() }
+        KeyCheck {
+            record,
+            vtable,
+            indexes: indexes.collect(),
+            turn: tokio::sync::Mutex::default(),
+            progress: Mutex::default(),
+        }
     }
 
     /// Compares the records that the member has now. A cancelled call keeps its progress.
     pub(super) async fn catch_up(&self, shared: &Shared, member: CurrentMember) -> Result<Compared, RequestFailure> {
-        let call = self.calls.fetch_add(1, Ordering::AcqRel);
-        let mut progress = self.progress.lock().await;
-        if call >= progress.served_calls {
-            let calls = self.calls.load(Ordering::Acquire);
-            self.run(shared, member, &mut progress).await?;
-            progress.served_calls = calls;
-        }
-        Ok(progress.compared.clone())
-    }
-
-    async fn run(&self, shared: &Shared, member: CurrentMember, progress: &mut Progress) -> Result<(), RequestFailure> {
         let token = shared.token_hash();
-        if std::mem::replace(&mut progress.token, token) != token {
-            progress.next = None;
+        if std::mem::replace(&mut lock(&self.progress).token, token) != token {
+            lock(&self.progress).next = None;
         }
 
         // Steady writes must not keep the loop running, so it ends at a fixed round. Answers have only that of agreed records.
@@ -84,25 +80,33 @@ impl KeyCheck {
             last_round = Some(end.round.saturating_sub(1));
         }
 
-        while progress.compared.changed.len() < self.indexes.len() {
-            let (log, start) = progress.next.clone().unzip();
+        let mut takes_turns = true;
+        while lock(&self.progress).compared.changed.len() < self.indexes.len() {
+            takes_turns &= !matches!(lock(&self.progress).next, Some((_, Start::At(_))));
+            let turn = if takes_turns { time::timeout(TURN_TIMEOUT, self.turn.lock()).await.ok() } else { None };
+            takes_turns = turn.is_some();
+
+            let before = lock(&self.progress).next.clone();
+            let (log, start) = before.clone().unzip();
             let start = start.unwrap_or(Start::Current);
-            let Some(watched) = self.read(shared, member, log, start.clone()).await? else {
-                progress.next = None;
-                continue;
-            };
+            let watched = self.read(shared, member, log, start.clone()).await?;
+
+            let mut progress = lock(&self.progress);
+            if progress.next == before {
+                progress.next = watched.as_ref().map(|watched| (watched.log, watched.next.clone()));
+            }
+            let Some(watched) = watched else { continue };
             for value in watched.events.iter().filter_map(|change| change.after.as_ref()) {
                 self.compare(value, &mut progress.compared);
             }
 
             let last_round = *last_round.get_or_insert(watched.applied);
             let is_done = matches!(watched.next, Start::At(place) if place.round > last_round || watched.next == start);
-            progress.next = Some((watched.log, watched.next));
             if is_done {
                 break;
             }
         }
-        Ok(())
+        Ok(lock(&self.progress).compared.clone())
     }
 
     /// Returns `None` if the member lacks some of the changes.

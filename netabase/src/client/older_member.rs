@@ -46,6 +46,10 @@ impl Shared {
 
         let mut translated = None;
         if let Some((ours, stored)) = self.newer_than_stored(plan) {
+            // A large removal cannot select among the records itself. So it asks whether the member has restarted with a newer program.
+            if matches!(request, Request::MarkRemoval { .. }) {
+                lock(&self.older_members.versions).remove(&plan.record);
+            }
             // Boxed, so that the future of every request stays small.
             let version = if reads_versions { Box::pin(self.version_at(member, plan.record)).await? } else { stored };
             if version < ours.version {

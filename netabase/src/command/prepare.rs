@@ -40,6 +40,8 @@ pub(crate) enum PrepareStep {
     Drop,
     /// Like `Switch`, but the unchecked records stay in their versions until they are corrected.
     SwitchDespiteViolations,
+    /// Begins to drop a switched preparation. `Drop` does not: a deposed leader may have sent it before the switch.
+    End,
 }
 
 /// A key that a record will have in an index with a new constraint.

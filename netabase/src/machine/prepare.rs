@@ -45,9 +45,7 @@ pub(crate) fn execute(
             requested_round: 0,
             is_approved: false,
         },
-        (Some(current), _) if current.run == *run && (current.is_checking() || *step == PrepareStep::Drop) => {
-            current.clone()
-        }
+        (Some(current), _) if current.run == *run && is_in_time(step, current.phase) => current.clone(),
         _ => return Ok(()),
     };
 
@@ -88,7 +86,7 @@ pub(crate) fn execute(
             preparation.phase = UpgradePhase::Switched;
             preparation.violations.clear();
         }
-        PrepareStep::Drop => {
+        PrepareStep::Drop | PrepareStep::End => {
             preparation.phase = UpgradePhase::Dropping;
             preparation.violations.clear();
             if !drop_rows(draft, &preparation.plan)? {
@@ -99,6 +97,14 @@ pub(crate) fn execute(
     }
     draft.write(versions.set_preparation(Some(preparation)));
     Ok(())
+}
+
+fn is_in_time(step: &PrepareStep, phase: UpgradePhase) -> bool {
+    match phase {
+        UpgradePhase::Checking | UpgradePhase::Frozen => true,
+        UpgradePhase::Switched => *step == PrepareStep::End,
+        UpgradePhase::Dropping => *step == PrepareStep::Drop,
+    }
 }
 
 /// Stores the claims of a record, or leaves it unchecked.

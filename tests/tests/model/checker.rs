@@ -17,6 +17,8 @@ const OBSERVERS_MAX: usize = 4;
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How soon all copies must have a write. If a follower was cut off during a fetch, that ends after 10 seconds.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(20);
+/// A write has usually reached all copies after this virtual time.
+const SPREAD_TIME: Duration = Duration::from_millis(1_200);
 
 /// A call with its way.
 pub(crate) struct Request {
@@ -48,7 +50,15 @@ impl Checker {
             _ => vec![in_order, judge(&self.model, calls.rev())],
         };
 
-        let after = find_stored(world, &orders, requests[0].call.table).await?;
+        let table = requests[0].call.table;
+        let after = find_stored(world, &orders, table).await?;
+        // Equal records do not show whether such writes have spread. The next write, at another copy, must not be concurrent.
+        if table.is_eventual()
+            && after.rows(table).eq(self.model.rows(table))
+            && !outcomes.iter().all(Outcome::is_refused)
+        {
+            sleep(SPREAD_TIME).await;
+        }
         self.unsettled.push(std::mem::replace(&mut self.model, after));
         self.settle(world).await
     }

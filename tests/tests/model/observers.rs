@@ -60,6 +60,10 @@ impl Observer {
         if mode != Mode::Live {
             select = Select { reverse: false, limit: None, ..select };
         }
+        if mode == Mode::WatchFromNow && table.is_eventual() {
+            // Reads show a received write just before it is durable, and a watch reports it after that.
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
         let events = stream::empty().boxed_local();
         let mut observer = Observer { way, mode, table, select, events, result: None, rebuilt: BTreeMap::new() };
         note(format_args!("open {observer}"));

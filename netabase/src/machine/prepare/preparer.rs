@@ -105,7 +105,7 @@ impl Preparer {
         let Some(preparation) = versions.preparation() else { return Ok((!plan.is_empty()).then(|| self.begin(plan))) };
 
         let step = if preparation.phase == UpgradePhase::Switched {
-            is_cleaned_up(&preparation.plan, programs, &versions, !plan.is_empty()).then_some(PrepareStep::Drop)
+            is_cleaned_up(&preparation.plan, programs, &versions, !plan.is_empty()).then_some(PrepareStep::End)
         } else if preparation.is_checking() && Some(preparation.run) == self.run && preparation.plan == plan {
             self.check(view, preparation, is_report_old)?
         } else {

@@ -75,6 +75,8 @@ pub(crate) struct Cascade {
     pub(crate) roots: usize,
     pub(crate) cleared: FoundRecords,
     pub(crate) blocker: Option<Blocker>,
+    /// Whether expired records have helped to exceed the budget.
+    has_spent_on_expired: bool,
     pub(crate) left: Result<CascadeBudget, Refusal>,
 }
 
@@ -88,7 +90,7 @@ pub(crate) struct Blocker {
 
 impl Cascade {
     pub(crate) fn is_blocked_by_expired(&self) -> bool {
-        self.blocker.as_ref().is_some_and(|blocker| blocker.has_expired)
+        self.blocker.as_ref().map_or(self.has_spent_on_expired, |blocker| blocker.has_expired)
     }
 
     /// Returns all records but the roots.
@@ -151,12 +153,24 @@ impl<'w> Walk<'w> {
             }
         };
 
+        let mut has_spent_on_expired = false;
+        for removed in self.removed.list[roots..].iter().filter(|_| too_many.is_some()) {
+            has_spent_on_expired |= self.has_expired(removed)?;
+        }
+
         let left = match (self.blocker.as_ref().map(|blocker| blocker.referrer), too_many) {
             (Some(Referrer { record, index, .. }), _) => Err(Refusal::StillReferenced { record, index }),
             (None, Some(Referrer { record, index, .. })) => Err(Refusal::CascadeTooLarge { record, index }),
             (None, None) => Ok(self.budget),
         };
-        Ok(Cascade { removed: self.removed, roots, cleared: self.cleared, blocker: self.blocker, left })
+        Ok(Cascade {
+            removed: self.removed,
+            roots,
+            cleared: self.cleared,
+            blocker: self.blocker,
+            has_spent_on_expired,
+            left,
+        })
     }
 
     /// Visits the records that refer to a removed one with this rule. Returns the reference that has exceeded the budget.

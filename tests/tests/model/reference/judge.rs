@@ -86,6 +86,11 @@ impl<'m> Judge<'m> {
 
     fn on_device(&mut self, caller: Caller, call: &Call, outcome: &Outcome) -> Checked {
         let mut effect = self.model.effect(caller, call);
+        // With `merge_fields`, a write that changes no field leaves nothing to upload, and so nothing to refuse.
+        let is_unchanged = effect.changes.iter().all(|(id, after)| self.model.rows.get(id) == after.as_ref());
+        if is_unchanged && !outcome.is_refused() {
+            effect.refusals.retain(|refusal| *refusal != Refusal::NotAllowed);
+        }
         compare(&effect, outcome)?;
 
         if matches!(call.op, Op::RemoveAll(_)) || !effect.is_refused() {
