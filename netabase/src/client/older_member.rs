@@ -53,7 +53,9 @@ impl Shared {
             // Boxed, so that the future of every request stays small.
             let version = if reads_versions { Box::pin(self.version_at(member, plan.record)).await? } else { stored };
             if version < ours.version {
-                translated = Some(Box::pin(self.translate(member, request, plan, ours, version)).await?);
+                let for_member = Box::pin(self.translate(member, request, plan, ours, version)).await;
+                // The cluster may have switched meanwhile. Every member then reads the plan as it is.
+                translated = self.newer_than_stored(plan).map(|_| for_member).transpose()?;
             }
         }
 
