@@ -198,6 +198,7 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
     ("tests/src/processes/acknowledged.rs", "polls the output of other processes, with a deadline"),
     ("tests/src/processes/freezer.rs", "tests how long a process is suspended"),
     ("tests/src/processes/private.rs", "polls other processes, with a deadline"),
+    ("tests/tests/processes/chain.rs", "polls other processes, with a deadline"),
     ("tests/tests/processes/crash.rs", "tests kills at random times"),
     ("tests/tests/processes/cuts.rs", "tests how long a node is disconnected"),
     ("tests/tests/processes/discovery/published.rs", "polls other processes, with a deadline"),
