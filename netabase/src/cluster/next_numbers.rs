@@ -11,7 +11,7 @@ pub(crate) struct NextNumbers(Mutex<HashMap<RecordId, Known>>);
 
 #[derive(Default)]
 struct Known {
-    /// The greatest number that this session got.
+    /// The greatest number that an answer has assigned.
     last: u64,
     /// Each of these commands takes one number, whether its prediction is right or not.
     in_flight: u64,
