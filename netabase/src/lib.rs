@@ -169,48 +169,25 @@
 //!
 //! For a single process without a network or `async`, use [`store::Store`].
 
+// The unit tests need the feature `testing` of the inner crates. As a development dependency, it would also slow the benchmarks.
+#![cfg(any(not(test), feature = "testing"))]
 #![cfg_attr(
     not(feature = "paxos"),
     allow(dead_code, unreachable_pub, unused_imports, reason = "members of a cluster use the rest")
 )]
 
-#[doc(hidden)]
-#[path = "private.rs"]
-pub mod __private;
-mod batch_size;
-mod clock;
-mod collections;
-mod command;
 mod deprecated;
 pub mod docs;
-mod entropy;
-mod error;
-mod level;
-mod machine;
 mod new_uuid;
 mod read;
 mod receipt;
-mod schema;
-mod storage;
 pub mod store;
-mod sync;
-mod system;
 
 // Nodes and clients both use these modules.
 #[cfg(feature = "handle")]
 mod cluster;
 #[cfg(feature = "handle")]
-mod event;
-#[cfg(feature = "handle")]
-mod eventual;
-#[cfg(feature = "handle")]
 mod handle;
-#[cfg(feature = "handle")]
-mod network;
-#[cfg(feature = "handle")]
-mod tasks;
-#[cfg(feature = "handle")]
-mod timing;
 
 #[cfg(feature = "client")]
 mod client;
@@ -229,17 +206,33 @@ mod client_server;
 #[cfg(feature = "paxos")]
 mod consensus;
 #[cfg(feature = "native")]
-mod directory;
-#[cfg(feature = "native")]
 mod node;
 
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg(any(test, feature = "testing"))]
-mod simulated;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
+#[cfg(test)]
+mod tests;
+
+// The modules of the inner crates.
+#[cfg(feature = "testing")]
+use netabase_base::simulated;
+use netabase_base::{batch_size, clock, collections, entropy, error, level, sync, system};
+#[doc(hidden)]
+pub use netabase_schema::__private;
+use netabase_schema::schema;
+#[cfg(feature = "native")]
+use netabase_store::directory;
+use netabase_store::{command, machine, storage};
+#[cfg(feature = "handle")]
+use {
+    netabase_base::{tasks, timing},
+    netabase_network::network,
+    netabase_store::event,
+    netabase_sync::eventual,
+};
 
 #[cfg(all(feature = "client", not(feature = "native"), not(target_family = "wasm")))]
 compile_error!("the feature `browser` is for the target `wasm32-unknown-unknown`: use the feature `paxos` instead");
@@ -273,8 +266,8 @@ pub use schema::{
 
 #[cfg(feature = "handle")]
 pub use crate::{
-    cluster::{Event, Role, WriteRefusal},
-    eventual::SyncProgress,
+    cluster::{Event, Role},
+    eventual::{SyncProgress, WriteRefusal},
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, PeerStatus, RecordStatus,
         Records, Status, Watch,

@@ -35,7 +35,9 @@ pub use crate::machine::Verified;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, verify};
 use crate::read::{Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
-use crate::schema::{Catalog, Generated, IntoKey, Key, Query, RecordId, RecordOf, Schema, assert_no_merged_fields};
+use crate::schema::{
+    Catalog, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, assert_no_merged_fields,
+};
 use crate::storage::{self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views};
 use crate::sync::lock;
 
@@ -127,6 +129,7 @@ impl<S> Store<S> {
                 storage::FjallEngine::open_directory(path.as_ref(), storage::CACHE_BYTES)
                     .map_err(StoreError::into_error)?,
             ),
+            other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
         };
         Store::from_engine(engine, catalog)
     }

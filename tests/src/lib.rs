@@ -5,6 +5,7 @@ pub mod boards;
 pub mod chain;
 mod error;
 mod host;
+pub mod library;
 pub mod machine;
 #[cfg(target_os = "linux")]
 pub mod net;

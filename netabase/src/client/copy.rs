@@ -176,7 +176,7 @@ impl CopyFiles {
             disk: self.disk,
             network: client.network.clone(),
             peers: Peers::all(),
-            event_bus: Arc::clone(&client.event_bus),
+            event_bus: Arc::clone(&client.event_bus) as _,
         };
         if self.is_scoped {
             EventualStore::open_device(parts, DeviceLink(Arc::clone(client)))

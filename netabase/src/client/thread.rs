@@ -18,6 +18,8 @@ use crate::cluster::{Invite, MembersFile, NetworkSource};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::eventual::{MERGED_BYTES_MAX, MESSAGE_BYTES_MAX};
+use crate::network::Channel;
+use crate::network::NetworkLimitsInternal as _;
 use crate::network::{Identity, Network, NetworkEvent, NetworkLimits};
 use crate::schema::Catalog;
 use crate::sync::lock;
@@ -192,11 +194,9 @@ async fn open(
     network_source: NetworkSource,
 ) -> Result<(Network, mpsc::Receiver<NetworkEvent>)> {
     // Enough for any limit that the cluster may have.
-    let limits = NetworkLimits {
-        sync_bytes_max: MESSAGE_BYTES_MAX,
-        client_bytes_max: frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX),
-        ..NetworkLimits::default()
-    };
+    let limits = NetworkLimits::default()
+        .with_payload_bytes_max(Channel::Sync, MESSAGE_BYTES_MAX)
+        .with_payload_bytes_max(Channel::Client, frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX));
     let (network, events, driver) = network_source.start(identity, target.members.clone(), None, limits).await?;
     for (peer, address) in &target.peers {
         network.add_address(*peer, address.clone());

@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 
-use super::WriteRefusal;
+use crate::eventual::{SyncEvent, WriteRefusal};
 
 /// Something that happened to this node or to its cluster, as this node sees it.
 ///
@@ -148,4 +148,19 @@ pub enum Event {
         /// The problem, and the advice to the operator.
         reason: String,
     },
+}
+
+#[doc(hidden)]
+impl From<SyncEvent> for Event {
+    fn from(event: SyncEvent) -> Event {
+        match event {
+            SyncEvent::RecordsRefused { peer, reason } => Event::RecordsRefused { peer, reason },
+            SyncEvent::RecordsRepaired { peer, records } => Event::RecordsRepaired { peer, records },
+            SyncEvent::SyncProgressed { peer, done, total, bytes } => {
+                Event::SyncProgressed { peer, done, total, bytes }
+            }
+            SyncEvent::ScopesChanged => Event::ScopesChanged,
+            SyncEvent::WriteRefused { record, reason } => Event::WriteRefused { record, reason },
+        }
+    }
 }

@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
-use crate::network::Identity;
+use crate::network::{Identity, IdentityInternal as _};
 
 /// A slot of the replicated log, counted from 1. 0 means "no round yet".
 pub(crate) type Round = u64;

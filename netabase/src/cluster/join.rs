@@ -22,6 +22,7 @@ use super::invite::Invite;
 use super::message::{HeartbeatMessage, JoinAnswer, JoinRequest};
 use super::network_source::NetworkSource;
 use crate::error::{Error, Result};
+use crate::network::NetworkLimitsInternal as _;
 use crate::network::{Channel, Identity, Network, NetworkEvent, NetworkLimits};
 use crate::schema::{Catalog, codec};
 use crate::tasks::time::{Instant, interval};
@@ -43,7 +44,7 @@ pub(crate) async fn with_network<T>(
     peers: Vec<(PeerId, Vec<Multiaddr>)>,
     talk: impl AsyncFnOnce(Network, mpsc::Receiver<NetworkEvent>) -> Result<T>,
 ) -> Result<T> {
-    let limits = NetworkLimits { redial_max: REDIAL_MAX, ..NetworkLimits::default() };
+    let limits = NetworkLimits::default().with_redial_max(REDIAL_MAX);
     let (network, events, driver) = temporary_network.start(identity, peers, None, limits).await?;
     tokio::select! {
         biased;

@@ -15,7 +15,6 @@
 mod event;
 mod network_source;
 mod role;
-mod write_refusal;
 
 #[cfg(feature = "client")]
 mod batch_delay;
@@ -49,7 +48,7 @@ pub(crate) mod tool_message;
 mod turns;
 
 pub(crate) use self::network_source::NetworkSource;
-pub use self::{event::Event, role::Role, write_refusal::WriteRefusal};
+pub use self::{event::Event, role::Role};
 
 #[cfg(feature = "client")]
 pub use self::invite::Invite;

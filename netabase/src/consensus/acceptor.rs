@@ -24,6 +24,7 @@ use super::guard::GuardRefusal;
 use super::id::{Ballot, Round};
 use super::log::Mirror;
 use super::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
+use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, PaxosTypes};
 use crate::command::{Entry, EntryId};
 use crate::network::RefusalReason;
@@ -127,7 +128,7 @@ impl Acceptor {
         let Some(local) = self.local_round_if_unapplied(round) else { return Some(self.converged(round)) };
         let _passing = self.context.gate.read().await;
         self.context.note_seal(round, &entry);
-        match self.handler.handle_proposal(local, ballot, Arc::new(entry.clone())).await {
+        match self.handler.handle_proposal(local, ballot, Arc::new(PaxosEntry(entry.clone()))).await {
             Ok(()) => {
                 self.check_active()?;
                 self.answer_delay.during(self.context.log.accept(round, ballot, entry)).await.ok()?;
@@ -161,7 +162,7 @@ impl Acceptor {
             return Some(PaxosAnswer::Unknown);
         }
         let committed = match entry_or_id {
-            Ok(entry) => self.handler.handle_commit(local, ballot, Arc::new(entry)).await,
+            Ok(entry) => self.handler.handle_commit(local, ballot, Arc::new(PaxosEntry(entry))).await,
             Err(id) => self.handler.handle_commit_by_id(local, ballot, id).await,
         };
         self.answer_delay.wait().await;
@@ -175,7 +176,7 @@ impl Acceptor {
     /// Commits a chosen row that this node fetched from a peer.
     pub(crate) async fn learn(&self, row: AcceptedRow) {
         if let Some(local) = self.local_round_if_unapplied(row.round) {
-            let committed = self.handler.handle_commit(local, row.ballot.max(1), Arc::new(row.entry)).await;
+            let committed = self.handler.handle_commit(local, row.ballot.max(1), Arc::new(PaxosEntry(row.entry))).await;
             if committed.is_err() {
                 tracing::debug!(round = row.round, "paxakos refused a chosen row");
             }

@@ -120,6 +120,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_commit_waits_only_while_proposals_follow() {
+        crate::testing::follow_paused_clock();
         let (delay, voter) = busy().await;
         let mut commit = pin!(delay.wait(&voter));
         assert!(poll!(&mut commit).is_pending());
@@ -136,6 +137,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_follower_with_callers_gets_its_commits_at_once() {
+        crate::testing::follow_paused_clock();
         let ((delay, voter), other) = (busy().await, PeerId::random());
         let mut commit = pin!(delay.wait(&voter));
         assert!(poll!(&mut commit).is_pending());

@@ -28,6 +28,7 @@ use super::guard::{GuardRefusal, ROUNDS_AHEAD};
 use super::id::{Ballot, Incarnation, Round};
 use super::log::{Accepted, Durable, Mirror, NotLogged};
 use super::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
+use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, Position};
 use super::vote_error::VoteError;
 use crate::command::{Entry, EntryId};
@@ -82,8 +83,8 @@ impl Drop for PendingVote {
 }
 
 type OwnVote = Shared<BoxFuture<'static, Result<(), NotLogged>>>;
-type VoteOf = Vote<u64, u64, Entry, std::convert::Infallible>;
-type AcceptanceOf = Acceptance<u64, Entry, (), std::convert::Infallible>;
+type VoteOf = Vote<u64, u64, PaxosEntry, std::convert::Infallible>;
+type AcceptanceOf = Acceptance<u64, PaxosEntry, (), std::convert::Infallible>;
 
 /// The connection of one Paxos instance to the other voters.
 #[derive(Debug)]
@@ -178,14 +179,18 @@ async fn send_request(
 }
 
 /// Converts a refusal to a paxakos conflict: the peer promised a greater ballot, or the round is already decided.
-fn conflict(context: &EpochContext, ballot: Ballot, entry: Option<Entry>) -> Result<Conflict<u64, Entry>, VoteError> {
+fn conflict(
+    context: &EpochContext,
+    ballot: Ballot,
+    entry: Option<Entry>,
+) -> Result<Conflict<u64, PaxosEntry>, VoteError> {
     context.observe_peer_ballot(ballot)?;
     let guard = context.guard();
     Ok(match entry {
         None => Conflict::Supplanted { coord_num: ballot },
         Some(entry) => {
             guard.entry(&entry)?;
-            Conflict::Converged { coord_num: ballot, log_entry: Some((ballot.max(1), Arc::new(entry))) }
+            Conflict::Converged { coord_num: ballot, log_entry: Some((ballot.max(1), Arc::new(PaxosEntry(entry)))) }
         }
     })
 }
@@ -241,14 +246,14 @@ async fn prepare(
     }
 }
 
-fn promise(base: BaseRound, rows: Vec<Accepted>) -> Promise<u64, u64, Entry> {
-    let conditions: Vec<Condition<u64, u64, Entry>> = rows
+fn promise(base: BaseRound, rows: Vec<Accepted>) -> Promise<u64, u64, PaxosEntry> {
+    let conditions: Vec<Condition<u64, u64, PaxosEntry>> = rows
         .into_iter()
         .filter_map(|row| {
             base.local(row.round).map(|round| Condition {
                 round_num: round,
                 coord_num: row.ballot,
-                log_entry: Arc::new(row.entry),
+                log_entry: Arc::new(PaxosEntry(row.entry)),
             })
         })
         .collect();
@@ -299,7 +304,7 @@ impl paxakos::communicator::Communicator for Communicator {
     type Node = Position;
     type RoundNum = u64;
     type CoordNum = u64;
-    type LogEntry = Entry;
+    type LogEntry = PaxosEntry;
     type Error = VoteError;
     type SendPrepare = BoxFuture<'static, Result<VoteOf, VoteError>>;
     type Abstain = std::convert::Infallible;
@@ -339,7 +344,7 @@ impl paxakos::communicator::Communicator for Communicator {
         receivers: &'a [Position],
         round: u64,
         ballot: u64,
-        entry: Arc<Entry>,
+        entry: Arc<PaxosEntry>,
     ) -> Vec<(&'a Position, Self::SendProposal)> {
         let round = self.base.global(round);
         let checked = {
@@ -369,7 +374,7 @@ impl paxakos::communicator::Communicator for Communicator {
         receivers: &'a [Position],
         round: u64,
         ballot: u64,
-        entry: Arc<Entry>,
+        entry: Arc<PaxosEntry>,
     ) -> Vec<(&'a Position, Self::SendCommit)> {
         let round = self.base.global(round);
         let request = PaxosRequest::Commit { round, ballot, entry: Entry::clone(&entry) };
@@ -389,7 +394,7 @@ impl paxakos::communicator::Communicator for Communicator {
 }
 
 /// Converts a condition of paxakos to a row with the global round.
-pub(crate) fn row(base: BaseRound, condition: Condition<u64, u64, Entry>) -> AcceptedRow {
+pub(crate) fn row(base: BaseRound, condition: Condition<u64, u64, PaxosEntry>) -> AcceptedRow {
     AcceptedRow {
         round: base.global(condition.round_num),
         ballot: condition.coord_num,

@@ -20,6 +20,7 @@ use super::acceptor::Acceptor;
 use super::communicator::Communicator;
 use super::context::EpochContext;
 use super::id::Round;
+use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{Applier, BaseRound, LocalExecutor, NoBuffer, PaxosTypes, Position};
 use super::replica::ReplicaFailed;
 use super::resume;
@@ -174,7 +175,7 @@ impl Appender {
 
     async fn append_at(&self, entry: Entry, round: RangeInclusive<u64>, importance: Importance) -> AppendOutcome {
         let args = AppendArgs { round, importance, retry_policy: DoNotRetry::<PaxosTypes>::new() };
-        match self.handle.append(entry, args).await {
+        match self.handle.append(PaxosEntry(entry), args).await {
             // The entry is chosen. It is applied once all earlier rounds are.
             Ok(commit) => AppendOutcome::Chosen(self.base.global(commit.round_num())),
             Err(AppendError::Railroaded) => AppendOutcome::Railroaded,

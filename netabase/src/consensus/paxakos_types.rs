@@ -61,7 +61,20 @@ impl paxakos::NodeInfo for Position {
     }
 }
 
-impl paxakos::LogEntry for Entry {
+/// An entry as paxakos holds it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct PaxosEntry(pub(crate) Entry);
+
+impl std::ops::Deref for PaxosEntry {
+    type Target = Entry;
+
+    fn deref(&self) -> &Entry {
+        &self.0
+    }
+}
+
+impl paxakos::LogEntry for PaxosEntry {
     type Id = EntryId;
 
     fn id(&self) -> EntryId {
@@ -93,14 +106,14 @@ impl StateStub {
 
 impl paxakos::State for StateStub {
     type Frozen = FrozenStateStub;
-    type LogEntry = Entry;
+    type LogEntry = PaxosEntry;
     type Context = Applier;
     type Outcome = ();
     type Effect = ();
     type Error = ReplicaFailed;
     type Node = Position;
 
-    fn apply(&mut self, entry: &Entry, applier: &mut Applier) -> Result<((), ()), ReplicaFailed> {
+    fn apply(&mut self, entry: &PaxosEntry, applier: &mut Applier) -> Result<((), ()), ReplicaFailed> {
         applier.replica.apply_next(applier.epoch, applier.next, entry)?;
         applier.next += 1;
         Ok(((), ()))
@@ -136,12 +149,12 @@ pub(crate) struct NoBuffer;
 impl paxakos::buffer::Buffer for NoBuffer {
     type RoundNum = u64;
     type CoordNum = u64;
-    type Entry = Entry;
+    type Entry = PaxosEntry;
     type Error = std::convert::Infallible;
 
-    fn insert(&mut self, _round: u64, _ballot: u64, _entry: Arc<Entry>) {}
+    fn insert(&mut self, _round: u64, _ballot: u64, _entry: Arc<PaxosEntry>) {}
 
-    fn get(&self, _round: u64) -> Result<Option<(u64, Arc<Entry>)>, std::convert::Infallible> {
+    fn get(&self, _round: u64) -> Result<Option<(u64, Arc<PaxosEntry>)>, std::convert::Infallible> {
         Ok(None)
     }
 }

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::id::Ballot;
 use super::log::Mirror;
+use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, FrozenStateStub, StateStub};
 use crate::collections::{HashSet, SortedMap};
-use crate::command::Entry;
 use crate::schema::codec::{self, CodecError};
 
 pub(crate) type Snapshot = paxakos::node::Snapshot<StateStub, u64, u64>;
@@ -30,7 +30,7 @@ struct SnapshotMirror {
     greatest_observed_coord_num: Ballot,
     participation: ParticipationMirror,
     promises: SortedMap<u64, Ballot>,
-    accepted_entries: SortedMap<u64, (Ballot, Arc<Entry>)>,
+    accepted_entries: SortedMap<u64, (Ballot, Arc<PaxosEntry>)>,
 }
 
 /// This module only writes `Active`, because the passive mode of paxakos is not used (D9).
@@ -43,9 +43,9 @@ enum ParticipationMirror {
 
 /// Returns the snapshot for a Paxos instance that starts at `base`, the last applied round.
 pub(crate) fn from_log(log: &Mirror, base: BaseRound, voters: usize) -> Result<Snapshot, CodecError> {
-    let accepted: SortedMap<u64, (Ballot, Arc<Entry>)> = log
+    let accepted: SortedMap<u64, (Ballot, Arc<PaxosEntry>)> = log
         .accepted_from(base.0 + 1)
-        .filter_map(|row| base.local(row.round).map(|local| (local, (row.ballot, Arc::new(row.entry)))))
+        .filter_map(|row| base.local(row.round).map(|local| (local, (row.ballot, Arc::new(PaxosEntry(row.entry))))))
         .collect();
     let greatest_accepted = accepted.keys().next_back().copied().unwrap_or(0);
     let mirror = SnapshotMirror {

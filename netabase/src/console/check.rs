@@ -12,7 +12,7 @@ use super::filter::{Condition, Operator};
 use super::refused;
 use super::values::plain;
 use crate::error::Result;
-use crate::schema::{ValueType, lowercase, split_words};
+use crate::schema::{ValueType, ValueTypeInternal as _, lowercase, split_words};
 
 pub(super) struct Check<'m> {
     /// The names that lead to the field. Empty for the whole record.

@@ -7,7 +7,7 @@ use super::inputs::{ELEMENTS_MAX, Inputs, Slot, child, label};
 use super::layout::Site;
 use super::model::Model;
 use super::values::{json_lines, visible, whole};
-use crate::schema::ValueType;
+use crate::schema::{ValueType, ValueTypeInternal as _};
 
 /// A longer text gets a scroll bar.
 const ROWS_MAX: usize = 20;
@@ -78,7 +78,7 @@ impl Controls<'_> {
         html! {
             @match of.kind() {
                 _ if self.inputs.has(Slot::Json, path) => (self.json(of, path)),
-                ValueType::Option(_) | ValueType::Map(_) | ValueType::Other | ValueType::Named(..) => (self.json(of, path)),
+                _ => (self.json(of, path)),
                 ValueType::Bool => {
                     input.switch id=(id) type="checkbox" name=(name) value="true" checked[text == Some("true")] aria-label=(label);
                 }

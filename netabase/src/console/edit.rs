@@ -17,6 +17,7 @@ use super::refused;
 use super::values::json_lines;
 use crate::error::{Error, Result};
 use crate::handle::JsonQuery;
+use crate::schema::ValueTypeInternal as _;
 
 #[derive(Deserialize)]
 pub(super) struct Request {

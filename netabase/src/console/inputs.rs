@@ -14,7 +14,7 @@ use serde_json::{Map, Number, Value, json};
 use super::refused;
 use super::values::{is_hidden, json_line, json_lines, plain};
 use crate::error::{Error, Result};
-use crate::schema::ValueType;
+use crate::schema::{ValueType, ValueTypeInternal as _};
 
 /// A longer list is edited as JSON.
 const LISTED_MAX: usize = 50;
@@ -204,7 +204,7 @@ impl Inputs {
                 Some((name, None)) => name.as_str().into(),
                 None => return Err(expected("one of its variants")),
             },
-            ValueType::Option(_) | ValueType::Map(_) | ValueType::Other | ValueType::Named(..) => {
+            _ => {
                 return Err(wrong(path, "this field is missing"));
             }
         })

@@ -7,7 +7,7 @@ use super::refused;
 use super::values::short;
 use crate::error::Result;
 use crate::handle::{JsonQuery, JsonRecords};
-use crate::schema::{EXPIRY, IndexDescriptor, KeyForm, ValueType, is_same_word};
+use crate::schema::{EXPIRY, IndexDescriptor, KeyForm, ValueType, ValueTypeInternal as _, is_same_word};
 
 /// The name of the key among the indexes. No index can have it.
 pub(super) const KEY: &str = "(key)";

@@ -11,7 +11,7 @@ use super::references::References;
 use super::values::{number, short, visible, whole};
 use crate::error::Result;
 use crate::handle::JsonWrite;
-use crate::schema::ValueType;
+use crate::schema::{ValueType, ValueTypeInternal as _};
 
 const WRITES_MAX: usize = 20;
 

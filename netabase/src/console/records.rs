@@ -15,7 +15,7 @@ use super::term::{ALL_FIELDS, advice, scope};
 use super::values::{SHORT_ELEMENTS_MAX, counted, prose, short, visible};
 use crate::error::Result;
 use crate::handle::{JsonEntry, QueryPlan};
-use crate::schema::ValueType;
+use crate::schema::{ValueType, ValueTypeInternal as _};
 
 const PAGE_RECORDS: usize = 25;
 /// The plan counts no more rows than this, since an open page repeats it.

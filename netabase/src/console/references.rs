@@ -9,7 +9,7 @@ use super::model::{Index, Model};
 use super::values::{counted, list, short};
 use crate::error::Result;
 use crate::handle::JsonType;
-use crate::schema::{KeyForm, key_from_json, key_to_json};
+use crate::schema::{KeyForm, ValueTypeInternal as _, key_from_json, key_to_json};
 
 /// A page counts no more referring records than this, since it repeats that while it is open.
 const COUNTED_MAX: usize = 1_000;

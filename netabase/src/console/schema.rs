@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::filter::Filter;
 use super::layout::{Section, Site};
 use super::model::{Index, Model, Role};
-use crate::schema::ValueType;
+use crate::schema::{ValueType, ValueTypeInternal as _};
 
 pub(super) async fn show(site: Site) -> Response {
     let content = Model::all(site.records()).map(|models| {

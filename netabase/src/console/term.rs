@@ -8,7 +8,7 @@ use super::model::{Folding, Index, Model, Part, Role};
 use super::refused;
 use crate::error::Result;
 use crate::handle::JsonQuery;
-use crate::schema::{KeyForm, ValueType, key_from_json, key_from_text};
+use crate::schema::{KeyForm, ValueType, ValueTypeInternal as _, key_from_json, key_from_text};
 
 /// The scope of a search in all fields.
 pub(super) const ALL_FIELDS: &str = "*";

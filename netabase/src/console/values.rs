@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::schema::ValueType;
+use crate::schema::{ValueType, ValueTypeInternal as _};
 use maud::{Markup, html};
 use serde_json::Value;
 

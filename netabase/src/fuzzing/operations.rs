@@ -9,7 +9,7 @@ use super::oracle::{Oracle, PersonQuery, SampleWrite};
 use super::sample::{Note, Person, Sample, catalog, entry, execute, flush, open, record_id};
 use crate::command::{Action, Command, Entry, Outcome, Read, Refusal, Transaction};
 use crate::machine::{CommandAnswer, Flush, Machine, OpenTransaction, WriteReply, verify};
-use crate::schema::Record;
+use crate::schema::{QueryInternal as _, Record};
 use crate::storage::{Change, ChangePosition, Changes, Engine, MemoryEngine, RowsExt, View};
 
 /// Limits the time that one input takes.

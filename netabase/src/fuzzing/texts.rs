@@ -91,3 +91,20 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         [&[3, 0, length][..], &encoded].concat(),
     ]
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Random;
+
+    /// The fuzz target with random inputs. `NETABASE_TEXT_SEEDS` makes the run longer.
+    #[test]
+    fn random_contributions_cause_no_panic() {
+        let seeds = std::env::var("NETABASE_TEXT_SEEDS").map_or(5_000, |seeds| seeds.parse().expect("it is a number"));
+        for seed in 0..seeds {
+            let mut random = Random::new(seed);
+            let input: Vec<u8> = (0..random.index(300)).map(|_| random.below(256) as u8).collect();
+            let result = std::panic::catch_unwind(|| super::texts(&input));
+            assert!(result.is_ok(), "seed {seed}");
+        }
+    }
+}

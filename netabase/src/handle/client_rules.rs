@@ -10,7 +10,9 @@ use crate::client_server::{RuleRecords, Rules, ScopeLimits, ScopeRule, User, Wri
 use crate::collections::HashMap;
 use crate::error::Result;
 use crate::eventual::ScopeAccess;
-use crate::schema::{Agreed, IntoKey, Key, Query, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
+use crate::schema::{
+    Agreed, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, ScopeVtable, decode_all,
+};
 use crate::storage::View;
 
 /// The rules that say what clients may read and write, for [`Start::client_rules`]. Whatever no rule allows is denied.

@@ -13,9 +13,9 @@ use crate::cluster::{Invite, NetworkSource, Role, request_admission};
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
-use crate::network::Identity;
 #[cfg(not(feature = "discovery"))]
 use crate::network::Sockets;
+use crate::network::{DiscoveryInternal as _, Identity};
 #[cfg(feature = "paxos")]
 use crate::node::Tuning;
 use crate::schema::{Catalog, Schema};

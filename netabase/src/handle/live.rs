@@ -20,7 +20,7 @@ use super::watch::Source;
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
 use crate::event::Start;
-use crate::schema::{Plan, Query, Record, RecordOf, RecordVtable, Schema, Selector};
+use crate::schema::{Plan, Query, QueryInternal as _, Record, RecordOf, RecordVtable, Schema, Selector};
 use crate::storage::Change;
 use crate::tasks::time;
 

@@ -17,7 +17,7 @@ pub(super) use self::progress::Progress;
 pub(super) use self::publishing::start_publishing;
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
-use crate::network::{DhtHandle, Discovery, PublisherId, RunningDiscovery, ValueKey};
+use crate::network::{DhtHandle, Discovery, DiscoveryInternal as _, PublisherId, RunningDiscovery, ValueKey};
 use crate::schema::{Catalog, IntoKey, Key, RecordOf, Schema};
 
 /// How long a fetch takes at most, unless another timeout is set.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Answer, Netabase, Origin, Page, PageToken, QueryPlan, typed};
 use crate::error::{Error, Result};
-use crate::schema::{IntoKey, Key, Plan, Query, RecordOf, RecordVtable, Schema};
+use crate::schema::{IntoKey, Key, Plan, Query, QueryInternal as _, RecordOf, RecordVtable, Schema};
 use crate::storage::Preparation;
 use crate::tasks::time;
 

@@ -11,7 +11,7 @@ use super::{Answer, Netabase};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
-use crate::schema::{Plan, Query, RecordOf, RecordVtable, Schema};
+use crate::schema::{Plan, Query, QueryInternal as _, RecordOf, RecordVtable, Schema};
 
 #[cfg(feature = "client")]
 pub(super) use self::agreed::{CONFLICTS_MAX, remove_values, with_cascade};

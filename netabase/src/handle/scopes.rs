@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::Netabase;
 use super::origin::Origin;
-use crate::cluster::WriteRefusal;
 use crate::error::{Error, Result};
+use crate::eventual::WriteRefusal;
 use crate::eventual::{Device, Refused, ScopeState};
 use crate::schema::{IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
 

@@ -101,7 +101,7 @@ impl<S: Schema> Netabase<S> {
     pub fn start() -> Start<S> {
         #[cfg(not(feature = "paxos"))]
         const {
-            crate::schema::assert_only_eventual_records::<S>()
+            private_network::assert_only_eventual_records::<S>()
         };
         Start { options: Options { data_dir: "netabase-data".into(), ..Options::default() }, schema: PhantomData }
     }

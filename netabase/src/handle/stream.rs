@@ -18,7 +18,7 @@ use super::Netabase;
 use super::backend::Part;
 use super::origin::Origin;
 use crate::error::Result;
-use crate::schema::{Plan, Query, Record, RecordOf, RecordVtable, Schema};
+use crate::schema::{Plan, Query, QueryInternal as _, Record, RecordOf, RecordVtable, Schema};
 
 /// The records that a query selects, one after the other. Created by [`Netabase::stream`].
 ///

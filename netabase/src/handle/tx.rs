@@ -25,7 +25,8 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::read::{Page, PageToken};
 use crate::schema::{
-    Agreed, Generated, Generator, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, with_key,
+    Agreed, Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, apply_change,
+    with_key,
 };
 
 /// The reads and writes of a running transaction. [`Netabase::transaction`](crate::Netabase::transaction) passes it to

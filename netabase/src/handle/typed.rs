@@ -4,7 +4,7 @@ use super::Answer;
 use super::backend::Reads;
 use crate::read::typed::{decode_found, decode_values};
 use crate::read::{Page, PagePlan, PageToken, StoredType};
-use crate::schema::{IntoKey, Key, Query, RecordOf, Schema};
+use crate::schema::{IntoKey, Key, Query, QueryInternal as _, RecordOf, Schema};
 
 pub(super) fn get<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, key: &R::Key) -> Answer<Option<R>> {
     reads.get(StoredType::of::<S, R>(), key.to_bytes()).and_then(decode_found)

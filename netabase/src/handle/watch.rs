@@ -15,7 +15,7 @@ use super::change::{Change, Cursor};
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
 use crate::event::Start;
-use crate::schema::{Agreed, Plan, Query, Record, RecordOf, Schema};
+use crate::schema::{Agreed, Plan, Query, QueryInternal as _, Record, RecordOf, Schema};
 use crate::storage::ChangePosition;
 
 impl<S: Schema> Netabase<S> {

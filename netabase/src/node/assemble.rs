@@ -31,7 +31,7 @@ use crate::consensus::{
 use crate::directory::{FULL_BYTES, JOURNAL, check_store};
 use crate::error::{Error, Result, damaged_directory, lost_log_advice};
 use crate::machine::{Machine, Roster};
-use crate::network::{Identity, Network, NetworkEvent, NetworkLimits, Sockets};
+use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::schema::Catalog;
 use crate::storage::{Store, StoreError, StoreKind};
 use crate::sync::lock;

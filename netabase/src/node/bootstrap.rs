@@ -33,7 +33,7 @@ use crate::collections::{HashSet, SortedMap};
 use crate::consensus::{HeartbeatAnswer, HeartbeatRequest, limits_that_differ};
 use crate::error::{Error, Result};
 use crate::level::Level;
-use crate::network::{Access, Channel, Inbound, Network, NetworkEvent, RestrictedPeers};
+use crate::network::{Access, Channel, IdentityInternal as _, Inbound, Network, NetworkEvent, RestrictedPeers};
 use crate::schema::{Catalog, codec};
 
 /// The interval at which the other nodes are asked.

@@ -14,6 +14,8 @@ use crate::command::{VOTERS_MAX, entry_bytes_max};
 use crate::consensus::{CHECKPOINT_ROUNDS, OPEN_ROUNDS_MAX, Timing};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
+use crate::network::Channel;
+use crate::network::NetworkLimitsInternal as _;
 use crate::network::{ClusterId, NetworkLimits};
 use crate::schema::Catalog;
 use crate::storage::StoreKind;
@@ -112,7 +114,7 @@ impl Limits {
     /// Returns the size of the largest eventually consistent record that fits into the messages of a member. It may have been
     /// written while the limit was higher.
     pub(super) fn passed_on_bytes(self) -> usize {
-        self.record_bytes_max.max(NetworkLimits::default().sync_bytes_max / 2)
+        self.record_bytes_max.max(NetworkLimits::default().payload_bytes_max(Channel::Sync) / 2)
     }
 
     /// Raises the limits of the channels so that they fit the largest record of this schema.
@@ -120,14 +122,13 @@ impl Limits {
         let has_merged_fields = catalog.records().any(|(_, vtable)| vtable.merged.is_some());
         let merged_bytes_max = if has_merged_fields { MERGED_BYTES_MAX } else { 0 };
         let entry = entry_bytes_max(self.record_bytes_max) + MESSAGE_OVERHEAD_BYTES;
-        NetworkLimits {
+        let at_least = |channel, bytes: usize| bytes.max(configured.payload_bytes_max(channel));
+        configured
             // A promise may carry every open round.
-            paxos_bytes_max: configured.paxos_bytes_max.max(OPEN_ROUNDS_MAX * entry),
-            forward_bytes_max: configured.forward_bytes_max.max(2 * entry),
-            sync_bytes_max: configured.sync_bytes_max.max(2 * entry),
-            client_bytes_max: frame_bytes_max(self.record_bytes_max + merged_bytes_max),
-            ..configured
-        }
+            .with_payload_bytes_max(Channel::Paxos, at_least(Channel::Paxos, OPEN_ROUNDS_MAX * entry))
+            .with_payload_bytes_max(Channel::Forward, at_least(Channel::Forward, 2 * entry))
+            .with_payload_bytes_max(Channel::Sync, at_least(Channel::Sync, 2 * entry))
+            .with_payload_bytes_max(Channel::Client, frame_bytes_max(self.record_bytes_max + merged_bytes_max))
     }
 }
 

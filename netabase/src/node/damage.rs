@@ -15,7 +15,7 @@ use crate::directory::Disk;
 use crate::error::REPAIR_EVENTUAL;
 use crate::event::EventBus;
 use crate::eventual::EventualRecords;
-use crate::network::Identity;
+use crate::network::{Identity, IdentityInternal as _};
 use crate::storage::{Scrubbed, ScrubbedEngine, StoreError};
 use crate::sync::lock;
 use crate::tasks::{self, time, time::Instant};

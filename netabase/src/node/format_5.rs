@@ -28,7 +28,7 @@ use crate::cluster::{Epoch, Founder, Genesis, Incarnation, Round};
 use crate::collections::SortedMap;
 use crate::consensus::Installation;
 use crate::error::Result;
-use crate::network::{ClusterId, Identity};
+use crate::network::{ClusterId, Identity, IdentityInternal as _};
 use crate::schema::{Fingerprint, RecordId, codec};
 
 #[cfg(feature = "dht")]

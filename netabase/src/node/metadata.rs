@@ -20,7 +20,7 @@ use crate::cluster::{Admission, Genesis, Incarnation};
 use crate::command::VoteLogId;
 use crate::consensus::{LogOwner, OwnIncarnations};
 use crate::entropy;
-use crate::error::{Error, Result, damaged_directory};
+use crate::error::{Error, ErrorInternal as _, Result, damaged_directory};
 use crate::network::{ClusterId, Identity};
 use crate::schema::codec;
 

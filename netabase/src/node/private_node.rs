@@ -20,8 +20,10 @@ use crate::directory::Disk;
 use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::{EventualParts, EventualStore, MESSAGE_BYTES_MAX, Peers, StopOnDrop};
+use crate::network::NetworkLimitsInternal as _;
 #[cfg(feature = "dht")]
 use crate::network::Publisher;
+use crate::network::{Channel, NetworkKeyInternal as _};
 use crate::network::{ClusterId, Identity, Network, NetworkEvent, NetworkKey, NetworkLimits};
 use crate::schema::Catalog;
 use crate::sync::lock;
@@ -118,7 +120,7 @@ async fn open(
     if let NetworkSource::Sockets { listen, .. } = &network_source {
         twin::check(identity.peer_id(), &key, &peers, listen).await?;
     }
-    let network_limits = NetworkLimits { sync_bytes_max: MESSAGE_BYTES_MAX, ..network_limits };
+    let network_limits = network_limits.with_payload_bytes_max(Channel::Sync, MESSAGE_BYTES_MAX);
     let (network, events, driver) = network_source.start(&identity, peers, Some(key.clone()), network_limits).await?;
     let eventual = EventualStore::open(EventualParts {
         cluster: key.network_id(),
@@ -128,7 +130,7 @@ async fn open(
         disk: Arc::clone(&disk),
         network: network.clone(),
         peers: Peers::all(),
-        event_bus: Arc::clone(event_bus),
+        event_bus: Arc::clone(event_bus) as _,
     })?;
     tasks::spawn_local(driver);
     tasks::spawn_local(publish_refusals(network.clone(), Arc::clone(event_bus)));

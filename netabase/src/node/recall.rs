@@ -28,7 +28,7 @@ use crate::cluster::{
 use crate::collections::HashMap;
 use crate::consensus::{Addresses, HeartbeatAnswer, HeartbeatRequest, LocalStatus, Replica, member_id};
 use crate::error::Result;
-use crate::network::{Channel, Identity, Network, NetworkEvent};
+use crate::network::{Channel, Identity, IdentityInternal as _, Network, NetworkEvent};
 use crate::schema::codec;
 use crate::tasks;
 use crate::tasks::time::Instant;

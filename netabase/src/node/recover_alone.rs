@@ -30,7 +30,7 @@ use crate::cluster::{Founder, Genesis, Incarnation, Round, TemporaryNetworks};
 use crate::command::{BatchBuilder, Entry, EntryIds};
 use crate::consensus::{Addresses, Installation, member_id, voters_of};
 use crate::directory::check_store;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::{Machine, Roster};
 use crate::network::Identity;
 use crate::schema::{Catalog, codec};

@@ -21,7 +21,7 @@ use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
 use super::volume::{ReplacedStore, Volume};
 use crate::cluster::{Founder, Genesis, Incarnation};
 use crate::directory::{Directory, LOCK};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::eventual::EventualRecords;
 use crate::machine::{Machine, Roster, RoundSource};
 use crate::network::Identity;

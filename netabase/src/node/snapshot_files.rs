@@ -19,7 +19,7 @@ use super::format_5;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::consensus::{ExportedSnapshot, Incoming, Installation, SnapshotError, SnapshotFiles};
 use crate::directory::LOW_WATER_BYTES;
-use crate::error::{Error, Result, damaged_directory};
+use crate::error::{Error, ErrorInternal as _, Result, damaged_directory};
 use crate::machine::{CHUNK_BYTES, DurableState, Machine, Roster, RoundSource, SnapshotId, Versions};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Descriptor, codec};

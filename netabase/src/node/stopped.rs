@@ -25,9 +25,9 @@ use crate::cluster::Round;
 use crate::cluster::tool_message::StuckRecords;
 use crate::consensus::SalvagedLog;
 use crate::directory::{CHANGES, EVENTUAL, JOURNAL, LOCK, LOG, REDB};
-use crate::error::{Error, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
+use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
 use crate::machine::{Roster, Versions};
-use crate::network::{ClusterId, Identity};
+use crate::network::{ClusterId, Identity, IdentityInternal as _};
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
 use crate::storage::{
     Engine, FileLock, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine, Store, StoreError,

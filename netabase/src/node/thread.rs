@@ -419,7 +419,7 @@ async fn run(
             disk: volume.clone(),
             network: network.clone(),
             peers: Peers::of_cluster(replica.clone(), rules.is_none()),
-            event_bus: Arc::clone(event_bus),
+            event_bus: Arc::clone(event_bus) as _,
         })?;
         Ok((eventual.exchanged()?.records, StopOnDrop(eventual)))
     };

@@ -29,18 +29,15 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use redb::backends::FileBackend;
-
-pub(super) use self::store_directories::stores_in;
 use super::metadata::intact_metadata;
 use crate::consensus::LogFiles;
 use crate::directory::{CHANGES, Directory, Disk, EVENTUAL, JOURNAL, LOCK, LOG, REDB, sync_directory};
-use crate::error::{Error, Result};
+pub(super) use crate::directory::{FJALL, SLED, stores_in};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::RoundSource;
 use crate::storage::archive::{ArchiveError, ArchiveReader, RandomAccessFile};
 use crate::storage::{
-    CompactingEngine, Engine, MemoryEngine, RedbEngine, SpillingEngine, StoreError, StoreKind, file_backend,
-    open_database,
+    Engine, MemoryEngine, RedbEngine, SpillingEngine, StoreError, StoreKind, file_backend, open_database,
 };
 use crate::system;
 use crate::system::access::{create_private_directories, private_file};
@@ -124,11 +121,8 @@ const METADATA_FILE_NEW: &str = "node.new";
 pub(crate) const LOG_DAMAGED: &str = "log.redb.damaged";
 pub(crate) const JOURNAL_DAMAGED: &str = "log.journal.damaged";
 const REDB_REPLACED: &str = "store.redb.replaced";
-const REDB_COMPACT: &str = "store.redb.compact";
 const REDB_NEW: &str = "store.redb.new";
-pub(super) const SLED: &str = "store.sled";
 const SLED_NEW: &str = "store.sled.new";
-pub(super) const FJALL: &str = "store.fjall";
 const FJALL_NEW: &str = "store.fjall.new";
 /// The snapshot from which a store in memory is loaded.
 pub(super) const MEMORY: &str = "store.snapshot";
@@ -139,83 +133,27 @@ pub(crate) const MARKER: &str = "install";
 /// The name of the records by the name of their [`StoreKind`], including kinds that this program was built without.
 const STORES: [(&str, &str); 3] = [("Redb", REDB), ("Sled", SLED), ("Fjall", FJALL)];
 
-impl Directory {
-    /// Fails if the records are in a store of another kind. Otherwise an empty store would be created next to it.
-    fn check_kind(&self, kind: StoreKind) -> Result<()> {
-        let kind = format!("{kind:?}");
-        match STORES.iter().find(|(other, name)| *other != kind && !self.stores(name).is_empty()) {
-            None => Ok(()),
-            Some((other, name)) => Err(self.with_path(Error::DataDirectory {
-                reason: format!(
-                    "its records are in `{name}`, of `StoreKind::{other}`, but it was opened with `StoreKind::{kind}`: \
-                     start it with `StoreKind::{other}`"
-                ),
-            })),
-        }
+/// Fails if the records are in a store of another kind. Otherwise an empty store would be created next to it.
+fn check_kind(directory: &Directory, kind: StoreKind) -> Result<()> {
+    let kind = format!("{kind:?}");
+    match STORES.iter().find(|(other, name)| *other != kind && !directory.stores(name).is_empty()) {
+        None => Ok(()),
+        Some((other, name)) => Err(directory.with_path(Error::DataDirectory {
+            reason: format!(
+                "its records are in `{name}`, of `StoreKind::{other}`, but it was opened with `StoreKind::{kind}`: \
+                 start it with `StoreKind::{other}`"
+            ),
+        })),
     }
+}
 
-    fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        match fs::read(self.file(name)) {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::storage(format!("{} cannot be read", self.file(name).display()), error)),
-        }
+fn open_memory(directory: &Directory) -> Result<Arc<dyn Engine>, StoreError> {
+    let engine = Arc::new(MemoryEngine::default());
+    if directory.file(MEMORY).try_exists()? {
+        let file = OpenOptions::new().read(true).write(true).open(directory.file(MEMORY))?;
+        load_snapshot(&engine, &file_backend(file)?)?;
     }
-
-    fn open_or_create(&self, name: &str) -> Result<FileBackend, StoreError> {
-        file_backend(private_file().create(true).truncate(false).open(self.file(name))?)
-    }
-
-    /// Does nothing if the file does not exist.
-    fn rename(&self, name: &str, renamed: &str, failure: &str) -> Result<()> {
-        self.watched.forget(name);
-        match fs::rename(self.file(name), self.file(renamed)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::storage(failure, error)),
-            _ => Ok(()),
-        }
-    }
-
-    fn remove(&self, name: &str) -> Result<()> {
-        match fs::remove_file(self.file(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(Error::storage(format!("{} cannot be removed", self.file(name).display()), error))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Replaces a small file, atomically and durably.
-    fn replace(&self, name: &str, new: &str, bytes: &[u8]) -> Result<()> {
-        let write = || -> std::io::Result<()> {
-            let new = self.file(new);
-            let mut file = private_file().create(true).truncate(true).open(&new)?;
-            file.write_all(bytes)?;
-            file.sync_all()?;
-            fs::rename(&new, self.file(name))
-        };
-        write().map_err(|error| {
-            Error::storage(
-                format!("{} cannot be written: check the disk and the permissions", self.path.display()),
-                error,
-            )
-        })?;
-        sync_directory(&self.path)
-    }
-
-    pub(crate) fn open_redb(&self) -> Result<Arc<CompactingEngine>, StoreError> {
-        let engine = self.open_redb_file([REDB, REDB_COMPACT])?;
-        self.store.set(&engine);
-        Ok(engine)
-    }
-
-    fn open_memory(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        let engine = Arc::new(MemoryEngine::default());
-        if self.file(MEMORY).try_exists()? {
-            let file = OpenOptions::new().read(true).write(true).open(self.file(MEMORY))?;
-            load_snapshot(&engine, &file_backend(file)?)?;
-        }
-        Ok(engine)
-    }
+    Ok(engine)
 }
 
 impl Volume for Directory {
@@ -269,7 +207,7 @@ impl Volume for Directory {
     }
 
     fn open_store(&self, kind: StoreKind) -> Result<Arc<dyn Engine>> {
-        self.check_kind(kind)?;
+        check_kind(self, kind)?;
         if kind != StoreKind::Memory {
             self.remove(IN_MEMORY)?;
         } else if !self.file(IN_MEMORY).exists() {
@@ -278,11 +216,12 @@ impl Volume for Directory {
 
         let engine: Result<Arc<dyn Engine>, StoreError> = match kind {
             StoreKind::Redb => self.open_redb().map(|engine| engine as _),
-            StoreKind::Memory => self.open_memory(),
+            StoreKind::Memory => open_memory(self),
             #[cfg(feature = "sled")]
             StoreKind::Sled => self.open_sled(&self.store_in_use(SLED)),
             #[cfg(feature = "fjall")]
             StoreKind::Fjall => self.open_fjall(&self.store_in_use(FJALL)),
+            other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
         };
         self.watch_store_directories();
 
@@ -328,6 +267,7 @@ impl Volume for Directory {
             StoreKind::Sled => self.open_sled(&self.file(SLED_NEW)),
             #[cfg(feature = "fjall")]
             StoreKind::Fjall => self.open_fjall(&self.file(FJALL_NEW)),
+            other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
         };
         Ok(Some(engine.map_err(StoreError::into_error)?))
     }
@@ -341,6 +281,7 @@ impl Volume for Directory {
             StoreKind::Sled => (self.file(SLED_NEW), self.file(&format!("{SLED}.{round:020}"))),
             #[cfg(feature = "fjall")]
             StoreKind::Fjall => (self.file(FJALL_NEW), self.file(&format!("{FJALL}.{round:020}"))),
+            other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
         };
         let _ = round;
         // Stop compaction first: its copy of the old store must not replace the new one.
@@ -436,6 +377,5 @@ fn archive_name(cluster: &str) -> String {
     format!("left-{cluster}")
 }
 
-mod store_directories;
 #[cfg(test)]
 mod tests;

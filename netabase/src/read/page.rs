@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::typed::decode_values;
 use crate::error::{Error, Result};
-use crate::schema::{After, IndexId, Key, Plan, Query, Record, RecordId, RecordOf, Schema, Selector, codec};
+use crate::schema::{
+    After, IndexId, Key, Plan, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema, Selector, codec,
+};
 
 /// The size of a page if the query has no limit.
 const PAGE_RECORDS: usize = 100;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Page, PagePlan, PageToken};
 use crate::error::Result;
-use crate::schema::{IntoKey, Key, Query, Record, RecordId, RecordOf, Schema};
+use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema};
 use crate::storage::{RowsExt, groups};
 
 pub(crate) fn decode_found<R: Record>(value: Option<Bytes>) -> Result<Option<R>> {

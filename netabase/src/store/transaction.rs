@@ -12,7 +12,9 @@ use crate::error::{Error, Result};
 use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
 use crate::read::{Page, PageToken, typed};
-use crate::schema::{Generated, Generator, IntoKey, Key, Query, RecordId, RecordOf, Schema, apply_change, with_key};
+use crate::schema::{
+    Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, apply_change, with_key,
+};
 use crate::storage::{Draft, RowsExt};
 
 /// A running transaction of a [`Store`]: it reads its own writes, and others see them only after it has committed.

@@ -25,7 +25,7 @@ pub use self::devices::Device;
 use self::network::TestNetwork;
 pub use self::setup::Setup;
 #[cfg(test)]
-use super::fabric::Fabric;
+use super::Fabric;
 use super::volume::Disks;
 use super::{ForgetfulDisk, Unsynced, note};
 use crate::client_server::Rules;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::own_process::in_own_process;
+use super::in_own_process;
 
 static PANICS: AtomicUsize = AtomicUsize::new(0);
 

@@ -21,56 +21,38 @@
 //! - [`cut_connections_after`](Cluster::cut_connections_after) works over sockets only. [`SlowLink`] has this fault and a
 //!   limited bandwidth for private networks.
 
-#[cfg(feature = "paxos")]
 mod check;
-#[cfg(feature = "paxos")]
 mod cluster;
-mod disk;
-#[cfg(feature = "native")]
-#[cfg_attr(not(all(test, feature = "paxos")), allow(dead_code, reason = "tests of this crate use all of it"))]
-mod fabric;
+mod fabric_nodes;
 #[cfg(test)]
 pub(crate) mod fixture;
-#[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod hostile;
-#[cfg(all(test, feature = "paxos"))]
+#[cfg(test)]
 pub(crate) mod isolated;
 pub mod linearize;
-#[cfg(feature = "paxos")]
-mod own_process;
-#[cfg(feature = "paxos")]
 mod simulation;
-#[cfg(feature = "native")]
 mod slow_link;
-#[cfg(feature = "paxos")]
 mod volume;
 
-#[cfg(feature = "paxos")]
 pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};
-pub use disk::{ForgetfulDisk, Unsynced};
-#[cfg(feature = "paxos")]
-pub use fabric::Traffic;
-#[cfg(feature = "paxos")]
 #[doc(hidden)]
-pub use own_process::in_own_process;
-#[cfg(feature = "paxos")]
+pub use netabase_base::testing::in_own_process;
+pub use netabase_network::testing::Traffic;
+pub use netabase_store::testing::{ForgetfulDisk, Unsynced};
 pub use simulation::{Run, Simulation, fault, limit_batches, note, now, spawn};
-#[cfg(feature = "native")]
 pub use slow_link::SlowLink;
-#[cfg(any(all(test, feature = "paxos"), feature = "fuzzing"))]
-pub(crate) use volume::Disks;
 
 pub use crate::clock::skew_clock;
-#[cfg(feature = "paxos")]
 pub use crate::eventual::keep_tombstones;
-#[cfg(feature = "testing")]
 #[doc(hidden)]
 pub use crate::level::pretend_later_release;
 pub use crate::simulated::Random;
-#[cfg(all(test, feature = "paxos"))]
-pub(crate) use {
-    disk::Fuse,
-    fabric::{Fabric, PassingMessage},
-    volume::MountedDisks,
-};
+
+pub(crate) use fabric_nodes::temporary_networks;
+pub(crate) use netabase_network::testing::{Fabric, PassingMessage};
+pub(crate) use netabase_store::testing::{ForgetfulDiskInternal, Fuse};
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use volume::{Disks, open_log};
+#[cfg(test)]
+pub(crate) use {fabric_nodes::node_parts, netabase_base::testing::follow_paused_clock};

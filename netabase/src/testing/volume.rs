@@ -9,15 +9,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use netabase_store::testing::{Folder, Names};
+
 use self::site::{DiskSite, SpillSite};
-use super::Random;
-use super::disk::Fuse;
+use super::Fuse;
 use super::{ForgetfulDisk, Unsynced};
 use crate::consensus::LogFiles;
 use crate::directory::{Disk, EVENTUAL, REDB as STORE, ReserveFile};
-#[cfg(any(feature = "fjall", feature = "sled"))]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::node::{
     MARKER, METADATA_COPY, METADATA_FILE, ReplacedStore, SnapshotFile, Volume, intact_metadata, load_snapshot,
 };
@@ -26,6 +25,7 @@ use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, MemoryEngine, OverflowFile, RedbEngine,
     SpillingEngine, StoreError, StoreKind, check_small_file, prefer_newest_commit,
 };
+use crate::testing::ForgetfulDiskInternal as _;
 
 /// The files of a node: the node metadata file and the marker of a snapshot installation, which are replaced
 /// atomically, the disk of the log, and a directory with all other files.
@@ -52,56 +52,12 @@ struct Files {
     compaction: CompactLimits,
 }
 
-type Names = BTreeMap<&'static str, ForgetfulDisk>;
-
-/// A directory of named files, with all its states since the last sync.
-#[derive(Debug)]
-struct Folder {
-    names: Names,
-    synced: Names,
-    between: Vec<Names>,
-}
-
 const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
 const STORE_COMPACT: &str = "store.redb.compact";
 const STORE_NEW: &str = "store.redb.new";
 const STORE_REPLACED: &str = "store.redb.replaced";
 /// The snapshot from which a store in memory starts.
 const MEMORY: &str = "store.snapshot";
-
-impl Folder {
-    fn new() -> Self {
-        let names = Names::from([(STORE, ForgetfulDisk::new())]);
-        Folder { synced: names.clone(), names, between: Vec::new() }
-    }
-
-    fn change(&mut self, change: impl FnOnce(&mut Names)) {
-        self.between.push(self.names.clone());
-        change(&mut self.names);
-    }
-
-    fn sync(&mut self) {
-        self.synced = self.names.clone();
-        self.between.clear();
-    }
-
-    fn power_cut(&mut self, unsynced: Unsynced) {
-        match unsynced {
-            Unsynced::Lost => self.names = self.synced.clone(),
-            Unsynced::Kept => {}
-            Unsynced::Torn { seed } => {
-                let chosen = Random::new(seed).index(self.between.len() + 1);
-                if let Some(names) = self.between.get(chosen) {
-                    self.names = names.clone();
-                }
-            }
-        }
-        for disk in self.names.values_mut() {
-            *disk = disk.power_cut(unsynced);
-        }
-        self.sync();
-    }
-}
 
 impl Disks {
     /// Returns other disks with the same content, like a copy of the directory. The node must not be running.
@@ -115,14 +71,14 @@ impl Disks {
         into.unusable_log = files.unusable_log.as_ref().map(ForgetfulDisk::copy);
         into.log = files.log.as_ref().map(ForgetfulDisk::copy);
         into.left = files.left.iter().map(|(name, disk)| (name.clone(), disk.copy())).collect();
-        into.folder = Folder { synced: copied.clone(), names: copied, between: Vec::new() };
+        into.folder = Folder::new(copied);
         into.compaction = files.compaction;
         drop(into);
         copy
     }
 
     pub(crate) fn new() -> Self {
-        let folder = Folder::new();
+        let folder = Folder::new(Names::from([(STORE, ForgetfulDisk::new())]));
         let files = Files {
             cuts: 0,
             small: BTreeMap::new(),
@@ -172,12 +128,6 @@ impl Disks {
 
     pub(crate) fn lose_log(&self) {
         self.files().log = None;
-    }
-
-    /// Sets the limits for compaction. They apply when the store is opened the next time.
-    #[cfg_attr(not(test), expect(dead_code, reason = "tests of this crate use it"))]
-    pub(crate) fn compact_at(&self, limits: CompactLimits) {
-        self.files().compaction = limits;
     }
 
     /// Refuses new markers as if the disk were full; `false` ends this.
@@ -325,7 +275,7 @@ impl Volume for MountedDisks {
             let log = files.log.clone().unwrap_or_else(|| files.new_disk());
             files.log.insert(log).clone()
         };
-        log.open_log()
+        open_log(&log)
     }
 
     fn rename_unusable_log(&self) -> Result<()> {
@@ -359,10 +309,7 @@ impl Volume for MountedDisks {
                 }
                 Ok(Arc::new(engine))
             }
-            #[cfg(feature = "sled")]
-            StoreKind::Sled => Err(needs_directory("sled")),
-            #[cfg(feature = "fjall")]
-            StoreKind::Fjall => Err(needs_directory("fjall")),
+            other => Err(needs_directory(other)),
         }
     }
 
@@ -412,10 +359,7 @@ impl Volume for MountedDisks {
         match kind {
             StoreKind::Redb => Ok(Some(Arc::new(RedbEngine::open_backend(disk).map_err(StoreError::into_error)?))),
             StoreKind::Memory => Ok(None),
-            #[cfg(feature = "sled")]
-            StoreKind::Sled => Err(needs_directory("sled")),
-            #[cfg(feature = "fjall")]
-            StoreKind::Fjall => Err(needs_directory("fjall")),
+            other => Err(needs_directory(other)),
         }
     }
 
@@ -459,6 +403,12 @@ impl Volume for MountedDisks {
     }
 }
 
+/// Opens the files of a log that is on this disk.
+pub(crate) fn open_log(disk: &ForgetfulDisk) -> Result<LogFiles, StoreError> {
+    let database = crate::storage::open_database(disk.clone())?;
+    Ok(LogFiles { database, journal: Arc::new(disk.journal()) })
+}
+
 impl Disk for MountedDisks {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
         let check = |file: RandomAccessFile| {
@@ -494,8 +444,8 @@ impl Disk for MountedDisks {
     }
 }
 
-#[cfg(any(feature = "fjall", feature = "sled"))]
-fn needs_directory(engine: &str) -> Error {
+fn needs_directory(kind: StoreKind) -> Error {
+    let engine = format!("{kind:?}").to_lowercase();
     Error::Configuration {
         option: "store",
         reason: format!(

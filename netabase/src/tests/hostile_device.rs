@@ -1,21 +1,20 @@
 //! A device that sends anything. It must change nothing that the rules forbid, and learn nothing about other scopes.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
-use super::message::{Answer, Known, Request, Standing};
-use super::{Decision, ScopeId, Slot, Upload, WriterSecret};
 use crate::cluster::client_message::{self, Hello, ServerError, Welcome};
-use crate::eventual::local_copy::{CopyRole, LocalCopy};
-use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, Vector, WriterId};
+use crate::eventual::ScopeId;
+use crate::eventual::device_protocol::{
+    Answer, Content, Contribution, Decision, Generation, HybridTime, Known, Request, Row, Slot, Standing, Timestamp,
+    Upload, Vector, WriterId, WriterSecret,
+};
 use crate::network::{Channel, Network, NetworkEvent};
 use crate::schema::merge::{self, JoinedFields, OwnWrite};
 use crate::schema::{Catalog, Key as _, RecordId, codec};
-use crate::storage::MemoryEngine;
 use crate::testing::{Cluster, Random, Simulation};
 use crate::{
     AgreedRecords, ClientRules, Counter, NetabaseSchema, Record, Result, Role, ScopeAccess, Set, Text, WriteRefusal,
@@ -269,28 +268,6 @@ fn small_changes_to_a_large_record_get_a_limited_share_of_the_member() {
         assert!(matches!(&answer, Answer::Decided(decided) if decided.decisions.len() == 2), "{answer:?}");
         cluster.shutdown().await
     });
-}
-
-#[test]
-fn a_member_that_repeats_a_write_for_its_scope_does_not_beat_the_next_one() -> Result<()> {
-    let first = HybridTime::of_clock(clock::now_ms());
-    for writer in [1, u64::MAX / 2, u64::MAX - (1 << 50)].map(WriterId) {
-        let copy = LocalCopy::open(Arc::new(MemoryEngine::default()), &Catalog::of::<Tally>()?, usize::MAX)?;
-        let mut copy = copy.with_role(CopyRole::Member);
-        let mut batch = copy.begin();
-        for sequence in 1..=20 {
-            let written = tally(OWN, 0, &sequence.to_string());
-            let value = merge::plain(&written.__encode()?.into()).expect("it has plain fields");
-            let content = Content::PlainFields { generation: Generation::default(), value };
-            let timestamp = Timestamp { time: HybridTime(first.0 + sequence), writer };
-            let row =
-                Row::new(RecordId::named(Tally::NAME), written.key().to_bytes().into(), timestamp, sequence, content);
-            assert_eq!(batch.merge(&row)?, Ok(true));
-        }
-        let repeated = batch.install()?.pop().expect("the member has repeated the writes");
-        assert!(repeated.timestamp.writer > writer && repeated.timestamp.time.0 == first.0 + 20, "{repeated:?}");
-    }
-    Ok(())
 }
 
 #[test]

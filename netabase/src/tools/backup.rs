@@ -12,7 +12,7 @@ use super::Inspector;
 use super::survey::Survey;
 use crate::client::Shared;
 use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::handle::Backup;
 use crate::network::Identity;
 use crate::node::backup::{self, BackupParts, BackupStream, PartialBackup};

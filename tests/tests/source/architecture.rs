@@ -2,17 +2,16 @@
 //!
 //! `netabase/docs/architecture.md` lists the main modules in an order that the table below must allow.
 
+mod files;
 mod source;
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
-use source::{Source, modules_declared, test_modules_declared};
+pub(super) use files::{display_path, is_test_file, library_files, module_path, root, test_files};
+use files::{is_target, read, rust_files, workspace_files};
+use source::{Source, modules_declared};
 
-/// For each module of `netabase/src`, the modules that it may use in addition to `USED_BY_ALL`.
+/// For each module of the library, the modules that it may use in addition to `USED_BY_ALL`.
 const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("batch_size", &["simulated"]),
     ("clock", &["simulated"]),
@@ -82,19 +81,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ),
     (
         "eventual",
-        &[
-            "clock",
-            "cluster",
-            "entropy",
-            "schema",
-            "command",
-            "storage",
-            "machine",
-            "network",
-            "directory",
-            "event",
-            "tasks",
-        ],
+        &["clock", "entropy", "schema", "command", "storage", "machine", "network", "directory", "event", "tasks"],
     ),
     (
         "node",
@@ -190,9 +177,12 @@ const BANNED: &[(&str, &str)] = &[
 
 /// Files that may call `thread::sleep`, each with the reason.
 const SLEEP_ALLOWED: &[(&str, &str)] = &[
-    ("netabase/src/schema/recheck.rs", "lets the clock advance between two calls of a default"),
-    ("netabase/src/storage/fjall.rs", "polls the threads of fjall, which do not report when they have finished"),
-    ("netabase/src/tasks/native.rs", "polls for closed files, and for room in the queue of the log"),
+    ("netabase/crates/schema/src/schema/recheck.rs", "lets the clock advance between two calls of a default"),
+    (
+        "netabase/crates/store/src/storage/fjall.rs",
+        "polls the threads of fjall, which do not report when they have finished",
+    ),
+    ("netabase/crates/base/src/tasks/native.rs", "polls for closed files, and for room in the queue of the log"),
     ("tests/src/processes.rs", "polls another process, with a deadline"),
     ("tests/src/processes/dht.rs", "polls another process, with a deadline"),
     ("tests/src/processes/acknowledged.rs", "polls the output of other processes, with a deadline"),
@@ -212,19 +202,22 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
 
 /// Files that may read the system clock, each with the reason. A clock can be set back, so no order may depend on it.
 const CLOCK_ALLOWED: &[(&str, &str)] = &[
-    ("netabase/src/clock.rs", "reads the system clock for the files below"),
-    ("netabase/src/eventual/future_rows.rs", "the first protocol level refuses rows from the future"),
-    ("netabase/src/eventual/scopes/serve.rs", "tells devices the time, so that they upload no row from the future"),
+    ("netabase/crates/base/src/clock.rs", "reads the system clock for the files below"),
+    ("netabase/crates/sync/src/eventual/future_rows.rs", "the first protocol level refuses rows from the future"),
+    (
+        "netabase/crates/sync/src/eventual/scopes/serve.rs",
+        "tells devices the time, so that they upload no row from the future",
+    ),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
     ("netabase/src/testing/simulation.rs", "gives tests the virtual time"),
-    ("netabase/src/simulated.rs", "replaces the system clock in a simulation"),
-    ("netabase/src/schema/key/std_time.rs", "encodes a `SystemTime` as a key, and reads no clock"),
+    ("netabase/crates/base/src/simulated.rs", "replaces the system clock in a simulation"),
+    ("netabase/crates/schema/src/schema/key/std_time.rs", "encodes a `SystemTime` as a key, and reads no clock"),
     (
-        "netabase/src/command/entry.rs",
+        "netabase/crates/store/src/command/entry.rs",
         "an id contains its creation time as information for people; its random part makes it unique",
     ),
-    ("netabase/src/schema/expiry.rs", "only the type of a field, whose value comes from the user"),
-    ("netabase/src/storage/view.rs", "hides expired records from readers; `apply` reads all rows"),
+    ("netabase/crates/schema/src/schema/expiry.rs", "only the type of a field, whose value comes from the user"),
+    ("netabase/crates/store/src/storage/view.rs", "hides expired records from readers; `apply` reads all rows"),
     ("netabase/src/new_uuid.rs", "the time only sorts the keys; their random part makes them unique"),
     ("netabase/src/store/expire.rs", "a store without a node has no other clock"),
     ("netabase/src/consensus/member/answer.rs", "voters report their time, which decides when records expire"),
@@ -233,21 +226,21 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
         "the leader compares the clocks of a majority; `apply` uses only the time in the log",
     ),
     (
-        "netabase/src/eventual/local_copy.rs",
+        "netabase/crates/sync/src/eventual/local_copy.rs",
         "the last write wins by the clocks, but a write always has a greater time than the one that it replaces",
     ),
     (
-        "netabase/src/network/discovery/dht/requests.rs",
+        "netabase/crates/network/src/network/discovery/dht/requests.rs",
         "published records expire a day after they were signed, on nodes that have nothing else in common",
     ),
-    ("netabase/src/network/discovery/dht/node.rs", "removes these records"),
+    ("netabase/crates/network/src/network/discovery/dht/node.rs", "removes these records"),
     ("netabase/src/handle/published/publishing.rs", "signs these records with the time"),
     ("netabase/src/handle/published/content.rs", "hides published records with a `ttl` that have expired"),
     ("netabase/src/coordination.rs", "sets the end of a lease; fencing does not depend on it"),
-    ("netabase/src/network/peer_limits.rs", "refuses connections with an expired shared invite"),
+    ("netabase/crates/network/src/network/peer_limits.rs", "refuses connections with an expired shared invite"),
     ("netabase/src/node/manage.rs", "reports the time, so that the doctor finds a wrong clock"),
     ("netabase/src/tools/survey.rs", "compares that time with its own"),
-    ("netabase/src/entropy.rs", "a fallback for systems without a random number generator"),
+    ("netabase/crates/base/src/entropy.rs", "a fallback for systems without a random number generator"),
     ("netabase/src/consensus/member/membership.rs", "the member that receives an invite checks whether it has expired"),
     (
         "netabase/src/cluster/invite.rs",
@@ -258,11 +251,11 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
 #[test]
 fn modules_use_only_allowed_modules() {
     let mut violations = Vec::new();
-    let sources = root().join("netabase/src");
-    let tests = test_files(&rust_files(&sources));
-    for path in rust_files(&sources).into_iter().filter(|path| !tests.contains(path)) {
+    let files = library_files();
+    let tests = test_files(&files);
+    for path in files.into_iter().filter(|path| !tests.contains(path)) {
         let source = read(&path);
-        violations.extend(forbidden_uses(&module_path(&sources, &path), &source, &display_path(&path)));
+        violations.extend(forbidden_uses(&module_path(&path), &source, &display_path(&path)));
     }
     assert_none(violations);
 }
@@ -282,9 +275,9 @@ fn no_banned_name_is_used() {
 #[test]
 fn only_listed_files_read_the_system_clock() {
     let mut violations = Vec::new();
-    let files = rust_files(&root().join("netabase/src"));
+    let files = library_files();
     let tests = test_files(&files);
-    for path in files.into_iter().filter(|path| !is_test_file(path) && !tests.contains(path)) {
+    for path in files.into_iter().filter(|path| !is_test_file(path) && !tests.contains(path) && !is_target(path)) {
         let names_a_clock =
             read(&path).all_paths().iter().any(|path| path.iter().any(|part| part == "SystemTime" || part == "clock"));
         let display_path = display_path(&path);
@@ -299,7 +292,7 @@ fn only_listed_files_read_the_system_clock() {
 #[test]
 fn only_tests_call_unwrap() {
     let mut violations = Vec::new();
-    for folder in ["netabase/src", "netabase/cli/src", "netabase-macros/src", "examples/src"] {
+    for folder in ["netabase/src", "netabase/crates", "netabase/cli/src", "netabase-macros/src", "examples/src"] {
         let files = rust_files(&root().join(folder));
         let tests = test_files(&files);
         for path in files.into_iter().filter(|path| !is_test_file(path) && !tests.contains(path)) {
@@ -430,101 +423,4 @@ fn banned_names(source: &Source, file: &str) -> Vec<String> {
 
 pub(super) fn assert_none(violations: Vec<String>) {
     assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
-}
-
-pub(super) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are in a folder of the workspace")
-}
-
-pub(super) fn display_path(path: &Path) -> String {
-    path.strip_prefix(root()).unwrap_or(path).display().to_string().replace('\\', "/")
-}
-
-fn read(path: &Path) -> Source {
-    let text = fs::read_to_string(path).expect("the listed file can be read");
-    Source::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", display_path(path)))
-}
-
-/// Returns all Rust files of the workspace that Cargo builds, so not the files of the compile-fail tests.
-fn workspace_files() -> Vec<PathBuf> {
-    let folders = ["netabase", "netabase-macros", "tests", "ui-tests/src", "ui-tests/tests", "examples"];
-    let mut files: Vec<PathBuf> = folders.iter().flat_map(|folder| rust_files(&root().join(folder))).collect();
-    files.sort();
-    files
-}
-
-pub(super) fn rust_files(folder: &Path) -> Vec<PathBuf> {
-    files(folder, &["rs"])
-}
-
-/// Returns the files with these extensions in the folder, at any depth, without those of builds.
-fn files(folder: &Path, extensions: &[&str]) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    let Ok(entries) = fs::read_dir(folder) else { return found };
-    for entry in entries {
-        let path = entry.expect("the folder can be read").path();
-        if path.is_dir() {
-            if path.file_name().is_some_and(|name| name != "target") {
-                found.extend(files(&path, extensions));
-            }
-        } else if path.extension().is_some_and(|extension| extensions.iter().any(|wanted| extension == *wanted)) {
-            found.push(path);
-        }
-    }
-    found.sort();
-    found
-}
-
-/// Returns whether Cargo compiles a crate that starts with this file.
-fn is_target(path: &Path) -> bool {
-    let Some(folder) = path.parent() else { return false };
-    let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let in_package = |folder: &Path| folder.parent().is_some_and(|package| package.join("Cargo.toml").exists());
-    match name(folder).as_str() {
-        "tests" | "benches" if in_package(folder) => true,
-        "src" if in_package(folder) => {
-            ["lib.rs", "main.rs"].contains(&name(path).as_str()) || named_in_manifest(folder, path)
-        }
-        "bin" => true,
-        _ if name(path) == "main.rs"
-            && folder.parent().is_some_and(|tests| name(tests) == "tests" && in_package(tests)) =>
-        {
-            true
-        }
-        _ => folder.ancestors().find(|folder| name(folder) == "src").is_some_and(|src| named_in_manifest(src, path)),
-    }
-}
-
-fn named_in_manifest(src: &Path, path: &Path) -> bool {
-    let Some(package) = src.parent() else { return false };
-    let Ok(manifest) = fs::read_to_string(package.join("Cargo.toml")) else { return false };
-    let Ok(relative) = path.strip_prefix(package) else { return false };
-    manifest.contains(&format!("path = \"{}\"", relative.display()))
-}
-
-/// `netabase/src/storage/redb.rs` -> `storage::redb`.
-fn module_path(sources: &Path, path: &Path) -> Vec<String> {
-    let relative = path.strip_prefix(sources).unwrap_or(path).with_extension("");
-    let mut parts: Vec<String> = relative.iter().map(|part| part.to_string_lossy().into_owned()).collect();
-    if parts.last().is_some_and(|last| last == "mod") {
-        parts.pop();
-    }
-    parts
-}
-
-/// Returns the files that are compiled only for tests.
-pub(super) fn test_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
-    let mut found = BTreeSet::new();
-    let mut open: Vec<PathBuf> =
-        files.iter().flat_map(|path| test_modules_declared(&read(path), path, is_target(path))).collect();
-    while let Some(path) = open.pop() {
-        if path.exists() && found.insert(path.clone()) {
-            open.extend(modules_declared(&read(&path), &path, false));
-        }
-    }
-    found
-}
-
-pub(super) fn is_test_file(path: &Path) -> bool {
-    path.iter().any(|part| part == "tests" || part == "tests.rs")
 }

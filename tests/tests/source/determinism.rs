@@ -1,6 +1,6 @@
 //! Checks that the code of nodes and clients uses nothing that a simulation cannot repeat.
 
-use crate::architecture::{assert_none, display_path, is_test_file, root, rust_files, test_files};
+use crate::architecture::{assert_none, display_path, is_test_file, library_files, module_path, test_files};
 
 /// The modules that run in a simulation, and decide when something happens.
 const SIMULATED: &[&str] =
@@ -23,11 +23,10 @@ const BANNED: &[(&str, &str)] = &[
 
 #[test]
 fn nodes_and_clients_use_only_what_a_simulation_replaces() {
-    let sources = root().join("netabase/src");
-    let files = rust_files(&sources);
+    let files = library_files();
     let (tests, mut violations) = (test_files(&files), Vec::new());
     for path in files.iter().filter(|path| !is_test_file(path) && !tests.contains(*path)) {
-        let is_in = |module: &&str| path.with_extension("").starts_with(sources.join(module));
+        let is_in = |module: &&str| module_path(path)[0] == *module;
         if SIMULATED.iter().any(is_in) && !path.ends_with("fuzz.rs") {
             let text = std::fs::read_to_string(path).expect("a source file is text");
             violations.extend(find_violations(&text).iter().map(|found| format!("{}: {found}", display_path(path))));

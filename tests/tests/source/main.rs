@@ -3,4 +3,5 @@
 mod architecture;
 mod determinism;
 mod licences;
+mod log_targets;
 mod manual;

@@ -46,7 +46,7 @@ fn examples_have_no_hidden_lines() {
 
 #[test]
 fn the_named_source_files_exist() {
-    let exists = |file: &str| root().join("netabase/src").join(file).exists() || root().join(file).exists();
+    let exists = |file: &str| netabase_tests::library::source_file(file).is_some() || root().join(file).exists();
     for name in ["paths.md", "architecture.md", "dependencies.md"] {
         let page = read(&root().join(MANUAL).join(name));
         let files: Vec<&str> = page.split('`').filter(|code| code.ends_with(".rs")).collect();

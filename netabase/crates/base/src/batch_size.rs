@@ -2,8 +2,8 @@
 //! a million.
 
 /// Returns `usual`, unless a simulation with smaller batches runs on this thread.
-pub(crate) fn batch_size(usual: usize) -> usize {
-    #[cfg(any(test, feature = "testing"))]
+pub fn batch_size(usual: usize) -> usize {
+    #[cfg(feature = "testing")]
     if let Some(world) = crate::simulated::World::current() {
         return usual.min(world.batch_size_max.get());
     }

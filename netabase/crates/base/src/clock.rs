@@ -6,31 +6,31 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(feature = "testing")]
 use crate::simulated::{Host, World};
 
 /// Seconds that tests add to the clock of this process.
 static SKEW_S: AtomicI64 = AtomicI64::new(0);
 
-#[cfg(test)]
+#[cfg(feature = "testing")]
 thread_local! {
     /// Seconds that tests add to the clock of one thread. Other threads are not affected.
     static THREAD_SKEW_S: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
 }
 
 /// Returns the time of the system clock.
-pub(crate) fn now() -> SystemTime {
+pub fn now() -> SystemTime {
     let skew_s = SKEW_S.load(Ordering::Relaxed);
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     let skew_s = skew_s + THREAD_SKEW_S.get();
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     let skew_s = skew_s.saturating_add(Host::skew_s());
     skewed(system_time(), skew_s)
 }
 
 #[cfg(not(target_family = "wasm"))]
 fn system_time() -> SystemTime {
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     if let Some(world) = World::current() {
         return world.now();
     }
@@ -45,7 +45,7 @@ fn system_time() -> SystemTime {
 }
 
 /// Returns the time in milliseconds since 1970, or 0 if the clock is before that.
-pub(crate) fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     u64::try_from(now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -59,14 +59,14 @@ fn skewed(time: SystemTime, seconds: i64) -> SystemTime {
 ///
 /// Invites and records expire by this clock. For replicated records, it counts only as far as a majority of the voters'
 /// clocks agree.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(feature = "testing")]
 pub fn skew_clock(seconds: i64) {
     SKEW_S.store(seconds, Ordering::Relaxed);
 }
 
 /// Shifts the clock for this thread only: for a handle that a test uses on this thread, but not for its node.
-#[cfg(test)]
-pub(crate) fn skew_thread_clock(seconds: i64) {
+#[cfg(feature = "testing")]
+pub fn skew_thread_clock(seconds: i64) {
     THREAD_SKEW_S.set(seconds);
 }
 

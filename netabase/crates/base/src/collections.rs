@@ -11,31 +11,31 @@ use std::marker::PhantomData;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-#[cfg(not(any(test, feature = "testing")))]
+#[cfg(not(feature = "testing"))]
 type HashKeys = std::hash::RandomState;
-#[cfg(any(test, feature = "testing"))]
+#[cfg(feature = "testing")]
 use crate::simulated::HashKeys;
 
-pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
-pub(crate) type HashSet<T> = std::collections::HashSet<T, HashKeys>;
+pub type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
+pub type HashSet<T> = std::collections::HashSet<T, HashKeys>;
 
 /// A map in a sorted vector.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct SortedMap<K, V> {
+pub struct SortedMap<K, V> {
     /// Sorted by key, without duplicates.
     entries: Vec<(K, V)>,
 }
 
 impl<K: Ord, V> SortedMap<K, V> {
-    pub(crate) const fn new() -> Self {
+    pub const fn new() -> Self {
         SortedMap { entries: Vec::new() }
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
@@ -46,21 +46,21 @@ impl<K: Ord, V> SortedMap<K, V> {
         self.entries.binary_search_by(|(known, _)| known.borrow().cmp(key))
     }
 
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
         self.position(key).ok().map(|at| &self.entries[at].1)
     }
 
-    pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
         self.position(key).ok().map(|at| &mut self.entries[at].1)
     }
 
-    pub(crate) fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
@@ -68,7 +68,7 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 
     /// Returns the value that the key had before.
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.position(&key) {
             Ok(at) => Some(std::mem::replace(&mut self.entries[at].1, value)),
             Err(at) => {
@@ -79,7 +79,7 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 
     /// Returns the value of the key. If there is none, inserts a new value first.
-    pub(crate) fn get_or_insert_with(&mut self, key: K, new: impl FnOnce() -> V) -> &mut V {
+    pub fn get_or_insert_with(&mut self, key: K, new: impl FnOnce() -> V) -> &mut V {
         let at = self.position(&key).unwrap_or_else(|at| {
             self.entries.insert(at, (key, new()));
             at
@@ -87,50 +87,50 @@ impl<K: Ord, V> SortedMap<K, V> {
         &mut self.entries[at].1
     }
 
-    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
         self.position(key).ok().map(|at| self.entries.remove(at).1)
     }
 
-    pub(crate) fn pop_first(&mut self) -> Option<(K, V)> {
+    pub fn pop_first(&mut self) -> Option<(K, V)> {
         (!self.entries.is_empty()).then(|| self.entries.remove(0))
     }
 
     /// Removes and returns the entries from `key` on.
-    pub(crate) fn split_off(&mut self, key: &K) -> Self {
+    pub fn split_off(&mut self, key: &K) -> Self {
         let at = self.position(key).unwrap_or_else(|at| at);
         SortedMap { entries: self.entries.split_off(at) }
     }
 
-    pub(crate) fn iter(&self) -> Iter<'_, K, V> {
+    pub fn iter(&self) -> Iter<'_, K, V> {
         self.into_iter()
     }
 
     /// Iterates over the entries from `key` on.
-    pub(crate) fn range_from(&self, key: &K) -> Iter<'_, K, V> {
+    pub fn range_from(&self, key: &K) -> Iter<'_, K, V> {
         let at = self.position(key).unwrap_or_else(|at| at);
         self.entries[at..].iter().map(|(key, value)| (key, value))
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
         self.entries.iter_mut().map(|(key, value)| (&*key, value))
     }
 
-    pub(crate) fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + Clone {
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + Clone {
         self.entries.iter().map(|(key, _)| key)
     }
 
-    pub(crate) fn values(&self) -> impl Iterator<Item = &V> + Clone {
+    pub fn values(&self) -> impl Iterator<Item = &V> + Clone {
         self.entries.iter().map(|(_, value)| value)
     }
 
-    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.entries.iter_mut().map(|(_, value)| value)
     }
 
-    pub(crate) fn into_values(self) -> impl Iterator<Item = V> {
+    pub fn into_values(self) -> impl Iterator<Item = V> {
         self.entries.into_iter().map(|(_, value)| value)
     }
 }
@@ -148,7 +148,7 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SortedMap<K, V> {
 }
 
 /// The entries of a [`SortedMap`] in key order.
-pub(crate) type Iter<'a, K, V> = std::iter::Map<std::slice::Iter<'a, (K, V)>, fn(&'a (K, V)) -> (&'a K, &'a V)>;
+pub type Iter<'a, K, V> = std::iter::Map<std::slice::Iter<'a, (K, V)>, fn(&'a (K, V)) -> (&'a K, &'a V)>;
 
 impl<'a, K, V> IntoIterator for &'a SortedMap<K, V> {
     type Item = (&'a K, &'a V);
@@ -225,8 +225,7 @@ impl<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>> Visitor<'de> for MapVi
 }
 
 /// Removes the unused values from a full map. Called before each insert, it takes constant time on average.
-#[cfg(feature = "client")]
-pub(crate) fn prune<K: Eq + std::hash::Hash, V>(map: &mut HashMap<K, V>, is_used: impl Fn(&V) -> bool) {
+pub fn prune<K: Eq + std::hash::Hash, V>(map: &mut HashMap<K, V>, is_used: impl Fn(&V) -> bool) {
     if map.len() == map.capacity() {
         map.retain(|_, value| is_used(value));
         // So the next pass is as far away as this one was long.
@@ -242,7 +241,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::schema::codec;
+
+    fn encode(value: &impl Serialize) -> Vec<u8> {
+        bincode::serde::encode_to_vec(value, bincode::config::standard()).expect("it can be encoded")
+    }
+
+    fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, bincode::error::DecodeError> {
+        bincode::serde::decode_from_slice(bytes, bincode::config::standard()).map(|(value, _)| value)
+    }
 
     #[derive(Clone, Debug)]
     enum Change {
@@ -289,18 +295,18 @@ mod tests {
             }
             prop_assert_eq!(map.get(&key), oracle.get(&key));
             prop_assert!(map.range_from(&key).eq(oracle.range(key..)));
-            let encoded = codec::encode(&map).expect("it can be encoded");
-            prop_assert_eq!(&encoded, &codec::encode(&oracle).expect("it can be encoded"));
-            prop_assert!(codec::decode::<SortedMap<u8, u16>>(&encoded).expect("it can be decoded") == map);
+            let encoded = encode(&map);
+            prop_assert_eq!(&encoded, &encode(&oracle));
+            prop_assert!(decode::<SortedMap<u8, u16>>(&encoded).expect("it can be decoded") == map);
         }
     }
 
     #[test]
     fn a_sorted_map_refuses_unsorted_input() {
         for entries in [vec![(2_u8, 0_u8), (1, 0)], vec![(1, 0), (1, 1)]] {
-            let encoded = codec::encode(&entries).expect("it can be encoded");
-            assert!(codec::decode::<BTreeMap<u8, u8>>(&encoded).is_ok());
-            assert!(codec::decode::<SortedMap<u8, u8>>(&encoded).is_err());
+            let encoded = encode(&entries);
+            assert!(decode::<BTreeMap<u8, u8>>(&encoded).is_ok());
+            assert!(decode::<SortedMap<u8, u8>>(&encoded).is_err());
         }
     }
 }

@@ -6,8 +6,8 @@ mod repair;
 use std::error::Error as StdError;
 use std::{fmt, io};
 
-pub(crate) use self::node_failure::NodeFailure;
-pub(crate) use self::repair::{REPAIR_EVENTUAL, damaged_directory, lost_log_advice, repair_advice, store_advice};
+pub use self::node_failure::NodeFailure;
+pub use self::repair::{REPAIR_EVENTUAL, damaged_directory, lost_log_advice, repair_advice, store_advice};
 
 /// The result of a Netabase operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -328,7 +328,7 @@ pub enum Error {
         source: Option<Box<dyn StdError + Send + Sync>>,
     },
 
-    /// The disk failed while a [`Store`](crate::store::Store) synced a write. The write may have happened.
+    /// The disk failed while a `Store` synced a write. The write may have happened.
     #[error(
         "the disk failed during the write, which may have happened: reopen the store, and read the record before you \
          write it again: {source}"
@@ -398,15 +398,6 @@ fn general_remedy(ours: &str, theirs: &str) -> &'static str {
 }
 
 impl Error {
-    /// Returns the error of a call that has already written or removed this many records.
-    pub(crate) fn after_writes(self, records: u64) -> Error {
-        if records == 0 {
-            self
-        } else {
-            Error::Batch { applied: records, index: records, unknown: 0, source: Box::new(self) }
-        }
-    }
-
     /// Returns whether the write that returned this error may have happened.
     ///
     /// If `false`, it did not happen and never will. If `true`, its outcome is unknown: read the record before you
@@ -459,14 +450,35 @@ impl Error {
             _ => None,
         }
     }
+}
+
+/// The methods of [`Error`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait ErrorInternal: Sized {
+    /// Returns the error of a call that has already written or removed this many records.
+    fn after_writes(self, records: u64) -> Error;
 
     /// Returns whether the operation can succeed once the disk has free space.
-    pub(crate) fn is_disk_full(&self) -> bool {
+    fn is_disk_full(&self) -> bool;
+
+    fn storage(reason: impl Into<String>, source: impl StdError + Send + Sync + 'static) -> Self;
+}
+
+impl ErrorInternal for Error {
+    fn after_writes(self, records: u64) -> Error {
+        if records == 0 {
+            self
+        } else {
+            Error::Batch { applied: records, index: records, unknown: 0, source: Box::new(self) }
+        }
+    }
+
+    fn is_disk_full(&self) -> bool {
         let Error::Storage { source: Some(source), .. } = self else { return false };
         source.downcast_ref().is_some_and(is_disk_full)
     }
 
-    pub(crate) fn storage(reason: impl Into<String>, source: impl StdError + Send + Sync + 'static) -> Self {
+    fn storage(reason: impl Into<String>, source: impl StdError + Send + Sync + 'static) -> Self {
         Error::Storage { reason: reason.into(), source: Some(Box::new(source)) }
     }
 }
@@ -494,12 +506,12 @@ impl<T, E: Into<Box<dyn StdError + Send + Sync>>> OrAbort<T> for Result<T, E> {
 }
 
 /// Returns whether the disk has no free space, or this user has reached the quota.
-pub(crate) fn is_disk_full(error: &io::Error) -> bool {
+pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Returns a number with its noun: `1 row`, `2 rows`.
-pub(crate) fn counted(number: u64, noun: &str) -> String {
+pub fn counted(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 

@@ -24,27 +24,27 @@ static PRETENDED: AtomicU8 = AtomicU8::new(0);
 
 /// A protocol level. `docs/format-messages.md` lists what each one adds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Level(u8);
+pub struct Level(u8);
 
 impl Level {
-    pub(crate) const FIRST: Level = Level(1);
+    pub const FIRST: Level = Level(1);
     /// The leader converts rows for all nodes, and peers compare their record types before they exchange records.
-    pub(crate) const SECOND: Level = Level(2);
+    pub const SECOND: Level = Level(2);
     /// A removal is one decision, numbers come in blocks, and a member follows the rights of a watch's user.
-    pub(crate) const THIRD: Level = Level(3);
+    pub const THIRD: Level = Level(3);
     const NEWEST: Level = Level::THIRD;
 
     /// Returns the level with this number. There is no level 0: that gives the first one.
-    pub(crate) fn new(number: u8) -> Level {
+    pub fn new(number: u8) -> Level {
         Level(number).max(Level::FIRST)
     }
 
     /// Returns the highest level that this program supports.
-    pub(crate) fn of_program() -> Level {
+    pub fn of_program() -> Level {
         Level(Level::NEWEST.0.saturating_add(PRETENDED.load(Ordering::Relaxed)))
     }
 
-    pub(crate) fn number(self) -> u8 {
+    pub fn number(self) -> u8 {
         self.0
     }
 }

@@ -23,7 +23,7 @@ use std::time::{Duration, SystemTime};
 use siphasher::sip::SipHasher13;
 use tokio::time::Instant;
 
-pub(crate) use self::host::Host;
+pub use self::host::Host;
 pub use self::random::Random;
 use self::scheduler::Scheduler;
 pub(crate) use self::scheduler::ThreadId;
@@ -36,12 +36,12 @@ thread_local! {
 }
 
 /// The state of one simulation.
-pub(crate) struct World {
+pub struct World {
     seed: u64,
     started: Instant,
     random: RefCell<Random>,
-    pub(crate) scheduler: Scheduler,
-    pub(crate) batch_size_max: Cell<usize>,
+    pub scheduler: Scheduler,
+    pub batch_size_max: Cell<usize>,
     /// A hash of everything that has happened.
     trace: RefCell<SipHasher13>,
     timeline: RefCell<Vec<(Duration, String)>>,
@@ -49,7 +49,7 @@ pub(crate) struct World {
 
 impl World {
     /// Runs `main` in a new simulation, and drops all tasks when it ends.
-    pub(crate) fn run<T>(seed: u64, main: impl AsyncFnOnce(Rc<World>) -> T) -> T {
+    pub fn run<T>(seed: u64, main: impl AsyncFnOnce(Rc<World>) -> T) -> T {
         assert!(World::current().is_none(), "a simulation cannot run in another one");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime without threads and sockets needs nothing from the system").block_on(async {
@@ -70,20 +70,20 @@ impl World {
     }
 
     /// Returns the simulation that runs on this thread.
-    pub(crate) fn current() -> Option<Rc<World>> {
+    pub fn current() -> Option<Rc<World>> {
         WORLD.try_with(|world| world.borrow().clone()).ok().flatten()
     }
 
-    pub(crate) fn elapsed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// Returns the time of a right system clock.
-    pub(crate) fn now(&self) -> SystemTime {
+    pub fn now(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + START + self.elapsed()
     }
 
-    pub(crate) fn fill(&self, bytes: &mut [u8]) {
+    pub fn fill(&self, bytes: &mut [u8]) {
         let mut random = self.random.borrow_mut();
         for chunk in bytes.chunks_mut(8) {
             chunk.copy_from_slice(&random.next_number().to_le_bytes()[..chunk.len()]);
@@ -96,21 +96,21 @@ impl World {
     }
 
     /// Adds an event to the hash of this simulation.
-    pub(crate) fn record(&self, event: impl Hash) {
+    pub fn record(&self, event: impl Hash) {
         (self.elapsed(), event).hash(&mut *self.trace.borrow_mut());
     }
 
     /// Adds a line to the timeline.
-    pub(crate) fn note(&self, line: String) {
+    pub fn note(&self, line: String) {
         self.record(&line);
         self.timeline.borrow_mut().push((self.elapsed(), line));
     }
 
-    pub(crate) fn trace(&self) -> u64 {
+    pub fn trace(&self) -> u64 {
         self.trace.borrow().finish() ^ self.scheduler.trace()
     }
 
-    pub(crate) fn timeline(&self) -> Vec<(Duration, String)> {
+    pub fn timeline(&self) -> Vec<(Duration, String)> {
         self.timeline.borrow().clone()
     }
 }
@@ -127,7 +127,7 @@ impl Drop for End {
 
 /// The keys of a hash map. They decide the order of its entries, so a simulation takes them from its seed.
 #[derive(Clone, Debug)]
-pub(crate) struct HashKeys(u64);
+pub struct HashKeys(u64);
 
 impl Default for HashKeys {
     fn default() -> Self {

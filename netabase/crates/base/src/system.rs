@@ -16,25 +16,25 @@
 use std::io;
 use std::path::Path;
 
-pub(crate) mod access;
+pub mod access;
 #[cfg(feature = "native")]
-pub(crate) mod sockets;
+pub mod sockets;
 #[cfg(feature = "native")]
-pub(crate) mod space;
+pub mod space;
 
 /// Whether a rename can be relied on to replace a file that is open. On Windows, that depends on the file system, and on the
 /// other programs that have opened the file.
-pub(crate) const CAN_REPLACE_OPEN_FILES: bool = cfg!(unix);
+pub const CAN_REPLACE_OPEN_FILES: bool = cfg!(unix);
 
 /// Makes the contents of a file durable, including what other handles have written.
-pub(crate) fn sync_file(path: &Path) -> io::Result<()> {
+pub fn sync_file(path: &Path) -> io::Result<()> {
     // Windows syncs only through a handle that may write.
     std::fs::OpenOptions::new().read(true).write(true).open(path)?.sync_all()
 }
 
 /// Makes the entries of a directory durable.
 #[cfg(unix)]
-pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     std::fs::File::open(path)?.sync_all()
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
 ///
 /// [MS-FSA]: https://msdn.microsoft.com/en-us/library/0de7dc40-9627-437e-a4df-c4696cdc3d02.aspx
 #[cfg(windows)]
-pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     use std::os::windows::fs::OpenOptionsExt;
     /// Without this flag, a directory cannot be opened.
     const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
@@ -57,13 +57,13 @@ pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
 
 /// A web page has no directories that `std` can open.
 #[cfg(not(any(unix, windows)))]
-pub(crate) fn sync_directory(_: &Path) -> io::Result<()> {
+pub fn sync_directory(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
 /// Makes the directory entry of `path` durable, as far as its directory allows that. That directory may belong to another user,
 /// or be on a network share.
-pub(crate) fn sync_entry(path: &Path) -> io::Result<()> {
+pub fn sync_entry(path: &Path) -> io::Result<()> {
     let synced = match sync_directory(directory_of(path)) {
         // Only a user who may list a directory can sync it. On file systems with a journal, a sync of a new file also commits its
         // entry.
@@ -76,7 +76,7 @@ pub(crate) fn sync_entry(path: &Path) -> io::Result<()> {
 }
 
 /// Makes the contents of a file as durable as its file system allows. This is too weak for the files of a node.
-pub(crate) fn sync_if_supported(file: &std::fs::File) -> io::Result<()> {
+pub fn sync_if_supported(file: &std::fs::File) -> io::Result<()> {
     let synced = file.sync_all();
     // On macOS, `std` uses `F_FULLFSYNC`, which SMB shares refuse. `fsync` still sends the data to the server.
     #[cfg(all(unix, feature = "native"))]
@@ -107,7 +107,7 @@ fn is_unsupported(error: &io::Error) -> bool {
 }
 
 /// Returns whether a read has failed because of the medium, and not for a passing reason such as too many open files.
-pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+pub fn is_bad_sector(error: &io::Error) -> bool {
     const EIO: i32 = 5;
     const ERROR_CRC: i32 = 23;
     error.raw_os_error() == Some(if cfg!(windows) { ERROR_CRC } else { EIO })
@@ -115,30 +115,29 @@ pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
 
 /// Tells a file from another one that later gets its name, as long as the first one is open.
 #[cfg(feature = "native")]
-pub(crate) type FileId = (u64, u64);
+pub type FileId = (u64, u64);
 
 /// Returns the device and the inode of a file.
 #[cfg(all(unix, feature = "native"))]
-pub(crate) fn file_id(path: &Path) -> io::Result<Option<FileId>> {
+pub fn file_id(path: &Path) -> io::Result<Option<FileId>> {
     use std::os::unix::fs::MetadataExt;
     path.metadata().map(|file| Some((file.dev(), file.ino())))
 }
 
 /// On Windows, `std` has no stable way to get the id of a file.
 #[cfg(all(not(unix), feature = "native"))]
-pub(crate) fn file_id(path: &Path) -> io::Result<Option<FileId>> {
+pub fn file_id(path: &Path) -> io::Result<Option<FileId>> {
     path.metadata().map(|_| None)
 }
 
 /// Returns the directory that contains `path`.
-pub(crate) fn directory_of(path: &Path) -> &Path {
+pub fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Lowers the priority of the current thread on Linux. The thread cannot raise it again without a privilege, so it must not be
 /// reused for other work.
-#[cfg(any(feature = "paxos", feature = "discovery"))]
-pub(crate) fn lower_priority() {
+pub fn lower_priority() {
     // On other systems, this would change the priority of the whole process.
     #[cfg(target_os = "linux")]
     {
@@ -153,7 +152,11 @@ pub(crate) fn lower_priority() {
             getpriority_process(None).and_then(|nice| setpriority_process(None, (nice + NICE_INCREMENT).min(NICE_MAX)));
         if let Err(error) = lowered {
             let thread = std::thread::current();
-            tracing::debug!(%error, thread = thread.name(), "cannot lower the priority of a thread");
+            const LOG_TARGET: &str = "netabase::system";
+            tracing::debug!(
+                target: LOG_TARGET,
+                %error, thread = thread.name(), "cannot lower the priority of a thread"
+            );
         }
     }
 }

@@ -17,22 +17,21 @@ use tokio::task::JoinHandle;
 mod browser;
 #[cfg(not(target_family = "wasm"))]
 mod native;
-#[cfg(any(test, feature = "testing"))]
+#[cfg(feature = "testing")]
 mod simulated;
 
 #[cfg(target_family = "wasm")]
-pub(crate) use self::browser::{Thread, on_real_time, spawn, spawn_blocking, spawn_thread, time};
-#[cfg(all(not(target_family = "wasm"), any(feature = "native", feature = "client")))]
-pub(crate) use self::native::fallback::on_real_time;
-#[cfg(feature = "native")]
-pub(crate) use self::native::wait_for_threads;
+pub use self::browser::{Thread, on_real_time, spawn, spawn_blocking, spawn_thread, time};
 #[cfg(not(target_family = "wasm"))]
-pub(crate) use self::native::{Thread, spawn, spawn_blocking, spawn_thread, time};
-#[cfg(feature = "paxos")]
-pub(crate) use self::native::{spawn_in_background, wait_for_progress};
+pub use self::native::fallback::on_real_time;
+#[cfg(feature = "native")]
+pub use self::native::wait_for_threads;
+#[cfg(not(target_family = "wasm"))]
+pub use self::native::{Thread, spawn, spawn_blocking, spawn_thread, time};
+pub use self::native::{spawn_in_background, wait_for_progress};
 
 /// Returns a value for the future of a call, and a function that tells the call's tasks whether that value still exists.
-pub(crate) fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static) {
+pub fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static) {
     let caller = std::sync::Arc::new(());
     let weak = std::sync::Arc::downgrade(&caller);
     (caller, move || weak.strong_count() > 0)
@@ -40,17 +39,17 @@ pub(crate) fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static)
 
 /// A task that was started. It continues if this is dropped. Resolves with `None` if it panicked or was aborted.
 #[derive(Debug)]
-pub(crate) enum Task<T> {
+pub enum Task<T> {
     Real(JoinHandle<T>),
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     Simulated(simulated::Task<T>),
 }
 
 impl<T> Task<T> {
-    pub(crate) fn abort(&self) {
+    pub fn abort(&self) {
         match self {
             Task::Real(task) => task.abort(),
-            #[cfg(any(test, feature = "testing"))]
+            #[cfg(feature = "testing")]
             Task::Simulated(task) => task.abort.abort(),
         }
     }
@@ -62,16 +61,16 @@ impl<T> Future for Task<T> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
         match &mut *self {
             Task::Real(task) => Pin::new(task).poll(context).map(Result::ok),
-            #[cfg(any(test, feature = "testing"))]
+            #[cfg(feature = "testing")]
             Task::Simulated(task) => Pin::new(&mut task.result).poll(context).map(Result::ok),
         }
     }
 }
 
 /// Starts a task on the current thread.
-pub(crate) fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -> Task<T> {
+pub fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -> Task<T> {
     let task: LocalBoxFuture<'static, T> = Box::pin(task);
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     if let Some(world) = crate::simulated::World::current() {
         return Task::Simulated(simulated::spawn(&world, task));
     }
@@ -79,9 +78,9 @@ pub(crate) fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -
 }
 
 /// Marks that this thread will now block on its disk. In a simulation, time passes here and other tasks run.
-#[cfg_attr(not(any(test, feature = "testing")), expect(clippy::unused_async, reason = "a real disk blocks by itself"))]
-pub(crate) async fn wait_for_disk() {
-    #[cfg(any(test, feature = "testing"))]
+#[cfg_attr(not(feature = "testing"), expect(clippy::unused_async, reason = "a real disk blocks by itself"))]
+pub async fn wait_for_disk() {
+    #[cfg(feature = "testing")]
     simulated::wait_for_disk().await;
 }
 
@@ -89,7 +88,7 @@ pub(crate) async fn wait_for_disk() {
 ///
 /// Without the queue, the wait might never end: a request that arrives while the receiver is being dropped stays in the queue
 /// until the last sender is dropped, too.
-pub(crate) async fn answer<Q, T>(queue: &mpsc::Sender<Q>, mut answer: oneshot::Receiver<T>) -> Option<T> {
+pub async fn answer<Q, T>(queue: &mpsc::Sender<Q>, mut answer: oneshot::Receiver<T>) -> Option<T> {
     tokio::select! {
         biased;
         answer = &mut answer => answer.ok(),

@@ -10,21 +10,21 @@ use std::time::{Duration, Instant};
 const BUCKETS: usize = 26;
 
 #[derive(Debug, Default)]
-pub(crate) struct Histogram {
+pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
     sum_ns: AtomicU64,
 }
 
 /// Records the time until it is dropped.
-pub(crate) struct Timer<'h>(&'h Histogram, Instant);
+pub struct Timer<'h>(&'h Histogram, Instant);
 
 impl Histogram {
     #[must_use]
-    pub(crate) fn start(&self) -> Option<Timer<'_>> {
+    pub fn start(&self) -> Option<Timer<'_>> {
         cfg!(feature = "metrics").then(|| Timer(self, Instant::now()))
     }
 
-    pub(crate) fn record(&self, duration: Duration) {
+    pub fn record(&self, duration: Duration) {
         let ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let bucket = ns.div_ceil(1_000).next_power_of_two().ilog2() as usize;
         self.buckets[bucket.min(BUCKETS - 1)].fetch_add(1, Ordering::Relaxed);
@@ -33,7 +33,7 @@ impl Histogram {
 
     /// Returns the sum in seconds, and the end of each bucket with its count.
     #[cfg(feature = "metrics")]
-    pub(crate) fn read(&self) -> (f64, [(f64, u64); BUCKETS]) {
+    pub fn read(&self) -> (f64, [(f64, u64); BUCKETS]) {
         let end = |bucket| if bucket == BUCKETS - 1 { f64::INFINITY } else { f64::from(1_u32 << bucket) / 1e6 };
         let buckets = std::array::from_fn(|bucket| (end(bucket), self.buckets[bucket].load(Ordering::Relaxed)));
         (self.sum_ns.load(Ordering::Relaxed) as f64 / 1e9, buckets)

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use self::compaction_files::DirectoryCompactionFiles;
 use self::lock::lock;
-pub(crate) use self::lock::{LOCK, wait_until_unlocked};
-pub(crate) use self::reserve_file::ReserveFile;
-pub(crate) use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
-#[cfg(feature = "paxos")]
-pub(crate) use self::spill_file::CHANGES;
+pub use self::lock::{LOCK, wait_until_unlocked};
+pub use self::reserve_file::ReserveFile;
+pub use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
+pub use self::spill_file::CHANGES;
+pub use self::store_directories::stores_in;
 use self::watched_files::WatchedFiles;
 use crate::error::{Error, Result};
 use crate::storage::{
@@ -25,15 +25,16 @@ use crate::system::space::free_bytes;
 use crate::tasks;
 
 mod compaction_files;
+mod files;
 mod lock;
 mod reserve_file;
 mod space;
-#[cfg(feature = "paxos")]
 mod spill_file;
+mod store_directories;
 mod watched_files;
 
 /// The disk operations that every node needs.
-pub(crate) trait Disk: Debug + Send + Sync {
+pub trait Disk: Debug + Send + Sync {
     /// Opens the file of the eventually consistent records, or creates it.
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>>;
     fn has_eventual_store(&self) -> bool;
@@ -55,30 +56,33 @@ pub(crate) trait Disk: Debug + Send + Sync {
 
 /// A data directory that only this process has open.
 #[derive(Debug)]
-pub(crate) struct Directory {
-    pub(crate) path: PathBuf,
+pub struct Directory {
+    pub path: PathBuf,
     /// The size of redb's cache.
-    pub(crate) cache_bytes: usize,
-    pub(crate) disk_full_policy: Arc<DiskFullPolicy>,
+    pub cache_bytes: usize,
+    pub disk_full_policy: Arc<DiskFullPolicy>,
     compact_limits: CompactLimits,
     /// The replicated records. Their compaction must end before another store replaces them.
-    pub(crate) store: CurrentEngine,
-    pub(crate) watched: Arc<WatchedFiles>,
+    pub store: CurrentEngine,
+    pub watched: Arc<WatchedFiles>,
     _open: OpenFileGuard,
 }
 
 /// How long a shutdown waits until readers have closed the files.
-pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) const EVENTUAL: &str = "eventual.redb";
+pub const EVENTUAL: &str = "eventual.redb";
 const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
-pub(crate) const LOG: &str = "log.redb";
-pub(crate) const JOURNAL: &str = "log.journal";
-pub(crate) const REDB: &str = "store.redb";
+pub const LOG: &str = "log.redb";
+pub const JOURNAL: &str = "log.journal";
+pub const REDB: &str = "store.redb";
+pub const REDB_COMPACT: &str = "store.redb.compact";
+pub const SLED: &str = "store.sled";
+pub const FJALL: &str = "store.fjall";
 
 impl Directory {
     /// Opens the directory, and creates it if necessary.
-    pub(crate) fn open(path: &Path, cache_bytes: usize) -> Result<Self> {
+    pub fn open(path: &Path, cache_bytes: usize) -> Result<Self> {
         create_private_directories(path).map_err(|source| Error::DataDirectory {
             reason: format!(
                 "`{}` cannot be created: {source}; choose another directory with `data_dir`",
@@ -104,18 +108,18 @@ impl Directory {
     }
 
     /// Sets the limits of compaction, so that tests can compact small files.
-    #[cfg(test)]
-    pub(crate) fn with_compact_limits(mut self, limits: CompactLimits) -> Self {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn with_compact_limits(mut self, limits: CompactLimits) -> Self {
         self.compact_limits = limits;
         self
     }
 
-    pub(crate) fn file(&self, name: &str) -> PathBuf {
+    pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
     /// Opens a redb file. Compaction replaces it by a copy, which has the other name until then.
-    pub(crate) fn open_redb_file(&self, [file, copy]: [&str; 2]) -> Result<Arc<CompactingEngine>, StoreError> {
+    pub fn open_redb_file(&self, [file, copy]: [&str; 2]) -> Result<Arc<CompactingEngine>, StoreError> {
         let engine = RedbEngine::open_file_with_policy(&self.file(file), &self.disk_full_policy, self.cache_bytes);
         let engine = engine.map_err(StoreError::of_own_file)?;
         self.watched.watch(file);
@@ -138,8 +142,14 @@ impl Directory {
         check_small_file(file)
     }
 
-    pub(crate) fn with_path(&self, error: Error) -> Error {
+    pub fn with_path(&self, error: Error) -> Error {
         in_directory(&self.path, error)
+    }
+
+    pub fn open_redb(&self) -> Result<Arc<CompactingEngine>, StoreError> {
+        let engine = self.open_redb_file([REDB, REDB_COMPACT])?;
+        self.store.set(&engine);
+        Ok(engine)
     }
 }
 
@@ -179,18 +189,17 @@ impl Disk for Directory {
 }
 
 /// Fails if `store.redb` has a damaged page. A large file is left to the check in the background.
-pub(crate) fn check_store(disk: &dyn Disk) -> Result<()> {
+pub fn check_store(disk: &dyn Disk) -> Result<()> {
     disk.read_file(REDB).and_then(check_small_file).map_err(StoreError::in_replicated_store)
 }
 
 /// Resolves when the files are closed, so that another node can open them.
-pub(crate) async fn wait_until_closed(disk_full_policy: &Arc<DiskFullPolicy>) {
+pub async fn wait_until_closed(disk_full_policy: &Arc<DiskFullPolicy>) {
     let disk_full_policy = Arc::clone(disk_full_policy);
     tasks::wait_for_threads(CLOSE_TIMEOUT, move || !disk_full_policy.has_open_files()).await;
 }
 
-#[cfg(feature = "paxos")]
-pub(crate) fn sync_directory(path: &Path) -> Result<()> {
+pub fn sync_directory(path: &Path) -> Result<()> {
     system::sync_directory(path).map_err(|error| unsynced(path, &error))
 }
 
@@ -203,7 +212,7 @@ fn unsynced(path: &Path, error: &std::io::Error) -> Error {
 }
 
 /// Adds the path to an error of the data directory.
-pub(crate) fn in_directory(path: &Path, error: Error) -> Error {
+pub fn in_directory(path: &Path, error: Error) -> Error {
     let prefix = format!("`{}`: ", path.display());
     match error {
         Error::DataDirectory { reason } if !reason.starts_with(&prefix) => {

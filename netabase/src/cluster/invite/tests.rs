@@ -197,6 +197,7 @@ fn serde_uses_the_text() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unanswered_invite_names_all_addresses_and_the_remedy() {
+    crate::testing::follow_paused_clock();
     // The ports are reserved, but refuse connections.
     let sockets = [(); 2].map(|()| tokio::net::TcpSocket::new_v4().unwrap());
     let [named, added] = sockets.each_ref().map(|socket| {

@@ -104,6 +104,7 @@ async fn waits(submitted: &mut Submitted) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn the_session_is_opened_before_any_command() {
+    crate::testing::follow_paused_clock();
     let mut fixture = TestSubmitter::new();
     assert!(fixture.take().is_empty(), "no command needs a session yet");
     let mut waiting = fixture.submit().await;
@@ -137,6 +138,7 @@ async fn a_loop_of_writes_to_a_stopped_node_lets_other_tasks_run() {
 
 #[tokio::test(start_paused = true)]
 async fn the_floor_is_the_lowest_awaited_number() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let mut one = fixture.submit().await;
     let mut two = fixture.submit().await;
@@ -159,6 +161,7 @@ async fn the_floor_is_the_lowest_awaited_number() {
 
 #[tokio::test(start_paused = true)]
 async fn a_command_keeps_its_number_when_it_is_sent_again() {
+    crate::testing::follow_paused_clock();
     let mut fixture = TestSubmitter::open().await;
     let mut waiting = fixture.submit().await;
     let first = fixture.take();
@@ -181,6 +184,7 @@ async fn a_command_keeps_its_number_when_it_is_sent_again() {
 
 #[tokio::test(start_paused = true)]
 async fn only_unsent_commands_fail_with_no_quorum() {
+    crate::testing::follow_paused_clock();
     let mut fixture = TestSubmitter::open().await;
     let mut never = fixture.submit().await;
     let outgoing = fixture.take();
@@ -201,6 +205,7 @@ async fn only_unsent_commands_fail_with_no_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn a_timeout_tells_whether_a_command_may_have_happened() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let refused = fixture.submit().await;
     let outgoing = fixture.take();
@@ -218,6 +223,7 @@ async fn a_timeout_tells_whether_a_command_may_have_happened() {
 
 #[tokio::test(start_paused = true)]
 async fn a_known_reason_replaces_the_no_quorum_error() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let unavailable_error: ErrorFactory = Arc::new(|| Error::NotAuthorized { reason: "other founders".into() });
     fixture.submitter.set_unavailable_error(Some(unavailable_error));
@@ -231,6 +237,7 @@ async fn a_known_reason_replaces_the_no_quorum_error() {
 /// A command that was sent in a lost session may have been applied, so it must not be sent in a new session.
 #[tokio::test(start_paused = true)]
 async fn a_lost_session_fails_only_the_sent_commands() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let mut sent = fixture.submit().await;
     fixture.take();
@@ -248,6 +255,7 @@ async fn a_lost_session_fails_only_the_sent_commands() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_number_too_far_ahead_is_sent_again() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let mut waiting = fixture.submit().await;
     fixture.take();
@@ -262,6 +270,7 @@ async fn only_a_number_too_far_ahead_is_sent_again() {
 /// Those commands were sent again immediately, and the log filled with refusals.
 #[tokio::test(start_paused = true)]
 async fn numbers_too_far_above_the_floor_are_not_sent() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let _lowest = fixture.submit().await;
     let mut second = fixture.submit().await;
@@ -282,6 +291,7 @@ async fn numbers_too_far_above_the_floor_are_not_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn commands_above_the_limit_wait_for_a_permit() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let mut waiting = Vec::new();
     for _ in 0..OUTSTANDING_MAX {
@@ -298,6 +308,7 @@ async fn commands_above_the_limit_wait_for_a_permit() {
 
 #[tokio::test(start_paused = true)]
 async fn take_is_bounded_and_wakes_the_member_for_the_rest() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let mut waiting = Vec::new();
     for _ in 0..5 {
@@ -315,6 +326,7 @@ async fn take_is_bounded_and_wakes_the_member_for_the_rest() {
 
 #[tokio::test(start_paused = true)]
 async fn close_tells_whether_a_command_may_have_happened() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let mut sent = fixture.submit().await;
     fixture.take();
@@ -332,6 +344,7 @@ async fn close_tells_whether_a_command_may_have_happened() {
 
 #[tokio::test(start_paused = true)]
 async fn new_commands_are_refused_until_the_reason_is_cleared() {
+    crate::testing::follow_paused_clock();
     let fixture = TestSubmitter::open().await;
     let mut before = fixture.submit().await;
     fixture

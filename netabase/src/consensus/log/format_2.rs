@@ -10,7 +10,7 @@ use super::journal::{Ring, read_file};
 use super::layout::{JournalRecord, META_JOURNAL};
 use super::open::{self, LogOwner, damaged};
 use super::tables;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::RandomAccessFile;
 use crate::schema::codec;
 

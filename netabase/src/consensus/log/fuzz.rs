@@ -42,7 +42,7 @@ pub(crate) fn row(bytes: &[u8]) {
 
 /// Opens a log with these rows and reads everything in it.
 pub(crate) fn file(rows: &[Row<'_>]) {
-    let LogFiles { database, journal } = ForgetfulDisk::new().open_log().expect("a new database");
+    let LogFiles { database, journal } = crate::testing::open_log(&ForgetfulDisk::new()).expect("a new database");
     open::create_if_empty(&database, &journal, OWNER).expect("a new log");
     write(&database, rows).expect("an in-memory disk has room");
     let Ok((mirror, _)) = open::open_existing(&database, journal, OWNER) else { return };

@@ -28,7 +28,7 @@ pub(super) use self::ring::Ring;
 use self::sector::{BLOCK_BYTES, Head, SectorCodec};
 use super::layout::{JournalGroup, JournalMark};
 use super::open::LogOwner;
-use crate::error::{Error, Result, is_disk_full};
+use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
 use crate::machine::RandomAccessFile;
 use crate::schema::codec;
 

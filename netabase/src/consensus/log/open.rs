@@ -15,7 +15,7 @@ use super::layout::{
 use super::mirror::{ChosenRows, Mirror};
 use super::{format_2, tables};
 use crate::consensus::id::{Incarnation, Round};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::{ROUND_MAX, RandomAccessFile};
 use crate::network::ClusterId;
 use crate::schema::codec;

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::Receiver;
 use super::open;
 use super::request::{Op, Request};
 use super::writer::Writer;
-use crate::error::{Error, Result, is_disk_full};
+use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
 use crate::sync::lock;
 use crate::tasks::time;
 use crate::tasks::time::Instant;

@@ -33,7 +33,7 @@ fn accepted_rows(log: &Log) -> Vec<Accepted> {
 }
 
 fn refusal(disk: &ForgetfulDisk, owner: LogOwner) -> String {
-    match Log::open(disk.open_log().unwrap(), owner) {
+    match Log::open(crate::testing::open_log(&disk).unwrap(), owner) {
         Err(Error::DataDirectory { reason }) => reason,
         other => panic!("not refused: {other:?}"),
     }

@@ -24,7 +24,7 @@ use super::request::{Inbox, Op, Request};
 use super::size::LogSize;
 use super::{open, pause, tables};
 use crate::consensus::id::Round;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::sync::lock;
 use crate::tasks;
 

@@ -12,7 +12,7 @@ use crate::consensus::message::{PaxosAnswer, PaxosRequest};
 use crate::error::Error;
 use crate::handle::Netabase;
 use crate::testing::fixture::Item;
-use crate::testing::{Cluster, Unsynced};
+use crate::testing::{Cluster, ForgetfulDiskInternal as _, Unsynced};
 
 async fn failure(handle: &Netabase<Item>) -> String {
     until(|| handle.failure().is_some()).await;

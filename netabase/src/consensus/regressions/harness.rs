@@ -173,7 +173,7 @@ impl Harness {
                 ..BootstrapOptions::founded(founders)
             },
             tuning: self.tuning,
-            ..self.fabric.node_parts(self.catalog.clone(), identity, volume)
+            ..crate::testing::node_parts(&self.fabric, self.catalog.clone(), identity, volume)
         };
         self.node = Some(self.machine.clone().run(Node::start(node_parts)).await.expect("the node starts"));
         for scripted_peer in peers {

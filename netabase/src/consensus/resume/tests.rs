@@ -1,6 +1,7 @@
 //! Compares the encoding of the mirror with paxakos' own snapshot, and its content with the log.
 
 use super::*;
+use crate::command::Entry;
 use crate::consensus::fixture::{entry, open_log};
 use crate::consensus::log::Log;
 use crate::testing::ForgetfulDisk;
@@ -43,7 +44,8 @@ fn the_mirror_is_encoded_like_the_paxakos_snapshot() {
 
 #[test]
 fn accepted_entries_survive_a_round_trip() {
-    let accepted = SortedMap::from([(3, (7, Arc::new(entry(1)))), (9, (8, Arc::new(entry(2))))]);
+    let accepted =
+        SortedMap::from([(3, (7, Arc::new(PaxosEntry(entry(1))))), (9, (8, Arc::new(PaxosEntry(entry(2)))))]);
     let ours = VersionedMirror::V1(SnapshotMirror {
         round: 2,
         state: None,

@@ -7,6 +7,7 @@
 
 use crate::clock;
 use crate::error::{Error, Result};
+use crate::network::NetworkKeyInternal as _;
 use crate::schema::{Catalog, Fingerprint, RecordVtable};
 
 /// Returns the name of a record among those of its publisher.

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::error::{Error, Result};
 use crate::event::Hub;
-use crate::network::DhtHandle;
+use crate::network::{DhtHandle, DiscoveryInternal as _};
 use crate::tasks::time::timeout;
 
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);

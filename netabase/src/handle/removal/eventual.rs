@@ -9,7 +9,7 @@
 use bytes::Bytes;
 
 use crate::batch_size::batch_size;
-use crate::error::Result;
+use crate::error::{ErrorInternal as _, Result};
 use crate::eventual::REMOVAL_KEYS_MAX;
 use crate::handle::origin::Origin;
 use crate::schema::{Plan, RecordVtable};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::collections::HashSet;
 use crate::command::{Action, Read, RecordKey, Transaction, Write};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::handle::origin::Origin;
 use crate::schema::{After, Bounds, IndexId, OnRemoval, Plan, RecordId, RecordVtable, Search};
 

@@ -8,7 +8,7 @@ use crate::directory::{Directory, in_directory, wait_until_unlocked};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
-use crate::network::Identity;
+use crate::network::{Identity, IdentityInternal as _};
 use crate::node::{Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
 use crate::schema::{Catalog, Schema};
 use crate::storage::StoreKind;

@@ -8,7 +8,7 @@ use crate::directory::{Directory, wait_until_unlocked};
 use crate::error::Result;
 use crate::network::NetworkKey;
 use crate::node::{Options, PrivateNode, PrivateNodeParts};
-use crate::schema::{Catalog, Schema, assert_only_eventual_records};
+use crate::schema::{Catalog, Schema};
 
 impl<S: Schema> Start<S> {
     /// Starts the node without a cluster: it exchanges its records with all nodes that have the same key.
@@ -105,4 +105,20 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
         scrub_interval: options.tuning.scrub_interval,
     };
     PrivateNode::start(parts).await
+}
+
+#[cfg(feature = "paxos")]
+const NEEDS_CONSENSUS: &str = "a record of this schema needs consensus, which a private network does not have: add \
+                               `consistency = \"eventual\"` to the record, or remove `private_network`";
+#[cfg(not(feature = "paxos"))]
+const NEEDS_CONSENSUS: &str = "a record of this schema needs consensus, which this program was built without: add \
+                               `consistency = \"eventual\"` to the record, or enable the feature `paxos` of `netabase`";
+
+/// Rejects a schema with records that need consensus when the user's crate is compiled.
+pub(super) const fn assert_only_eventual_records<S: Schema>() {
+    let mut index = 0;
+    while index < S::__RECORDS.len() {
+        assert!(S::__RECORDS[index].eventual, "{}", NEEDS_CONSENSUS);
+        index += 1;
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use redb::StorageBackend;
 
 use super::parts::STREAM_HEAD;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::sync::lock;
 
 /// A file that takes the archives in order, and then the header. It has the writer until the end, and the number of written bytes.

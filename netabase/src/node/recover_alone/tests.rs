@@ -134,7 +134,8 @@ impl Survivors {
         assert_eq!(log.durable(|log| log.accepted_from(0).count()), 0);
         close(log).await;
         let left = disks.left_log(&self.metadata.cluster().to_string()).expect("the old log is kept");
-        let left = Log::open(left.open_log().expect("a database"), self.owner()).expect("the owner of the old log");
+        let left = Log::open(crate::testing::open_log(&left).expect("a database"), self.owner())
+            .expect("the owner of the old log");
         assert_eq!(left.durable(|log| log.chosen()), CHOSEN);
         close(left).await;
         let view = machine.views().view();
@@ -239,7 +240,7 @@ async fn a_start_completes_an_interrupted_recovery() {
     };
     let fabric = Fabric::new(0);
     let (identity, volume) = (survivor.identity.clone(), Arc::new(disks.mount()));
-    let node_parts = fabric.node_parts(catalog(), identity, volume);
+    let node_parts = crate::testing::node_parts(&fabric, catalog(), identity, volume);
     let node = Node::start(node_parts).await.expect("it starts");
     assert_eq!(node.recovery.as_ref().map(|recovery| recovery.unconfirmed), Some(VOTED - CHOSEN));
     node.shut_down().await.expect("the disk works");

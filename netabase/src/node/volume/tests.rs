@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::Netabase;
+use crate::directory::REDB_COMPACT;
 use crate::network::Identity;
 use crate::node::{BootstrapOptions, Node, NodeParts};
 use crate::schema::Catalog;
@@ -72,7 +73,7 @@ async fn records_of_a_memory_store_can_move_to_disk() -> Result<()> {
 async fn start_on(volume: impl Volume + 'static, identity: Identity) -> Result<Netabase<Item>> {
     let node_parts = NodeParts {
         bootstrap_options: BootstrapOptions::alone(identity.peer_id()),
-        ..Fabric::new(0).node_parts(Catalog::of::<Item>()?, identity, Arc::new(volume))
+        ..crate::testing::node_parts(&Fabric::new(0), Catalog::of::<Item>()?, identity, Arc::new(volume))
     };
     Ok(Netabase::of(Node::start(node_parts).await?))
 }

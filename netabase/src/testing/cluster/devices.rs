@@ -12,8 +12,8 @@ use crate::handle::Netabase;
 use crate::network::Identity;
 use crate::schema::Schema;
 use crate::simulated::Host;
+use crate::testing::PassingMessage;
 use crate::testing::Unsynced;
-use crate::testing::fabric::PassingMessage;
 use crate::testing::volume::Disks;
 
 /// The key, the disk and the clock of a client with a [scoped](crate::Connect::scoped) copy. [`Cluster::start_device`] runs it.

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::eventual::lose_records;
 use crate::network::PartitionMode;
 use crate::schema::Schema;
-use crate::testing::fabric::Fabric;
+use crate::testing::Fabric;
 use crate::testing::{Random, Traffic};
 
 impl<S: Schema> Cluster<S> {

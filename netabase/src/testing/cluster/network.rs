@@ -7,7 +7,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::cluster::{NetworkSource, TemporaryNetworks};
 use crate::network::{Links, PartitionMode, Sockets};
-use crate::testing::fabric::Fabric;
+use crate::testing::Fabric;
 
 /// Forwards each fault to the kind of network that the cluster uses.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl TestNetwork {
     /// Returns what a node needs to connect to members under another identity.
     pub(in crate::testing) fn temporary_networks(&self) -> TemporaryNetworks {
         match self {
-            TestNetwork::Memory(fabric) => fabric.temporary_networks(),
+            TestNetwork::Memory(fabric) => crate::testing::temporary_networks(fabric),
             TestNetwork::Sockets(links) => TemporaryNetworks::Libp2p(Sockets::Faulty(links.clone())),
         }
     }

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::node::Node;
 use crate::schema::Schema;
 use crate::simulated::World;
-use crate::testing::{Random, Unsynced, fault};
+use crate::testing::{ForgetfulDiskInternal as _, Random, Unsynced, fault};
 
 const YEAR_S: i64 = 365 * 86_400;
 
@@ -90,7 +90,7 @@ impl<S: Schema> Cluster<S> {
             Fault::PowerCut(node, unsynced) => self.crash_leaving(node, unsynced).await,
             Fault::PowerCutOfAll(unsynced) => self.crash_all(unsynced).await,
             Fault::PowerCutWhileWriting { node, writes, unsynced } => {
-                let fuse = crate::testing::disk::Fuse::of(writes);
+                let fuse = crate::testing::Fuse::of(writes);
                 self.hosts[node].disks.set_fuse(&fuse);
                 let _ = timeout(Duration::from_secs(1), until(async || Ok((fuse.left() == 0).then_some(())))).await;
                 self.crash_leaving(node, unsynced).await;

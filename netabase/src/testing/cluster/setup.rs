@@ -16,7 +16,7 @@ use crate::node::{StoredMetadata, Tuning};
 use crate::schema::{Catalog, Schema};
 use crate::simulated::World;
 use crate::storage::StoreKind;
-use crate::testing::fabric::Fabric;
+use crate::testing::Fabric;
 
 /// Options of a new cluster, from [`Cluster::start`]. The cluster starts when this is awaited.
 ///

@@ -3,6 +3,7 @@
 use super::{Disks, Files, Names};
 use crate::directory::{JOURNAL, LOG};
 use crate::node::{JOURNAL_DAMAGED, LOG_DAMAGED};
+use crate::testing::ForgetfulDiskInternal as _;
 
 impl Files {
     /// Returns all files except the small ones.

@@ -8,9 +8,11 @@ use std::path::{Path, PathBuf};
 
 use redb::{ReadableDatabase, TableDefinition};
 
+use netabase_tests::library::{source_file, source_folders};
+
 use super::{fixtures, names_in, read_text, releases, unpack};
 
-/// The name of each format, and the file in `netabase/src` with its `const FORMAT`. Without that, its number is 1.
+/// The name of each format, and the source file with its `const FORMAT`. Without that, its number is 1.
 const FORMATS: &[(&str, &str)] = &[
     ("node metadata", "node/metadata.rs"),
     ("rows", "storage/layout.rs"),
@@ -110,7 +112,7 @@ fn each_format_has_a_fixture_and_is_documented() {
             let releases = stored.iter().filter(move |(numbers, _)| numbers.get(format) == Some(&number));
             releases.map(|(_, release)| release)
         };
-        let current = declared_number(&package().join("src").join(file)).unwrap_or(1);
+        let current = declared_number(&source_file(file).expect("the file of a format exists")).unwrap_or(1);
         assert!(
             written_by(current).next().is_some(),
             "no fixture has format {current} of {format}: commit the change, and run `tests/fixtures/write <commit>`"
@@ -124,14 +126,13 @@ fn each_format_has_a_fixture_and_is_documented() {
 
 #[test]
 fn each_format_number_in_the_source_is_checked() {
-    let source = package().join("src");
-    let mut folders = vec![source.clone()];
+    let mut folders = source_folders();
     while let Some(folder) = folders.pop() {
         for path in names_in(&folder).iter().map(|name| folder.join(name)) {
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") && declared_number(&path).is_some() {
-                let is_checked = FORMATS.iter().any(|(_, file)| source.join(file) == path);
+                let is_checked = FORMATS.iter().any(|(_, file)| source_file(file).as_ref() == Some(&path));
                 assert!(is_checked, "{} declares a format: add it to `FORMATS`, with a fixture", path.display());
             }
         }

@@ -6,19 +6,19 @@ use super::Error;
 
 /// Why a node stopped by itself.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeFailure(Arc<Error>);
+pub struct NodeFailure(Arc<Error>);
 
 impl NodeFailure {
-    pub(crate) fn of(error: &Error) -> Self {
+    pub fn of(error: &Error) -> Self {
         NodeFailure(Arc::new(copy_of(error)))
     }
 
-    pub(crate) fn to_error(&self) -> Error {
+    pub fn to_error(&self) -> Error {
         copy_of(&self.0)
     }
 
     /// Whether the local records are wrong or obsolete. After any other failure they stay readable.
-    pub(crate) fn invalidates_records(&self) -> bool {
+    pub fn invalidates_records(&self) -> bool {
         matches!(*self.0, Error::Quarantined { .. } | Error::Superseded { .. })
     }
 }

@@ -8,7 +8,7 @@ const REFETCH_RECORDS: &str = "start this node in a directory that has only its 
     address of another node in `peers`, so that it fetches the records and founds no second cluster";
 
 /// Returns what to do with a directory whose files are damaged.
-pub(crate) fn repair_advice() -> String {
+pub fn repair_advice() -> String {
     format!(
         "Keep a copy of the directory, and check the disk. Then {REFETCH_RECORDS}. A cluster needs a majority of its \
          voters for that: if it is lost for good, start a remaining node with `recover_alone`. If no other node has \
@@ -17,12 +17,12 @@ pub(crate) fn repair_advice() -> String {
 }
 
 /// Returns the error for a directory whose files are damaged.
-pub(crate) fn damaged_directory(problem: &str) -> Error {
+pub fn damaged_directory(problem: &str) -> Error {
     Error::DataDirectory { reason: format!("{problem}. {}", repair_advice()) }
 }
 
 /// Returns what to do with a damaged store.
-pub(crate) fn store_advice() -> String {
+pub fn store_advice() -> String {
     format!(
         "First move the store away and start the node: it builds the store again if its log still has every round. If \
          that fails, put the store back. {}. Without one, try `netabase --dir DIR export`, whose records may be wrong",
@@ -31,7 +31,7 @@ pub(crate) fn store_advice() -> String {
 }
 
 /// Returns what to do with a node that cannot start because of its log.
-pub(crate) fn lost_log_advice(cluster: impl std::fmt::Display) -> String {
+pub fn lost_log_advice(cluster: impl std::fmt::Display) -> String {
     format!(
         "If the cluster has other voters, {REFETCH_RECORDS}. Otherwise start it once with `recover_alone(\"{cluster}\")`, \
          which keeps its store and the valid rounds of its log. `Status::recovery` then says which rounds may be missing"
@@ -39,6 +39,6 @@ pub(crate) fn lost_log_advice(cluster: impl std::fmt::Display) -> String {
 }
 
 /// What to do with a damaged `eventual.redb`.
-pub(crate) const REPAIR_EVENTUAL: &str = "Check the disk. Stop the node, move `eventual.redb` away and start it: it fetches \
+pub const REPAIR_EVENTUAL: &str = "Check the disk. Stop the node, move `eventual.redb` away and start it: it fetches \
     these records from the other nodes. Records that only this node had are lost, unless you restore a backup, or can first \
     save them with `netabase --dir DIR export`";

@@ -16,7 +16,7 @@ thread_local! {
 
 /// Clones share the faults.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Host(Arc<Mutex<Faults>>);
+pub struct Host(Arc<Mutex<Faults>>);
 
 #[derive(Debug, Default)]
 struct Faults {
@@ -32,16 +32,16 @@ impl Host {
     const DISK_DELAY: Range<Duration> = Duration::ZERO..Duration::from_millis(2);
 
     /// Returns the host of this thread.
-    pub(crate) fn current() -> Self {
+    pub fn current() -> Self {
         CURRENT.with_borrow(Clone::clone)
     }
 
     /// Returns by how many seconds the clock of this thread is wrong.
-    pub(crate) fn skew_s() -> i64 {
+    pub fn skew_s() -> i64 {
         CURRENT.try_with(|current| current.borrow().faults().skew_s).unwrap_or(0)
     }
 
-    pub(crate) fn skew(&self, seconds: i64) {
+    pub fn skew(&self, seconds: i64) {
         self.faults().skew_s = seconds;
     }
 
@@ -49,7 +49,7 @@ impl Host {
         self.faults().disk_delay.clone().unwrap_or(Host::DISK_DELAY)
     }
 
-    pub(crate) fn delay_disk(&self, delay: Option<Range<Duration>>) {
+    pub fn delay_disk(&self, delay: Option<Range<Duration>>) {
         self.faults().disk_delay = delay;
     }
 
@@ -58,17 +58,17 @@ impl Host {
         self.faults().frozen_until.filter(|until| *until > Instant::now())
     }
 
-    pub(crate) fn freeze(&self, duration: Duration) {
+    pub fn freeze(&self, duration: Duration) {
         self.faults().frozen_until = Some(Instant::now() + duration);
     }
 
     /// Makes this the host of this thread, and returns the earlier one.
-    pub(crate) fn enter(self) -> Self {
+    pub fn enter(self) -> Self {
         CURRENT.replace(self)
     }
 
     /// Runs a future with this host, on whichever thread it is polled.
-    pub(crate) async fn run<F: Future>(self, future: F) -> F::Output {
+    pub async fn run<F: Future>(self, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(move |context| {
             let earlier = self.clone().enter();

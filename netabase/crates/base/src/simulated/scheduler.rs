@@ -32,9 +32,9 @@ const MAIN: u64 = 0;
 
 /// Identifies the tasks that would share a thread, and so end together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ThreadId(u64);
+pub struct ThreadId(u64);
 
-pub(crate) struct Scheduler {
+pub struct Scheduler {
     /// A task is missing while it runs.
     tasks: RefCell<BTreeMap<u64, Task>>,
     ready: Arc<Ready>,
@@ -87,7 +87,7 @@ impl Scheduler {
     }
 
     /// Starts a task on the current host.
-    pub(crate) fn spawn(&self, thread: ThreadId, future: LocalBoxFuture<'static, ()>) {
+    pub fn spawn(&self, thread: ThreadId, future: LocalBoxFuture<'static, ()>) {
         let id = self.next_id();
         let waker = self.waker(id);
         self.tasks.borrow_mut().insert(id, Task { future, waker, thread, host: Host::current(), thaw: None });
@@ -102,7 +102,7 @@ impl Scheduler {
     }
 
     /// Runs `main` as the first task, and all others, until it ends or another one panics.
-    pub(crate) async fn run<F: Future>(&self, main: F) -> Result<F::Output, Box<dyn Any + Send>> {
+    pub async fn run<F: Future>(&self, main: F) -> Result<F::Output, Box<dyn Any + Send>> {
         let (mut main, main_waker) = (pin!(main), self.waker(MAIN));
         let (mut now, mut polls, mut interrupted) = (Instant::now(), 0, (MAIN, 0));
         loop {

@@ -3,18 +3,16 @@
 //! On Windows, a new file inherits the access control list of its directory. `std` can neither read nor set such a list, so
 //! nothing is restricted or checked there.
 
-#[cfg(feature = "handle")]
 use std::fs::Metadata;
 use std::fs::{File, OpenOptions};
 use std::io;
-#[cfg(any(feature = "handle", feature = "sled", feature = "fjall"))]
 use std::path::Path;
 
 #[cfg(unix)]
 const FILE_MODE: u32 = 0o600;
 
 /// Returns options that open a file for reading and writing. If they create it, only its owner can read it.
-pub(crate) fn private_file() -> OpenOptions {
+pub fn private_file() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(true);
     #[cfg(unix)]
@@ -23,25 +21,23 @@ pub(crate) fn private_file() -> OpenOptions {
 }
 
 /// Creates a file that only its owner can read. Fails if it exists.
-#[cfg(feature = "handle")]
-pub(crate) fn create_private_file(path: &Path) -> io::Result<File> {
+pub fn create_private_file(path: &Path) -> io::Result<File> {
     private_file().create_new(true).open(path)
 }
 
 /// Restricts an existing file to its owner.
 #[cfg(unix)]
-pub(crate) fn make_private(file: &File) -> io::Result<()> {
+pub fn make_private(file: &File) -> io::Result<()> {
     file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(FILE_MODE))
 }
 
 #[cfg(not(unix))]
-pub(crate) fn make_private(_: &File) -> io::Result<()> {
+pub fn make_private(_: &File) -> io::Result<()> {
     Ok(())
 }
 
 /// Creates a directory that only its owner can read. Fails if it exists.
-#[cfg(any(feature = "handle", feature = "sled", feature = "fjall"))]
-pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
     let builder = &mut std::fs::DirBuilder::new();
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(builder, 0o700);
@@ -49,8 +45,7 @@ pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Creates each missing directory of a path, durably and only for its owner. An existing directory keeps its mode.
-#[cfg(any(feature = "handle", feature = "sled", feature = "fjall"))]
-pub(crate) fn create_private_directories(path: &Path) -> io::Result<()> {
+pub fn create_private_directories(path: &Path) -> io::Result<()> {
     let is_missing = |directory: &&Path| !directory.as_os_str().is_empty() && !directory.is_dir();
     let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
     for directory in missing.into_iter().rev() {
@@ -66,8 +61,8 @@ pub(crate) fn create_private_directories(path: &Path) -> io::Result<()> {
 
 /// Returns the mode of a file if other users can read or write it. The group of a file may contain all users, so it gets
 /// access only in the forms that a default umask does not produce.
-#[cfg(all(feature = "handle", unix))]
-pub(crate) fn exposed_mode(path: &Path, file: &Metadata) -> Option<u32> {
+#[cfg(unix)]
+pub fn exposed_mode(path: &Path, file: &Metadata) -> Option<u32> {
     use std::os::unix::fs::MetadataExt;
     const SETGID: u32 = 0o2000;
 
@@ -82,7 +77,7 @@ pub(crate) fn exposed_mode(path: &Path, file: &Metadata) -> Option<u32> {
     (!is_protected).then_some(mode)
 }
 
-#[cfg(all(feature = "handle", not(unix)))]
-pub(crate) fn exposed_mode(_: &Path, _: &Metadata) -> Option<u32> {
+#[cfg(not(unix))]
+pub fn exposed_mode(_: &Path, _: &Metadata) -> Option<u32> {
     None
 }

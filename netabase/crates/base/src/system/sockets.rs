@@ -6,30 +6,28 @@ use socket2::Socket;
 
 /// Whether a multicast socket is bound to its group, so that it gets no other packets. On other systems, such a socket cannot
 /// be relied on to send, so the address of the sender is checked instead.
-#[cfg(feature = "discovery")]
-pub(crate) const IS_BOUND_TO_GROUP: bool = cfg!(any(target_os = "linux", target_os = "android"));
+pub const IS_BOUND_TO_GROUP: bool = cfg!(any(target_os = "linux", target_os = "android"));
 
 /// Lets a restarted node listen while connections of its earlier process still close.
-pub(crate) fn allow_rebind(listener: &Socket) -> io::Result<()> {
+pub fn allow_rebind(listener: &Socket) -> io::Result<()> {
     // On Windows this option would let two processes share the port.
     if cfg!(unix) { listener.set_reuse_address(true) } else { Ok(()) }
 }
 
 /// Lets this socket share its port with others that have this option, too.
-#[cfg(all(unix, any(feature = "discovery", feature = "nat")))]
-pub(crate) fn share_port(socket: &Socket) -> io::Result<()> {
+#[cfg(unix)]
+pub fn share_port(socket: &Socket) -> io::Result<()> {
     socket.set_reuse_port(true)
 }
 
 /// Windows has no `SO_REUSEPORT`. There, `SO_REUSEADDR` alone decides whether a port is shared.
-#[cfg(all(windows, any(feature = "discovery", feature = "nat")))]
-pub(crate) fn share_port(_: &Socket) -> io::Result<()> {
+#[cfg(windows)]
+pub fn share_port(_: &Socket) -> io::Result<()> {
     Ok(())
 }
 
 /// Whether this error only says that a datagram was longer than the buffer. Other systems than Windows return its start.
-#[cfg(feature = "discovery")]
-pub(crate) fn is_oversized_datagram(error: &io::Error) -> bool {
+pub fn is_oversized_datagram(error: &io::Error) -> bool {
     const WSAEMSGSIZE: i32 = 10_040;
     cfg!(windows) && error.raw_os_error() == Some(WSAEMSGSIZE)
 }

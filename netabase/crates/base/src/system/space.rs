@@ -6,32 +6,32 @@ use std::path::Path;
 
 /// Returns how many bytes this user can still write to the disk of `path`; `None` if that is unknown.
 #[cfg(unix)]
-pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+pub fn free_bytes(path: &Path) -> Option<u64> {
     let stat = rustix::fs::statvfs(path).ok()?;
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 #[cfg(windows)]
-pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+pub fn free_bytes(path: &Path) -> Option<u64> {
     fs4::available_space(path).ok()
 }
 
 /// Returns the disk space of a file. The length is no measure: redb doubles it, and unwritten parts take no space.
 #[cfg(unix)]
-pub(crate) fn allocated_bytes(path: &Path) -> Option<u64> {
+pub fn allocated_bytes(path: &Path) -> Option<u64> {
     use std::os::unix::fs::MetadataExt;
     Some(fs::metadata(path).ok()?.blocks() * 512)
 }
 
 /// Windows allocates the whole length of a file, unless the file is marked as sparse.
 #[cfg(windows)]
-pub(crate) fn allocated_bytes(path: &Path) -> Option<u64> {
+pub fn allocated_bytes(path: &Path) -> Option<u64> {
     Some(fs::metadata(path).ok()?.len())
 }
 
 /// Makes a file occupy at least `bytes`, and may discard its contents. Returns `false` if the file system cannot do that.
 #[cfg(unix)]
-pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
+pub fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
     use rustix::io::Errno;
 
     // macOS allocates the bytes in addition to those that the file has, so each start would take more space.
@@ -49,6 +49,6 @@ pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
 
 /// The length is enough, as for `allocated_bytes`.
 #[cfg(windows)]
-pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
+pub fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
     file.set_len(bytes).map(|()| true)
 }

@@ -7,15 +7,15 @@ use wasm_bindgen_futures::spawn_local;
 
 use crate::error::Result;
 
-pub(crate) mod time;
+pub mod time;
 
 /// A task that replaces a thread.
 #[derive(Debug)]
-pub(crate) struct Thread(oneshot::Receiver<()>);
+pub struct Thread(oneshot::Receiver<()>);
 
 impl Thread {
     /// Waits until the task has ended.
-    pub(crate) async fn ended(self) {
+    pub async fn ended(self) {
         // The task sends nothing: it drops the sender.
         let _ = self.0.await;
     }
@@ -23,7 +23,7 @@ impl Thread {
 
 /// Starts a task that runs this task, and the tasks that it starts. All of them end with it.
 #[expect(clippy::unnecessary_wraps, reason = "a system can refuse a thread")]
-pub(crate) fn spawn_thread<F: Future<Output = ()> + 'static>(
+pub fn spawn_thread<F: Future<Output = ()> + 'static>(
     _name: &str,
     task: impl FnOnce() -> F + 'static,
 ) -> Result<Thread> {
@@ -38,22 +38,20 @@ pub(crate) fn spawn_thread<F: Future<Output = ()> + 'static>(
 }
 
 /// Starts a task on the event loop. `None` if it panicked.
-pub(crate) fn spawn<T: Send + 'static>(
-    task: impl Future<Output = T> + 'static,
-) -> impl Future<Output = Option<T>> + Send {
+pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + 'static) -> impl Future<Output = Option<T>> + Send {
     let (done, result) = oneshot::channel();
     spawn_local(async move { drop(done.send(task.await)) });
     async move { result.await.ok() }
 }
 
 /// Does work that blocks, such as disk access, before it returns. There is no other thread for it.
-pub(crate) fn spawn_blocking<T: Send + 'static>(
+pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T>> + Send {
     std::future::ready(Ok(work()))
 }
 
 /// A web page always runs on real time.
-pub(crate) fn on_real_time<F: Future>(future: F) -> F {
+pub fn on_real_time<F: Future>(future: F) -> F {
     future
 }

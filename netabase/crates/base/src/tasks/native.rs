@@ -9,38 +9,38 @@ use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
 use super::Task;
-#[cfg(any(test, feature = "testing"))]
+#[cfg(feature = "testing")]
 use super::simulated;
-use crate::error::{Error, Result};
-#[cfg(any(test, feature = "testing"))]
+use crate::error::{Error, ErrorInternal as _, Result};
+#[cfg(feature = "testing")]
 use crate::simulated::{Host, World};
 
 pub(super) mod fallback;
-pub(crate) mod time;
+pub mod time;
 
 /// A thread that was started.
 #[derive(Debug)]
-pub(crate) enum Thread {
+pub enum Thread {
     Real(thread::JoinHandle<()>),
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     Simulated(simulated::Thread),
 }
 
 impl Thread {
     /// Waits until the thread has ended.
-    pub(crate) async fn ended(self) {
+    pub async fn ended(self) {
         match self {
             Thread::Real(_) => drop(spawn_blocking(move || self.join()).await),
-            #[cfg(any(test, feature = "testing"))]
+            #[cfg(feature = "testing")]
             Thread::Simulated(thread) => thread.ended().await,
         }
     }
 
     /// Blocks until the thread has ended.
-    pub(crate) fn join(self) {
+    pub fn join(self) {
         match self {
             Thread::Real(thread) => drop(thread.join()),
-            #[cfg(any(test, feature = "testing"))]
+            #[cfg(feature = "testing")]
             Thread::Simulated(thread) => thread.join(),
         }
     }
@@ -50,20 +50,20 @@ impl Thread {
 ///
 /// # Errors
 /// [`Error::Storage`] if the system refuses another thread.
-pub(crate) fn spawn_thread<F: Future<Output = ()> + 'static>(
+pub fn spawn_thread<F: Future<Output = ()> + 'static>(
     name: &str,
     task: impl FnOnce() -> F + Send + 'static,
 ) -> Result<Thread> {
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     if let Some(world) = World::current() {
         return Ok(Thread::Simulated(simulated::Thread::spawn(&world, Box::pin(async { task().await }))));
     }
     let failed = |source| Error::storage(format!("the thread `{name}` cannot be started"), source);
     let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     let host = Host::current();
     let run = move || {
-        #[cfg(any(test, feature = "testing"))]
+        #[cfg(feature = "testing")]
         host.enter();
         let tasks = LocalSet::new();
         tasks.block_on(&runtime, async { (Box::pin(task()) as LocalBoxFuture<'static, ()>).await });
@@ -74,11 +74,11 @@ pub(crate) fn spawn_thread<F: Future<Output = ()> + 'static>(
 }
 
 /// Starts a task on the runtime of the caller, or on the fallback runtime. `None` if it panicked or was cancelled.
-pub(crate) fn spawn<T: Send + 'static>(
+pub fn spawn<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> impl Future<Output = Option<T>> + Send {
     let task: BoxFuture<'static, T> = Box::pin(task);
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     if let Some(world) = World::current() {
         return Task::Simulated(simulated::spawn(&world, task));
     }
@@ -89,7 +89,7 @@ pub(crate) fn spawn<T: Send + 'static>(
 ///
 /// # Errors
 /// [`Error::ShutDown`] if the work panicked, or if the runtime is ending.
-pub(crate) fn spawn_blocking<T: Send + 'static>(
+pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T>> + Send {
     let (done, result) = oneshot::channel();
@@ -98,7 +98,7 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 }
 
 fn start_blocking(work: Box<dyn FnOnce() + Send>) {
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     if let Some(world) = World::current() {
         return simulated::spawn_blocking(&world, work);
     }
@@ -110,8 +110,7 @@ fn start_blocking(work: Box<dyn FnOnce() + Send>) {
 ///
 /// # Errors
 /// Also [`Error::Storage`] if the system refuses another thread.
-#[cfg(feature = "paxos")]
-pub(crate) fn spawn_in_background<T: Send + 'static>(
+pub fn spawn_in_background<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T>> + Send {
     let (done, result) = oneshot::channel();
@@ -122,9 +121,8 @@ pub(crate) fn spawn_in_background<T: Send + 'static>(
     }
 }
 
-#[cfg(feature = "paxos")]
 fn start_in_background(work: Box<dyn FnOnce() + Send>) -> Result<()> {
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(feature = "testing")]
     if let Some(world) = World::current() {
         simulated::spawn_blocking(&world, work);
         return Ok(());
@@ -141,9 +139,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits until other threads have made a condition true, or until the timeout. It uses no timer of the caller's runtime, whose
 /// clock a test of an application may have paused.
-#[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a directory has files to wait for"))]
-pub(crate) async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Send + 'static) {
-    #[cfg(any(test, feature = "testing"))]
+pub async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Send + 'static) {
+    #[cfg(feature = "testing")]
     if World::current().is_some() {
         let deadline = time::Instant::now() + timeout;
         while !is_done() && time::Instant::now() < deadline {
@@ -161,14 +158,13 @@ pub(crate) async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bo
 }
 
 /// Blocks this thread for a moment, so that another one can make progress.
-#[cfg(feature = "paxos")]
-pub(crate) fn wait_for_progress() {
-    #[cfg(any(test, feature = "testing"))]
+pub fn wait_for_progress() {
+    #[cfg(feature = "testing")]
     assert!(World::current().is_none(), "a queue is full, and a simulation cannot block: use a shorter disk delay");
     thread::sleep(POLL_INTERVAL);
 }
 
-#[cfg(all(test, feature = "paxos", target_os = "linux"))]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     #[tokio::test]
     async fn background_work_has_a_lower_priority_than_its_caller() {

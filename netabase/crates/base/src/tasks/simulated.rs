@@ -7,14 +7,14 @@ use super::time;
 use crate::simulated::{ThreadId, World};
 
 #[derive(Debug)]
-pub(crate) struct Task<T> {
+pub struct Task<T> {
     pub(super) result: oneshot::Receiver<T>,
     pub(super) abort: AbortHandle,
 }
 
 /// A task that replaces a thread.
 #[derive(Debug)]
-pub(crate) struct Thread(ThreadId, oneshot::Receiver<()>);
+pub struct Thread(ThreadId, oneshot::Receiver<()>);
 
 impl Thread {
     pub(super) fn spawn(world: &World, task: LocalBoxFuture<'static, ()>) -> Thread {

@@ -10,7 +10,7 @@ use crate::Error;
 ///
 /// # Errors
 /// `Error::Configuration` for `option`, with an example of a valid address.
-pub(crate) fn parse_peer_address(option: &'static str, text: &str) -> Result<(PeerId, Multiaddr), Error> {
+pub fn parse_peer_address(option: &'static str, text: &str) -> Result<(PeerId, Multiaddr), Error> {
     let wrong = |what: &str| Error::Configuration {
         option,
         reason: format!(

@@ -9,16 +9,16 @@ const CATCH_UP: Duration = Duration::from_millis(10);
 
 /// One direction of a link.
 #[derive(Debug, Default)]
-pub(crate) struct Pacer {
+pub struct Pacer {
     free_at: Option<Instant>,
 }
 
 impl Pacer {
     /// The greatest number of bytes that arrive together: the payload of a TCP packet on Ethernet.
-    pub(crate) const PIECE_BYTES: usize = 1_448;
+    pub const PIECE_BYTES: usize = 1_448;
 
     /// Returns when these bytes have crossed the link, after all earlier ones.
-    pub(crate) fn send(&mut self, bytes: usize, bytes_per_second: u64) -> Instant {
+    pub fn send(&mut self, bytes: usize, bytes_per_second: u64) -> Instant {
         let now = Instant::now();
         let start = self.free_at.filter(|free_at| *free_at + CATCH_UP >= now).unwrap_or(now);
         *self.free_at.insert(start + Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64))

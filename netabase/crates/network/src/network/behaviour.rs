@@ -30,6 +30,8 @@ use super::{
 };
 use crate::tasks::time::Instant;
 
+const LOG_TARGET: &str = "netabase::network::behaviour";
+
 /// How many times `connections_per_peer_max` a node may have if its closing connections are included.
 const CLOSING_FACTOR: usize = 4;
 
@@ -76,7 +78,10 @@ impl PaxosBehaviour {
             }
             // Logged at each power of two only, so that strangers cannot fill the log.
             if refused.is_power_of_two() {
-                tracing::warn!(%peer, refused, "refused a connection: the peer does not belong to the cluster");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %peer, refused, "refused a connection: the peer does not belong to the cluster"
+                );
             }
             return Err(ConnectionDenied::new(DenyReason::Stranger(peer)));
         };
@@ -168,7 +173,10 @@ impl NetworkBehaviour for PaxosBehaviour {
         let ProtocolViolation { channel, error } = violation;
         let refused = self.directory.refusals().count(error.reason());
         if refused.is_power_of_two() {
-            tracing::warn!(%peer, ?channel, %error, refused, "closed a connection: the peer broke the protocol");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %peer, ?channel, %error, refused, "closed a connection: the peer broke the protocol"
+            );
         }
         self.directory.remove_connection(peer, connection);
         let connection = CloseConnection::One(connection);

@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 
 /// The cluster, or the private network, to which a message, a log or a data directory belongs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct ClusterId(pub(crate) [u8; 16]);
+pub struct ClusterId(pub [u8; 16]);
 
 impl ClusterId {
-    pub(crate) fn random() -> Self {
+    pub fn random() -> Self {
         ClusterId(crate::entropy::bytes())
     }
 
     /// Parses the output of `Display`.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok().map(ClusterId)
     }
 }

@@ -29,6 +29,7 @@ use super::{
     transfer::{NewTransfers, Transfer},
 };
 use crate::level::Level;
+use crate::network::NetworkLimitsInternal as _;
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 

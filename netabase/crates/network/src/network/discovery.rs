@@ -36,9 +36,9 @@ pub use self::dht::PublisherId;
 #[cfg(feature = "dht")]
 pub(super) use self::dht::Rendezvous;
 #[cfg(feature = "dht")]
-pub(crate) use self::dht::{CONTENT_BYTES_MAX, DhtHandle, Publisher, SignedValue, Unsigned, ValueKey};
+pub use self::dht::{CONTENT_BYTES_MAX, DhtHandle, Publisher, SignedValue, Unsigned, ValueKey};
 
-/// How a node finds the addresses of other nodes, for [`Start::discover`](crate::Start::discover).
+/// How a node finds the addresses of other nodes, for `Start::discover`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Discovery {
     is_local: bool,
@@ -68,7 +68,7 @@ impl Discovery {
     ///
     /// A new node needs the full address of one or more nodes of the DHT to begin with. Every node with this option can be
     /// such a *bootstrap node*, also for other clusters and private networks:
-    /// [`Status::dht_addresses`](crate::Status::dht_addresses) has its addresses. Afterwards, each node remembers others, so
+    /// `Status::dht_addresses` has its addresses. Afterwards, each node remembers others, so
     /// the bootstrap node may disappear. But if all nodes restart at once, one of them needs a fixed port (`dht_listen`).
     ///
     /// Strangers in the DHT cannot read to which cluster or private network a node belongs. `SAFETY.md` lists what they can
@@ -115,20 +115,18 @@ impl Discovery {
         self.is_local = false;
         self
     }
+}
 
+/// The methods of [`Discovery`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait DiscoveryInternal: Sized {
     /// Starts only a DHT node that does not listen, for a program without a node or a client. `None` without
     /// [`global`](Self::global).
     ///
     /// # Errors
     /// As [`sockets`](Self::sockets).
     #[cfg(feature = "dht")]
-    pub(crate) fn start_dht(&self) -> Result<Option<RunningDiscovery>> {
-        let only_dht = Discovery { is_local: false, dht: self.dht.clone() };
-        match only_dht.sockets(PeerId::random(), None)? {
-            Sockets::Discovering(discovery) => Ok(Some(discovery)),
-            _ => Ok(None),
-        }
-    }
+    fn start_dht(&self) -> Result<Option<RunningDiscovery>>;
 
     /// Starts the discovery, if there is any, and returns the sockets that use its results. A client has no data
     /// directory.
@@ -137,7 +135,21 @@ impl Discovery {
     /// `Error::Configuration` if an address is invalid, `Error::DataDirectory` if the key of the DHT node cannot be read,
     /// and `Error::Storage` if a thread cannot be started.
     #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT has files"))]
-    pub(crate) fn sockets(&self, me: PeerId, data_dir: Option<&Path>) -> Result<Sockets> {
+    fn sockets(&self, me: PeerId, data_dir: Option<&Path>) -> Result<Sockets>;
+}
+
+impl DiscoveryInternal for Discovery {
+    #[cfg(feature = "dht")]
+    fn start_dht(&self) -> Result<Option<RunningDiscovery>> {
+        let only_dht = Discovery { is_local: false, dht: self.dht.clone() };
+        match only_dht.sockets(PeerId::random(), None)? {
+            Sockets::Discovering(discovery) => Ok(Some(discovery)),
+            _ => Ok(None),
+        }
+    }
+
+    #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT has files"))]
+    fn sockets(&self, me: PeerId, data_dir: Option<&Path>) -> Result<Sockets> {
         if *self == Discovery::off() {
             return Ok(Sockets::System);
         }
@@ -180,7 +192,7 @@ fn spawn(name: &str, task: impl AsyncFnOnce() + Send + 'static) -> Result<()> {
 
 /// The running discovery, shared by all networks of a node. It ends when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct RunningDiscovery {
+pub struct RunningDiscovery {
     listen_addresses: Arc<watch::Sender<Vec<Multiaddr>>>,
     /// The results of mDNS and of the DHT.
     found: Vec<watch::Receiver<FoundPeers>>,
@@ -204,7 +216,7 @@ impl RunningDiscovery {
 
     /// Returns the DHT node. `None` without [`Discovery::global`].
     #[cfg(feature = "dht")]
-    pub(crate) fn dht(&self) -> Option<DhtHandle> {
+    pub fn dht(&self) -> Option<DhtHandle> {
         self.dht.as_ref().map(|dht| dht.handle.clone())
     }
 

@@ -44,6 +44,8 @@ use crate::Error;
 use crate::entropy;
 use crate::tasks::time::{self, Instant};
 
+const LOG_TARGET: &str = "netabase::network::driver";
+
 /// How long the system may take to list the interfaces behind 0.0.0.0.
 const BIND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the connections of a revoked shared invite stay open. All their requests are refused, so the clients learn the
@@ -265,7 +267,7 @@ impl Driver {
                 .allocate_new_port()
                 .build();
             if let Err(error) = self.swarm.dial(opts) {
-                tracing::debug!(%peer, %error, "a dial could not be started");
+                tracing::debug!(target: LOG_TARGET, %peer, %error, "a dial could not be started");
                 self.dialer.on_dial_failed(peer, now, entropy::fraction());
             }
         }
@@ -281,14 +283,14 @@ impl Driver {
                 self.on_connected(peer_id, connection_id, is_dial);
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, cause, .. } => {
-                tracing::debug!(peer = %peer_id, ?cause, "a connection closed");
+                tracing::debug!(target: LOG_TARGET, peer = %peer_id, ?cause, "a connection closed");
                 self.dialled.retain(|_, dialled| *dialled != connection_id);
                 #[cfg(feature = "nat")]
                 self.on_connection_closed(peer_id, connection_id);
                 self.on_lost(peer_id);
             }
             SwarmEvent::OutgoingConnectionError { peer_id: Some(peer), error, .. } => {
-                tracing::debug!(%peer, %error, "a dial failed");
+                tracing::debug!(target: LOG_TARGET, %peer, %error, "a dial failed");
                 // A connected peer has the key. Hole punching can fail in the same way.
                 if self.directory.is_private && !self.directory.is_connected(peer) && has_other_key(&error) {
                     if self.dialer.on_stranger(peer, Instant::now()) {
@@ -296,13 +298,16 @@ impl Driver {
                     }
                     let refused = self.directory.refusals().count(RefusalReason::Stranger);
                     if refused.is_power_of_two() {
-                        tracing::warn!(%peer, refused, "the peer has another key: compare the keys of both nodes");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            %peer, refused, "the peer has another key: compare the keys of both nodes"
+                        );
                     }
                 }
                 self.dialer.on_dial_failed(peer, Instant::now(), entropy::fraction());
             }
             SwarmEvent::IncomingConnectionError { error, send_back_addr, .. } => {
-                tracing::debug!(%error, "an incoming connection failed");
+                tracing::debug!(target: LOG_TARGET, %error, "an incoming connection failed");
                 if matches!(error, ListenError::Transport(_)) && self.directory.is_private {
                     // The peer has another key.
                     self.directory.refusals().count(RefusalReason::Stranger);
@@ -322,7 +327,7 @@ impl Driver {
             #[cfg(feature = "nat")]
             SwarmEvent::Behaviour(BehaviourEvent::Nat(event)) => self.on_nat_event(event),
             SwarmEvent::ListenerClosed { addresses, reason, .. } => {
-                tracing::error!(?addresses, ?reason, "stopped listening");
+                tracing::error!(target: LOG_TARGET, ?addresses, ?reason, "stopped listening");
                 self.update_listen_addresses();
             }
             SwarmEvent::Behaviour(BehaviourEvent::Paxos(ClosedForViolation(peer))) => self.on_lost(peer),
@@ -330,7 +335,7 @@ impl Driver {
                 if !matches!(error, ping::Failure::Unsupported)
                     && !self.directory.delays_pings(peer, connection, Instant::now()) =>
             {
-                tracing::info!(%peer, %error, "closing a connection: it does not answer pings");
+                tracing::info!(target: LOG_TARGET, %peer, %error, "closing a connection: it does not answer pings");
                 self.close(peer, connection);
                 self.on_lost(peer);
             }
@@ -344,7 +349,7 @@ impl Driver {
             self.peers.push(peer);
         }
         for silent in self.directory.take_silent_connections(peer, connection, now) {
-            tracing::info!(%peer, "replaced a connection that brought no answers by a new one");
+            tracing::info!(target: LOG_TARGET, %peer, "replaced a connection that brought no answers by a new one");
             self.close(peer, silent);
         }
         if dialled {
@@ -400,7 +405,7 @@ impl Driver {
         self.swarm.add_external_address(address.clone());
         // The full address: users copy it into the `founders` and `peers` of other nodes.
         let address = address.with(Protocol::P2p(*self.swarm.local_peer_id()));
-        tracing::info!(%address, "listening");
+        tracing::info!(target: LOG_TARGET, %address, "listening");
     }
 
     fn update_listen_addresses(&self) {

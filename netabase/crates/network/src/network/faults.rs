@@ -14,7 +14,7 @@ use crate::simulated::Random;
 
 /// How a partition appears to the peers that it separates.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum PartitionMode {
+pub enum PartitionMode {
     /// Connections stay open but carry nothing: requests end in `Timeout`.
     #[default]
     Silent,

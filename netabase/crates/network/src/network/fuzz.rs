@@ -9,7 +9,7 @@ const PAYLOAD_BYTES_MAX: usize = 4_096;
 
 /// Decodes the bytes, which arrive in pieces of these sizes in turn. The frames, or the error, must not depend on the
 /// pieces, and the frames must be encoded as the same bytes.
-pub(crate) fn frames(bytes: &[u8], pieces: [u8; 4]) {
+pub fn frames(bytes: &[u8], pieces: [u8; 4]) {
     let (frames, error) = read(bytes, pieces);
     let (whole, of_whole) = read(bytes, [u8::MAX; 4]);
     assert_eq!(frames, whole);
@@ -62,7 +62,7 @@ fn write(codec: &mut FrameCodec, out: &mut Vec<u8>) {
 }
 
 /// Returns a few encoded frames, as a seed.
-pub(crate) fn seed() -> Vec<u8> {
+pub fn seed() -> Vec<u8> {
     let mut codec = FrameCodec::new(PAYLOAD_BYTES_MAX);
     for (id, kind, payload) in
         [(1, FrameKind::Request, "abc"), (2, FrameKind::Response, ""), (3, FrameKind::Refused, "no")]

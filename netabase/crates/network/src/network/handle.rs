@@ -23,7 +23,7 @@ use crate::tasks::time::{self, Instant};
 /// Why a request has no answer. `NotConnected`, `TooLarge` and `QueueFull` mean that the peer has not received the
 /// request. After any other error the peer may have processed it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RequestError {
+pub enum RequestError {
     #[error("not connected to the peer: nothing was sent")]
     NotConnected,
     #[error("the request timed out: the peer may have processed it")]
@@ -38,10 +38,10 @@ pub(crate) enum RequestError {
     Refused(String),
 }
 
-pub(crate) type RequestResult = Result<Bytes, RequestError>;
+pub type RequestResult = Result<Bytes, RequestError>;
 
 /// Carries requests to peers. No method may block.
-pub(crate) trait Transport: Send + Sync {
+pub trait Transport: Send + Sync {
     /// Queues a request. If the sender of the returned channel is dropped, the request ended in `ConnectionLost`. At
     /// `deadline` the caller stops waiting: a request that is still queued then need not be sent.
     fn send(
@@ -81,7 +81,7 @@ pub(crate) trait Transport: Send + Sync {
 ///
 /// It dereferences to its [`Transport`], which knows the connections.
 #[derive(Clone)]
-pub(crate) struct Network {
+pub struct Network {
     peer_id: PeerId,
     transport: Arc<dyn Transport>,
     /// `None` without a DHT.
@@ -90,7 +90,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(peer_id: PeerId, transport: Arc<dyn Transport>) -> Self {
+    pub fn new(peer_id: PeerId, transport: Arc<dyn Transport>) -> Self {
         Network {
             peer_id,
             transport,
@@ -101,7 +101,7 @@ impl Network {
 
     /// Queues a request immediately. The future resolves after `timeout` at the latest. Dropping it does not cancel the
     /// request.
-    pub(crate) fn request(
+    pub fn request(
         &self,
         to: PeerId,
         channel: Channel,
@@ -112,7 +112,7 @@ impl Network {
     }
 
     /// Like [`request`](Self::request), but waits while messages are crossing a slow link, for `TRANSFER_TIME_MAX` at most.
-    pub(crate) fn request_until_silent(
+    pub fn request_until_silent(
         &self,
         to: PeerId,
         channel: Channel,
@@ -164,16 +164,16 @@ impl Network {
     }
 
     /// Returns whether a part of a message has crossed the link to this peer within this time.
-    pub(crate) fn has_moved_within(&self, peer: PeerId, time: Duration) -> bool {
+    pub fn has_moved_within(&self, peer: PeerId, time: Duration) -> bool {
         self.transport.moved_at(peer).is_some_and(|at| time::now() - at < time)
     }
 
-    pub(crate) fn peer_id(&self) -> PeerId {
+    pub fn peer_id(&self) -> PeerId {
         self.peer_id
     }
 
     /// Returns the full addresses at which this node belongs to the DHT.
-    pub(crate) fn dht_addresses(&self) -> Vec<Multiaddr> {
+    pub fn dht_addresses(&self) -> Vec<Multiaddr> {
         #[cfg(feature = "dht")]
         if let Some(dht) = &self.dht {
             return dht.addresses();
@@ -182,7 +182,7 @@ impl Network {
     }
 
     /// Returns how many other nodes of the DHT this one knows.
-    pub(crate) fn dht_nodes(&self) -> usize {
+    pub fn dht_nodes(&self) -> usize {
         #[cfg(feature = "dht")]
         if let Some(dht) = &self.dht {
             return dht.known_nodes();
@@ -192,12 +192,12 @@ impl Network {
 
     /// Returns the DHT node of this program. `None` without `Discovery::global`.
     #[cfg(feature = "dht")]
-    pub(crate) fn dht(&self) -> Option<&DhtHandle> {
+    pub fn dht(&self) -> Option<&DhtHandle> {
         self.dht.as_ref()
     }
 
     /// Returns the queue in which the requests of this channel arrive from now on. Must be called only once per channel.
-    pub(crate) fn serve(&self, channel: Channel) -> mpsc::Receiver<NetworkEvent> {
+    pub fn serve(&self, channel: Channel) -> mpsc::Receiver<NetworkEvent> {
         let (queue, requests) = mpsc::channel(ROUTE_QUEUE_MAX);
         self.transport.route(channel, queue);
         requests
@@ -205,7 +205,7 @@ impl Network {
 
     /// Replaces the list of peers that may connect. Those with addresses are dialled. The list may contain this node
     /// itself. All peers in it are nodes, except those in `restricted`.
-    pub(crate) fn set_allowed_peers(&self, mut allowed_peers: AllowedPeers, restricted: &RestrictedPeers) {
+    pub fn set_allowed_peers(&self, mut allowed_peers: AllowedPeers, restricted: &RestrictedPeers) {
         allowed_peers.retain(|(peer, _)| *peer != self.peer_id);
         self.transport.set_allowed_peers(allowed_peers, restricted);
     }

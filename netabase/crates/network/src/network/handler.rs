@@ -34,7 +34,10 @@ use super::refused::RefusalReason;
 use super::substream::SubstreamError;
 use super::transfer::Transfer;
 use crate::level::Level;
+use crate::network::NetworkLimitsInternal as _;
 use crate::tasks::time::Instant;
+
+const LOG_TARGET: &str = "netabase::network::handler";
 
 /// The peer broke the protocol: its connection must be closed.
 #[derive(Debug)]
@@ -186,7 +189,7 @@ impl ConnectionHandler for Handler {
             if let Some(inlet) = &mut self.inlets[channel.index()]
                 && let Poll::Ready(error) = inlet.poll(cx)
             {
-                tracing::debug!(?channel, %error, "an incoming substream ended");
+                tracing::debug!(target: LOG_TARGET, ?channel, %error, "an incoming substream ended");
                 self.inlets[channel.index()] = None;
                 match error {
                     SubstreamError::ProtocolViolation(error) => return self.report_violation(channel, error.into()),

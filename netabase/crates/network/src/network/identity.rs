@@ -27,6 +27,7 @@ const TEMPORARY_SUFFIX: &str = ".new";
 pub(crate) const RANDOM_BYTES: usize = 6;
 const MARK_END: usize = 11;
 const INCARNATION_BYTES: usize = 16;
+
 /// Far more than a key takes: a larger file is not an identity.
 const FILE_BYTES_MAX: u64 = 1024;
 
@@ -50,9 +51,6 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The name of the key in a data directory.
-    pub(crate) const FILE: &str = "identity.key";
-
     /// Generates a new identity. It is not stored.
     #[must_use]
     pub fn generate() -> Self {
@@ -108,44 +106,6 @@ impl Identity {
         &self.keypair
     }
 
-    /// Whether `directory` contains an identity.
-    pub(crate) fn is_in(directory: &Path) -> bool {
-        directory.join(Identity::FILE).exists()
-    }
-
-    /// Makes an incarnation from random bytes. It also holds a mark of the key, which is the same in every incarnation,
-    /// and a tag that only the holder of the key can compute.
-    pub(crate) fn make_incarnation(&self, random: [u8; RANDOM_BYTES]) -> [u8; INCARNATION_BYTES] {
-        let secret = self.keypair.to_protobuf_encoding().unwrap_or_default();
-        let mark = blake3::derive_key("netabase mark of an identity v1", &secret);
-        let mut incarnation = [0; INCARNATION_BYTES];
-        incarnation[..RANDOM_BYTES].copy_from_slice(&random);
-        incarnation[RANDOM_BYTES..MARK_END].copy_from_slice(&mark[..MARK_END - RANDOM_BYTES]);
-        let key = blake3::derive_key("netabase incarnation of an identity v1", &secret);
-        let tag = blake3::keyed_hash(&key, &incarnation[..MARK_END]);
-        incarnation[MARK_END..].copy_from_slice(&tag.as_bytes()[..INCARNATION_BYTES - MARK_END]);
-        incarnation
-    }
-
-    /// Whether this incarnation was made with this key.
-    pub(crate) fn has_made_incarnation(&self, bytes: &[u8; INCARNATION_BYTES]) -> bool {
-        self.make_incarnation(std::array::from_fn(|at| bytes[at])) == *bytes
-    }
-
-    /// Returns the identity with which other nodes call back the node `peer`. It follows from the mark in any
-    /// incarnation of that node, so only nodes that have seen an incarnation can use it.
-    pub(crate) fn recall_identity(peer: PeerId, incarnation: &[u8; INCARNATION_BYTES]) -> Self {
-        let mark = &incarnation[RANDOM_BYTES..MARK_END];
-        let secret = blake3::derive_key("netabase recall key v1", &[&peer.to_bytes(), mark].concat());
-        let keypair = Keypair::ed25519_from_bytes(secret).expect("any 32 bytes are an ed25519 key");
-        Identity { keypair }
-    }
-
-    /// Returns the peer id of the nodes that call this node back; see `recall_identity`.
-    pub(crate) fn recaller(&self) -> PeerId {
-        Identity::recall_identity(self.peer_id(), &self.make_incarnation([0; RANDOM_BYTES])).peer_id()
-    }
-
     fn create(&self, path: &Path) -> io::Result<()> {
         let encoded = self.keypair.to_protobuf_encoding().map_err(io::Error::other)?;
         let directory = directory_of(path);
@@ -164,6 +124,63 @@ impl Identity {
         sync_entry(path)?;
         // The directory itself may be new, so its parent is synced, too.
         if directory.parent().is_some() { sync_entry(directory) } else { Ok(()) }
+    }
+}
+
+/// The methods of [`Identity`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait IdentityInternal: Sized {
+    /// The name of the key in a data directory.
+    const FILE: &str = "identity.key";
+
+    /// Whether `directory` contains an identity.
+    fn is_in(directory: &Path) -> bool;
+
+    /// Makes an incarnation from random bytes. It also holds a mark of the key, which is the same in every incarnation,
+    /// and a tag that only the holder of the key can compute.
+    fn make_incarnation(&self, random: [u8; RANDOM_BYTES]) -> [u8; INCARNATION_BYTES];
+
+    /// Whether this incarnation was made with this key.
+    fn has_made_incarnation(&self, bytes: &[u8; INCARNATION_BYTES]) -> bool;
+
+    /// Returns the identity with which other nodes call back the node `peer`. It follows from the mark in any
+    /// incarnation of that node, so only nodes that have seen an incarnation can use it.
+    fn recall_identity(peer: PeerId, incarnation: &[u8; INCARNATION_BYTES]) -> Self;
+
+    /// Returns the peer id of the nodes that call this node back; see `recall_identity`.
+    fn recaller(&self) -> PeerId;
+}
+
+impl IdentityInternal for Identity {
+    fn is_in(directory: &Path) -> bool {
+        directory.join(Identity::FILE).exists()
+    }
+
+    fn make_incarnation(&self, random: [u8; RANDOM_BYTES]) -> [u8; INCARNATION_BYTES] {
+        let secret = self.keypair.to_protobuf_encoding().unwrap_or_default();
+        let mark = blake3::derive_key("netabase mark of an identity v1", &secret);
+        let mut incarnation = [0; INCARNATION_BYTES];
+        incarnation[..RANDOM_BYTES].copy_from_slice(&random);
+        incarnation[RANDOM_BYTES..MARK_END].copy_from_slice(&mark[..MARK_END - RANDOM_BYTES]);
+        let key = blake3::derive_key("netabase incarnation of an identity v1", &secret);
+        let tag = blake3::keyed_hash(&key, &incarnation[..MARK_END]);
+        incarnation[MARK_END..].copy_from_slice(&tag.as_bytes()[..INCARNATION_BYTES - MARK_END]);
+        incarnation
+    }
+
+    fn has_made_incarnation(&self, bytes: &[u8; INCARNATION_BYTES]) -> bool {
+        self.make_incarnation(std::array::from_fn(|at| bytes[at])) == *bytes
+    }
+
+    fn recall_identity(peer: PeerId, incarnation: &[u8; INCARNATION_BYTES]) -> Self {
+        let mark = &incarnation[RANDOM_BYTES..MARK_END];
+        let secret = blake3::derive_key("netabase recall key v1", &[&peer.to_bytes(), mark].concat());
+        let keypair = Keypair::ed25519_from_bytes(secret).expect("any 32 bytes are an ed25519 key");
+        Identity { keypair }
+    }
+
+    fn recaller(&self) -> PeerId {
+        Identity::recall_identity(self.peer_id(), &self.make_incarnation([0; RANDOM_BYTES])).peer_id()
     }
 }
 

@@ -19,7 +19,7 @@ use crate::level::Level;
 /// may have restarted in the meantime. `Disconnected` means that no connection is left. These events come from another
 /// task than the requests, so the first request of a peer may arrive before its `Connected`.
 #[derive(Debug)]
-pub(crate) enum NetworkEvent {
+pub enum NetworkEvent {
     Request(Inbound),
     Connected(PeerId),
     Disconnected(PeerId),
@@ -48,19 +48,19 @@ impl Routes {
 
 /// A request of a peer that may send it. Its payload is within the limit of the channel.
 #[derive(Debug)]
-pub(crate) struct Inbound {
-    pub(crate) from: PeerId,
+pub struct Inbound {
+    pub from: PeerId,
     /// A random number of the connection. It tells programs apart that share an identity.
-    pub(crate) connection: u64,
+    pub connection: u64,
     /// How many requests of the sender had to wait for its rate limit so far.
-    pub(crate) delayed_requests: u64,
-    pub(crate) channel: Channel,
-    pub(crate) payload: Bytes,
-    pub(crate) reply: Reply,
+    pub delayed_requests: u64,
+    pub channel: Channel,
+    pub payload: Bytes,
+    pub reply: Reply,
 }
 
 /// The way back for the answer of one request; implemented by each transport. Must not block.
-pub(crate) trait ReplyPath: Send {
+pub trait ReplyPath: Send {
     fn send_answer(self: Box<Self>, answer: Answer);
 
     fn level(&self) -> Level;
@@ -73,40 +73,40 @@ pub(crate) trait ReplyPath: Send {
 
 /// The answer to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub enum Answer {
     Response(Bytes),
     Refused(String),
 }
 
 /// The right to answer one request. If it is dropped unused it sends a refusal, so that the requester does not wait for
 /// a node that lost its request.
-pub(crate) struct Reply {
+pub struct Reply {
     path: Option<Box<dyn ReplyPath>>,
 }
 
 impl Reply {
-    pub(crate) fn new(path: impl ReplyPath + 'static) -> Self {
+    pub fn new(path: impl ReplyPath + 'static) -> Self {
         Reply { path: Some(Box::new(path)) }
     }
 
     /// Returns the highest protocol level that the requester and this program both support.
-    pub(crate) fn level(&self) -> Level {
+    pub fn level(&self) -> Level {
         self.path.as_ref().map_or(Level::FIRST, |path| path.level())
     }
 
     /// Waits until the requester has read enough of its earlier answers.
-    pub(crate) async fn wait_for_answer_capacity(&self) {
+    pub async fn wait_for_answer_capacity(&self) {
         poll_fn(|cx| self.path.as_ref().map_or(Poll::Ready(()), |path| path.poll_answer_capacity(cx))).await;
     }
 
     /// Sends the answer. It is lost without an error if the connection is gone, and replaced by a refusal if it exceeds
     /// the limit of the channel.
-    pub(crate) fn send(mut self, payload: Bytes) {
+    pub fn send(mut self, payload: Bytes) {
         self.send_answer(Answer::Response(payload));
     }
 
     /// Refuses to serve the request. The requester gets `RequestError::Refused`.
-    pub(crate) fn refuse(mut self, reason: impl Into<String>) {
+    pub fn refuse(mut self, reason: impl Into<String>) {
         self.send_answer(Answer::Refused(reason.into()));
     }
 

@@ -34,6 +34,8 @@ use super::{
 use crate::level::Level;
 use crate::tasks::time::{Instant, Sleep, sleep_until};
 
+const LOG_TARGET: &str = "netabase::network::inlet";
+
 /// The sender of the requests, and the queue that they go to.
 #[derive(Debug, Clone)]
 pub(super) struct Source {
@@ -174,7 +176,10 @@ impl<S> Inlet<S> {
                         let delayed = self.source.directory.refusals().count(RefusalReason::TooFast);
                         if delayed.is_power_of_two() {
                             let peer = self.source.peer;
-                            tracing::warn!(%peer, delayed, "a peer sends too many requests: see `NetworkLimits`");
+                            tracing::warn!(
+                                target: LOG_TARGET,
+                                %peer, delayed, "a peer sends too many requests: see `NetworkLimits`"
+                            );
                         }
                     }
                     self.pause = Some(Box::pin(sleep_until(due)));
@@ -272,7 +277,10 @@ impl ReplyPath for InletReplyPath {
             Answer::Response(payload) if payload.len() <= payload_bytes_max => (FrameKind::Response, payload),
             Answer::Response(payload) => {
                 let bytes = payload.len();
-                tracing::error!(bytes, payload_bytes_max, "an answer exceeds the size limit of its channel");
+                tracing::error!(
+                    target: LOG_TARGET,
+                    bytes, payload_bytes_max, "an answer exceeds the size limit of its channel"
+                );
                 (FrameKind::Refused, refusal(format!("the answer has {bytes} bytes, the limit is {payload_bytes_max}")))
             }
             Answer::Refused(reason) => (FrameKind::Refused, refusal(reason)),

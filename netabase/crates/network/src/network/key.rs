@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 const PREFIX: &str = "netabase-network-";
 const TEXT_PURPOSE: &str = "netabase private network text v1";
 
-/// The key of a private network, for [`Start::private_network`](crate::Start::private_network).
+/// The key of a private network, for `Start::private_network`.
 ///
 /// The key is a secret: every program that has it can read and write all records of the network. To exclude a node, give
 /// a new key to all others.
@@ -57,21 +57,32 @@ impl NetworkKey {
         blake3::derive_key("netabase private network prologue v1", &self.0).to_vec()
     }
 
-    /// Returns the id of the network. It does not reveal the key.
-    pub(crate) fn network_id(&self) -> ClusterId {
-        let hash = blake3::derive_key("netabase private network id v1", &self.0);
-        ClusterId(std::array::from_fn(|index| hash[index]))
-    }
-
     /// Returns the secret with which nodes find each other in the DHT. It does not reveal the key.
     #[cfg(feature = "dht")]
     pub(super) fn rendezvous(&self) -> [u8; 32] {
         blake3::derive_key("netabase rendezvous of a private network v1", &self.0)
     }
+}
+
+/// The methods of [`NetworkKey`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait NetworkKeyInternal: Sized {
+    /// Returns the id of the network. It does not reveal the key.
+    fn network_id(&self) -> ClusterId;
 
     /// Returns the secret with which all nodes sign what they publish. It does not reveal the key.
     #[cfg(feature = "dht")]
-    pub(crate) fn publisher_secret(&self) -> [u8; 32] {
+    fn publisher_secret(&self) -> [u8; 32];
+}
+
+impl NetworkKeyInternal for NetworkKey {
+    fn network_id(&self) -> ClusterId {
+        let hash = blake3::derive_key("netabase private network id v1", &self.0);
+        ClusterId(std::array::from_fn(|index| hash[index]))
+    }
+
+    #[cfg(feature = "dht")]
+    fn publisher_secret(&self) -> [u8; 32] {
         blake3::derive_key("netabase publisher of a private network v1", &self.0)
     }
 }

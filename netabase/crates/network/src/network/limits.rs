@@ -51,10 +51,10 @@ pub(crate) const TRANSFER_TIME_MAX: Duration = Duration::from_secs(600);
 pub(crate) const FRAMES_PER_POLL: usize = 256;
 
 /// Limits on what peers can take from a node, above all strangers and clients. Set with
-/// [`Start::network_limits`](crate::Start::network_limits).
+/// `Start::network_limits`.
 ///
 /// The defaults suit a cluster of five members with a thousand clients. What exceeds a limit is refused or has to wait,
-/// and [`Status::refused`](crate::Status::refused) counts it. The consensus messages of members have no rate limit, but
+/// and `Status::refused` counts it. The consensus messages of members have no rate limit, but
 /// their size and the number that may wait are bounded, too.
 ///
 /// ```
@@ -170,7 +170,7 @@ impl NetworkLimits {
 
     /// Sets how many requests per second are accepted from one client, or from a member that was removed. The default
     /// is 100,000. After a pause, as many may arrive at the same time. Further requests wait. A request may carry many
-    /// commands. Members have no such limit. A client whose requests wait gets [`Event::SlowedDown`](crate::Event::SlowedDown).
+    /// commands. Members have no such limit. A client whose requests wait gets `Event::SlowedDown`.
     #[must_use]
     pub fn requests_per_second_max(mut self, requests: u32) -> Self {
         self.requests_per_second_max = requests;
@@ -192,12 +192,28 @@ impl NetworkLimits {
         self.slow_reader_timeout = timeout;
         self
     }
+}
 
+/// The methods of [`NetworkLimits`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait NetworkLimitsInternal: Sized {
     /// Checks that a node can work with these limits.
     ///
     /// # Errors
     /// `Error::Configuration` names the first limit that is out of range.
-    pub(crate) fn check(&self) -> Result<(), Error> {
+    fn check(&self) -> Result<(), Error>;
+
+    /// Returns the greatest payload of a channel.
+    fn payload_bytes_max(&self, channel: Channel) -> usize;
+
+    fn with_payload_bytes_max(self, channel: Channel, bytes: usize) -> Self;
+
+    /// Sets the longest pause between two attempts to connect.
+    fn with_redial_max(self, redial_max: Duration) -> Self;
+}
+
+impl NetworkLimitsInternal for NetworkLimits {
+    fn check(&self) -> Result<(), Error> {
         let at_least_one = |name, value: usize| (name, value >= 1, "at least 1".to_owned());
         let checks = [
             at_least_one("connections_max", self.connections_max as usize),
@@ -221,8 +237,7 @@ impl NetworkLimits {
         }
     }
 
-    /// Returns the greatest payload of a channel.
-    pub(crate) fn payload_bytes_max(&self, channel: Channel) -> usize {
+    fn payload_bytes_max(&self, channel: Channel) -> usize {
         let configured = match channel {
             Channel::Paxos => self.paxos_bytes_max,
             Channel::Heartbeat => self.heartbeat_bytes_max,
@@ -231,5 +246,20 @@ impl NetworkLimits {
             Channel::Client => self.client_bytes_max,
         };
         configured.min(PAYLOAD_BYTES_CEILING)
+    }
+
+    fn with_payload_bytes_max(mut self, channel: Channel, bytes: usize) -> Self {
+        match channel {
+            Channel::Paxos => self.paxos_bytes_max = bytes,
+            Channel::Heartbeat => self.heartbeat_bytes_max = bytes,
+            Channel::Forward => self.forward_bytes_max = bytes,
+            Channel::Sync | Channel::Records => self.sync_bytes_max = bytes,
+            Channel::Client => self.client_bytes_max = bytes,
+        }
+        self
+    }
+
+    fn with_redial_max(self, redial_max: Duration) -> Self {
+        NetworkLimits { redial_max, ..self }
     }
 }

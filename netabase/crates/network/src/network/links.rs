@@ -45,7 +45,7 @@ const LOOPBACK: &str = "/ip4/127.0.0.1/tcp/0";
 
 /// One network of sockets. Cheap to clone; clones are the same network.
 #[derive(Clone, Debug)]
-pub(crate) struct Links {
+pub struct Links {
     state: Arc<Mutex<State>>,
 }
 
@@ -78,7 +78,7 @@ enum LinkState {
 
 impl Links {
     /// Creates a network without faults. Delays, once set, follow from `seed`.
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         let state = State {
             faults: Faults::new(seed),
             listening: HashMap::new(),
@@ -93,32 +93,32 @@ impl Links {
     }
 
     /// Returns the address for a peer to listen on: any free port.
-    pub(crate) fn listen() -> Vec<Multiaddr> {
+    pub fn listen() -> Vec<Multiaddr> {
         vec![LOOPBACK.parse().expect("the address is valid")]
     }
 
     /// Returns the address at which to dial a peer, whatever its port.
-    pub(crate) fn address_of(peer: PeerId) -> Multiaddr {
+    pub fn address_of(peer: PeerId) -> Multiaddr {
         Protocol::P2p(peer).into()
     }
 
     /// See [`Faults::partition`]. Bytes that are in flight between the groups are held back.
-    pub(crate) fn partition(&self, groups: &[&[PeerId]]) {
+    pub fn partition(&self, groups: &[&[PeerId]]) {
         self.change(|state| state.faults.partition(groups));
     }
 
     /// See [`Faults::set_separation`].
-    pub(crate) fn set_partition_mode(&self, partition_mode: PartitionMode) {
+    pub fn set_partition_mode(&self, partition_mode: PartitionMode) {
         self.change(|state| state.faults.set_partition_mode(partition_mode));
     }
 
     /// Holds back everything that `from` sends to `to`, until `heal`.
-    pub(crate) fn block(&self, from: PeerId, to: PeerId) {
+    pub fn block(&self, from: PeerId, to: PeerId) {
         self.change(|state| state.faults.block(from, to));
     }
 
     /// Ends the partition and unblocks all links. The bytes that were held back arrive.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.change(|state| state.faults.heal());
     }
 
@@ -129,22 +129,22 @@ impl Links {
     }
 
     /// Delays everything that a peer reads from now on by a random duration from this range. The order is kept.
-    pub(crate) fn set_delay(&self, delay: Range<Duration>) {
+    pub fn set_delay(&self, delay: Range<Duration>) {
         self.change(|state| state.faults.set_delay(delay));
     }
 
     /// Limits the rate of each connection, in each direction.
-    pub(crate) fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
+    pub fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
         self.change(|state| state.bytes_per_second = bytes_per_second);
     }
 
     /// Resets each connection when one side has read this many bytes under this limit.
-    pub(crate) fn set_bytes_max(&self, bytes_max: Option<u64>) {
+    pub fn set_bytes_max(&self, bytes_max: Option<u64>) {
         self.change(|state| state.bytes_max = bytes_max);
     }
 
     /// Cuts a peer off until it starts again: its connections are closed and it cannot be dialled.
-    pub(crate) fn cut(&self, peer: PeerId) {
+    pub fn cut(&self, peer: PeerId) {
         self.change(|state| {
             state.cut_off.insert(peer);
             state.listening.remove(&peer);

@@ -32,8 +32,8 @@ mod discovery;
 mod driver;
 #[cfg(any(test, feature = "testing"))]
 mod faults;
-#[cfg(feature = "fuzzing")]
-pub(crate) mod fuzz;
+#[cfg(feature = "testing")]
+pub mod fuzz;
 mod handle;
 mod handler;
 mod identity;
@@ -69,43 +69,45 @@ mod transfer;
 #[cfg(feature = "websocket")]
 mod websocket;
 
-#[cfg(feature = "discovery")]
-pub use discovery::Discovery;
 #[cfg(feature = "dht")]
 pub use discovery::PublisherId;
-pub use identity::Identity;
-pub use key::NetworkKey;
-pub use limits::NetworkLimits;
+#[cfg(feature = "discovery")]
+pub use discovery::{Discovery, DiscoveryInternal};
+pub use identity::{Identity, IdentityInternal};
+pub use key::{NetworkKey, NetworkKeyInternal};
+pub use limits::{NetworkLimits, NetworkLimitsInternal};
 pub use refused::Refused;
 
-pub(crate) use address::parse_peer_address;
-pub(crate) use cluster_id::ClusterId;
+pub use address::parse_peer_address;
+pub use cluster_id::ClusterId;
 #[cfg(feature = "dht")]
-pub(crate) use discovery::{
-    CONTENT_BYTES_MAX, DhtHandle, Publisher, RunningDiscovery, SignedValue, Unsigned, ValueKey,
-};
-pub(crate) use handle::{Network, RequestError};
-pub(crate) use inbound::{Inbound, NetworkEvent, Reply};
-pub(crate) use peer_limits::{Access, RestrictedPeers};
-pub(crate) use protocol::Channel;
-pub(crate) use refused::RefusalReason;
-pub(crate) use sockets::Sockets;
-pub(crate) use start::{NetworkConfig, start};
+pub use discovery::{CONTENT_BYTES_MAX, DhtHandle, Publisher, RunningDiscovery, SignedValue, Unsigned, ValueKey};
+pub use handle::{Network, RequestError};
+pub use inbound::{Inbound, NetworkEvent, Reply};
+pub use peer_limits::{Access, RestrictedPeers};
+pub use protocol::Channel;
+pub use refused::RefusalReason;
+pub use sockets::Sockets;
+pub use start::{NetworkConfig, start};
 
 #[cfg(all(feature = "dht", any(test, feature = "testing")))]
-pub(crate) use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
+pub use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
 /// For tests: fault injection on sockets, and the types that the in-memory transport of `testing` needs.
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use {
+pub use {
     bandwidth::Pacer,
-    faults::{Faults, PartitionMode},
+    faults::PartitionMode,
+    links::Links,
+    tcp::{Tcp, TcpStream},
+};
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use {
+    faults::Faults,
     handle::{RequestResult, Transport},
     inbound::{Answer, ReplyPath, Routes},
     limits::EVENT_QUEUE_MAX,
-    links::Links,
     peer_limits::AllowedPeers,
     refused::RefusalCounters,
-    tcp::{Tcp, TcpStream},
 };
 
 #[cfg(test)]

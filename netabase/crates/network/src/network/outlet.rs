@@ -25,6 +25,8 @@ use super::{
 };
 use crate::tasks::time::Instant;
 
+const LOG_TARGET: &str = "netabase::network::outlet";
+
 /// An action that the handler performs for an outlet.
 #[derive(Debug)]
 pub(super) enum OutletAction {
@@ -131,7 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
                 }
             }
         };
-        tracing::debug!(channel = ?self.channel, %error, "an outgoing substream ended");
+        tracing::debug!(target: LOG_TARGET, channel = ?self.channel, %error, "an outgoing substream ended");
         // Queued requests fail, too. If they stayed, a peer that closes every substream would make this node open new
         // ones in a busy loop.
         self.close();

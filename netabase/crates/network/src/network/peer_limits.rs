@@ -28,7 +28,7 @@ use super::protocol::{Channel, PerChannel};
 
 /// The channels that a peer may use, and whether its requests are rate-limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Access {
+pub enum Access {
     /// A node: all channels, no rate limit.
     #[default]
     Node,
@@ -140,7 +140,7 @@ impl PeerLimits {
 }
 
 /// The peers that may connect, with the addresses at which to dial them.
-pub(crate) type AllowedPeers = Vec<(PeerId, Vec<Multiaddr>)>;
+pub type AllowedPeers = Vec<(PeerId, Vec<Multiaddr>)>;
 
 /// The allowed peers that are not nodes, with what they may do.
-pub(crate) type RestrictedPeers = HashMap<PeerId, Access>;
+pub type RestrictedPeers = HashMap<PeerId, Access>;

@@ -10,7 +10,7 @@ pub(crate) const YAMUX_PROTOCOL: &str = "/yamux/1.0.0";
 /// A kind of traffic. Each channel has its own protocol name and, per connection and direction, its own long-lived
 /// substream, so the traffic of one channel never waits for that of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Channel {
+pub enum Channel {
     /// Prepares, proposals and commits.
     Paxos,
     /// The leader's heartbeats and the confirms of linearizable reads. They are small and never wait for other traffic.
@@ -27,7 +27,7 @@ pub(crate) enum Channel {
 
 impl Channel {
     pub(crate) const COUNT: usize = 6;
-    pub(crate) const ALL: [Channel; Channel::COUNT] =
+    pub const ALL: [Channel; Channel::COUNT] =
         [Channel::Paxos, Channel::Heartbeat, Channel::Forward, Channel::Sync, Channel::Client, Channel::Records];
 
     /// Returns the protocol name that is negotiated for substreams of this channel.
@@ -43,7 +43,7 @@ impl Channel {
     }
 
     /// Returns the index of this channel in arrays with one element per channel.
-    pub(crate) const fn index(self) -> usize {
+    pub const fn index(self) -> usize {
         self as usize
     }
 
@@ -54,11 +54,11 @@ impl Channel {
 
 /// The protocol version that a node of the DHT announces to its peers through identify.
 #[cfg(feature = "dht")]
-pub(crate) const IDENTIFY_PROTOCOL: &str = "/netabase/id/1.0.0";
+pub const IDENTIFY_PROTOCOL: &str = "/netabase/id/1.0.0";
 
 /// The distributed hash table. It has its own name, so that its nodes never talk to those of other programs.
 #[cfg(feature = "dht")]
-pub(crate) const DHT_PROTOCOL: StreamProtocol = StreamProtocol::new("/netabase/kad/1");
+pub const DHT_PROTOCOL: StreamProtocol = StreamProtocol::new("/netabase/kad/1");
 /// The addresses of the main network, which two members exchange over the connections of the DHT.
 #[cfg(feature = "dht")]
 pub(super) const CONTACT_PROTOCOL: StreamProtocol = StreamProtocol::new("/netabase/contact/1");

@@ -34,7 +34,7 @@ pub struct Refused {
 
 /// Why something was refused; see the fields of [`Refused`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RefusalReason {
+pub enum RefusalReason {
     Stranger,
     Barred,
     Connections,
@@ -51,19 +51,19 @@ const REASONS: usize = RefusalReason::SlowReader as usize + 1;
 
 /// Counts refusals by reason.
 #[derive(Debug, Default)]
-pub(crate) struct RefusalCounters([AtomicU64; REASONS]);
+pub struct RefusalCounters([AtomicU64; REASONS]);
 
 impl RefusalCounters {
     /// Counts a refusal and returns the new total for this reason.
-    pub(crate) fn count(&self, reason: RefusalReason) -> u64 {
+    pub fn count(&self, reason: RefusalReason) -> u64 {
         self.0[reason as usize].fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(crate) fn of(&self, reason: RefusalReason) -> u64 {
+    pub fn of(&self, reason: RefusalReason) -> u64 {
         self.0[reason as usize].load(Ordering::Relaxed)
     }
 
-    pub(crate) fn all(&self) -> Refused {
+    pub fn all(&self) -> Refused {
         Refused {
             strangers: self.of(RefusalReason::Stranger),
             barred: self.of(RefusalReason::Barred),

@@ -8,7 +8,7 @@ use super::discovery::RunningDiscovery;
 
 /// The sockets that carry the bytes.
 #[derive(Clone, Debug)]
-pub(crate) enum Sockets {
+pub enum Sockets {
     /// The sockets of the operating system.
     System,
     /// The same. Peers are also dialled at the addresses that discovery has found.
@@ -22,7 +22,7 @@ pub(crate) enum Sockets {
 impl Sockets {
     /// Finds the members of this cluster also beyond the local network, if the discovery can.
     #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT searches for a cluster"))]
-    pub(crate) fn search_for(&self, cluster: ClusterId) {
+    pub fn search_for(&self, cluster: ClusterId) {
         #[cfg(feature = "dht")]
         if let Sockets::Discovering(discovery) = self {
             discovery.search_for(Rendezvous::of_cluster(cluster));

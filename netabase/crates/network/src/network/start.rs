@@ -13,17 +13,17 @@ use super::{
 use crate::Error;
 
 #[derive(Debug)]
-pub(crate) struct NetworkConfig {
-    pub(crate) keypair: Keypair,
+pub struct NetworkConfig {
+    pub keypair: Keypair,
     /// `/ip4/…/tcp/…` or `/ip4/…/udp/…/quic-v1`, or the same with `ip6`. Port 0 selects any free port.
-    pub(crate) listen: Vec<Multiaddr>,
+    pub listen: Vec<Multiaddr>,
     /// The peers that may connect, until `Network::set_allowed_peers` replaces the list. This node dials those with an
     /// address until they are connected. May contain this node itself, which is skipped.
-    pub(crate) peers: Vec<(PeerId, Vec<Multiaddr>)>,
+    pub peers: Vec<(PeerId, Vec<Multiaddr>)>,
     /// The key of a private network: every peer that has the same key may connect, and no other peer.
-    pub(crate) key: Option<NetworkKey>,
-    pub(crate) limits: NetworkLimits,
-    pub(crate) sockets: Sockets,
+    pub key: Option<NetworkKey>,
+    pub limits: NetworkLimits,
+    pub sockets: Sockets,
 }
 
 /// Starts the network. When it returns, every listen address is bound. The caller spawns the returned driver on its
@@ -32,7 +32,7 @@ pub(crate) struct NetworkConfig {
 /// # Errors
 /// `Error::Configuration` for `listen`: which address cannot be bound, why, and what to do.
 /// `Error::Network` if the identity cannot be used.
-pub(crate) async fn start(
+pub async fn start(
     config: NetworkConfig,
 ) -> Result<(Network, mpsc::Receiver<NetworkEvent>, impl Future<Output = ()> + Send + 'static), Error> {
     let NetworkConfig { keypair, listen, mut peers, key, limits, sockets } = config;

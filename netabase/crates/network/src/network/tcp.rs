@@ -38,6 +38,8 @@ use tokio::{
 
 use crate::system::sockets::allow_rebind;
 
+const LOG_TARGET: &str = "netabase::network::tcp";
+
 /// The greatest number of connections that the kernel keeps until they are accepted.
 const BACKLOG: i32 = 1_024;
 /// How often a listener on all addresses checks which addresses the machine has.
@@ -49,7 +51,7 @@ type Event = TransportEvent<Ready<io::Result<TcpStream>>, io::Error>;
 
 /// The listeners of a node. Must be used within a tokio runtime.
 #[derive(Default)]
-pub(crate) struct Tcp {
+pub struct Tcp {
     listeners: Vec<Listener>,
     events: VecDeque<Event>,
     /// Whether a dial can use the port of a listener, as hole punching needs it.
@@ -130,7 +132,7 @@ impl Listener {
     fn poll(&mut self, cx: &mut Context<'_>, events: &mut VecDeque<Event>) {
         while self.address.ip().is_unspecified() && self.next_check.poll_tick(cx).is_ready() {
             if let Err(error) = self.report_addresses(events) {
-                tracing::warn!(%error, "cannot read the addresses of this machine");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot read the addresses of this machine");
             }
         }
         if let Some(pause) = &mut self.pause {
@@ -217,10 +219,10 @@ fn multiaddr(at: SocketAddr) -> Multiaddr {
 }
 
 /// A connection, with the I/O traits of `futures`, which libp2p uses.
-pub(crate) struct TcpStream(tokio::net::TcpStream);
+pub struct TcpStream(tokio::net::TcpStream);
 
 impl TcpStream {
-    pub(crate) fn new(stream: tokio::net::TcpStream) -> io::Result<Self> {
+    pub fn new(stream: tokio::net::TcpStream) -> io::Result<Self> {
         // Messages are small, and each one is awaited: do not wait for more bytes to fill a packet.
         stream.set_nodelay(true)?;
         Ok(TcpStream(stream))

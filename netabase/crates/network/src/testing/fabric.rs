@@ -27,8 +27,9 @@ use tokio::{
 use crate::collections::{HashMap, HashSet};
 use crate::level::Level;
 use crate::network::{
-    AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits, PartitionMode,
-    RefusalCounters, RefusalReason, RequestError, RequestResult, RestrictedPeers, Routes, Transport,
+    AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits,
+    NetworkLimitsInternal as _, PartitionMode, RefusalCounters, RefusalReason, RequestError, RequestResult,
+    RestrictedPeers, Routes, Transport,
 };
 use crate::simulated::World;
 use crate::tasks;
@@ -38,24 +39,24 @@ use wires::Wires;
 
 /// A message in transit, as a filter receives it.
 #[derive(Debug)]
-pub(crate) struct PassingMessage<'a> {
-    pub(crate) from: PeerId,
-    pub(crate) to: PeerId,
-    pub(crate) channel: Channel,
+pub struct PassingMessage<'a> {
+    pub from: PeerId,
+    pub to: PeerId,
+    pub channel: Channel,
     /// `false` for a request, `true` for an answer.
-    pub(crate) answer: bool,
+    pub answer: bool,
     /// The number of the request, which its answer has, too.
-    pub(crate) request: u64,
-    pub(crate) payload: &'a [u8],
+    pub request: u64,
+    pub payload: &'a [u8],
 }
 
 /// Decides for each message whether it is delivered. It runs while the fabric is locked, so it must not call the
 /// fabric.
-pub(crate) type Filter = Box<dyn FnMut(&PassingMessage<'_>) -> bool + Send>;
+pub type Filter = Box<dyn FnMut(&PassingMessage<'_>) -> bool + Send>;
 
 /// An in-memory network. Clones are handles to the same network.
 #[derive(Clone)]
-pub(crate) struct Fabric {
+pub struct Fabric {
     state: Arc<Mutex<State>>,
 }
 
@@ -94,7 +95,7 @@ impl std::fmt::Debug for Fabric {
 
 impl Fabric {
     /// Creates a network without faults. `seed` determines the random numbers of later faults.
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Fabric {
             state: Arc::new(Mutex::new(State {
                 ports: HashMap::default(),
@@ -115,7 +116,7 @@ impl Fabric {
 
     /// Connects a peer to the network, or connects it again after `cut`. Handles from before the cut stay unusable.
     /// Must be called within a tokio runtime, which runs the delivery task.
-    pub(crate) fn join(&self, peer: PeerId) -> (Network, mpsc::Receiver<NetworkEvent>) {
+    pub fn join(&self, peer: PeerId) -> (Network, mpsc::Receiver<NetworkEvent>) {
         let (events, receiver) = mpsc::channel(EVENT_QUEUE_MAX);
         let mut state = self.lock();
         state.forget(peer);
@@ -130,61 +131,26 @@ impl Fabric {
     }
 
     /// Records that a peer does not listen. It must join afterwards.
-    pub(crate) fn add_client(&self, peer: PeerId) {
+    pub fn add_client(&self, peer: PeerId) {
         self.lock().clients.insert(peer);
     }
 
-    /// Returns what a node needs to join the network under another identity.
-    #[cfg(feature = "paxos")]
-    pub(crate) fn temporary_networks(&self) -> crate::cluster::TemporaryNetworks {
-        let fabric = self.clone();
-        crate::cluster::TemporaryNetworks::InMemory(crate::cluster::JoinInMemory(Arc::new(move |peer| {
-            fabric.join(peer)
-        })))
-    }
-
-    /// Returns the parts of a node in this network, with default options.
-    #[cfg(test)]
-    pub(crate) fn node_parts(
-        &self,
-        catalog: crate::schema::Catalog,
-        identity: crate::network::Identity,
-        volume: Arc<dyn crate::node::Volume>,
-    ) -> crate::node::NodeParts {
-        let (network, events) = self.join(identity.peer_id());
-        crate::node::NodeParts {
-            catalog,
-            identity,
-            bootstrap_options: crate::node::BootstrapOptions::default(),
-            rebuild: None,
-            volume,
-            network_source: crate::cluster::NetworkSource::Joined(network, events),
-            temporary_networks: self.temporary_networks(),
-            announced: Vec::new(),
-            store: crate::storage::StoreKind::Redb,
-            limits: crate::node::Limits::default(),
-            network_limits: NetworkLimits::default(),
-            tuning: crate::node::Tuning::default(),
-            client_rules: None,
-        }
-    }
-
     /// As [`Faults::partition`]. Messages in transit between the groups are lost.
-    pub(crate) fn partition(&self, groups: &[&[PeerId]]) {
+    pub fn partition(&self, groups: &[&[PeerId]]) {
         let mut state = self.lock();
         state.faults.partition(groups);
         state.announce();
     }
 
     /// Chooses whether partitions close connections or drop messages silently. Also changes a partition that exists.
-    pub(crate) fn set_partition_mode(&self, partition_mode: PartitionMode) {
+    pub fn set_partition_mode(&self, partition_mode: PartitionMode) {
         let mut state = self.lock();
         state.faults.set_partition_mode(partition_mode);
         state.announce();
     }
 
     /// Ends the partition and unblocks all links. Lost messages stay lost.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         let mut state = self.lock();
         state.faults.heal();
         state.announce();
@@ -192,48 +158,48 @@ impl Fabric {
 
     /// Disconnects a peer as its crash would. Pending requests from and to it return `ConnectionLost`, the other peers
     /// receive `Disconnected`, and its handles return `NotConnected` from then on.
-    pub(crate) fn cut(&self, peer: PeerId) {
+    pub fn cut(&self, peer: PeerId) {
         let mut state = self.lock();
         state.forget(peer);
         state.announce();
     }
 
     /// Silently drops everything that `from` sends to `to`, including answers, until `heal`.
-    pub(crate) fn block(&self, from: PeerId, to: PeerId) {
+    pub fn block(&self, from: PeerId, to: PeerId) {
         self.lock().faults.block(from, to);
     }
 
     /// Delays each request by a random time in this range. Requests on one channel stay in order.
-    pub(crate) fn set_delay(&self, delay: Range<Duration>) {
+    pub fn set_delay(&self, delay: Range<Duration>) {
         self.lock().faults.set_delay(delay);
     }
 
     /// Sets how many bytes per second each peer can send to each other one.
-    pub(crate) fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
+    pub fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
         self.lock().wires.set_bandwidth(bytes_per_second);
     }
 
-    pub(crate) fn traffic(&self) -> Traffic {
+    pub fn traffic(&self) -> Traffic {
         self.lock().wires.traffic()
     }
 
     /// Loses this many of a thousand requests, and this many of a thousand answers.
-    pub(crate) fn set_loss(&self, per_thousand: u64) {
+    pub fn set_loss(&self, per_thousand: u64) {
         self.lock().lost_per_thousand = per_thousand;
     }
 
     /// Delivers this many of a thousand requests twice. The requester receives the first answer.
-    pub(crate) fn set_doubles(&self, per_thousand: u64) {
+    pub fn set_doubles(&self, per_thousand: u64) {
         self.lock().doubled_per_thousand = per_thousand;
     }
 
     /// Lets this many of a thousand requests overtake earlier ones, and delays as many answers. This needs a delay.
-    pub(crate) fn set_overtaking(&self, per_thousand: u64) {
+    pub fn set_overtaking(&self, per_thousand: u64) {
         self.lock().overtaking_per_thousand = per_thousand;
     }
 
     /// Passes every message to `filter`; `None` delivers all messages.
-    pub(crate) fn set_filter(&self, filter: Option<Filter>) {
+    pub fn set_filter(&self, filter: Option<Filter>) {
         self.lock().filter = filter;
     }
 

@@ -22,11 +22,11 @@ impl Bounds {
         Bounds::only(key.to_bytes())
     }
 
-    pub(crate) fn only(key: Vec<u8>) -> Bounds {
+    pub fn only(key: Vec<u8>) -> Bounds {
         Bounds { lower: Bound::Included(key.clone()), upper: Bound::Included(key) }
     }
 
-    pub(crate) fn everything() -> Bounds {
+    pub fn everything() -> Bounds {
         Bounds { lower: Bound::Unbounded, upper: Bound::Unbounded }
     }
 
@@ -37,7 +37,7 @@ impl Bounds {
     }
 
     /// Inverted bounds such as `20..10` become an empty range, because ordered maps panic on them.
-    pub(crate) fn between(lower: Bound<Vec<u8>>, upper: Bound<Vec<u8>>) -> Bounds {
+    pub fn between(lower: Bound<Vec<u8>>, upper: Bound<Vec<u8>>) -> Bounds {
         match (&lower, &upper) {
             (Bound::Included(low), Bound::Included(high) | Bound::Excluded(high)) if low > high => {
                 Bounds { lower: Bound::Included(high.clone()), upper: Bound::Excluded(high.clone()) }
@@ -47,7 +47,7 @@ impl Bounds {
     }
 
     /// Turns bounds on one field into bounds on the keys in which it follows `prefix`. More fields may follow it.
-    pub(crate) fn after_fields(self, prefix: &[u8]) -> Bounds {
+    pub fn after_fields(self, prefix: &[u8]) -> Bounds {
         let joined = |field: &[u8]| [prefix, field].concat();
         let lower = match &self.lower {
             Bound::Unbounded => Bound::Included(prefix.to_vec()),
@@ -61,12 +61,12 @@ impl Bounds {
         Bounds { lower, upper }
     }
 
-    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+    pub fn contains(&self, key: &[u8]) -> bool {
         RangeBounds::<[u8]>::contains(&(as_slice(&self.lower), as_slice(&self.upper)), key)
     }
 
     /// Returns the key if the range consists of exactly one.
-    pub(crate) fn exact(&self) -> Option<&[u8]> {
+    pub fn exact(&self) -> Option<&[u8]> {
         match (&self.lower, &self.upper) {
             (Bound::Included(lower), Bound::Included(upper)) if lower == upper => Some(lower),
             _ => None,
@@ -74,7 +74,7 @@ impl Bounds {
     }
 
     /// Returns the keys that are in both ranges.
-    pub(crate) fn and(&self, other: &Bounds) -> Bounds {
+    pub fn and(&self, other: &Bounds) -> Bounds {
         let lower = std::cmp::max_by_key(&self.lower, &other.lower, |bound| lower_rank(bound));
         let upper = std::cmp::min_by_key(&self.upper, &other.upper, |bound| upper_rank(bound));
         Bounds::between(lower.clone(), upper.clone())
@@ -91,7 +91,7 @@ fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
 }
 
 /// Sorts lower bounds by where they begin.
-pub(crate) fn lower_rank(bound: &Bound<Vec<u8>>) -> Option<(&[u8], Ordering)> {
+pub fn lower_rank(bound: &Bound<Vec<u8>>) -> Option<(&[u8], Ordering)> {
     match bound {
         Bound::Unbounded => None,
         Bound::Included(key) => Some((key, Ordering::Equal)),
@@ -100,7 +100,7 @@ pub(crate) fn lower_rank(bound: &Bound<Vec<u8>>) -> Option<(&[u8], Ordering)> {
 }
 
 /// Sorts upper bounds by where they end.
-pub(crate) fn upper_rank(bound: &Bound<Vec<u8>>) -> (bool, &[u8], Ordering) {
+pub fn upper_rank(bound: &Bound<Vec<u8>>) -> (bool, &[u8], Ordering) {
     match bound {
         Bound::Excluded(key) => (false, key, Ordering::Less),
         Bound::Included(key) => (false, key, Ordering::Equal),
@@ -109,7 +109,7 @@ pub(crate) fn upper_rank(bound: &Bound<Vec<u8>>) -> (bool, &[u8], Ordering) {
 }
 
 /// Returns the smallest byte string above everything that starts with `prefix`. `Unbounded` if there is none.
-pub(crate) fn successor(mut prefix: Vec<u8>) -> Bound<Vec<u8>> {
+pub fn successor(mut prefix: Vec<u8>) -> Bound<Vec<u8>> {
     while let Some(last) = prefix.last_mut() {
         if *last < u8::MAX {
             *last += 1;

@@ -1,6 +1,6 @@
 //! A schema that was checked and traced when the store or node started, with lookup by id.
 
-#[cfg(feature = "tools")]
+#[cfg(feature = "json")]
 mod described;
 
 use std::fmt;
@@ -19,11 +19,11 @@ use crate::error::Error;
 
 /// The most record types that a schema may have: every greeting lists them, and each node stores the list of every
 /// member.
-pub(crate) const RECORD_TYPES_MAX: usize = 1_024;
+pub const RECORD_TYPES_MAX: usize = 1_024;
 
 /// The record types of an opened schema. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Catalog {
+pub struct Catalog {
     inner: Arc<Inner>,
 }
 
@@ -35,12 +35,12 @@ struct Inner {
 
 impl Catalog {
     /// Opens a schema. Names and ids must be distinct, and every value type must be traceable.
-    pub(crate) fn of<S: Schema>() -> Result<Catalog, Error> {
+    pub fn of<S: Schema>() -> Result<Catalog, Error> {
         Catalog::new(S::__RECORDS)
     }
 
     /// Opens a schema from vtables, for callers without a typed schema. All others use `of`.
-    pub(crate) fn new(vtables: &'static [RecordVtable]) -> Result<Catalog, Error> {
+    pub fn new(vtables: &'static [RecordVtable]) -> Result<Catalog, Error> {
         if vtables.len() > RECORD_TYPES_MAX {
             return Err(Error::Configuration {
                 option: "schema",
@@ -78,7 +78,7 @@ impl Catalog {
     }
 
     /// Returns the eventually consistent record types. `None` if there are none.
-    pub(crate) fn only_eventual(&self) -> Result<Option<Catalog>, Error> {
+    pub fn only_eventual(&self) -> Result<Option<Catalog>, Error> {
         let records: SortedMap<_, _> = self.records().filter(|(_, vtable)| vtable.eventual).collect();
         for vtable in records.values() {
             let reason = if vtable.expires() {
@@ -102,7 +102,7 @@ impl Catalog {
     }
 
     /// Returns the record types for which `is_wanted` returns `true`. `None` if there are none.
-    pub(crate) fn only(&self, is_wanted: impl Fn(&RecordVtable) -> bool) -> Option<Catalog> {
+    pub fn only(&self, is_wanted: impl Fn(&RecordVtable) -> bool) -> Option<Catalog> {
         let records: SortedMap<_, _> = self.records().filter(|(_, vtable)| is_wanted(vtable)).collect();
         let descriptors = self.descriptor().records().iter();
         let is_kept = |name: &str| records.contains_key(&RecordId::named(name));
@@ -112,7 +112,7 @@ impl Catalog {
     }
 
     /// Returns the type of the scopes. `None` if no record type has a scope.
-    pub(crate) fn scope(&self) -> Option<ScopeVtable> {
+    pub fn scope(&self) -> Option<ScopeVtable> {
         self.records().find_map(|(_, vtable)| vtable.scope)
     }
 
@@ -124,13 +124,13 @@ impl Catalog {
     }
 
     /// Returns the record type to which a reference leads.
-    pub(crate) fn target(&self, reference: &Reference) -> Option<(RecordId, &'static RecordVtable)> {
+    pub fn target(&self, reference: &Reference) -> Option<(RecordId, &'static RecordVtable)> {
         let is_target = |vtable: &RecordVtable| (vtable.format)().is_ok_and(|format| format.id == (reference.target)());
         self.records().find(|(_, vtable)| vtable.versions().any(is_target))
     }
 
     /// Fails if this schema cannot enforce one of its references. A client need not, and may lack record types.
-    pub(crate) fn check_references(&self) -> Result<(), Error> {
+    pub fn check_references(&self) -> Result<(), Error> {
         for (_, newest) in self.records() {
             for (vtable, index) in
                 newest.versions().flat_map(|vtable| vtable.indexes.iter().map(move |it| (vtable, it)))
@@ -151,41 +151,40 @@ impl Catalog {
         Ok(())
     }
 
-    pub(crate) fn fingerprint(&self) -> Fingerprint {
+    pub fn fingerprint(&self) -> Fingerprint {
         self.descriptor().fingerprint()
     }
 
     /// Whether this program has the Rust types of the records. A tool has only their descriptor.
-    pub(crate) fn has_types(&self) -> bool {
+    pub fn has_types(&self) -> bool {
         self.inner.has_types
     }
 
-    pub(crate) fn record(&self, id: RecordId) -> Option<&'static RecordVtable> {
+    pub fn record(&self, id: RecordId) -> Option<&'static RecordVtable> {
         self.inner.records.get(&id).copied()
     }
 
     /// Iterates over all record types, sorted by id.
-    pub(crate) fn records(&self) -> impl Iterator<Item = (RecordId, &'static RecordVtable)> + '_ {
+    pub fn records(&self) -> impl Iterator<Item = (RecordId, &'static RecordVtable)> + '_ {
         self.inner.records.iter().map(|(&id, &vtable)| (id, vtable))
     }
 
     /// Returns the fingerprint of a version of a record type. `None` if this program does not support it.
-    #[cfg(feature = "dht")]
-    pub(crate) fn version_fingerprint(&self, record: &str, version: u8) -> Option<Fingerprint> {
+    pub fn version_fingerprint(&self, record: &str, version: u8) -> Option<Fingerprint> {
         self.descriptor().version(record, version).map(|known| known.fingerprint)
     }
 
     /// Returns the record types and versions that this program supports, for a peer to compare.
-    pub(crate) fn summary(&self) -> Summary {
+    pub fn summary(&self) -> Summary {
         Summary::of(&self.inner.descriptor)
     }
 
     /// Returns the newest version of each record type that is not retired.
-    pub(crate) fn newest(&self) -> SortedMap<RecordId, u8> {
+    pub fn newest(&self) -> SortedMap<RecordId, u8> {
         self.records().filter(|(_, vtable)| !vtable.retired).map(|(id, vtable)| (id, vtable.version)).collect()
     }
 
-    pub(crate) fn descriptor(&self) -> &Descriptor {
+    pub fn descriptor(&self) -> &Descriptor {
         &self.inner.descriptor
     }
 }

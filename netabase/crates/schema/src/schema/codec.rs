@@ -20,7 +20,7 @@ const CONFIGURATION: Configuration = standard();
 
 /// Why a value cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CodecError {
+pub enum CodecError {
     #[error("{0}")]
     Encode(#[from] bincode::error::EncodeError),
     #[error("{}", decode_message(.0))]
@@ -38,18 +38,18 @@ fn decode_message(error: &DecodeError) -> String {
 }
 
 /// Encodes a value.
-pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
+pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
     Ok(bincode::serde::encode_to_vec(value, CONFIGURATION)?)
 }
 
 /// Encodes a value and appends the bytes to `out`.
-pub(crate) fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) -> Result<(), CodecError> {
+pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) -> Result<(), CodecError> {
     bincode::serde::encode_into_std_write(value, out, CONFIGURATION)?;
     Ok(())
 }
 
 /// Decodes a value that must take all of `bytes`.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     bounded::decode(bytes, None)
 }
 

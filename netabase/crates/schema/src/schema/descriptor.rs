@@ -10,7 +10,7 @@ mod stored;
 use serde::{Deserialize, Serialize};
 
 pub use self::describe::describe;
-pub(crate) use self::remedy::missing_version_remedy;
+pub use self::remedy::missing_version_remedy;
 use self::stored::StoredVersion;
 use super::codec;
 use super::codec::Encoding;
@@ -29,7 +29,7 @@ const SCHEMA_PURPOSE: &str = "netabase 2026 schema fingerprint 2";
 
 /// All record types of a schema, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Descriptor {
+pub struct Descriptor {
     records: Vec<RecordDescriptor>,
 }
 
@@ -37,39 +37,39 @@ pub(crate) struct Descriptor {
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordDescriptor {
-    pub(crate) name: String,
-    pub(crate) versions: Vec<VersionDescriptor>,
+    pub name: String,
+    pub versions: Vec<VersionDescriptor>,
 }
 
 /// One version of a record type: its value and its indexes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredVersion", into = "StoredVersion")]
-pub(crate) struct VersionDescriptor {
-    pub(crate) version: u8,
+pub struct VersionDescriptor {
+    pub version: u8,
     /// The hash by which all releases know this version. For a few types it covers less than
     /// [`exact_fingerprint`](Self::exact_fingerprint): see `shape::Mode::Released`.
-    pub(crate) fingerprint: Fingerprint,
+    pub fingerprint: Fingerprint,
     /// `false` if one of those releases has written this descriptor, so that its shape may be incomplete.
     pub(super) is_exact: bool,
-    pub(crate) encoding: Encoding,
-    pub(crate) key_fields: Vec<String>,
-    pub(crate) key: KeyForm,
-    pub(crate) shape: Shape,
-    pub(crate) indexes: Vec<IndexDescriptor>,
-    pub(crate) for_tools: ForTools,
+    pub encoding: Encoding,
+    pub key_fields: Vec<String>,
+    pub key: KeyForm,
+    pub shape: Shape,
+    pub indexes: Vec<IndexDescriptor>,
+    pub for_tools: ForTools,
 }
 
 /// What a program without the Rust type must know in addition. The fingerprint does not cover it: it follows from the rest, or
 /// does not affect the stored bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ForTools {
+pub struct ForTools {
     /// The indexes in which a record can have several keys.
-    pub(crate) many: Vec<String>,
+    pub many: Vec<String>,
     pub(crate) has_computed_keys: bool,
-    pub(crate) filters: Vec<IndexDescriptor>,
+    pub filters: Vec<IndexDescriptor>,
     /// The name of the key field in JSON, if the key is generated.
-    pub(crate) generated: Option<String>,
+    pub generated: Option<String>,
 }
 
 impl ForTools {
@@ -80,15 +80,15 @@ impl ForTools {
 
 /// One index of a record type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct IndexDescriptor {
-    pub(crate) name: String,
-    pub(crate) unique: bool,
-    pub(crate) form: KeyForm,
+pub struct IndexDescriptor {
+    pub name: String,
+    pub unique: bool,
+    pub form: KeyForm,
 }
 
 impl IndexDescriptor {
     /// Returns the fields that the index covers. Its form names them, unless it has the name of its only field.
-    pub(crate) fn fields(&self) -> Vec<String> {
+    pub fn fields(&self) -> Vec<String> {
         let field = |name: &str| name.split_once(REFERS_TO).map_or(name, |(field, _)| field).to_owned();
         match &self.form {
             KeyForm::Fields(fields) => fields.iter().map(|(name, _)| field(name)).collect(),
@@ -97,13 +97,13 @@ impl IndexDescriptor {
     }
 
     /// Returns the stored name of the record type to which the index refers.
-    pub(crate) fn target(&self) -> Option<&str> {
+    pub fn target(&self) -> Option<&str> {
         let KeyForm::Fields(fields) = &self.form else { return None };
         fields.first()?.0.split_once(REFERS_TO)?.1.split(' ').next()
     }
 
     /// Returns what the removal of that record does to those that refer to it.
-    pub(crate) fn on_removal(&self) -> super::OnRemoval {
+    pub fn on_removal(&self) -> super::OnRemoval {
         use super::OnRemoval::{Cascade, Clear, Restrict};
 
         let KeyForm::Fields(fields) = &self.form else { return Restrict };
@@ -113,7 +113,7 @@ impl IndexDescriptor {
 }
 
 impl VersionDescriptor {
-    pub(crate) fn new(
+    pub fn new(
         version: u8,
         key_fields: Vec<String>,
         key: KeyForm,
@@ -175,28 +175,28 @@ impl RecordDescriptor {
 
 impl Descriptor {
     /// Creates a descriptor from records with distinct names, in any order.
-    pub(crate) fn new(mut records: Vec<RecordDescriptor>) -> Self {
+    pub fn new(mut records: Vec<RecordDescriptor>) -> Self {
         records.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Descriptor { records }
     }
 
     /// The record types, sorted by name.
-    pub(crate) fn records(&self) -> &[RecordDescriptor] {
+    pub fn records(&self) -> &[RecordDescriptor] {
         &self.records
     }
 
-    pub(crate) fn version(&self, record: &str, version: u8) -> Option<&VersionDescriptor> {
+    pub fn version(&self, record: &str, version: u8) -> Option<&VersionDescriptor> {
         self.records.iter().find(|known| known.name == record)?.version(version)
     }
 
     /// Whether an earlier release has stored a shape of this version that shows less. The two must have passed `check`.
-    pub(crate) fn shows_more(&self, stored: &Descriptor, record: &str, version: u8) -> bool {
+    pub fn shows_more(&self, stored: &Descriptor, record: &str, version: u8) -> bool {
         let both = self.version(record, version).zip(stored.version(record, version));
         both.is_some_and(|(ours, stored)| !stored.is_exact && stored.exact_fingerprint() != ours.exact_fingerprint())
     }
 
     /// Keeps the record types that are in use, with their versions up to the active one.
-    pub(crate) fn only_active(&self, in_use: impl Fn(&str) -> Option<u8>) -> Descriptor {
+    pub fn only_active(&self, in_use: impl Fn(&str) -> Option<u8>) -> Descriptor {
         let record = |record: &RecordDescriptor| {
             let newest = in_use(&record.name)?;
             let versions = record.versions.iter().filter(|known| known.version <= newest).cloned().collect();
@@ -206,7 +206,7 @@ impl Descriptor {
     }
 
     /// Adds the record types and versions that only `other` has.
-    pub(crate) fn merged(mut self, other: Option<&Descriptor>) -> Descriptor {
+    pub fn merged(mut self, other: Option<&Descriptor>) -> Descriptor {
         for theirs in other.map_or(&[][..], Descriptor::records) {
             match self.records.iter_mut().find(|ours| ours.name == theirs.name) {
                 None => self.records.push(theirs.clone()),
@@ -223,7 +223,7 @@ impl Descriptor {
 
     /// Hashes the names and the version fingerprints of all records. The order of the variants in the enum does not
     /// matter.
-    pub(crate) fn fingerprint(&self) -> Fingerprint {
+    pub fn fingerprint(&self) -> Fingerprint {
         let records: Vec<_> = self
             .records
             .iter()
@@ -236,7 +236,7 @@ impl Descriptor {
     }
 
     /// Compares the versions that both schemas have, and returns an error that names the first difference.
-    pub(crate) fn check(&self, theirs: &Descriptor) -> Result<(), Error> {
+    pub fn check(&self, theirs: &Descriptor) -> Result<(), Error> {
         for our in &self.records {
             let Some(their) = theirs.records.iter().find(|their| their.name == our.name) else {
                 continue;

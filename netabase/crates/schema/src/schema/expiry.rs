@@ -94,37 +94,37 @@ impl Expiry for Option<SystemTime> {
 }
 
 /// Returns the key of the expiry index for this time.
-pub(crate) fn expiry_key(expires_at_ms: u64) -> [u8; 8] {
+pub fn expiry_key(expires_at_ms: u64) -> [u8; 8] {
     expires_at_ms.to_be_bytes()
 }
 
 /// Returns the time that a key of the expiry index encodes. `None` if the key is malformed.
-pub(crate) fn expiry_of_key(index_key: &[u8]) -> Option<u64> {
+pub fn expiry_of_key(index_key: &[u8]) -> Option<u64> {
     index_key.try_into().ok().map(u64::from_be_bytes)
 }
 
 impl IndexId {
     /// Returns the id of the expiry index.
-    pub(crate) fn expiry() -> IndexId {
+    pub fn expiry() -> IndexId {
         IndexId::named(EXPIRY)
     }
 }
 
 impl IndexVtable {
-    pub(crate) fn is_expiry(&self) -> bool {
+    pub fn is_expiry(&self) -> bool {
         self.name == EXPIRY
     }
 }
 
 impl RecordVtable {
     /// Whether records of this type can expire, in any version.
-    pub(crate) fn expires(&self) -> bool {
+    pub fn expires(&self) -> bool {
         self.versions().any(|vtable| vtable.indexes.iter().any(IndexVtable::is_expiry))
     }
 
     /// Whether a stored record has expired at `now_ms`, by the rules of the version in which it is stored. A value that
     /// cannot be decoded has not expired: its readers get an error.
-    pub(crate) fn has_expired(&self, value: &[u8], now_ms: u64) -> bool {
+    pub fn has_expired(&self, value: &[u8], now_ms: u64) -> bool {
         let expires_at_ms = self.stored_rows(value).ok().and_then(|(stored, rows)| {
             let position = stored.indexes.iter().position(IndexVtable::is_expiry)?;
             expiry_of_key(rows.index_keys.get(position)?.first()?)

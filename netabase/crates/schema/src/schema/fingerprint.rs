@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 
 /// A 32-byte BLAKE3 hash, shown in hex.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Fingerprint(pub(crate) [u8; 32]);
+pub struct Fingerprint(pub [u8; 32]);
 
 impl Fingerprint {
     /// Hashes canonical bytes. `purpose` keeps hashes of different kinds of data apart.
-    pub(crate) fn of(purpose: &str, bytes: &[u8]) -> Fingerprint {
+    pub fn of(purpose: &str, bytes: &[u8]) -> Fingerprint {
         Fingerprint(blake3::derive_key(purpose, bytes))
     }
 
     /// The first 12 hex digits, for messages.
-    pub(crate) fn short(&self) -> String {
+    pub fn short(&self) -> String {
         self.to_string()[..12].to_owned()
     }
 }

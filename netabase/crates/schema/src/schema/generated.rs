@@ -25,13 +25,13 @@ pub enum Generator {
 
 impl Generator {
     /// The derive has checked that a generated key has one of two types.
-    pub(crate) fn of(form: &KeyForm) -> Generator {
+    pub fn of(form: &KeyForm) -> Generator {
         if form.bare() == u64::form() { Generator::Number } else { Generator::Uuid }
     }
 }
 
 /// Returns the record with this encoded key.
-pub(crate) fn with_key<R: Generated>(mut record: R, mut key: &[u8]) -> Result<R> {
+pub fn with_key<R: Generated>(mut record: R, mut key: &[u8]) -> Result<R> {
     let wrong = |error| Error::Codec { record: R::NAME.to_owned(), reason: format!("its new key: {error}") };
     record.__set_key(R::Key::decode(&mut key).map_err(wrong)?);
     Ok(record)

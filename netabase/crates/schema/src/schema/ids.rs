@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 
 /// Identifies a record type in rows and on the wire. A hash of its stored name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct RecordId(pub(crate) u32);
+pub struct RecordId(pub u32);
 
 impl RecordId {
     /// Stands for the protocol level wherever record types have versions (`machine::level`).
-    pub(crate) const LEVEL: RecordId = RecordId(u32::from_be_bytes(*b"levl"));
+    pub const LEVEL: RecordId = RecordId(u32::from_be_bytes(*b"levl"));
     /// The type of the rows that say to which scope a writer belongs (`eventual::scopes`).
-    pub(crate) const SCOPES: RecordId = RecordId(u32::from_be_bytes(*b"scop"));
+    pub const SCOPES: RecordId = RecordId(u32::from_be_bytes(*b"scop"));
 
-    pub(crate) fn named(name: &str) -> RecordId {
+    pub fn named(name: &str) -> RecordId {
         RecordId(id("record:", name))
     }
 
@@ -36,15 +36,15 @@ impl fmt::Debug for RecordId {
 
 /// Identifies an index in rows. A hash of its name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct IndexId(pub(crate) u32);
+pub struct IndexId(pub u32);
 
 impl IndexId {
     /// Returns the id under which an upgrade keeps the future rows of this index.
-    pub(crate) fn claims(self) -> IndexId {
+    pub fn claims(self) -> IndexId {
         IndexId(!self.0)
     }
 
-    pub(crate) fn named(name: &str) -> IndexId {
+    pub fn named(name: &str) -> IndexId {
         IndexId(id("index:", name))
     }
 }

@@ -29,13 +29,13 @@ pub type IndexKeys = Vec<Vec<u8>>;
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct IndexVtable {
-    pub(crate) name: &'static str,
-    pub(crate) unique: bool,
-    pub(crate) form: fn() -> KeyForm,
+    pub name: &'static str,
+    pub unique: bool,
+    pub form: fn() -> KeyForm,
     /// The position of the last field in which the keys of one record can differ. `None` if it has at most one key.
-    pub(crate) many: Option<usize>,
+    pub many: Option<usize>,
     pub(crate) is_computed: bool,
-    pub(crate) reference: Option<Reference>,
+    pub reference: Option<Reference>,
     /// Says where the keys come from, if the struct has several versions. Equal definitions give equal keys.
     pub(super) definition: Option<&'static str>,
 }
@@ -73,7 +73,7 @@ impl IndexVtable {
     }
 
     /// Whether both indexes have the same key layout.
-    pub(crate) fn has_form_of(&self, other: &IndexVtable) -> bool {
+    pub fn has_form_of(&self, other: &IndexVtable) -> bool {
         (self.form)().bare() == (other.form)().bare()
     }
 }

@@ -17,7 +17,6 @@
 //! - Any bytes, any JSON and any descriptor give a result or an error, in time and memory proportional to the input.
 
 mod declared;
-#[cfg(feature = "http")]
 mod json_schema;
 mod key;
 pub(super) mod layout;
@@ -27,7 +26,6 @@ mod read;
 mod tests;
 mod text;
 mod typescript;
-#[cfg(feature = "tools")]
 mod value_type;
 mod write;
 
@@ -37,15 +35,13 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use serde_json::{Map, Value};
 
-#[cfg(feature = "http")]
-pub(crate) use self::json_schema::{Components, RecordSchemas};
-pub(crate) use self::key::{key_from_json, key_from_text, key_to_json, text_prefix};
+pub use self::json_schema::{Components, RecordSchemas};
+pub use self::key::{key_from_json, key_from_text, key_to_json, text_prefix};
 use self::layout::{Layout, merged_type};
 use self::omissions::Omissions;
 use self::read::Reader;
-pub(crate) use self::typescript::typescript;
-#[cfg(feature = "tools")]
-pub use self::value_type::ValueType;
+pub use self::typescript::typescript;
+pub use self::value_type::{ValueType, ValueTypeInternal};
 use self::write::Writer;
 use super::codec::Encoding;
 use super::descriptor::{RecordDescriptor, VersionDescriptor};
@@ -55,7 +51,7 @@ use super::value::{computed, json as stored};
 
 impl RecordDescriptor {
     /// Returns a stored value as JSON. If that is impossible, returns an object with the reason and the bytes.
-    pub(crate) fn to_json(&self, value: &[u8]) -> Value {
+    pub fn to_json(&self, value: &[u8]) -> Value {
         let version = value.first().and_then(|version| self.versions.iter().find(|known| known.version == *version));
         let json = match version {
             Some(version) => version.to_json(value),
@@ -69,13 +65,13 @@ impl RecordDescriptor {
 }
 
 /// Returns the stored value in the object that [`RecordDescriptor::to_json`] returns for an unreadable one.
-pub(crate) fn unreadable_value(json: &Value) -> Option<Vec<u8>> {
+pub fn unreadable_value(json: &Value) -> Option<Vec<u8>> {
     let object = json.as_object().filter(|object| object.len() == 2 && object.contains_key("unreadable"))?;
     write::from_hex(object.get("bytes")?).ok()
 }
 
 /// Returns the message for a field whose value the Rust type has refused.
-pub(crate) fn refused_field(name: &str, value: &Value, example: &Value, reason: &str) -> String {
+pub fn refused_field(name: &str, value: &Value, example: &Value, reason: &str) -> String {
     format!("{} ({reason})", write::expected(&format!("a value such as {example}"), value).within(name))
 }
 
@@ -94,7 +90,7 @@ impl VersionDescriptor {
     }
 
     /// Returns the JSON of a stored value that lacks its merged fields. They are empty.
-    pub(crate) fn plain_to_json(&self, plain: &[u8]) -> Result<Value, String> {
+    pub fn plain_to_json(&self, plain: &[u8]) -> Result<Value, String> {
         let plain = if self.for_tools.has_computed_keys { computed::split(plain)?.0 } else { plain };
         match self.encoding {
             Encoding::Bincode => {
@@ -109,18 +105,13 @@ impl VersionDescriptor {
     ///
     /// # Errors
     /// The path of the wrong field, and what is expected there.
-    pub(crate) fn to_value(&self, json: &Value, before: Option<&Value>) -> Result<Vec<u8>, String> {
+    pub fn to_value(&self, json: &Value, before: Option<&Value>) -> Result<Vec<u8>, String> {
         self.write(json, before, None)
     }
 
     /// Like [`to_value`](Self::to_value), but leaves missing fields to the Rust type. If that has refused the draft because such a
     /// field has no default, pass its `refusal`: the error then has the path of the field.
-    pub(crate) fn to_draft(
-        &self,
-        json: &Value,
-        before: Option<&Value>,
-        refusal: Option<&str>,
-    ) -> Result<Vec<u8>, String> {
+    pub fn to_draft(&self, json: &Value, before: Option<&Value>, refusal: Option<&str>) -> Result<Vec<u8>, String> {
         self.write(json, before, Some(Omissions::new(refusal)))
     }
 
@@ -157,7 +148,7 @@ impl VersionDescriptor {
     }
 
     /// Whether the result of `to_value` lacks keys, so that the Rust type must complete it (`Question::Complete`).
-    pub(crate) fn writes_drafts(&self) -> bool {
+    pub fn writes_drafts(&self) -> bool {
         self.encoding == Encoding::Json || self.for_tools.has_computed_keys
     }
 
@@ -179,12 +170,12 @@ impl VersionDescriptor {
         self.fields().iter().filter(|field| merged_type(&self.shape.types, &field.form).is_some()).collect()
     }
 
-    pub(crate) fn has_merged_fields(&self) -> bool {
+    pub fn has_merged_fields(&self) -> bool {
         !self.merged_fields().is_empty()
     }
 
     /// Returns the names of the fields in their order. Empty if the record is no object in JSON.
-    pub(crate) fn field_names(&self) -> Vec<String> {
+    pub fn field_names(&self) -> Vec<String> {
         let is_object = matches!(Layout::of(self.fields()), Layout::Object);
         self.fields().iter().filter(|_| is_object).map(|field| field.name.clone()).collect()
     }

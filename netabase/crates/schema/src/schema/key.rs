@@ -50,7 +50,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::folded::{Lowercase, Texts, Words};
 pub use self::part::{DebugPart, IntoField, KeyParts, KeyValue};
 pub(super) use self::parts::length_of;
-pub(crate) use self::shown::shown;
+pub use self::shown::shown;
 pub(crate) use self::spelling::Spelling;
 pub(crate) use self::text::escape;
 pub use self::text::{Text, TextFor};
@@ -257,7 +257,7 @@ pub fn fields_form(fields: &[FieldForm]) -> KeyForm {
 }
 
 /// Decodes a key that must take all of `input`.
-pub(crate) fn decode_all<K: Key>(mut input: &[u8]) -> Result<K, KeyError> {
+pub fn decode_all<K: Key>(mut input: &[u8]) -> Result<K, KeyError> {
     let key = K::decode(&mut input)?;
     if input.is_empty() { Ok(key) } else { Err(KeyError::Trailing(input.len())) }
 }

@@ -6,7 +6,7 @@ use super::record::RecordVtable;
 
 /// What the declarations tell about the keys that a record has in two versions of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum KeyChange {
+pub enum KeyChange {
     None,
     /// A hand-written `From` lies between the versions. Only the records can tell.
     Possible,
@@ -16,13 +16,13 @@ pub(crate) enum KeyChange {
 
 /// What an index is in another version.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Counterpart {
-    pub(crate) index: &'static IndexVtable,
-    pub(crate) change: KeyChange,
+pub struct Counterpart {
+    pub index: &'static IndexVtable,
+    pub change: KeyChange,
 }
 
 impl Counterpart {
-    pub(crate) fn id(&self) -> IndexId {
+    pub fn id(&self) -> IndexId {
         IndexId::named(self.index.name)
     }
 }
@@ -31,7 +31,7 @@ impl RecordVtable {
     /// Returns the index of `other`, an earlier or later version, that certainly gives each record the same keys as this
     /// version's `index`. Its name, uniqueness and reference may differ. A hand-written `From` may change any value, so the
     /// result is `None` across one.
-    pub(crate) fn same_index_in(&self, index: IndexId, other: &RecordVtable) -> Option<&'static IndexVtable> {
+    pub fn same_index_in(&self, index: IndexId, other: &RecordVtable) -> Option<&'static IndexVtable> {
         let ours = self.index_or_filter(index)?;
         if self.version == other.version {
             return Some(ours);
@@ -44,7 +44,7 @@ impl RecordVtable {
     }
 
     /// Follows an index back to an earlier version, by its definition or else by its name. `None` if it is newer.
-    pub(crate) fn counterpart(&self, index: IndexId, version: u8) -> Option<Counterpart> {
+    pub fn counterpart(&self, index: IndexId, version: u8) -> Option<Counterpart> {
         let mut found = Counterpart { index: self.index_or_filter(index)?, change: KeyChange::None };
         for later in self.versions().take_while(|later| later.version > version) {
             let earlier = later.before?;

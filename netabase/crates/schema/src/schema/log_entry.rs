@@ -8,7 +8,7 @@ use super::{DebugPart, Key, Schema};
 
 /// A write to any record of the schema `S`: what a watch reports, without the previous record.
 ///
-/// A watch reports the changes of one record type as [`Change<R>`](crate::Change). Convert them to log entries to handle
+/// A watch reports the changes of one record type as `Change<R>`. Convert them to log entries to handle
 /// several record types in one place. The derive names this type after the schema: `BankLogEntry`.
 ///
 /// ```

@@ -12,7 +12,7 @@ use super::record::{RecordVtable, unknown_version};
 
 /// An index or a filter as one version declares it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Lookup {
+pub struct Lookup {
     id: IndexId,
     version: u8,
     /// `None` if the version lacks it.
@@ -36,7 +36,7 @@ impl Slot {
 }
 
 impl Lookup {
-    pub(crate) fn new(vtable: &RecordVtable, id: IndexId) -> Lookup {
+    pub fn new(vtable: &RecordVtable, id: IndexId) -> Lookup {
         Lookup { id, version: vtable.version, slot: Slot::of(vtable, id), as_stored_from: None }
     }
 
@@ -70,7 +70,7 @@ impl Lookup {
 }
 
 /// The keys of one record, computed when they are first needed.
-pub(crate) struct LazyKeys<'v> {
+pub struct LazyKeys<'v> {
     newest: &'v RecordVtable,
     value: &'v [u8],
     /// These two are those of the version in which the record is stored.
@@ -80,11 +80,11 @@ pub(crate) struct LazyKeys<'v> {
 }
 
 impl<'v> LazyKeys<'v> {
-    pub(crate) fn new(newest: &'v RecordVtable, value: &'v [u8]) -> Self {
+    pub fn new(newest: &'v RecordVtable, value: &'v [u8]) -> Self {
         LazyKeys { newest, value, in_indexes: None, in_filters: None, last_converted: Vec::new() }
     }
 
-    pub(crate) fn get(&mut self, lookup: Lookup) -> Result<&mut IndexKeys, String> {
+    pub fn get(&mut self, lookup: Lookup) -> Result<&mut IndexKeys, String> {
         let newest = self.newest;
         let slot = lookup.slot.ok_or(NO_INDEX)?;
         let stored = self.value.first().and_then(|version| newest.at(*version)).unwrap_or(newest);
@@ -104,7 +104,7 @@ impl<'v> LazyKeys<'v> {
         Ok(&mut self.last_converted)
     }
 
-    pub(crate) fn take(mut self, lookup: Lookup) -> Result<IndexKeys, String> {
+    pub fn take(mut self, lookup: Lookup) -> Result<IndexKeys, String> {
         self.get(lookup).map(std::mem::take)
     }
 

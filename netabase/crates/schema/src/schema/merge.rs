@@ -31,18 +31,18 @@ use serde::de::DeserializeOwned;
 pub use self::counter::Counter;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};
-pub(crate) use self::joined::{JoinedFields, OwnWrite};
-pub(crate) use self::parts::plain;
+pub use self::joined::{JoinedFields, OwnWrite};
+pub use self::parts::plain;
 pub(super) use self::parts::split;
 use self::parts::{decode, encode};
 pub use self::separate::separate;
 pub use self::set::Set;
 pub use self::text::Text;
-#[cfg(feature = "fuzzing")]
-pub(crate) use self::text::fuzz;
+#[cfg(feature = "testing")]
+pub use self::text::fuzz;
 pub(super) use self::value::check_places;
 pub use self::value::{decode_merged, encode_merged};
-pub(crate) use self::value::{to_write, update};
+pub use self::value::{to_write, update};
 
 #[cfg(feature = "json")]
 pub(super) use self::parts::{joined as join_fields, split_fields};
@@ -52,8 +52,8 @@ pub(super) const TEXT: &str = "netabase::Text";
 /// The names of the merged types in the shape of a record. Each is the serde name of the type's stored form.
 pub(super) const TYPE_NAMES: [&str; 3] = [COUNTER, "netabase::Set", TEXT];
 
-/// The type of a field with `#[netabase(merge)]`: [`Counter`](crate::Counter), [`Set`](crate::Set) or
-/// [`Text`](crate::Text).
+/// The type of a field with `#[netabase(merge)]`: [`Counter`], [`Set`] or
+/// [`Text`].
 #[diagnostic::on_unimplemented(
     message = "concurrent changes of `{Self}` cannot be merged",
     label = "use `netabase::Counter`, `netabase::Set<…>` or `netabase::Text`",
@@ -121,7 +121,7 @@ impl<F: Merge> MergedField for F {
 }
 
 /// Creates the merged fields of a record type without contributions, in declaration order.
-pub(crate) type NewMergedFields = fn() -> Vec<Box<dyn JoinedField>>;
+pub type NewMergedFields = fn() -> Vec<Box<dyn JoinedField>>;
 
 /// Turns a panic into an error: the elements of a `Set` have the user's `Deserialize` and `Ord`.
 fn catch_panic<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
@@ -150,9 +150,9 @@ impl<T> NotMerged for IsMerged<T> {}
 #[derive(Clone, Copy, Debug)]
 pub struct SeparateFields {
     /// The name of each field in all versions.
-    pub(crate) names: &'static [&'static str],
-    pub(crate) changed: Compare,
-    pub(crate) combine: Combine,
+    pub names: &'static [&'static str],
+    pub changed: Compare,
+    pub combine: Combine,
 }
 
 /// Returns the positions of the fields in which two values differ.

@@ -10,7 +10,7 @@
 
 mod bounds;
 mod catalog;
-pub(crate) mod codec;
+pub mod codec;
 mod descriptor;
 mod expiry;
 mod fingerprint;
@@ -23,7 +23,7 @@ mod key;
 mod lineage;
 mod log_entry;
 mod lookup;
-pub(crate) mod merge;
+pub mod merge;
 mod outline;
 mod plan;
 mod query;
@@ -41,27 +41,27 @@ mod summary;
 mod value;
 mod version_traits;
 
-pub(crate) use self::bounds::{Bounds, lower_rank, successor, upper_rank};
-pub(crate) use self::catalog::{Catalog, RECORD_TYPES_MAX};
+pub use self::bounds::{Bounds, lower_rank, successor, upper_rank};
+pub use self::catalog::{Catalog, RECORD_TYPES_MAX};
 pub use self::codec::Encoding;
-pub(crate) use self::descriptor::Descriptor;
+pub use self::descriptor::Descriptor;
 pub use self::descriptor::describe;
-pub(crate) use self::descriptor::missing_version_remedy;
+pub use self::descriptor::missing_version_remedy;
 #[cfg(any(test, feature = "json"))]
-pub(crate) use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+pub use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form};
-pub(crate) use self::expiry::{expiry_key, expiry_of_key};
-pub(crate) use self::fingerprint::Fingerprint;
-pub(crate) use self::generated::with_key;
+pub use self::expiry::{expiry_key, expiry_of_key};
+pub use self::fingerprint::Fingerprint;
+pub use self::generated::with_key;
 pub use self::generated::{Generated, Generator};
-pub(crate) use self::ids::{IndexId, RecordId};
+pub use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
-#[cfg(feature = "tools")]
-pub use self::json::ValueType;
-#[cfg(feature = "http")]
-pub(crate) use self::json::{Components, RecordSchemas};
 #[cfg(feature = "json")]
-pub(crate) use self::json::{
+pub use self::json::{Components, RecordSchemas};
+#[cfg(feature = "json")]
+pub use self::json::{ValueType, ValueTypeInternal};
+#[cfg(feature = "json")]
+pub use self::json::{
     key_from_json, key_from_text, key_to_json, refused_field, text_prefix, typescript, unreadable_value,
 };
 pub use self::key::{
@@ -69,40 +69,38 @@ pub use self::key::{
     Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, deserialize_variant, fields_form,
     serialize_variant,
 };
-pub(crate) use self::key::{decode_all, shown};
-#[cfg(feature = "console")]
-pub(crate) use self::key::{folded::lowercase, spelling::is_same_word, words::split as split_words};
-pub(crate) use self::lineage::KeyChange;
+pub use self::key::{decode_all, shown};
+#[cfg(feature = "search")]
+pub use self::key::{folded::lowercase, spelling::is_same_word, words::split as split_words};
+pub use self::lineage::KeyChange;
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
-pub(crate) use self::lookup::{LazyKeys, Lookup};
+pub use self::lookup::{LazyKeys, Lookup};
 pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
 };
-pub(crate) use self::plan::{After, Condition, Plan};
-pub use self::query::Query;
-pub(crate) use self::question::Question;
-pub(crate) use self::record::apply_change;
+pub use self::plan::{After, Condition, Plan};
+pub use self::query::{Query, QueryInternal};
+pub use self::question::Question;
+pub use self::record::apply_change;
 pub use self::record::{
     Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual, filters, generated,
     is_unused_name, is_version, merged, named, published, retired, vtable,
 };
 pub use self::reference::{ClearElements, OnRemoval, RefersTo, change_value};
-pub(crate) use self::schema_type::assert_no_merged_fields;
-#[cfg(feature = "native")]
-pub(crate) use self::schema_type::assert_only_eventual_records;
+pub use self::schema_type::assert_no_merged_fields;
 pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
-pub(crate) use self::scope::ScopeVtable;
+pub use self::scope::ScopeVtable;
 pub use self::scope::{IntoScope, scoped};
-pub(crate) use self::search::Search;
+pub use self::search::Search;
 pub use self::selection::{
     IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, Then, leading, starts_with,
 };
-pub(crate) use self::selector::Selector;
-#[cfg(test)]
-pub(crate) use self::shape::{Form, Shape};
-pub(crate) use self::summary::Summary;
-#[cfg(test)]
-pub(crate) use self::value::RecordRows;
+pub use self::selector::Selector;
+#[cfg(any(test, feature = "testing"))]
+pub use self::shape::{Form, Shape};
+pub use self::summary::Summary;
+#[cfg(any(test, feature = "testing"))]
+pub use self::value::RecordRows;
 pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,
 };

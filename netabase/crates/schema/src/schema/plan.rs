@@ -12,28 +12,28 @@ use super::{Bounds, IndexId, RecordId};
 /// `upper` includes every row with that index key. A record with several rows counts at the first one between the bounds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "SentPlan", into = "SentPlan")]
-pub(crate) struct Plan {
-    pub(crate) record: RecordId,
-    pub(crate) index: Option<IndexId>,
-    pub(crate) lower: Bound<Vec<u8>>,
-    pub(crate) upper: Bound<Vec<u8>>,
-    pub(crate) limit: Option<usize>,
-    pub(crate) reverse: bool,
-    pub(crate) after: Option<After>,
+pub struct Plan {
+    pub record: RecordId,
+    pub index: Option<IndexId>,
+    pub lower: Bound<Vec<u8>>,
+    pub upper: Bound<Vec<u8>>,
+    pub limit: Option<usize>,
+    pub reverse: bool,
+    pub after: Option<After>,
     /// Only the records that meet all of these count. From protocol level 2 on.
-    pub(crate) conditions: Vec<Condition>,
+    pub conditions: Vec<Condition>,
     /// The version of the record type whose indexes and filters the plan names. `None` if it names none, or those of the version
     /// in which records are written, as a query in JSON does. From protocol level 3 on.
-    pub(crate) version: Option<u8>,
+    pub version: Option<u8>,
 }
 
 impl Plan {
     /// Selects all records of a type, in the order of their keys.
-    pub(crate) fn all(record: RecordId) -> Plan {
+    pub fn all(record: RecordId) -> Plan {
         Plan::of(record, None, Bounds::everything())
     }
 
-    pub(crate) fn of(record: RecordId, index: Option<IndexId>, Bounds { lower, upper }: Bounds) -> Plan {
+    pub fn of(record: RecordId, index: Option<IndexId>, Bounds { lower, upper }: Bounds) -> Plan {
         Plan {
             record,
             index,
@@ -47,19 +47,19 @@ impl Plan {
         }
     }
 
-    pub(crate) fn bounds(&self) -> Bounds {
+    pub fn bounds(&self) -> Bounds {
         Bounds { lower: self.lower.clone(), upper: self.upper.clone() }
     }
 
     /// Returns the indexes and filters that the plan uses.
-    pub(crate) fn indexes(&self) -> impl Iterator<Item = IndexId> {
+    pub fn indexes(&self) -> impl Iterator<Item = IndexId> {
         self.index.into_iter().chain(Condition::leaves(&self.conditions).into_iter().flatten())
     }
 }
 
 /// A condition on a record, which the node that has the record evaluates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Condition {
+pub enum Condition {
     /// One of its keys in this index or filter is between the bounds. With `None`, its own key is.
     Has(Option<IndexId>, Bounds),
     /// At least one of these conditions is not met.
@@ -80,7 +80,7 @@ impl Condition {
     }
 
     /// Returns the index of each comparison.
-    pub(crate) fn leaves(conditions: &[Condition]) -> Vec<Option<IndexId>> {
+    pub fn leaves(conditions: &[Condition]) -> Vec<Option<IndexId>> {
         let leaves = |condition: &Condition| match condition {
             Condition::Has(index, _) => vec![*index],
             Condition::Not(conditions) => Condition::leaves(conditions),
@@ -92,7 +92,7 @@ impl Condition {
 
 /// Where a page starts: only rows after this one, in the direction of the query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum After {
+pub enum After {
     /// After this primary key. With an index: after the row of the record that has this key now.
     Key(Vec<u8>),
     /// After this row of the index, whether or not it still exists.
@@ -106,7 +106,7 @@ pub(crate) enum After {
 
 impl After {
     /// Returns the encoded primary key.
-    pub(crate) fn key(&self) -> &[u8] {
+    pub fn key(&self) -> &[u8] {
         let (After::Key(key) | After::Row { key, .. }) = self;
         key
     }

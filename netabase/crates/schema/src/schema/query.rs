@@ -12,6 +12,7 @@ use super::record::{Record, all_rows};
 use super::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection};
 use super::selector::counted_key;
 use super::{Bounds, IndexId, IndexKeys, RecordId, Search};
+use super::{RecordOf, Schema};
 use crate::error::{Error, Result};
 
 /// Which records of a type to read, in which order, and how many.
@@ -40,10 +41,6 @@ enum Start {
 impl<R: Record> Query<R> {
     fn new(search: Search) -> Self {
         Query { search, scanned: None, limit: None, reverse: false, start: None, record: PhantomData }
-    }
-
-    pub(crate) fn all() -> Self {
-        Query::new(Search::new(None, Bounds::everything()))
     }
 
     pub(crate) fn range(range: impl IntoRange<R::Key>) -> Self {
@@ -90,12 +87,6 @@ impl<R: Record> Query<R> {
         self
     }
 
-    /// Lowers the limit to one record. A limit of 0 stays.
-    pub(crate) fn only_first(self) -> Self {
-        let limit = self.limit.unwrap_or(1).min(1);
-        self.limit(limit)
-    }
-
     /// Returns the records in reverse order.
     pub fn reverse(mut self) -> Self {
         self.reverse = true;
@@ -126,14 +117,61 @@ impl<R: Record> Query<R> {
         Query { start: Some(Start::Position(after)), ..self }
     }
 
+    /// Converts the query to byte bounds for the record type with this id.
+    pub(super) fn plan_of(&self, record: RecordId) -> Plan {
+        let after = self.start.clone().and_then(|start| match start {
+            Start::Position(after) => Some(after),
+            Start::Record(key, index_keys) => {
+                Some(After::Row { index_key: counted_key(index_keys, &self.search.bounds, self.reverse)?, key })
+            }
+        });
+        let form = |id| R::__VTABLE.index_or_filter(id).map(|index| (index.form)());
+        // No row comes after a record that is not in the index.
+        let limit = if self.start.is_some() && after.is_none() { Some(0) } else { self.limit };
+        let plan = self.search.clone().into_plan(record, form);
+        let version = (plan.index.is_some() || !plan.conditions.is_empty()).then_some(R::__VTABLE.version);
+        Plan { limit, reverse: self.reverse, after, version, ..plan }
+    }
+}
+
+/// The methods of [`Query`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait QueryInternal<R: Record>: Sized {
+    fn all() -> Self;
+
+    /// Lowers the limit to one record. A limit of 0 stays.
+    fn only_first(self) -> Self;
+
     /// Returns the layout of the keys by which the query is sorted.
-    pub(crate) fn form(&self) -> KeyForm {
+    fn form(&self) -> KeyForm;
+
+    /// Returns the layout of `K`, if the query can be grouped by it.
+    fn group_form<K: Key>(&self) -> Result<KeyForm>;
+
+    fn decode_groups<K: Key>(groups: Vec<(Bytes, u64)>) -> Result<Vec<(K, u64)>>;
+
+    /// Converts the query to byte bounds for the schema `S`.
+    fn plan<S: Schema>(&self) -> Plan
+    where
+        R: RecordOf<S>;
+}
+
+impl<R: Record> QueryInternal<R> for Query<R> {
+    fn all() -> Self {
+        Query::new(Search::new(None, Bounds::everything()))
+    }
+
+    fn only_first(self) -> Self {
+        let limit = self.limit.unwrap_or(1).min(1);
+        self.limit(limit)
+    }
+
+    fn form(&self) -> KeyForm {
         let vtable = &R::__VTABLE;
         self.search.index.and_then(|id| vtable.index(id)).map_or_else(R::Key::form, |index| (index.form)())
     }
 
-    /// Returns the layout of `K`, if the query can be grouped by it.
-    pub(crate) fn group_form<K: Key>(&self) -> Result<KeyForm> {
+    fn group_form<K: Key>(&self) -> Result<KeyForm> {
         // With a `u64` filter `owner` and a `u64` key, the caller would take the keys for owners.
         let scanned = self.scanned.and_then(|id| R::__VTABLE.index_or_filter(id));
         if let Some(scanned) = scanned.filter(|scanned| (scanned.form)().begins_with(&K::form())) {
@@ -155,26 +193,17 @@ impl<R: Record> Query<R> {
         Err(Error::InvalidCall { call: "count_by", reason })
     }
 
-    pub(crate) fn decode_groups<K: Key>(groups: Vec<(Bytes, u64)>) -> Result<Vec<(K, u64)>> {
+    fn decode_groups<K: Key>(groups: Vec<(Bytes, u64)>) -> Result<Vec<(K, u64)>> {
         let wrong =
             |error| Error::Codec { record: R::NAME.to_owned(), reason: format!("the value of a group: {error}") };
         groups.into_iter().map(|(group, records)| Ok((decode_all(&group).map_err(wrong)?, records))).collect()
     }
 
-    /// Converts the query to byte bounds for the record type with this id.
-    pub(super) fn plan_of(&self, record: RecordId) -> Plan {
-        let after = self.start.clone().and_then(|start| match start {
-            Start::Position(after) => Some(after),
-            Start::Record(key, index_keys) => {
-                Some(After::Row { index_key: counted_key(index_keys, &self.search.bounds, self.reverse)?, key })
-            }
-        });
-        let form = |id| R::__VTABLE.index_or_filter(id).map(|index| (index.form)());
-        // No row comes after a record that is not in the index.
-        let limit = if self.start.is_some() && after.is_none() { Some(0) } else { self.limit };
-        let plan = self.search.clone().into_plan(record, form);
-        let version = (plan.index.is_some() || !plan.conditions.is_empty()).then_some(R::__VTABLE.version);
-        Plan { limit, reverse: self.reverse, after, version, ..plan }
+    fn plan<S: Schema>(&self) -> Plan
+    where
+        R: RecordOf<S>,
+    {
+        self.plan_of(RecordId::of_member::<S, R>())
     }
 }
 

@@ -9,14 +9,14 @@ use super::value::draft;
 const ORDER_PROBES: usize = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub enum Question {
     Key,
     /// The stored value for a draft, which may lack its keys, omit fields with defaults, and spell its values in any way.
     Complete,
 }
 
 impl RecordVtable {
-    pub(crate) fn answer(&self, question: Question, value: &[u8]) -> Result<Bytes, String> {
+    pub fn answer(&self, question: Question, value: &[u8]) -> Result<Bytes, String> {
         match question {
             Question::Key => (self.rows)(value).map(|rows| rows.key.into()),
             Question::Complete => self.complete(value).map(Bytes::from),
@@ -24,7 +24,7 @@ impl RecordVtable {
     }
 
     /// Returns a made-up value that this version accepts, without its merged fields.
-    pub(crate) fn example(&self, version: u8) -> Option<Bytes> {
+    pub fn example(&self, version: u8) -> Option<Bytes> {
         (self.at(version)?.format)().ok()?.sample.clone().map(Bytes::from)
     }
 

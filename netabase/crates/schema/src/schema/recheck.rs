@@ -11,18 +11,21 @@ use super::outline::place;
 use super::record::RecordVtable;
 use super::value::computed;
 
+const LOG_TARGET: &str = "netabase::schema::recheck";
+
 impl RecordVtable {
     /// Returns the Rust type of this version if a part of it may change without a change of the shape.
-    pub(crate) fn untraced_type(&self) -> Option<TypeId> {
+    pub fn untraced_type(&self) -> Option<TypeId> {
         let format = (self.format)().ok()?;
         format.shape.untraced().map(|_| format.id)
     }
 
     /// bincode has no names, so no stored value shows that an untraced part has changed its meaning.
-    pub(crate) fn warn_if_unchecked(&self) {
+    pub fn warn_if_unchecked(&self) {
         let format = (self.format)().ok().filter(|format| format.encoding == Encoding::Bincode);
         if let Some(path) = format.and_then(|format| format.shape.untraced()) {
             tracing::warn!(
+                target: LOG_TARGET,
                 record = self.name,
                 "a change of the type of {} may go unnoticed, since a `Deserialize` accepts no sample: put its parts into a \
                  struct with field names, or store the record as JSON with `#[netabase(json(since = …))]`",
@@ -32,24 +35,24 @@ impl RecordVtable {
     }
 
     /// Returns a made-up value of this version.
-    pub(crate) fn sample(&self) -> Option<Bytes> {
+    pub fn sample(&self) -> Option<Bytes> {
         self.example(self.version).filter(|_| self.merged.is_none())
     }
 
     /// Fails if this program does not read everything that a stored value of this version contains.
-    pub(crate) fn check_is_read_whole(&self, value: &[u8]) -> Result<(), String> {
+    pub fn check_is_read_whole(&self, value: &[u8]) -> Result<(), String> {
         (self.format)()?.check_is_read_whole(self.plain(value))
     }
 
     /// The same for the plain fields of a value of any version, if another program has written them in JSON. The write rules
     /// take the keys of such a value without a look at its text.
-    pub(crate) fn check_foreign(&self, plain: &[u8]) -> Result<(), String> {
+    pub fn check_foreign(&self, plain: &[u8]) -> Result<(), String> {
         let format = plain.first().and_then(|version| (self.at(*version)?.format)().ok());
         format.filter(|format| format.encoding == Encoding::Json).map_or(Ok(()), |it| it.check_is_read_whole(plain))
     }
 
     /// Fails if the computed index keys in a value differ from those that this program computes.
-    pub(crate) fn check_computed_keys(&self, value: &[u8]) -> Result<(), String> {
+    pub fn check_computed_keys(&self, value: &[u8]) -> Result<(), String> {
         let stored = value.first().and_then(|version| self.at(*version));
         let Some(stored) = stored.filter(|stored| stored.indexes.iter().any(|index| index.is_computed)) else {
             return Ok(());
@@ -63,7 +66,7 @@ impl RecordVtable {
     }
 
     /// Returns the field that differs if a value of an earlier version is converted twice.
-    pub(crate) fn unrepeatable_field(&self, value: &[u8]) -> Option<String> {
+    pub fn unrepeatable_field(&self, value: &[u8]) -> Option<String> {
         let format = (self.format)().ok()?;
         let convert = || {
             let converted = (self.convert)(value).ok()?;
@@ -78,7 +81,7 @@ impl RecordVtable {
     }
 
     /// Returns a stored value without its merged fields.
-    pub(crate) fn plain<'v>(&self, value: &'v [u8]) -> &'v [u8] {
+    pub fn plain<'v>(&self, value: &'v [u8]) -> &'v [u8] {
         self.merged.and_then(|_| merge::split(value)).map_or(value, |(plain, _)| plain)
     }
 }

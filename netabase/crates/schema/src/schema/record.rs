@@ -16,6 +16,7 @@ use super::scope::ScopeVtable;
 use super::selection::{IntoPrefix, IntoRange};
 use super::value::{AnyRecord, Reader, RecordRows, ValueFormat, Writer, computed};
 use crate::error::Error;
+use crate::schema::QueryInternal as _;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.
 #[diagnostic::on_unimplemented(
@@ -169,7 +170,7 @@ pub struct RecordVtable {
 
 impl RecordVtable {
     /// A record type without indexes and without a Rust type. It cannot decode a value.
-    pub(crate) const fn untyped(name: &'static str, version: u8) -> RecordVtable {
+    pub const fn untyped(name: &'static str, version: u8) -> RecordVtable {
         const NO_TYPES: &str = "this needs the Rust type of the record, which only the program itself has";
         RecordVtable {
             name,
@@ -195,17 +196,17 @@ impl RecordVtable {
     }
 
     /// Iterates over this version and the earlier ones, newest first.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = &RecordVtable> {
+    pub fn versions(&self) -> impl Iterator<Item = &RecordVtable> {
         std::iter::successors(Some(self), |vtable| vtable.before)
     }
 
     /// Returns the vtable of a version.
-    pub(crate) fn at(&self, version: u8) -> Option<&RecordVtable> {
+    pub fn at(&self, version: u8) -> Option<&RecordVtable> {
         self.versions().find(|vtable| vtable.version == version)
     }
 
     /// Returns the vtable of the version in which a value is stored, and the value's rows as of that version.
-    pub(crate) fn stored_rows(&self, value: &[u8]) -> Result<(&RecordVtable, RecordRows), String> {
+    pub fn stored_rows(&self, value: &[u8]) -> Result<(&RecordVtable, RecordRows), String> {
         let version = value.first().ok_or("the stored value is empty")?;
         let vtable = self.at(*version).ok_or_else(|| unknown_version(*version))?;
         let rows = (vtable.rows)(value)?;
@@ -215,22 +216,22 @@ impl RecordVtable {
         Ok((vtable, rows))
     }
 
-    pub(crate) fn index(&self, id: IndexId) -> Option<&'static IndexVtable> {
+    pub fn index(&self, id: IndexId) -> Option<&'static IndexVtable> {
         self.indexes.iter().find(|index| IndexId::named(index.name) == id)
     }
 
-    pub(crate) fn index_or_filter(&self, id: IndexId) -> Option<&'static IndexVtable> {
+    pub fn index_or_filter(&self, id: IndexId) -> Option<&'static IndexVtable> {
         self.index(id).or_else(|| self.filters.iter().find(|filter| IndexId::named(filter.name) == id))
     }
 
     /// Returns the newest version that has this index.
-    pub(crate) fn newest_with_index(&self, id: IndexId) -> Option<&RecordVtable> {
+    pub fn newest_with_index(&self, id: IndexId) -> Option<&RecordVtable> {
         self.versions().find(|vtable| vtable.index(id).is_some())
     }
 
     /// Whether this index has the same definition in every version from `floor` to `active`. Only then does it hold
     /// every record, since a record has the index rows of the version in which it is stored.
-    pub(crate) fn is_index_complete(&self, id: IndexId, floor: u8, active: u8) -> bool {
+    pub fn is_index_complete(&self, id: IndexId, floor: u8, active: u8) -> bool {
         let Some(ours) = self.index(id) else { return false };
         (floor..=active).all(|version| {
             let theirs = self.at(version).and_then(|vtable| vtable.index(id));
@@ -239,7 +240,7 @@ impl RecordVtable {
     }
 
     /// Returns this version if it has the index, and otherwise the newest one that has it.
-    pub(crate) fn version_with_index(&self, id: IndexId, version: u8) -> Option<&RecordVtable> {
+    pub fn version_with_index(&self, id: IndexId, version: u8) -> Option<&RecordVtable> {
         self.at(version).filter(|vtable| vtable.index(id).is_some()).or_else(|| self.newest_with_index(id))
     }
 }
@@ -462,7 +463,7 @@ pub const fn merged(vtable: RecordVtable, fields: NewMergedFields) -> RecordVtab
 }
 
 /// Applies the closure of `update_record`, which must not change the key.
-pub(crate) fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)) -> Result<R, Error> {
+pub fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)) -> Result<R, Error> {
     let key = record.key();
     change(&mut record);
     if record.key() != key {

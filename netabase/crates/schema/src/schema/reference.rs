@@ -9,12 +9,12 @@ use super::schema_type::Agreed;
 
 /// Each key of an index is the key of a record of another type.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reference {
+pub struct Reference {
     pub(super) target: fn() -> TypeId,
     pub(super) name: &'static str,
-    pub(crate) rule: OnRemoval,
+    pub rule: OnRemoval,
     /// Set for [`OnRemoval::Clear`].
-    pub(crate) clear: Option<Clear>,
+    pub clear: Option<Clear>,
 }
 
 /// What the removal of a record does to one that refers to it.
@@ -28,7 +28,7 @@ pub enum OnRemoval {
 
 impl OnRemoval {
     /// Returns the word in the attribute and in the stored descriptor.
-    pub(crate) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             OnRemoval::Restrict => "restrict",
             OnRemoval::Cascade => "cascade",

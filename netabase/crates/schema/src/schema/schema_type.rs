@@ -3,8 +3,6 @@
 use std::any::Any;
 
 use super::ids::RecordId;
-use super::plan::Plan;
-use super::query::Query;
 use super::record::{Record, RecordVtable};
 
 /// A set of record types that are stored and replicated together: an enum of records, or a single record type.
@@ -19,7 +17,7 @@ pub trait Schema: Send + Sync + Sized + 'static {
     /// The key of any record of the schema.
     type Key;
 
-    /// The former name of [`LogEntry<Self>`](crate::LogEntry).
+    /// The former name of [`LogEntry<Self>`](super::LogEntry).
     #[deprecated(note = "use `LogEntry<S>`")]
     type LogEntry;
 
@@ -63,25 +61,8 @@ pub trait RecordOf<S: Schema>: Record {
 )]
 pub trait Agreed: Record {}
 
-#[cfg(feature = "paxos")]
-const NEEDS_CONSENSUS: &str = "a record of this schema needs consensus, which a private network does not have: add \
-                               `consistency = \"eventual\"` to the record, or remove `private_network`";
-#[cfg(all(feature = "native", not(feature = "paxos")))]
-const NEEDS_CONSENSUS: &str = "a record of this schema needs consensus, which this program was built without: add \
-                               `consistency = \"eventual\"` to the record, or enable the feature `paxos` of `netabase`";
-
-/// Rejects a schema with records that need consensus when the user's crate is compiled.
-#[cfg(feature = "native")]
-pub(crate) const fn assert_only_eventual_records<S: Schema>() {
-    let mut index = 0;
-    while index < S::__RECORDS.len() {
-        assert!(S::__RECORDS[index].eventual, "{}", NEEDS_CONSENSUS);
-        index += 1;
-    }
-}
-
 /// Rejects a schema with merged fields when the user's crate is compiled.
-pub(crate) const fn assert_no_merged_fields<S: Schema>() {
+pub const fn assert_no_merged_fields<S: Schema>() {
     let mut index = 0;
     while index < S::__RECORDS.len() {
         assert!(
@@ -95,18 +76,8 @@ pub(crate) const fn assert_no_merged_fields<S: Schema>() {
 
 impl RecordId {
     /// Returns the id of `R` in the schema `S`, whose variant may store it under another name.
-    pub(crate) fn of_member<S: Schema, R: RecordOf<S>>() -> RecordId {
+    pub fn of_member<S: Schema, R: RecordOf<S>>() -> RecordId {
         RecordId::cached(R::__NAME)
-    }
-}
-
-impl<R: Record> Query<R> {
-    /// Converts the query to byte bounds for the schema `S`.
-    pub(crate) fn plan<S: Schema>(&self) -> Plan
-    where
-        R: RecordOf<S>,
-    {
-        self.plan_of(RecordId::of_member::<S, R>())
     }
 }
 
@@ -115,7 +86,7 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     use super::assert_no_merged_fields;
-    use crate::{Counter, NetabaseSchema};
+    use crate::{NetabaseSchema, schema::Counter};
 
     #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
     #[netabase(crate = "crate", consistency = "linearizable")]

@@ -7,19 +7,19 @@ use super::record::{Record, RecordVtable};
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct ScopeVtable {
-    pub(crate) form: fn() -> KeyForm,
-    pub(crate) type_name: fn() -> &'static str,
+    pub form: fn() -> KeyForm,
+    pub type_name: fn() -> &'static str,
     /// Returns the scope with which a key begins. `None` if it is not a key of the record type.
     pub(crate) of_key: fn(&[u8]) -> Option<&[u8]>,
 }
 
 impl ScopeVtable {
-    pub(crate) fn of<K: Key>() -> ScopeVtable {
+    pub fn of<K: Key>() -> ScopeVtable {
         ScopeVtable { form: K::form, type_name: std::any::type_name::<K>, of_key: leading::<K> }
     }
 
     /// Fails if the scopes of `other` are encoded in another way.
-    pub(crate) fn check_same(&self, other: &ScopeVtable) -> Result<(), String> {
+    pub fn check_same(&self, other: &ScopeVtable) -> Result<(), String> {
         let [ours, theirs] = [self, other].map(|scope| (scope.type_name)());
         if (self.form)() == (other.form)() {
             return Ok(());
@@ -30,7 +30,7 @@ impl ScopeVtable {
 
 impl RecordVtable {
     /// Returns the scope of a key. `None` if the record type has no scopes, or the key is invalid.
-    pub(crate) fn scope_of<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+    pub fn scope_of<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         (self.scope?.of_key)(key)
     }
 }

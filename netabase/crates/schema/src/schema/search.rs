@@ -7,33 +7,33 @@ use super::plan::{Condition, Plan};
 use super::{Bounds, IndexId, KeyForm, RecordId};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Search {
+pub struct Search {
     pub(super) index: Option<IndexId>,
     pub(super) bounds: Bounds,
     pub(super) conditions: Vec<Condition>,
 }
 
 impl Search {
-    pub(crate) fn new(index: Option<IndexId>, bounds: Bounds) -> Search {
+    pub fn new(index: Option<IndexId>, bounds: Bounds) -> Search {
         Search { index, bounds, conditions: Vec::new() }
     }
 
     /// Selects the records without a key in this index. They have no rows, so this scans.
-    pub(crate) fn missing_in(index: IndexId) -> Search {
+    pub fn missing_in(index: IndexId) -> Search {
         Search::new(None, Bounds::everything()).and_not(Search::new(Some(index), Bounds::everything()))
     }
 
     /// Selects the same records without the index, as a filter must.
-    pub(crate) fn by_scan(self) -> Search {
+    pub fn by_scan(self) -> Search {
         Search::new(None, Bounds::everything()).and(self)
     }
 
-    pub(crate) fn and(mut self, other: Search) -> Search {
+    pub fn and(mut self, other: Search) -> Search {
         self.conditions.extend(other.into_conditions());
         self
     }
 
-    pub(crate) fn and_not(mut self, other: Search) -> Search {
+    pub fn and_not(mut self, other: Search) -> Search {
         self.conditions.push(Condition::Not(other.into_conditions()));
         self
     }
@@ -46,7 +46,7 @@ impl Search {
     }
 
     /// `form` returns the layout of an index or a filter in this program. The node may have another version.
-    pub(crate) fn into_plan(mut self, record: RecordId, form: impl Fn(IndexId) -> Option<KeyForm>) -> Plan {
+    pub fn into_plan(mut self, record: RecordId, form: impl Fn(IndexId) -> Option<KeyForm>) -> Plan {
         let checked: BTreeSet<IndexId> = Condition::leaves(&self.conditions).into_iter().flatten().collect();
         self.conditions
             .extend(checked.into_iter().filter_map(|index| Some(Condition::Layout(index, form(index)?.layout()))));
@@ -55,7 +55,7 @@ impl Search {
 
     /// If the index ends in words and the search names a text there, selects the records with all words of that text.
     #[cfg(feature = "search")]
-    pub(crate) fn by_words(self, form: &KeyForm) -> Search {
+    pub fn by_words(self, form: &KeyForm) -> Search {
         use super::key::{Key, escape, words};
 
         let Some((prefix, text)) = self.searched_text(form) else { return self };
@@ -75,7 +75,7 @@ impl Search {
     }
 
     #[cfg(not(feature = "search"))]
-    pub(crate) fn by_words(self, _: &KeyForm) -> Search {
+    pub fn by_words(self, _: &KeyForm) -> Search {
         self
     }
 

@@ -18,11 +18,11 @@ const CONDITIONS_MAX: usize = 64;
 
 /// A plan with its indexes looked up.
 #[derive(Clone, Debug)]
-pub(crate) struct Selector {
-    pub(crate) vtable: RecordVtable,
+pub struct Selector {
+    pub vtable: RecordVtable,
     /// `None` if the bounds are those of primary keys.
-    pub(crate) index: Option<Lookup>,
-    pub(crate) bounds: Bounds,
+    pub index: Option<Lookup>,
+    pub bounds: Bounds,
     reverse: bool,
     /// Whether a record can have several keys between the bounds.
     has_repeats: bool,
@@ -39,12 +39,12 @@ enum Check {
 
 impl Selector {
     /// A plan without a version selects each record by the keys with which it is stored.
-    pub(crate) fn new(plan: &Plan, vtable: &RecordVtable) -> Result<Selector> {
+    pub fn new(plan: &Plan, vtable: &RecordVtable) -> Result<Selector> {
         Selector::with_active(plan, vtable, None)
     }
 
     /// A plan without a version selects earlier records by their keys in the `active` one.
-    pub(crate) fn with_active(plan: &Plan, vtable: &RecordVtable, active: Option<u8>) -> Result<Selector> {
+    pub fn with_active(plan: &Plan, vtable: &RecordVtable, active: Option<u8>) -> Result<Selector> {
         if Condition::steps(&plan.conditions) > CONDITIONS_MAX {
             return Err(invalid(format!("it has more than {CONDITIONS_MAX} conditions and words: use fewer")));
         }
@@ -68,30 +68,30 @@ impl Selector {
         Ok(Selector { vtable: *vtable, index, bounds, reverse: plan.reverse, has_repeats, checks })
     }
 
-    pub(crate) fn has_conditions(&self) -> bool {
+    pub fn has_conditions(&self) -> bool {
         !self.checks.is_empty()
     }
 
-    pub(crate) fn has_repeats(&self) -> bool {
+    pub fn has_repeats(&self) -> bool {
         self.has_repeats
     }
 
-    pub(crate) fn meets_conditions(&self, key: &[u8], value: &[u8]) -> Result<bool> {
+    pub fn meets_conditions(&self, key: &[u8], value: &[u8]) -> Result<bool> {
         meets(&self.checks, key, &mut LazyKeys::new(&self.vtable, value)).map_err(|reason| self.codec_error(reason))
     }
 
-    pub(crate) fn key_of(&self, value: &[u8]) -> Result<Vec<u8>> {
+    pub fn key_of(&self, value: &[u8]) -> Result<Vec<u8>> {
         self.vtable.stored_rows(value).map(|(_, rows)| rows.key).map_err(|reason| self.codec_error(reason))
     }
 
     /// Returns all keys of a record in the plan's index, or its own key if there is no index.
-    pub(crate) fn sort_keys(&self, value: &[u8]) -> Result<IndexKeys> {
+    pub fn sort_keys(&self, value: &[u8]) -> Result<IndexKeys> {
         let Some(index) = self.index else { return Ok(vec![self.key_of(value)?]) };
         LazyKeys::new(&self.vtable, value).take(index).map_err(|reason| self.codec_error(reason))
     }
 
     /// Returns the index key of the row at which a stored record counts. If it has just one, that may be outside of the bounds.
-    pub(crate) fn counted_row(&self, value: &[u8]) -> Result<Option<Vec<u8>>> {
+    pub fn counted_row(&self, value: &[u8]) -> Result<Option<Vec<u8>>> {
         if self.index.is_none() {
             return Ok(None);
         }
@@ -99,7 +99,7 @@ impl Selector {
     }
 
     /// Returns the index key at which the plan selects a record, which is empty without an index. `None` if it does not select it.
-    pub(crate) fn position(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
+    pub fn position(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
         let position = match self.index {
             None => self.bounds.contains(key).then(Vec::new),
             Some(_) => self.counted_row(value)?.filter(|index_key| self.bounds.contains(index_key)),

@@ -40,14 +40,14 @@ const IDENTIFIER: &str = "identifier";
 
 /// The shape of a value type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shape {
-    pub(crate) root: Form,
-    pub(crate) types: Vec<TypeShape>,
+pub struct Shape {
+    pub root: Form,
+    pub types: Vec<TypeShape>,
 }
 
 /// The type of one value within the shape.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Form {
+pub enum Form {
     /// A primitive, by serde's name: `u64`, `string`, `bytes`, `unit` and so on.
     Leaf(String),
     Option(Box<Form>),
@@ -66,28 +66,28 @@ pub(crate) enum Form {
 
 /// A struct or an enum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TypeShape {
-    pub(crate) name: String,
-    pub(crate) kind: Kind,
+pub struct TypeShape {
+    pub name: String,
+    pub kind: Kind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Kind {
+pub enum Kind {
     Struct(Vec<Field>),
     Enum(Vec<Variant>),
 }
 
 /// A field. In a tuple, the name is the position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Field {
-    pub(crate) name: String,
-    pub(crate) form: Form,
+pub struct Field {
+    pub name: String,
+    pub form: Form,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Variant {
-    pub(crate) name: String,
-    pub(crate) fields: Vec<Field>,
+pub struct Variant {
+    pub name: String,
+    pub fields: Vec<Field>,
 }
 
 impl Shape {
@@ -186,7 +186,7 @@ impl Form {
     }
 
     /// Merges the results of two passes for the same value.
-    pub(crate) fn merge(&mut self, seen: Form) {
+    pub fn merge(&mut self, seen: Form) {
         match (&mut *self, seen) {
             (_, Form::Unseen) => {}
             (Form::Unseen, seen) => *self = seen,

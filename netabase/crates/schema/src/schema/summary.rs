@@ -15,12 +15,12 @@ const EXACT: u8 = 0;
 
 /// The versions of each record type, by name, with a short hash of each version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Summary(SortedMap<String, SortedMap<u8, String>>);
+pub struct Summary(SortedMap<String, SortedMap<u8, String>>);
 
 impl Summary {
     /// Creates a summary from names, versions and hashes.
-    #[cfg(any(test, feature = "fuzzing"))]
-    pub(crate) fn from_versions(known: &[(&str, u8, &str)]) -> Summary {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn from_versions(known: &[(&str, u8, &str)]) -> Summary {
         let mut summary = Summary::default();
         for (name, version, hash) in known {
             summary.0.get_or_insert_with((*name).to_owned(), SortedMap::new).insert(*version, (*hash).to_owned());
@@ -43,7 +43,7 @@ impl Summary {
     }
 
     /// Returns the first version that both support with different hashes: ours and theirs, for the error message.
-    pub(crate) fn difference(&self, theirs: &Summary) -> Option<(String, String)> {
+    pub fn difference(&self, theirs: &Summary) -> Option<(String, String)> {
         self.0.iter().find_map(|(name, ours)| {
             let theirs = theirs.0.get(name)?;
             versions(ours).find_map(|version| {
@@ -56,7 +56,7 @@ impl Summary {
     }
 
     /// Returns the first record type that differs in any way: ours and theirs, for the error message.
-    pub(crate) fn first_difference(&self, theirs: &Summary) -> Option<(String, String)> {
+    pub fn first_difference(&self, theirs: &Summary) -> Option<(String, String)> {
         let show = |name: &str, known: Option<&SortedMap<u8, String>>| match known {
             None => format!("no `{name}`"),
             Some(known) => {
@@ -72,7 +72,7 @@ impl Summary {
     }
 
     /// Returns the summary that a release up to ad177f5b has for the same record types.
-    pub(crate) fn without_exact(&self) -> Summary {
+    pub fn without_exact(&self) -> Summary {
         let hashes = |known: &SortedMap<u8, String>| {
             known
                 .iter()
@@ -85,7 +85,7 @@ impl Summary {
 
     /// Returns the first stored version that `theirs` does not support, and the versions that it does support. `stored`
     /// has the oldest and the newest version in which rows may exist.
-    pub(crate) fn first_unsupported(
+    pub fn first_unsupported(
         &self,
         theirs: &Summary,
         stored: &SortedMap<RecordId, (u8, u8)>,
@@ -103,13 +103,13 @@ impl Summary {
     }
 
     /// Keeps the record types that `other` has, too.
-    pub(crate) fn intersection(&self, other: &Summary) -> Summary {
+    pub fn intersection(&self, other: &Summary) -> Summary {
         let common = self.0.iter().filter(|(name, _)| other.0.contains_key(*name));
         Summary(common.map(|(name, versions)| (name.clone(), versions.clone())).collect())
     }
 
     /// Returns the first record type that `theirs` does not have.
-    pub(crate) fn first_missing_in(&self, theirs: &Summary) -> Option<&str> {
+    pub fn first_missing_in(&self, theirs: &Summary) -> Option<&str> {
         self.0.keys().find(|name| !theirs.0.contains_key(*name)).map(String::as_str)
     }
 }

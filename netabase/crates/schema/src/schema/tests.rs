@@ -18,6 +18,7 @@ use super::{
 };
 use crate::NetabaseSchema;
 use crate::error::Error;
+use crate::schema::QueryInternal as _;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(crate = "crate")]
@@ -196,24 +197,6 @@ fn pages_continue_after_a_key_or_a_record() {
     // The record has no e-mail address, so it is not in that index.
     let nothing = plan::<Bank, _>(&Account::by_email(..).after_record(&last));
     assert_eq!((nothing.limit, nothing.after), (Some(0), None));
-}
-
-/// Found by fuzzing. The query returned an error, because it still searched the index for the record. A later `limit`
-/// call also overwrote the empty result.
-#[test]
-fn no_rows_follow_a_record_that_is_not_in_the_index() {
-    let store = crate::store::Store::<Bank>::open("", crate::StoreKind::Memory).expect("a store");
-    store.put_record(account(1, Some("a@x.org"), "Paris", 1)).expect("it is stored");
-    let last = account(7, None, "Paris", 1);
-    for query in [
-        Account::by_email(..).after_record(&last),
-        Account::by_email(..).after_record(&last).limit(5),
-        Account::by_email(..).limit(5).after_record(&last).reverse(),
-    ] {
-        assert_eq!(store.query(query.clone()).expect("it reads").len(), 0);
-        assert_eq!(store.count(query.clone()).expect("it reads"), 0);
-    }
-    assert_eq!(store.count(Account::by_email(..)).expect("it reads"), 1);
 }
 
 #[test]

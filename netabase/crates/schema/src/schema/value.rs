@@ -21,7 +21,7 @@ mod refusal;
 mod serde_code;
 
 pub(super) use self::format::AnyRecord;
-pub(crate) use self::format::RecordRows;
+pub use self::format::RecordRows;
 pub use self::format::{Declared, ValueFormat};
 pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
 use super::codec::Encoding;

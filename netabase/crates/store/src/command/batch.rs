@@ -18,19 +18,19 @@ use super::wire::{SEAL, Undecodable, take};
 const VERSION: u8 = 1;
 
 /// The most bytes of a body with several commands. A larger command gets a body of its own.
-pub(crate) const BATCH_BYTES: usize = 1 << 20;
+pub const BATCH_BYTES: usize = 1 << 20;
 
 /// The most commands of a body.
-pub(crate) const COMMANDS_MAX: usize = 4_096;
+pub const COMMANDS_MAX: usize = 4_096;
 
 /// Returns the size of the largest body, given the largest allowed record.
-pub(crate) const fn entry_bytes_max(record_bytes_max: usize) -> usize {
+pub const fn entry_bytes_max(record_bytes_max: usize) -> usize {
     let alone = 1 + COMMAND_OVERHEAD_BYTES + record_bytes_max;
     if alone > BATCH_BYTES { alone } else { BATCH_BYTES }
 }
 
 /// Returns the size of a body with a single command of this size.
-pub(crate) const fn single_command_body_bytes(command_bytes: usize) -> usize {
+pub const fn single_command_body_bytes(command_bytes: usize) -> usize {
     1 + 4 + command_bytes
 }
 
@@ -39,12 +39,12 @@ const FIRST_TAG: usize = 1 + 4;
 
 /// A decoded body. Its commands share the memory of the entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Batch {
-    pub(crate) commands: Vec<Command>,
+pub struct Batch {
+    pub commands: Vec<Command>,
 }
 
 impl Batch {
-    pub(crate) fn decode(body: &Bytes) -> Result<Batch, Undecodable> {
+    pub fn decode(body: &Bytes) -> Result<Batch, Undecodable> {
         let mut rest = body.clone();
         let [version] = take(&mut rest)?;
         if version != VERSION {
@@ -65,7 +65,7 @@ impl Batch {
     }
 
     /// Returns the body of an entry that ends an epoch.
-    pub(crate) fn seal(seal: Seal) -> Bytes {
+    pub fn seal(seal: Seal) -> Bytes {
         let mut batch = BatchBuilder::new();
         // The first command always fits.
         let _ = batch.push(&Command::Seal(Arc::new(seal)).encode());
@@ -74,7 +74,7 @@ impl Batch {
 
     /// Returns the seal in this body, which ends the epoch if the entry is chosen. This is called for every proposal,
     /// and usually looks at one byte only.
-    pub(crate) fn find_seal(body: &Bytes) -> Option<Arc<Seal>> {
+    pub fn find_seal(body: &Bytes) -> Option<Arc<Seal>> {
         if body.get(FIRST_TAG) != Some(&SEAL) {
             return None;
         }
@@ -87,13 +87,13 @@ impl Batch {
 
 /// Collects commands in a body.
 #[derive(Debug)]
-pub(crate) struct BatchBuilder {
+pub struct BatchBuilder {
     body: BytesMut,
     commands: usize,
 }
 
 impl BatchBuilder {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let mut body = BytesMut::new();
         body.put_u8(VERSION);
         BatchBuilder { body, commands: 0 }
@@ -101,7 +101,7 @@ impl BatchBuilder {
 
     /// Adds a command. Returns `false` if it must go into the next body. The first command always fits.
     #[must_use]
-    pub(crate) fn push(&mut self, command: &EncodedCommand) -> bool {
+    pub fn push(&mut self, command: &EncodedCommand) -> bool {
         let command = command.as_bytes();
         let Ok(length) = u32::try_from(command.len()) else {
             return false;
@@ -116,18 +116,18 @@ impl BatchBuilder {
         true
     }
 
-    #[cfg(test)]
-    pub(crate) fn commands(&self) -> usize {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn commands(&self) -> usize {
         self.commands
     }
 
-    #[cfg(test)]
-    pub(crate) fn bytes(&self) -> usize {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn bytes(&self) -> usize {
         self.body.len()
     }
 
     /// Returns the body. Without commands, it is a no-op.
-    pub(crate) fn finish(self) -> Bytes {
+    pub fn finish(self) -> Bytes {
         self.body.freeze()
     }
 }

@@ -15,7 +15,7 @@ use crate::schema::RecordId;
 
 /// One command in an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Command {
+pub enum Command {
     /// Opens a session. The answer contains the nonce and the id of the session. If the command is applied twice, the
     /// second session remains unused and is closed eventually as the least recently used one.
     Open { nonce: [u8; 16] },
@@ -35,7 +35,7 @@ pub(crate) enum Command {
 
 impl Command {
     /// Returns the writes to records.
-    pub(crate) fn writes(&self) -> &[Write] {
+    pub fn writes(&self) -> &[Write] {
         match self {
             Command::Execute { action: Action::Write(write), .. } => std::slice::from_ref(write),
             Command::Execute { action: Action::Transact(transaction), .. } => &transaction.writes,
@@ -46,7 +46,7 @@ impl Command {
 
 /// An action of a session. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
     Write(Write),
     Transact(Arc<Transaction>),
     MembershipChange(Arc<MembershipChange>),
@@ -86,7 +86,7 @@ impl From<MembershipChange> for Action {
 
 /// Identifies a session by the round of its `Open` and the position of that command in the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct SessionId {
-    pub(crate) round: u64,
-    pub(crate) position: u32,
+pub struct SessionId {
+    pub round: u64,
+    pub position: u32,
 }

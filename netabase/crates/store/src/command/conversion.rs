@@ -20,30 +20,30 @@ const _: () = assert!(
 
 /// The next step of a pass over the rows of a record type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Conversion {
-    pub(crate) record: RecordId,
+pub struct Conversion {
+    pub record: RecordId,
     /// The version of the new values. The command has no effect while another version is active.
-    pub(crate) version: u8,
+    pub version: u8,
     /// Records that have expired by then are removed and not converted.
-    pub(crate) now_ms: u64,
-    pub(crate) values: Vec<ConvertedValue>,
+    pub now_ms: u64,
+    pub values: Vec<ConvertedValue>,
 }
 
 /// The result for one stored value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ConvertedValue {
+pub struct ConvertedValue {
     old_hash: [u8; 32],
     /// The new value, or the reason why there is none.
-    pub(crate) new: Result<Bytes, String>,
+    pub new: Result<Bytes, String>,
 }
 
 impl ConvertedValue {
-    pub(crate) fn new(old: &[u8], new: Result<Bytes, String>) -> Self {
+    pub fn new(old: &[u8], new: Result<Bytes, String>) -> Self {
         ConvertedValue { old_hash: blake3::hash(old).into(), new }
     }
 
     /// Returns the encoded size.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         VALUE_OVERHEAD_BYTES + self.new.as_ref().map_or_else(String::len, Bytes::len)
     }
 }
@@ -56,7 +56,7 @@ impl Conversion {
     }
 
     /// Returns the encoded size.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         HEAD_BYTES + self.values.iter().map(ConvertedValue::bytes).sum::<usize>()
     }
 

@@ -58,40 +58,40 @@ pub(crate) const COMMAND_OVERHEAD_BYTES: usize = 4 + HEAD_BYTES + TRANSACTION_OV
 
 /// The bytes of a command that is known to decode, so that a command from a peer cannot make its whole batch void.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct EncodedCommand {
+pub struct EncodedCommand {
     bytes: Bytes,
 }
 
 impl EncodedCommand {
     /// Checks bytes received from a peer.
-    pub(crate) fn check(bytes: Bytes) -> Result<EncodedCommand, Undecodable> {
+    pub fn check(bytes: Bytes) -> Result<EncodedCommand, Undecodable> {
         EncodedCommand::open(bytes).map(|(encoded, _)| encoded)
     }
 
     /// Checks bytes received from a peer, and also returns the decoded command.
-    pub(crate) fn open(bytes: Bytes) -> Result<(EncodedCommand, Command), Undecodable> {
+    pub fn open(bytes: Bytes) -> Result<(EncodedCommand, Command), Undecodable> {
         let command = Command::decode(bytes.clone())?;
         Ok((EncodedCommand { bytes }, command))
     }
 
-    pub(crate) fn as_bytes(&self) -> &Bytes {
+    pub fn as_bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    pub(crate) fn is_seal(&self) -> bool {
+    pub fn is_seal(&self) -> bool {
         self.bytes.first() == Some(&SEAL)
     }
 }
 
 impl Action {
     /// Returns the largest encoded size of an action that fits into an entry.
-    pub(crate) fn bytes_max(record_bytes_max: usize) -> usize {
+    pub fn bytes_max(record_bytes_max: usize) -> usize {
         super::entry_bytes_max(record_bytes_max) - super::single_command_body_bytes(HEAD_BYTES)
     }
 }
 
 impl Command {
-    pub(crate) fn encode(&self) -> EncodedCommand {
+    pub fn encode(&self) -> EncodedCommand {
         let mut out;
         match self {
             Command::Open { nonce } => {
@@ -152,7 +152,7 @@ impl Command {
     }
 
     /// Decodes a command, which shares the memory of `bytes`.
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Command, Undecodable> {
+    pub fn decode(mut bytes: Bytes) -> Result<Command, Undecodable> {
         let [tag] = take(&mut bytes)?;
         match tag {
             OPEN => {

@@ -11,14 +11,14 @@ use crate::clock;
 /// The unique id of a proposed entry: 8 bytes of Unix nanoseconds (big-endian), then 16 bytes of a blake3 hash over the
 /// proposer's nonce, its counter and the body. The hash alone makes it unique; the time is for people who read logs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct EntryId([u8; 24]);
+pub struct EntryId([u8; 24]);
 
 impl EntryId {
-    pub(crate) fn as_bytes(&self) -> &[u8; 24] {
+    pub fn as_bytes(&self) -> &[u8; 24] {
         &self.0
     }
 
-    pub(crate) fn from_bytes(bytes: [u8; 24]) -> Self {
+    pub fn from_bytes(bytes: [u8; 24]) -> Self {
         EntryId(bytes)
     }
 }
@@ -37,10 +37,10 @@ impl fmt::Debug for EntryId {
 
 /// An entry of the log. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    pub(crate) id: EntryId,
+pub struct Entry {
+    pub id: EntryId,
     /// A batch, as encoded by `BatchBuilder`.
-    pub(crate) body: Bytes,
+    pub body: Bytes,
 }
 
 impl fmt::Debug for Entry {
@@ -51,7 +51,7 @@ impl fmt::Debug for Entry {
 
 /// Generates the entry ids of one proposer.
 #[derive(Debug)]
-pub(crate) struct EntryIds {
+pub struct EntryIds {
     nonce: [u8; 16],
     count: u64,
 }
@@ -59,12 +59,12 @@ pub(crate) struct EntryIds {
 impl EntryIds {
     /// `nonce` must be random at each start of the process. It makes the ids differ from those of other proposers and
     /// earlier starts, even if the clock is wrong.
-    pub(crate) fn new(nonce: [u8; 16]) -> Self {
+    pub fn new(nonce: [u8; 16]) -> Self {
         EntryIds { nonce, count: 0 }
     }
 
     /// Returns a new unique id.
-    pub(crate) fn next(&mut self, body: &[u8]) -> EntryId {
+    pub fn next(&mut self, body: &[u8]) -> EntryId {
         self.next_at(clock::now(), body)
     }
 

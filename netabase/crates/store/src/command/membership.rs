@@ -17,22 +17,22 @@ use crate::schema::{RECORD_TYPES_MAX, RecordId, codec};
 /// The most bytes of a peer id.
 const MEMBER_ID_BYTES_MAX: usize = 64;
 /// The most addresses of one member.
-pub(crate) const ADDRESSES_MAX: usize = 8;
+pub const ADDRESSES_MAX: usize = 8;
 /// The most bytes of an address as text.
-pub(crate) const ADDRESS_BYTES_MAX: usize = 256;
+pub const ADDRESS_BYTES_MAX: usize = 256;
 /// The most voters of an epoch. More voters would make elections and commits more expensive without a benefit.
-pub(crate) const VOTERS_MAX: usize = 31;
+pub const VOTERS_MAX: usize = 31;
 
 /// The id of a node or client: the bytes of its peer id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct MemberId(Vec<u8>);
+pub struct MemberId(Vec<u8>);
 
 impl MemberId {
-    pub(crate) fn new(peer_id: Vec<u8>) -> Self {
+    pub fn new(peer_id: Vec<u8>) -> Self {
         MemberId(peer_id)
     }
 
-    pub(crate) fn as_bytes(&self) -> &[u8] {
+    pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 }
@@ -45,7 +45,7 @@ impl fmt::Debug for MemberId {
 
 /// The role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum MemberRole {
+pub enum MemberRole {
     /// Stores all records, and votes from the next seal on.
     Voter,
     /// Stores all records, but does not vote.
@@ -60,17 +60,17 @@ pub(crate) enum MemberRole {
 
 impl MemberRole {
     /// Returns whether a member with this role stores all records.
-    pub(crate) fn is_node(self) -> bool {
+    pub fn is_node(self) -> bool {
         matches!(self, MemberRole::Voter | MemberRole::Learner)
     }
 }
 
 /// The part of an invite that the log stores: the public key that belongs to its secret.
-pub(crate) type InviteHash = [u8; 32];
+pub type InviteHash = [u8; 32];
 
 /// A change of the roster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum MembershipChange {
+pub enum MembershipChange {
     /// Issues an invite: the first member that presents its secret may join in this role. The member that accepts the
     /// invite compares the expiry (Unix milliseconds) with its clock; `apply` does not.
     Invite { hash: InviteHash, role: MemberRole, expires_at_ms: u64 },
@@ -92,17 +92,17 @@ pub(crate) enum MembershipChange {
 
 /// Identifies the vote log in which a node records its votes (D9, D14).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct VoteLogId {
+pub struct VoteLogId {
     /// Random bytes, drawn when the data directory was created.
-    pub(crate) incarnation: [u8; 16],
+    pub incarnation: [u8; 16],
     /// Changes each time the vote log in this directory was lost. 0 until then.
-    pub(crate) resets: u32,
+    pub resets: u32,
 }
 
 impl VoteLogId {
     /// Returns the id to use after the vote log was lost. `drawn` is random, so that two copies of a directory get
     /// different ids.
-    pub(crate) fn next(self, drawn: [u8; 2]) -> Self {
+    pub fn next(self, drawn: [u8; 2]) -> Self {
         VoteLogId { resets: self.resets.saturating_add(1 + u32::from(u16::from_be_bytes(drawn))), ..self }
     }
 }
@@ -116,13 +116,13 @@ impl fmt::Debug for VoteLogId {
 
 /// The end of an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seal {
+pub struct Seal {
     /// The epoch that ends. The seal is void in any other epoch.
-    pub(crate) epoch: u64,
+    pub epoch: u64,
     /// The voters of the next epoch.
-    pub(crate) voters: Vec<MemberId>,
+    pub voters: Vec<MemberId>,
     /// The voter that campaigns first.
-    pub(crate) first: MemberId,
+    pub first: MemberId,
 }
 
 /// A value in a command whose size must be checked.

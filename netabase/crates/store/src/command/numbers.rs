@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 use crate::schema::RecordId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct NumbersCommand {
-    pub(crate) record: RecordId,
-    pub(crate) step: NumbersStep,
+pub struct NumbersCommand {
+    pub record: RecordId,
+    pub step: NumbersStep,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum NumbersStep {
+pub enum NumbersStep {
     /// Takes the next number, and reserves those after it. The outcome has the first one. `block` is random.
     Reserve { block: u64, more: u16 },
     /// Returns the numbers of a block after `last_used`. Has no effect if a later number was taken.

@@ -7,22 +7,22 @@ use crate::schema::{IndexId, RecordId};
 use crate::{Error, schema::Catalog};
 
 /// Recorded under the session and the number, and returned again if the command is repeated.
-pub(crate) type Outcome = Result<Applied, Refusal>;
+pub type Outcome = Result<Applied, Refusal>;
 
 /// The write was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "(u64, Found)", into = "(u64, Found)")]
-pub(crate) struct Applied {
+pub struct Applied {
     /// The round in which it was applied.
-    pub(crate) round: u64,
+    pub round: u64,
     /// Whether there was a record with the same key before. For a transaction, this refers to its only write.
-    pub(crate) existed: bool,
+    pub existed: bool,
     /// The result of [`Action::TakeNumber`](super::Action::TakeNumber), or how many eventual records a step has removed.
-    pub(crate) number: Option<u64>,
+    pub number: Option<u64>,
 }
 
 impl Applied {
-    pub(crate) fn new(round: u64, existed: bool) -> Applied {
+    pub fn new(round: u64, existed: bool) -> Applied {
         Applied { round, existed, number: None }
     }
 }
@@ -50,7 +50,7 @@ impl From<(u64, Found)> for Applied {
 
 /// The write was refused and is never applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     /// Another record has the same key in a unique index.
     UniqueViolation { record: RecordId, index: IndexId },
     /// An insert found a record with the same key.
@@ -81,7 +81,7 @@ pub(crate) enum Refusal {
 
 /// Why a membership change was refused. The roster is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum MembershipRefusal {
+pub enum MembershipRefusal {
     /// The invite was never issued, was revoked, or was discarded because of many later ones.
     UnknownInvite,
     /// Another member has used the invite, or the member that used it was removed.
@@ -100,7 +100,7 @@ pub(crate) enum MembershipRefusal {
 const REASON_BYTES_MAX: usize = 200;
 
 /// Truncates a reason to the recorded length.
-pub(crate) fn truncate_reason(mut reason: String) -> String {
+pub fn truncate_reason(mut reason: String) -> String {
     if reason.len() > REASON_BYTES_MAX {
         let end = (0..=REASON_BYTES_MAX).rev().find(|at| reason.is_char_boundary(*at));
         reason.truncate(end.unwrap_or(0));
@@ -109,12 +109,12 @@ pub(crate) fn truncate_reason(mut reason: String) -> String {
 }
 
 impl Refusal {
-    pub(crate) fn undecodable(record: RecordId, reason: String) -> Self {
+    pub fn undecodable(record: RecordId, reason: String) -> Self {
         Refusal::Undecodable { record, reason: truncate_reason(reason) }
     }
 
     /// Returns the error for the caller of the write.
-    pub(crate) fn into_error(self, catalog: &Catalog) -> Error {
+    pub fn into_error(self, catalog: &Catalog) -> Error {
         let name =
             |record: RecordId| catalog.record(record).map_or_else(|| format!("{record:?}"), |r| r.name.to_owned());
         let index_name = |record: RecordId, index: IndexId| {
@@ -153,7 +153,7 @@ impl Refusal {
     }
 
     /// Returns a refusal that a client of this level can decode. The first level has none for references.
-    pub(crate) fn for_level(self, level: Level, catalog: &Catalog) -> Refusal {
+    pub fn for_level(self, level: Level, catalog: &Catalog) -> Refusal {
         match self {
             Refusal::MissingReference { record, .. }
             | Refusal::StillReferenced { record, .. }
@@ -186,7 +186,7 @@ impl Refusal {
 
 impl MembershipRefusal {
     /// Returns the error for the caller that requested the change.
-    pub(crate) fn into_error(self) -> Error {
+    pub fn into_error(self) -> Error {
         let invite = |reason: &str| Error::InvalidInvite { reason: reason.to_owned() };
         let call = |call: &'static str, reason: &str| Error::InvalidCall { call, reason: reason.to_owned() };
         match self {

@@ -7,14 +7,14 @@ use crate::schema::{IndexId, RecordId};
 use crate::storage::{UpgradePlan, Violations};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PrepareCommand {
+pub struct PrepareCommand {
     /// The step has no effect on another preparation.
-    pub(crate) run: u64,
-    pub(crate) step: PrepareStep,
+    pub run: u64,
+    pub step: PrepareStep,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum PrepareStep {
+pub enum PrepareStep {
     Begin(UpgradePlan),
     /// The results for some records of one type, as of this round.
     Checked {
@@ -45,11 +45,11 @@ pub(crate) enum PrepareStep {
 }
 
 /// A key that a record will have in an index with a new constraint.
-pub(crate) type Claim = (IndexId, Bytes);
+pub type Claim = (IndexId, Bytes);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CheckedRecord {
-    pub(crate) key: Bytes,
+pub struct CheckedRecord {
+    pub key: Bytes,
     /// `None` if the record violates the new version.
-    pub(crate) claims: Option<Vec<Claim>>,
+    pub claims: Option<Vec<Claim>>,
 }

@@ -8,13 +8,13 @@ use crate::storage::{Mark, Ticket};
 
 /// One step of the removal with this ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RemovalCommand {
-    pub(crate) ticket: Ticket,
-    pub(crate) step: RemovalStep,
+pub struct RemovalCommand {
+    pub ticket: Ticket,
+    pub step: RemovalStep,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum RemovalStep {
+pub enum RemovalStep {
     Begin,
     /// The record that is marked last is handled first. Without records, this shows that the member still works on the removal.
     Mark(Mark, Vec<RecordKey>),

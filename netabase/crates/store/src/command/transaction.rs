@@ -21,33 +21,33 @@ pub(crate) const RANGE_ROWS_MAX: u64 = 10_000;
 pub(crate) const HIDDEN_ROWS_MAX: u64 = 20_000;
 
 /// The most bytes of a recorded return value.
-pub(crate) const VALUE_BYTES_MAX: usize = 4 << 10;
+pub const VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// A request id, with the return value that is recorded for repetitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct IdempotentRequest {
-    pub(crate) id: RequestId,
-    pub(crate) value: Bytes,
+pub struct IdempotentRequest {
+    pub id: RequestId,
+    pub value: Bytes,
 }
 
 impl RequestId {
-    pub(crate) fn returning(self, value: impl Into<Bytes>) -> IdempotentRequest {
+    pub fn returning(self, value: impl Into<Bytes>) -> IdempotentRequest {
         IdempotentRequest { id: self, value: value.into() }
     }
 }
 
 /// Writes that are applied together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Transaction {
-    pub(crate) name: Option<IdempotentRequest>,
-    pub(crate) reads: Vec<Read>,
+pub struct Transaction {
+    pub name: Option<IdempotentRequest>,
+    pub reads: Vec<Read>,
     /// In the order in which they are applied. Later writes see earlier ones.
-    pub(crate) writes: Vec<Write>,
+    pub writes: Vec<Write>,
 }
 
 /// A read that must still be valid when the transaction is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Read {
+pub enum Read {
     /// The record under `key` was last written in `round`, or did not exist if that is 0.
     Record {
         record: RecordId,
@@ -72,24 +72,24 @@ pub(crate) enum Read {
 
 /// The rows of a record type, or of one of its indexes, between two bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RangeRead {
-    pub(crate) record: RecordId,
-    pub(crate) index: Option<IndexId>,
+pub struct RangeRead {
+    pub record: RecordId,
+    pub index: Option<IndexId>,
     /// Bounds on row keys, as defined by the storage layout.
-    pub(crate) lower: Bound<Bytes>,
-    pub(crate) upper: Bound<Bytes>,
+    pub lower: Bound<Bytes>,
+    pub upper: Bound<Bytes>,
     /// The time of the read, in milliseconds. Records that had expired by then do not count, whether removed or not. 0
     /// if all records count.
-    pub(crate) hidden_by_ms: u64,
-    pub(crate) seen: Digest,
+    pub hidden_by_ms: u64,
+    pub seen: Digest,
 }
 
 /// The rows that were returned: their number, and a hash over their keys and the rounds in which their records were
 /// last written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Digest {
-    pub(crate) rows: u64,
-    pub(crate) hash: [u8; 16],
+pub struct Digest {
+    pub rows: u64,
+    pub hash: [u8; 16],
 }
 
 const READ_RECORD: u8 = 1;
@@ -103,7 +103,7 @@ pub(super) const TRANSACTION_OVERHEAD_BYTES: usize = 21 + 4 + (1 + 4 + 4 + 8) + 
 
 impl Transaction {
     /// Returns the record that the transaction has read, if it has read nothing else.
-    pub(crate) fn only_read(&self) -> Option<super::RecordKey> {
+    pub fn only_read(&self) -> Option<super::RecordKey> {
         let mut keys = self.reads.iter().map(|read| match read {
             Read::Record { record, key, .. } | Read::Hidden { record, key, .. } => Some((*record, key)),
             Read::Range(_) | Read::NextNumber { .. } => None,
@@ -114,7 +114,7 @@ impl Transaction {
     }
 
     /// Returns an upper bound of the encoded size, which is nearly exact.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let bound = |bound: &Bound<Bytes>| match bound {
             Bound::Unbounded => 1,
             Bound::Included(bytes) | Bound::Excluded(bytes) => 1 + 4 + bytes.len(),
@@ -185,14 +185,14 @@ impl Transaction {
     }
 
     /// Returns the encoding of the transaction alone, as sent between clients and members.
-    pub(crate) fn to_bytes(&self) -> Bytes {
+    pub fn to_bytes(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(self.bytes());
         self.encode_into(&mut out);
         out.freeze()
     }
 
     /// Decodes a transaction from all of `bytes`, and shares their memory.
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Transaction, Undecodable> {
+    pub fn decode(mut bytes: Bytes) -> Result<Transaction, Undecodable> {
         let bytes = &mut bytes;
         let name = match take(bytes)? {
             [0] => None,

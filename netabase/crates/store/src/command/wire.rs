@@ -30,7 +30,7 @@ pub(super) const PREPARE: u8 = 19;
 /// The bytes are not a valid command or batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a command: {0}")]
-pub(crate) struct Undecodable(pub(crate) &'static str);
+pub struct Undecodable(pub &'static str);
 
 pub(super) fn write_tag(write: &Write) -> u8 {
     match write {

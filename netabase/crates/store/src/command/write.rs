@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::schema::RecordId;
 
 /// The upper limit of `record_bytes_max`: a promise may carry every open round, and must fit into one frame.
-pub(crate) const RECORD_BYTES_CEILING: usize = 16 << 20;
+pub const RECORD_BYTES_CEILING: usize = 16 << 20;
 
 /// A write to one record and its index rows.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Write {
+pub enum Write {
     /// Stores the record that `value` encodes, and replaces the one with the same key.
     Put { record: RecordId, value: Bytes },
     /// Stores the record that `value` encodes, and is refused if there is one with the same key.
@@ -30,10 +30,10 @@ pub(crate) enum Write {
 
 /// Identifies a request that the caller may repeat. All repetitions return the outcome of the first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct RequestId(pub(crate) [u8; 16]);
+pub struct RequestId(pub [u8; 16]);
 
 impl Write {
-    pub(crate) fn remove_all(record: RecordId, keys: &[impl AsRef<[u8]>]) -> Write {
+    pub fn remove_all(record: RecordId, keys: &[impl AsRef<[u8]>]) -> Write {
         let mut joined = Vec::new();
         for key in keys.iter().map(AsRef::as_ref) {
             // A key is part of a record, which is smaller than 4 GiB.
@@ -44,7 +44,7 @@ impl Write {
     }
 
     /// Returns the keys that a removal names. An incomplete one ends the list.
-    pub(crate) fn removed_keys(&self) -> impl Iterator<Item = Bytes> + use<> {
+    pub fn removed_keys(&self) -> impl Iterator<Item = Bytes> + use<> {
         let only = if let Write::Remove { key, .. } = self { Some(key.clone()) } else { None };
         let mut rest = if let Write::RemoveAll { keys, .. } = self { keys.clone() } else { Bytes::new() };
         only.into_iter().chain(std::iter::from_fn(move || {
@@ -54,11 +54,11 @@ impl Write {
     }
 
     /// Whether the write concerns one record that the caller has named. Eventually consistent records have no other writes.
-    pub(crate) fn is_plain(&self) -> bool {
+    pub fn is_plain(&self) -> bool {
         matches!(self, Write::Put { .. } | Write::Insert { .. } | Write::Remove { .. })
     }
 
-    pub(crate) fn record(&self) -> RecordId {
+    pub fn record(&self) -> RecordId {
         match self {
             Write::Put { record, .. }
             | Write::Insert { record, .. }
@@ -70,7 +70,7 @@ impl Write {
     }
 
     /// Returns the new value. `None` if the write removes the record.
-    pub(crate) fn value(&self) -> Option<&[u8]> {
+    pub fn value(&self) -> Option<&[u8]> {
         match self {
             Write::Put { value, .. } | Write::Insert { value, .. } | Write::Clear { value, .. } => Some(value),
             Write::Remove { .. } | Write::RemoveAll { .. } | Write::RemoveMarked { .. } => None,
@@ -78,7 +78,7 @@ impl Write {
     }
 
     /// Returns the value, or the key to be removed.
-    pub(crate) fn payload(&self) -> &Bytes {
+    pub fn payload(&self) -> &Bytes {
         match self {
             Write::Put { value, .. } | Write::Insert { value, .. } | Write::Clear { value, .. } => value,
             Write::Remove { key, .. } => key,
@@ -88,7 +88,7 @@ impl Write {
     }
 
     /// Returns the size of the value or key.
-    pub(crate) fn payload_bytes(&self) -> usize {
+    pub fn payload_bytes(&self) -> usize {
         self.payload().len()
     }
 }

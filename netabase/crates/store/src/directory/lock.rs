@@ -11,7 +11,7 @@ use crate::storage::{FileLock, StoreError, lock_file};
 use crate::tasks::time;
 
 /// The name of the locked file.
-pub(crate) const LOCK: &str = "lock";
+pub const LOCK: &str = "lock";
 /// How long another node, or a process that is ending, may take to close the directory.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -22,7 +22,7 @@ pub(super) fn lock(directory: &Path) -> Result<FileLock, StoreError> {
 }
 
 /// Waits until the directory is unlocked, or until a timeout.
-pub(crate) async fn wait_until_unlocked(directory: &Path) {
+pub async fn wait_until_unlocked(directory: &Path) {
     let deadline = time::now() + UNLOCK_TIMEOUT;
     while matches!(lock(directory), Err(StoreError::Locked)) && time::now() < deadline {
         time::sleep(CHECK_INTERVAL).await;

@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{JOURNAL, LOG, REDB};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::system::access::private_file;
 use crate::system::space::{allocate, allocated_bytes};
 
@@ -24,23 +24,23 @@ const BYTES_MAX: u64 = 32 << 20;
 
 /// The reserve file of a data directory.
 #[derive(Debug)]
-pub(crate) struct ReserveFile {
+pub struct ReserveFile {
     directory: PathBuf,
 }
 
 impl ReserveFile {
-    pub(crate) fn new(directory: &Path) -> Self {
+    pub fn new(directory: &Path) -> Self {
         ReserveFile { directory: directory.to_owned() }
     }
 
     /// Returns how large the file should be for the log and the store as they are now.
-    pub(crate) fn wanted_bytes(&self) -> u64 {
+    pub fn wanted_bytes(&self) -> u64 {
         let bytes = |name| allocated_bytes(&self.directory.join(name)).unwrap_or(0);
         wanted_bytes(bytes(LOG) + bytes(JOURNAL), bytes(REDB))
     }
 
     /// Creates the file, or extends it to this size. Does nothing if the file system cannot reserve space.
-    pub(crate) fn grow(&self, bytes: u64) -> Result<()> {
+    pub fn grow(&self, bytes: u64) -> Result<()> {
         self.reserve(bytes).map_err(|error| Error::storage("the reserve file `reserve` cannot be extended", error))
     }
 
@@ -57,12 +57,12 @@ impl ReserveFile {
     }
 
     /// Removes the file. Returns whether it existed.
-    pub(crate) fn remove(&self) -> Result<bool> {
+    pub fn remove(&self) -> Result<bool> {
         self.remove_named(NAME)
     }
 
     /// Removes the reserve file with this name, which may be that of an earlier release. Returns whether it existed.
-    pub(crate) fn remove_named(&self, name: &str) -> Result<bool> {
+    pub fn remove_named(&self, name: &str) -> Result<bool> {
         match fs::remove_file(self.directory.join(name)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Directory;
 use crate::storage::{DiskFullPolicy, Engine, RedbEngine, SpillFile, StoreError, check_small_file, read_file};
 
-pub(crate) const CHANGES: &str = "changes.redb";
+pub const CHANGES: &str = "changes.redb";
 
 #[derive(Debug)]
 struct ChangesFile {
@@ -16,7 +16,7 @@ struct ChangesFile {
 }
 
 impl Directory {
-    pub(crate) fn spill_file(&self) -> Box<dyn SpillFile> {
+    pub fn spill_file(&self) -> Box<dyn SpillFile> {
         Box::new(ChangesFile { path: self.file(CHANGES), disk_full_policy: Arc::clone(&self.disk_full_policy) })
     }
 }

@@ -12,7 +12,7 @@ use crate::directory::Directory;
 use crate::storage::{Engine, StoreError};
 
 /// Returns the stores with this name, or with this name and a round; the one in use is last.
-pub(in crate::node) fn stores_in(directory: &Path, name: &str) -> Vec<PathBuf> {
+pub fn stores_in(directory: &Path, name: &str) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
     let is_store = |entry: &str| {
         let rest = entry.strip_prefix(name);
@@ -25,12 +25,12 @@ pub(in crate::node) fn stores_in(directory: &Path, name: &str) -> Vec<PathBuf> {
 }
 
 impl Directory {
-    pub(super) fn stores(&self, name: &str) -> Vec<PathBuf> {
+    pub fn stores(&self, name: &str) -> Vec<PathBuf> {
         stores_in(&self.path, name)
     }
 
     /// Watches the file that the engine keeps open. It creates and removes the others by itself.
-    pub(super) fn watch_store_directories(&self) {
+    pub fn watch_store_directories(&self) {
         for (name, file) in [(SLED, "rows/db"), (FJALL, "fjall/lock")] {
             if let Some(store) = self.stores(name).last().and_then(|store| store.file_name()) {
                 self.watched.watch(Path::new(store).join(file));
@@ -39,17 +39,17 @@ impl Directory {
     }
 
     #[cfg(any(feature = "fjall", feature = "sled"))]
-    pub(super) fn store_in_use(&self, name: &str) -> PathBuf {
+    pub fn store_in_use(&self, name: &str) -> PathBuf {
         self.stores(name).pop().unwrap_or_else(|| self.file(name))
     }
 
     #[cfg(feature = "sled")]
-    pub(super) fn open_sled(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
+    pub fn open_sled(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
         Ok(Arc::new(crate::storage::SledEngine::open_directory(path, self.cache_bytes)?))
     }
 
     #[cfg(feature = "fjall")]
-    pub(super) fn open_fjall(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
+    pub fn open_fjall(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
         Ok(Arc::new(crate::storage::FjallEngine::open_directory(path, self.cache_bytes)?))
     }
 }

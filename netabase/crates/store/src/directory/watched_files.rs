@@ -11,7 +11,7 @@ use crate::sync::lock;
 use crate::system::{FileId, file_id};
 
 #[derive(Debug)]
-pub(crate) struct WatchedFiles {
+pub struct WatchedFiles {
     directory: PathBuf,
     /// By their path in the directory. A file without an id only has to exist.
     files: Mutex<BTreeMap<PathBuf, Option<FileId>>>,
@@ -24,31 +24,31 @@ impl WatchedFiles {
         WatchedFiles { directory, files: Mutex::default() }
     }
 
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// Watches a file that the node has just opened.
-    pub(crate) fn watch(&self, name: impl AsRef<Path>) {
+    pub fn watch(&self, name: impl AsRef<Path>) {
         if let Ok(id) = file_id(&self.directory.join(&name)) {
             lock(&self.files).insert(name.as_ref().to_owned(), id);
         }
     }
 
     /// Watches a file that may be replaced, but not deleted. Does nothing if it does not exist.
-    pub(crate) fn watch_name(&self, name: &str) {
+    pub fn watch_name(&self, name: &str) {
         if self.directory.join(name).exists() {
             lock(&self.files).insert(name.into(), None);
         }
     }
 
     /// Stops watching the files with this prefix. The node must call this before it renames or replaces one.
-    pub(crate) fn forget(&self, prefix: &str) {
+    pub fn forget(&self, prefix: &str) {
         lock(&self.files).retain(|name, _| !name.to_string_lossy().starts_with(prefix));
     }
 
     /// Returns the files that were deleted or replaced since the last call.
-    pub(crate) fn take_lost(&self) -> Vec<PathBuf> {
+    pub fn take_lost(&self) -> Vec<PathBuf> {
         let mut lost = Vec::new();
         lock(&self.files).retain(|name, watched| {
             let is_lost = match file_id(&self.directory.join(name)) {

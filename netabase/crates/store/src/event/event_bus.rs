@@ -18,18 +18,18 @@ const QUEUE_EVENTS: usize = 256;
 
 /// Publishes events of type `T`.
 #[derive(Debug)]
-pub(crate) struct EventBus<T> {
+pub struct EventBus<T> {
     /// `None` once the bus is closed.
     readers: Mutex<Option<Vec<Weak<Queue<T>>>>>,
 }
 
 impl<T: Clone> EventBus<T> {
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Arc::new(EventBus { readers: Mutex::new(Some(Vec::new())) })
     }
 
     /// Subscribes a reader to all events from now on.
-    pub(crate) fn read(&self) -> EventReader<T> {
+    pub fn read(&self) -> EventReader<T> {
         let mut readers = lock(&self.readers);
         let queue = Arc::new(Queue::new(readers.is_none()));
         if let Some(readers) = &mut *readers {
@@ -39,7 +39,7 @@ impl<T: Clone> EventBus<T> {
         EventReader(queue)
     }
 
-    pub(crate) fn publish(&self, event: &T) {
+    pub fn publish(&self, event: &T) {
         // Wake the readers without the lock, because a waker may run code that uses the bus.
         for reader in self.queues() {
             wake(reader.push(event.clone()));
@@ -47,7 +47,7 @@ impl<T: Clone> EventBus<T> {
     }
 
     /// Closes the bus. Readers still get the queued events.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         let readers = lock(&self.readers).take().unwrap_or_default();
         for reader in readers.iter().filter_map(Weak::upgrade) {
             wake(reader.close());
@@ -67,11 +67,11 @@ fn wake(waker: Option<Waker>) {
 
 /// A subscription to the bus.
 #[derive(Debug)]
-pub(crate) struct EventReader<T>(Arc<Queue<T>>);
+pub struct EventReader<T>(Arc<Queue<T>>);
 
 /// An item that a reader gets.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum ReadItem<T> {
+pub enum ReadItem<T> {
     Event(T),
     /// The number of events that were dropped before the next one, because the queue was full.
     Missed(u64),
@@ -79,7 +79,7 @@ pub(crate) enum ReadItem<T> {
 
 impl<T> EventReader<T> {
     /// Returns the next item; `None` after the last event of a closed bus.
-    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<ReadItem<T>>> {
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<ReadItem<T>>> {
         let mut state = lock(&self.0.0);
         match std::mem::take(&mut state.missed) {
             0 => {}

@@ -24,7 +24,9 @@ use crate::storage::{Change, ChangePosition, Changes, View, Views};
 use crate::sync::lock;
 use crate::tasks::{self, Thread};
 
-pub(crate) struct Hub {
+const LOG_TARGET: &str = "netabase::event::hub";
+
+pub struct Hub {
     state: Mutex<State>,
     /// The last applied round.
     applied: watch::Receiver<u64>,
@@ -56,7 +58,7 @@ enum Pass {
 }
 
 impl Hub {
-    pub(crate) fn new(views: Views, applied: watch::Receiver<u64>) -> Arc<Hub> {
+    pub fn new(views: Views, applied: watch::Receiver<u64>) -> Arc<Hub> {
         let state = State {
             views: Some(views),
             failure: None,
@@ -71,20 +73,19 @@ impl Hub {
     }
 
     /// Returns the newest view; `None` once the hub is closed.
-    pub(crate) fn view(&self) -> Option<View> {
+    pub fn view(&self) -> Option<View> {
         let views = lock(&self.state).views.clone();
         views.map(|views| views.view())
     }
 
     /// Resolves when this round is applied.
-    #[cfg(feature = "dht")]
-    pub(crate) async fn wait_for_round(&self, round: u64) -> Result<()> {
+    pub async fn wait_for_round(&self, round: u64) -> Result<()> {
         let mut applied = self.applied.clone();
         applied.wait_for(|applied| *applied >= round).await.map(drop).map_err(|_| Error::ShutDown)
     }
 
     /// Returns the error that closed the hub; `None` if the node did not fail.
-    pub(crate) fn failure(&self) -> Option<Error> {
+    pub fn failure(&self) -> Option<Error> {
         lock(&self.state).failure.as_ref().map(NodeFailure::to_error)
     }
 
@@ -131,7 +132,7 @@ impl Hub {
 
     /// Ends every watch, and waits until the thread has released the store. The thread itself must not call this. The first
     /// failure stays.
-    pub(crate) fn close(&self, failure: Option<&Error>) {
+    pub fn close(&self, failure: Option<&Error>) {
         let thread = self.end(failure);
         self.awake.notify_one();
         // In a web page, a task that waits has released the store.
@@ -208,7 +209,7 @@ impl Hub {
                 Pass::More
             }
             Err(error) => {
-                tracing::error!(%error, "cannot read the change table: all watches end");
+                tracing::error!(target: LOG_TARGET, %error, "cannot read the change table: all watches end");
                 drop(self.end(Some(&error)));
                 Pass::Over
             }
@@ -235,8 +236,8 @@ impl Hub {
     }
 
     /// Returns the number of watchers.
-    #[cfg(all(feature = "paxos", any(test, feature = "testing")))]
-    pub(crate) fn watchers(&self) -> usize {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn watchers(&self) -> usize {
         lock(&self.state).inboxes.len()
     }
 

@@ -25,25 +25,25 @@ mod fixture;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::event_bus::{EventBus, EventReader, ReadItem};
-pub(crate) use self::hub::Hub;
-pub(crate) use self::watcher::{Start, Watcher};
+pub use self::event_bus::{EventBus, EventReader, ReadItem};
+pub use self::hub::Hub;
+pub use self::watcher::{Start, Watcher};
 
 use std::sync::Arc;
 
 use crate::storage::{Change, ChangePosition};
 
 /// How much of the change table is read at a time.
-pub(crate) const PAGE_BYTES: usize = 64 << 10;
+pub const PAGE_BYTES: usize = 64 << 10;
 
 /// A change that a watcher yields.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Event {
+pub struct Event {
     /// The position of the change. A watcher that resumes after this event starts after it.
-    pub(crate) place: ChangePosition,
+    pub place: ChangePosition,
     /// The round of the write.
-    pub(crate) round: u64,
-    pub(crate) change: Arc<Change>,
+    pub round: u64,
+    pub change: Arc<Change>,
 }
 
 impl Event {
@@ -52,7 +52,7 @@ impl Event {
     }
 
     /// Returns the position of the change; `None` if this is one of the current records.
-    pub(crate) fn change_position(&self) -> Option<ChangePosition> {
+    pub fn change_position(&self) -> Option<ChangePosition> {
         (self.place != ChangePosition::of_current(self.place.round)).then_some(self.place)
     }
 }

@@ -30,7 +30,7 @@ use crate::storage::{ChangePosition, Changes, RowsExt, View};
 
 /// The start position of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Start {
+pub enum Start {
     /// After everything that is applied on this node.
     Now,
     /// At this position. It may be in a later round than the last applied one.
@@ -42,7 +42,7 @@ pub(crate) enum Start {
     Rest { base: u64, last: Option<(Vec<u8>, Bytes)> },
 }
 
-pub(crate) struct Watcher {
+pub struct Watcher {
     hub: Arc<Hub>,
     id: WatcherId,
     inbox: Arc<Inbox>,
@@ -69,7 +69,7 @@ impl Watcher {
     ///
     /// # Errors
     /// [`Error::Compacted`] if the change table no longer has the start position.
-    pub(crate) fn start(hub: Arc<Hub>, plan: &Plan, vtable: RecordVtable, start: Start) -> Result<Watcher> {
+    pub fn start(hub: Arc<Hub>, plan: &Plan, vtable: RecordVtable, start: Start) -> Result<Watcher> {
         let view = hub.view().ok_or_else(|| hub.failure().unwrap_or(Error::ShutDown))?;
         let filter = Filter::new(plan, vtable, view.version_for(plan, &vtable)?)?;
         let from = match &start {
@@ -94,7 +94,7 @@ impl Watcher {
 
     /// Returns the next event; `None` at the end. An error is yielded once. After [`Error::Lagged`] the watcher
     /// continues with the changes that still exist; any other error ends it.
-    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Poll::Ready(Some(Ok(event)));
@@ -127,7 +127,7 @@ impl Watcher {
     }
 
     /// Returns the position before which every change was yielded; `None` while current records may be left.
-    pub(crate) fn first_unread(&self) -> Option<ChangePosition> {
+    pub fn first_unread(&self) -> Option<ChangePosition> {
         match (self.ready.front(), &self.stage) {
             (Some(event), _) => event.change_position(),
             (None, Stage::Current(_)) => None,
@@ -189,7 +189,7 @@ impl Watcher {
 /// For the client server, which continues the watch of a client with another watcher.
 impl Watcher {
     /// Returns the start for another watcher that continues after `event`.
-    pub(crate) fn start_after(&self, event: &Event) -> Start {
+    pub fn start_after(&self, event: &Event) -> Start {
         match &event.change.after {
             Some(value) if event.change_position().is_none() => {
                 let index_key = self.filter.position(&event.change.key, value).unwrap_or_default();
@@ -201,7 +201,7 @@ impl Watcher {
 
     /// Returns the start for another watcher that continues with what this one has not read yet. Only for use right
     /// after an error.
-    pub(crate) fn start_of_unread(&self) -> Option<Start> {
+    pub fn start_of_unread(&self) -> Option<Start> {
         match &self.stage {
             Stage::Current(current) => Some(Start::Rest { base: current.round(), last: current.last().cloned() }),
             Stage::Reading { from, .. } => Some(Start::At(*from)),
@@ -212,7 +212,7 @@ impl Watcher {
     /// Returns the position up to which everything has been yielded, provided that the next call of
     /// [`poll_next`](Watcher::poll_next) returns nothing. `None` while the watcher reads the table or the current
     /// records.
-    pub(crate) fn frontier(&self) -> Option<ChangePosition> {
+    pub fn frontier(&self) -> Option<ChangePosition> {
         matches!(self.stage, Stage::Fed).then(|| self.hub.delivered_up_to())
     }
 }

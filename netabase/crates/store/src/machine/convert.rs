@@ -20,10 +20,11 @@ use super::write_rules::{Obstacle, TakenKeys, WriteRules};
 use crate::Error;
 use crate::batch_size::batch_size;
 use crate::command::truncate_reason;
-#[cfg(feature = "client")]
 use crate::command::{Action, Conversion, ConvertedValue};
 use crate::schema::RecordId;
 use crate::storage::{ConversionPass, ProposedPass, Rows, Scan, StuckRow, WriteSet, as_slice, layout};
+
+const LOG_TARGET: &str = "netabase::machine::convert";
 
 /// The most rows that one step reads. It delays the rounds after it.
 pub(super) const STEP_ROWS: usize = 256;
@@ -86,7 +87,10 @@ pub(super) fn step(
         Some(pass)
     } else if pass.stuck > 0 {
         let (record, records) = (write_rules.vtable(record).map_or("?", |vtable| vtable.name), pass.stuck);
-        tracing::warn!(record, records, reason = pass.reason, "the conversion to a new version cannot finish");
+        tracing::warn!(
+            target: LOG_TARGET,
+            record, records, reason = pass.reason, "the conversion to a new version cannot finish"
+        );
         Some(ConversionPass { after: None, is_complete: true, ..pass })
     } else {
         after.floor = after.active;
@@ -97,7 +101,6 @@ pub(super) fn step(
 
 /// Converts the values of the next step, as far as they fit into one entry. Runs the user's code, so call it on a thread that may
 /// block.
-#[cfg(feature = "client")]
 pub(super) fn prepare(
     rows: &dyn Rows,
     write_rules: &WriteRules,

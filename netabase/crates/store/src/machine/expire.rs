@@ -26,12 +26,12 @@ use crate::schema::RecordId;
 use crate::storage::{Draft, Rows, RowsExt, WriteSet, layout};
 
 /// How far the expiry clock may be ahead of the system clock before an error is logged.
-pub(crate) const CLOCK_AHEAD_MS: u64 = 3_600_000;
+pub const CLOCK_AHEAD_MS: u64 = 3_600_000;
 
 /// How long a write waits for the removal of an expired record that prevents it. Usually the leader removes the record
 /// within a tenth of a second. It does not if there is no leader, or if the clocks of a majority are behind that of the
 /// reading member: then the write is refused.
-pub(crate) const EXPIRY_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
+pub const EXPIRY_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many records of one type a step skips because they cannot be removed. More of them block the due records after
 /// them.
@@ -39,9 +39,9 @@ const STUCK_ROWS_MAX: usize = 4_096;
 
 /// The limits of one step: a number of records, and the bytes of their values after which it ends.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RemovalLimits {
-    pub(crate) rows: usize,
-    pub(crate) bytes: usize,
+pub struct RemovalLimits {
+    pub rows: usize,
+    pub bytes: usize,
 }
 
 impl RemovalLimits {
@@ -51,7 +51,7 @@ impl RemovalLimits {
 
 /// Removes records that have expired by `now_ms`, as far as one step may. Returns how many were removed: 0 if none is
 /// due, or if none of those can be removed.
-pub(crate) fn expire(
+pub fn expire(
     (write_rules, versions): (&WriteRules, &Versions),
     draft: &mut Draft<'_>,
     now_ms: u64,
@@ -175,5 +175,5 @@ pub(crate) fn is_due(write_rules: &WriteRules, rows: &dyn Rows, now_ms: u64) -> 
     Ok(false)
 }
 
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests;

@@ -13,11 +13,11 @@ use crate::Error;
 use crate::storage::{Rows, View, layout};
 
 /// The blake3 hash of all replicated state.
-pub(crate) type StateHash = blake3::Hash;
+pub type StateHash = blake3::Hash;
 
 /// The state as of one applied round. Hashing reads all rows, so do it on a separate thread.
 #[derive(Debug)]
-pub(crate) struct HashableState {
+pub struct HashableState {
     view: View,
     sessions: Vec<CapturedSession>,
 }
@@ -28,11 +28,11 @@ impl HashableState {
     }
 
     /// Returns the last round that this state contains.
-    pub(crate) fn applied(&self) -> u64 {
+    pub fn applied(&self) -> u64 {
         self.view.applied()
     }
 
-    pub(crate) fn hash(&self) -> Result<StateHash, Error> {
+    pub fn hash(&self) -> Result<StateHash, Error> {
         let mut hasher = blake3::Hasher::new();
         let (lower, upper) = ([layout::SPACE_RECORD], [layout::SPACE_SESSION]);
         for row in self.view.scan(Bound::Included(&lower), Bound::Excluded(&upper), false)? {

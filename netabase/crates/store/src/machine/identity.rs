@@ -9,7 +9,7 @@ use crate::storage::{Rows, Store, StoreError, layout};
 use super::versions::{RoundSource, Versions};
 
 /// Whether each record type is eventually consistent.
-pub(crate) type Consistencies = SortedMap<RecordId, bool>;
+pub type Consistencies = SortedMap<RecordId, bool>;
 
 /// Returns an error if the program seems to have renamed a record type: it lacks one with records, and has one that the store has
 /// never had. Either alone is normal, since a program may use only some record types of a store.
@@ -54,29 +54,29 @@ pub(super) fn check_names(
 }
 
 /// Returns whether there is at least one record of this type.
-pub(crate) fn has_records(rows: &dyn Rows, record: RecordId) -> Result<bool, Error> {
+pub fn has_records(rows: &dyn Rows, record: RecordId) -> Result<bool, Error> {
     Ok(rows.scan_prefix(&layout::record_prefix(record))?.next().transpose()?.is_some())
 }
 
 /// Returns the consistencies of the last program that opened this store, or those of the cluster of a client's copy.
 /// Empty if an earlier release wrote the store, and after a restore.
-pub(crate) fn stored_consistencies(store: &Store) -> Result<Consistencies, Error> {
+pub fn stored_consistencies(store: &Store) -> Result<Consistencies, Error> {
     let Some(row) = store.meta(layout::META_CONSISTENCY)? else { return Ok(Consistencies::new()) };
     codec::decode(&row)
         .map_err(|error| StoreError::Damaged(format!("the stored schema cannot be decoded: {error}")).into_error())
 }
 
-pub(crate) fn consistencies(catalog: &Catalog) -> Consistencies {
+pub fn consistencies(catalog: &Catalog) -> Consistencies {
     catalog.records().map(|(record, vtable)| (record, vtable.eventual)).collect()
 }
 
 /// Returns the first record type of the program that has another consistency in `theirs`.
-pub(crate) fn with_other_consistency(catalog: &Catalog, theirs: &Consistencies) -> Option<&'static RecordVtable> {
+pub fn with_other_consistency(catalog: &Catalog, theirs: &Consistencies) -> Option<&'static RecordVtable> {
     catalog.records().find(|(record, vtable)| theirs.get(record) == Some(&!vtable.eventual)).map(|(_, vtable)| vtable)
 }
 
 /// Returns the error for a record type that has the other consistency in the data, or at a peer.
-pub(crate) fn other_consistency(vtable: &RecordVtable) -> Error {
+pub fn other_consistency(vtable: &RecordVtable) -> Error {
     let name = vtable.name;
     let (ours, theirs) = if vtable.eventual { ("with", "without") } else { ("without", "with") };
     Error::SchemaMismatch {

@@ -14,15 +14,17 @@ use crate::level::Level;
 use crate::schema::{Catalog, RECORD_TYPES_MAX, RecordId};
 use crate::storage::Draft;
 
+const LOG_TARGET: &str = "netabase::machine::level";
+
 impl MemberInfo {
     /// Returns the level that this member has announced.
-    pub(crate) fn level(&self) -> Level {
+    pub fn level(&self) -> Level {
         self.reads.get(&RecordId::LEVEL).copied().map_or(Level::FIRST, Level::new)
     }
 }
 
 /// Returns what a program announces in the log: the newest version of each record type, and its level.
-pub(crate) fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
+pub fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
     let mut reads = catalog.newest();
     // Other nodes refuse a longer announcement. A cluster with that many record types stays at the first level.
     if program > Level::FIRST && reads.len() < RECORD_TYPES_MAX {
@@ -46,7 +48,10 @@ pub(super) fn activate(
     let Some(level) = due(roster, versions) else { return Ok(()) };
     check(program, level)?;
     draft.write(versions.set(RecordId::LEVEL, StoredVersions::new(level.number()))?);
-    tracing::info!(level = level.number(), "all nodes support a higher protocol level, which is now active");
+    tracing::info!(
+        target: LOG_TARGET,
+        level = level.number(), "all nodes support a higher protocol level, which is now active"
+    );
     Ok(())
 }
 

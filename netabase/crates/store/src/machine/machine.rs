@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::actions::MutableState;
 use super::expire::is_due;
 use super::hash::HashableState;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 use super::hash::StateHash;
 use super::requests::Requests;
 use super::roster::Roster;
@@ -33,22 +33,22 @@ use crate::storage::{
 
 /// The result of a command, for the client that sent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CommandAnswer {
+pub enum CommandAnswer {
     Opened { nonce: [u8; 16], session: SessionId },
     Write { session: SessionId, number: u64, reply: WriteReply },
 }
 
 /// A transaction that has read a single record.
 #[derive(Debug)]
-pub(crate) struct Attempt {
-    pub(crate) session: SessionId,
-    pub(crate) key: RecordKey,
-    pub(crate) had_conflict: bool,
+pub struct Attempt {
+    pub session: SessionId,
+    pub key: RecordKey,
+    pub had_conflict: bool,
 }
 
 /// The next step of an upgrade of a record type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DueUpgrade {
+pub enum DueUpgrade {
     /// All members can read a later version, which can be activated.
     Activate,
     /// Rows of an earlier version are still to be converted, or those of a retired record type to be removed.
@@ -58,7 +58,7 @@ pub(crate) enum DueUpgrade {
 }
 
 /// The replicated state and the rules that change it.
-pub(crate) struct Machine {
+pub struct Machine {
     store: Store,
     catalog: Catalog,
     /// The highest protocol level of this program.
@@ -76,7 +76,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// Opens the state at the last durable round of the store. A new store gets the descriptor of this schema; a store
     /// with an incompatible schema is refused. `founders` is the roster until the log changes it.
-    pub(crate) fn open(store: Store, catalog: Catalog, founders: Roster) -> Result<Machine, Error> {
+    pub fn open(store: Store, catalog: Catalog, founders: Roster) -> Result<Machine, Error> {
         Machine::open_with(store, catalog, founders, SessionLimits::default())
     }
 
@@ -108,36 +108,36 @@ impl Machine {
     }
 
     /// Returns the last applied round.
-    pub(crate) fn applied(&self) -> u64 {
+    pub fn applied(&self) -> u64 {
         self.store.applied()
     }
 
     /// Returns the last durable round, at which a restart would open the state.
-    pub(crate) fn durable_round(&self) -> u64 {
+    pub fn durable_round(&self) -> u64 {
         self.store.durable_round()
     }
 
     /// Returns roughly how much memory is used by applied rounds that are not durable yet.
-    pub(crate) fn overlay_bytes(&self) -> usize {
+    pub fn overlay_bytes(&self) -> usize {
         self.store.overlay_bytes()
     }
 
-    pub(crate) fn catalog(&self) -> &Catalog {
+    pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
     /// Returns the members as of the last applied round.
-    pub(crate) fn roster(&self) -> &Arc<Roster> {
+    pub fn roster(&self) -> &Arc<Roster> {
         &self.roster
     }
 
     /// Returns the versions of the record types as of the last applied round.
-    pub(crate) fn versions(&self) -> &Versions {
+    pub fn versions(&self) -> &Versions {
         &self.versions
     }
 
     /// Returns the versions and the level that this program announces in the log.
-    pub(crate) fn announcement(&self) -> SortedMap<RecordId, u8> {
+    pub fn announcement(&self) -> SortedMap<RecordId, u8> {
         level::announcement(&self.catalog, self.level)
     }
 
@@ -147,10 +147,7 @@ impl Machine {
     /// before retrying rows that could not be converted. `may` returns whether a record type with unconverted rows may
     /// be upgraded now. It is called for each of them, so that the caller starts the pause of each when it first sees
     /// it.
-    pub(crate) fn due_upgrade(
-        &self,
-        mut may: impl FnMut(RecordId, DueUpgrade) -> bool,
-    ) -> Option<(RecordId, DueUpgrade)> {
+    pub fn due_upgrade(&self, mut may: impl FnMut(RecordId, DueUpgrade) -> bool) -> Option<(RecordId, DueUpgrade)> {
         if level::due(&self.roster, &self.versions).is_some() {
             return Some((RecordId::LEVEL, DueUpgrade::Activate));
         }
@@ -180,7 +177,7 @@ impl Machine {
 
     /// Returns the work that converts the next rows of a record type, to be run on another thread. `None` if
     /// [`Action::Upgrade`] does the next step.
-    pub(crate) fn next_conversion(
+    pub fn next_conversion(
         &self,
         record: RecordId,
         now_ms: u64,
@@ -192,12 +189,12 @@ impl Machine {
         Some(move || convert::prepare(&view, &write_rules, record, (&stored, now_ms), record_bytes_max))
     }
 
-    pub(crate) fn pending_removal(&self) -> Result<Option<PendingRemoval>, Error> {
+    pub fn pending_removal(&self) -> Result<Option<PendingRemoval>, Error> {
         PendingRemoval::load(&self.store.view())
     }
 
     /// Returns the work that prepares the leader's next step of this removal, to be run on another thread.
-    pub(crate) fn next_removal_step(
+    pub fn next_removal_step(
         &self,
         pending: PendingRemoval,
     ) -> impl FnOnce() -> Result<RemovalCommand, Error> + Send + use<> {
@@ -207,38 +204,38 @@ impl Machine {
     }
 
     /// Returns the engine, to check its rows.
-    pub(crate) fn scrubbed(&self) -> std::sync::Weak<crate::storage::ScrubbedEngine> {
+    pub fn scrubbed(&self) -> std::sync::Weak<crate::storage::ScrubbedEngine> {
         self.store.scrubbed()
     }
 
     /// Returns whether this program lacks versions that the cluster began with. It cannot apply the first round then
     /// and must start from a snapshot.
-    pub(crate) fn must_start_from_snapshot(&self) -> bool {
+    pub fn must_start_from_snapshot(&self) -> bool {
         self.applied() == 0 && self.versions.is_empty() && !self.roster.founding_versions().is_empty()
     }
 
     /// Returns whether a record has expired by `now_ms` and is not removed yet.
-    pub(crate) fn is_due(&self, now_ms: u64) -> Result<bool, Error> {
+    pub fn is_due(&self, now_ms: u64) -> Result<bool, Error> {
         is_due(&self.write_rules, &self.store.view(), now_ms)
     }
 
     /// Returns whether records of this type expire in any version.
-    pub(crate) fn expires(&self, record: RecordId) -> bool {
+    pub fn expires(&self, record: RecordId) -> bool {
         self.catalog.record(record).is_some_and(RecordVtable::expires)
     }
 
     /// Returns the expiry clock of the log.
-    pub(crate) fn clock_ms(&self) -> Result<u64, Error> {
+    pub fn clock_ms(&self) -> Result<u64, Error> {
         self.store.view().clock_ms()
     }
 
     /// Returns the checksum of the rows as of the last applied round.
-    pub(crate) fn sum(&self) -> Sum {
+    pub fn sum(&self) -> Sum {
         self.store.sum()
     }
 
     /// Returns the source of the newest view, for readers.
-    pub(crate) fn views(&self) -> Views {
+    pub fn views(&self) -> Views {
         self.store.views()
     }
 
@@ -247,7 +244,7 @@ impl Machine {
     ///
     /// Returns an error without changing anything if `round` is not the next round. After any other error this node
     /// cannot continue.
-    pub(crate) fn apply(&mut self, round: u64, entry: &Entry) -> Result<Vec<CommandAnswer>, Error> {
+    pub fn apply(&mut self, round: u64, entry: &Entry) -> Result<Vec<CommandAnswer>, Error> {
         if self.failed {
             return Err(StoreError::Failed("an earlier round failed on this node: restart it".to_owned()).into_error());
         }
@@ -315,18 +312,18 @@ impl Machine {
     }
 
     /// Returns the transactions of the last round that have read a single record, in their order.
-    pub(crate) fn attempts(&self) -> &[Attempt] {
+    pub fn attempts(&self) -> &[Attempt] {
         &self.attempts
     }
 
     /// Returns the durable state, to be copied to another node.
-    pub(crate) fn durable_state(&self) -> DurableState {
+    pub fn durable_state(&self) -> DurableState {
         self.store.durable_state()
     }
 
     /// Replaces this state with that of a machine opened at a later round. Existing readers continue there. Must not be
     /// called during a flush. Returns the old view: drop it on a thread that may block.
-    pub(crate) fn replace_with(&mut self, next: Machine) -> View {
+    pub fn replace_with(&mut self, next: Machine) -> View {
         let Machine {
             store,
             catalog,
@@ -347,29 +344,29 @@ impl Machine {
     }
 
     /// Whether this write was applied or refused, and its outcome is still kept.
-    pub(crate) fn has_outcome(&self, session: SessionId, number: u64) -> bool {
+    pub fn has_outcome(&self, session: SessionId, number: u64) -> bool {
         self.sessions.has_outcome(session, number)
     }
 
     /// Returns the state as of the last applied round, to be hashed on another thread.
-    pub(crate) fn state(&self) -> HashableState {
+    pub fn state(&self) -> HashableState {
         HashableState::new(self.store.view(), self.sessions.capture())
     }
 
-    #[cfg(all(test, feature = "paxos"))]
-    pub(crate) fn open_sessions(&self) -> usize {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn open_sessions(&self) -> usize {
         self.sessions.capture().len()
     }
 
     /// Returns the hash of the state as of the last applied round. Reads all rows.
-    #[cfg(test)]
-    pub(crate) fn state_hash(&self) -> Result<StateHash, Error> {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn state_hash(&self) -> Result<StateHash, Error> {
         self.state().hash()
     }
 
     /// Takes all applied rounds that are not durable, to be written on another thread while more rounds are applied.
     /// `None` if there are none, or if a flush is already running.
-    pub(crate) fn begin_flush(&mut self) -> Option<Flush> {
+    pub fn begin_flush(&mut self) -> Option<Flush> {
         if self.failed {
             return None;
         }
@@ -377,24 +374,21 @@ impl Machine {
         Some(Flush { store, sessions: self.sessions.take_dirty() })
     }
 
-    #[cfg(feature = "paxos")]
-    pub(crate) fn unflushed(&self) -> storage::Unflushed {
+    pub fn unflushed(&self) -> storage::Unflushed {
         self.store.unflushed()
     }
 
     /// See [`Store::begin_spill`].
-    #[cfg(feature = "paxos")]
-    pub(crate) fn begin_spill(&mut self) -> Option<storage::Spill> {
+    pub fn begin_spill(&mut self) -> Option<storage::Spill> {
         self.store.begin_spill()
     }
 
-    #[cfg(feature = "paxos")]
-    pub(crate) fn end_spill(&mut self, done: storage::SpillDone) {
+    pub fn end_spill(&mut self, done: storage::SpillDone) {
         self.store.end_spill(done);
     }
 
     /// Finishes a flush: readers now read the flushed rows from the engine. Drop the result on a thread that may block.
-    pub(crate) fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
+    pub fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
         self.store.end_flush(done)
     }
 }
@@ -406,14 +400,14 @@ impl fmt::Debug for Machine {
 }
 
 /// Rows and sessions of one round, to be written to disk.
-pub(crate) struct Flush {
+pub struct Flush {
     store: storage::Flush,
     sessions: Vec<CapturedSession>,
 }
 
 impl Flush {
     /// Writes them in one synced transaction. After an error the store must be reopened.
-    pub(crate) fn run(self) -> Result<FlushDone, Error> {
+    pub fn run(self) -> Result<FlushDone, Error> {
         let rows = self.sessions.iter().map(sessions::row).collect::<Result<Vec<_>, _>>()?;
         self.store.run(rows)
     }

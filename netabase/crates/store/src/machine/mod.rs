@@ -21,52 +21,40 @@ mod verify;
 mod versions;
 mod write_rules;
 
-#[cfg(feature = "client")]
 mod actions;
-#[cfg(feature = "client")]
 mod hash;
-#[cfg(feature = "client")]
 mod level;
-#[cfg(feature = "client")]
 #[expect(clippy::module_inception, reason = "the module of the state machine itself")]
 mod machine;
-#[cfg(feature = "client")]
 mod open_transaction;
-#[cfg(feature = "client")]
 mod read_set;
-#[cfg(feature = "client")]
 mod removal;
-#[cfg(feature = "client")]
 mod requests;
-#[cfg(feature = "client")]
 mod roster;
-#[cfg(feature = "client")]
 mod sessions;
 
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod fixture;
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod replay;
 
-pub(crate) use expire::{CLOCK_AHEAD_MS, EXPIRY_REMOVAL_TIMEOUT, RemovalLimits, expire};
-pub(crate) use identity::{
+pub use expire::{CLOCK_AHEAD_MS, EXPIRY_REMOVAL_TIMEOUT, RemovalLimits, expire};
+pub use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
-pub(crate) use numbers::{last_number, take_number};
-pub(crate) use prepare::{Preparer, execute as prepare, upgrade_plan};
-pub(crate) use schema::bind_schema;
-pub(crate) use upgrade::{clean_up_standalone, next_standalone_clean_up};
+pub use numbers::{last_number, take_number};
+pub use prepare::{Preparer, execute as prepare, upgrade_plan};
+pub use schema::bind_schema;
+pub use upgrade::{clean_up_standalone, next_standalone_clean_up};
 pub use verify::Verified;
-pub(crate) use verify::{verify, verify_while};
-pub(crate) use versions::{RoundSource, Versions};
-pub(crate) use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, WriteRules};
+pub use verify::{verify, verify_while};
+pub use versions::{RoundSource, Versions};
+pub use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, WriteRules};
 
-#[cfg(all(test, feature = "client"))]
-pub(crate) use self::hash::StateHash;
-#[cfg(feature = "fuzzing")]
-pub(crate) use self::machine::Flush;
-#[cfg(feature = "client")]
-pub(crate) use self::{
+#[cfg(any(test, feature = "testing"))]
+pub use self::hash::StateHash;
+pub use self::machine::Flush;
+pub use self::{
     level::announcement,
     machine::{Attempt, CommandAnswer, DueUpgrade, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
@@ -77,10 +65,8 @@ pub(crate) use self::{
 };
 
 /// How a state is copied to and from other nodes: see `storage::archive`.
-#[cfg(feature = "client")]
-pub(crate) use crate::storage::{
+pub use crate::storage::{
     FlushDone, ROUND_MAX, RetiredRows, Sum,
     archive::{ArchiveId as SnapshotId, CHUNK_BYTES, DurableState},
 };
-#[cfg(feature = "paxos")]
-pub(crate) use crate::storage::{SpillDone, Unflushed, archive::RandomAccessFile};
+pub use crate::storage::{SpillDone, Unflushed, archive::RandomAccessFile};

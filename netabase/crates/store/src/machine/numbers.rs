@@ -7,7 +7,6 @@ use std::ops::Bound;
 
 use crate::Error;
 use crate::command::{Applied, Outcome, Refusal};
-#[cfg(feature = "client")]
 use crate::command::{NumbersCommand, NumbersStep};
 use crate::schema::RecordId;
 use crate::storage::{Draft, Rows, WriteSet, as_number, as_slice, layout, raise_counter};
@@ -32,7 +31,7 @@ impl Block {
 }
 
 /// Returns the greatest number that is used up, or 0.
-pub(crate) fn last_number(rows: &dyn Rows, record: RecordId) -> Result<u64, Error> {
+pub fn last_number(rows: &dyn Rows, record: RecordId) -> Result<u64, Error> {
     let counter = rows.get(&layout::number_key(record))?.as_deref().and_then(as_number);
     let reserved = Block::load(rows, record)?.map(|block| block.last);
 
@@ -46,7 +45,7 @@ pub(crate) fn last_number(rows: &dyn Rows, record: RecordId) -> Result<u64, Erro
 }
 
 /// Takes the next number of a record type.
-pub(crate) fn take_number(draft: &mut Draft<'_>, record: RecordId, round: u64) -> Result<Outcome, Error> {
+pub fn take_number(draft: &mut Draft<'_>, record: RecordId, round: u64) -> Result<Outcome, Error> {
     draft.count_removed_numbers()?;
     let Some(number) = last_number(draft, record)?.checked_add(1) else {
         let reason = "no number is left for its key: remove the last record if you chose its key, or else choose all further keys".to_owned();
@@ -57,7 +56,6 @@ pub(crate) fn take_number(draft: &mut Draft<'_>, record: RecordId, round: u64) -
     Ok(Ok(Applied { number: Some(number), ..Applied::new(round, false) }))
 }
 
-#[cfg(feature = "client")]
 pub(super) fn execute(draft: &mut Draft<'_>, command: NumbersCommand, round: u64) -> Result<Outcome, Error> {
     let record = command.record;
     match command.step {

@@ -27,7 +27,7 @@ use crate::storage::{Row, Rows, RowsExt, TransactionView, View};
 const REFUSED_RECORDS_MAX: usize = 16_384;
 
 /// The state of a running transaction.
-pub(crate) struct OpenTransaction {
+pub struct OpenTransaction {
     branch: TransactionView,
     read_set: ReadSet,
     /// The versions of the record types, loaded at the first write.
@@ -43,15 +43,15 @@ pub(crate) struct OpenTransaction {
 
 /// A refused write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RefusedWrite {
-    pub(crate) refusal: Refusal,
+pub struct RefusedWrite {
+    pub refusal: Refusal,
     /// Whether only expired records caused the refusal. No read returns them, and the log removes them soon.
-    pub(crate) blocked_by_expired: bool,
+    pub blocked_by_expired: bool,
 }
 
 impl OpenTransaction {
     /// Starts a transaction on this view.
-    pub(crate) fn new(view: View) -> Self {
+    pub fn new(view: View) -> Self {
         OpenTransaction {
             branch: TransactionView::new(view),
             read_set: ReadSet::default(),
@@ -64,23 +64,23 @@ impl OpenTransaction {
     }
 
     /// Returns the rows as the transaction sees them.
-    pub(crate) fn rows(&self) -> &dyn Rows {
+    pub fn rows(&self) -> &dyn Rows {
         &self.branch
     }
 
     /// Returns the stored value under `key`.
-    pub(crate) fn get(&mut self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<Bytes>, Error> {
+    pub fn get(&mut self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.read_set.get(&self.branch, record, vtable, key)
     }
 
     /// Returns the stored values that the plan selects.
-    pub(crate) fn query(&mut self, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>, Error> {
+    pub fn query(&mut self, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>, Error> {
         self.read_set.query(&self.branch, plan, vtable, Extent::All).map(|(values, _)| values)
     }
 
     /// Returns the first of these values, up to the row for which `more` returns `false`, and the position after which
     /// the next page starts, if there is one.
-    pub(crate) fn page(
+    pub fn page(
         &mut self,
         plan: &Plan,
         vtable: &RecordVtable,
@@ -90,7 +90,7 @@ impl OpenTransaction {
     }
 
     /// Performs a write, which later reads of the transaction see, unless it is refused.
-    pub(crate) fn write(
+    pub fn write(
         &mut self,
         write_rules: &WriteRules,
         catalog: &Catalog,
@@ -190,7 +190,7 @@ impl OpenTransaction {
     }
 
     /// Returns the other records that this write would remove, change, or reveal by its refusal.
-    pub(crate) fn affected(&mut self, write_rules: &WriteRules, write: &Write) -> Result<Vec<Affected>, Error> {
+    pub fn affected(&mut self, write_rules: &WriteRules, write: &Write) -> Result<Vec<Affected>, Error> {
         let versions = self.versions()?;
         let Some(cascade) = write_rules.cascade(&self.branch, &versions, write, self.budget)? else {
             return Ok(Vec::new());
@@ -202,7 +202,7 @@ impl OpenTransaction {
     }
 
     /// Counts the records that a refused cascade has read.
-    pub(crate) fn count_refused(&mut self, records: usize) {
+    pub fn count_refused(&mut self, records: usize) {
         self.refused_records += records;
         if self.refused_records > REFUSED_RECORDS_MAX {
             self.budget = CascadeBudget::NONE;
@@ -210,17 +210,17 @@ impl OpenTransaction {
     }
 
     /// Returns the writes for the commit that were added since the last call.
-    pub(crate) fn take_writes(&mut self) -> Vec<Write> {
+    pub fn take_writes(&mut self) -> Vec<Write> {
         std::mem::take(&mut self.writes)
     }
 
     /// Returns everything that was read.
-    pub(crate) fn into_reads(self) -> Vec<Read> {
+    pub fn into_reads(self) -> Vec<Read> {
         self.read_set.into_reads().into_iter().chain(self.concealed.into_reads()).collect()
     }
 
     /// Returns the reads that a client may see.
-    pub(crate) fn into_visible_reads(self) -> Vec<Read> {
+    pub fn into_visible_reads(self) -> Vec<Read> {
         self.read_set.into_reads()
     }
 

@@ -12,7 +12,8 @@
 mod checker;
 mod preparer;
 
-pub(crate) use self::preparer::{Preparer, Programs, upgrade_plan};
+pub(crate) use self::preparer::Programs;
+pub use self::preparer::{Preparer, upgrade_plan};
 use super::claims::{self, first_keys, has_rows};
 use super::upgrade::activate;
 use super::versions::Versions;
@@ -27,7 +28,7 @@ use crate::storage::{Draft, Preparation, RisingType, RowsExt, UpgradePhase, Upgr
 const STEP_RECORDS: usize = 256;
 
 /// Applies a step. One that comes too late has no effect.
-pub(crate) fn execute(
+pub fn execute(
     catalog: &Catalog,
     programs: &dyn Programs,
     versions: &mut Versions,

@@ -231,7 +231,7 @@ impl ReadSet {
 }
 
 /// Replaces the usual advice for a transaction that has read all records instead of an index.
-pub(crate) fn explain_changed_index(error: Error) -> Error {
+pub fn explain_changed_index(error: Error) -> Error {
     let Error::TransactionTooLarge { .. } = error else { return error };
     let reason = format!(
         "an upgrade changes the keys of the index that it queries, so it reads all records of the type, and more than \
@@ -253,7 +253,7 @@ fn too_many_rows() -> Error {
 ///
 /// Expiry is evaluated in the version in which a row is stored, so nodes with different newest versions decide the
 /// same.
-pub(crate) fn are_unchanged<'g>(
+pub fn are_unchanged<'g>(
     rows: &dyn Rows,
     reads: &[Read],
     vtable_of: impl Fn(RecordId) -> Option<&'g RecordVtable>,

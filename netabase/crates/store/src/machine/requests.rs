@@ -25,15 +25,15 @@ pub(crate) const REQUESTS_MAX: usize = 65_536;
 
 /// The outcome of a request, with the log position at which it was executed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Recorded {
+pub struct Recorded {
     log_position: LogPosition,
-    pub(crate) outcome: Outcome,
+    pub outcome: Outcome,
     /// The encoded return value of the transaction closure.
-    pub(crate) value: Bytes,
+    pub value: Bytes,
 }
 
 /// Returns the outcome of this request if it was executed before.
-pub(crate) fn recorded(rows: &dyn Rows, id: RequestId) -> Result<Option<Recorded>, Error> {
+pub fn recorded(rows: &dyn Rows, id: RequestId) -> Result<Option<Recorded>, Error> {
     rows.get(&layout::request_key(id.0))?.map(|row| decode(&row)).transpose()
 }
 

@@ -38,24 +38,24 @@ const DEPARTED_MAX: usize = 1_024;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MemberInfo {
+pub struct MemberInfo {
     /// The current role. A future voter has the role `Voter` already, but votes only after the next seal.
-    pub(crate) role: MemberRole,
-    pub(crate) addresses: Vec<String>,
+    pub role: MemberRole,
+    pub addresses: Vec<String>,
     /// The vote log that it last announced.
-    pub(crate) vote_log: Option<VoteLogId>,
+    pub vote_log: Option<VoteLogId>,
     /// The newest version that it can read, per record type, and its protocol level.
-    pub(crate) reads: SortedMap<RecordId, u8>,
+    pub reads: SortedMap<RecordId, u8>,
     admitted: LogPosition,
 }
 
 /// A voter of an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Voter {
-    pub(crate) id: MemberId,
+pub struct Voter {
+    pub id: MemberId,
     /// The vote log that counts in this epoch. `None` for a founder that has announced none: its peers accept the one
     /// that they met first.
-    pub(crate) vote_log: Option<VoteLogId>,
+    pub vote_log: Option<VoteLogId>,
 }
 
 /// An invite that was issued.
@@ -77,14 +77,14 @@ enum InviteUsage {
 
 /// The roster as of one round.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Roster {
+pub struct Roster {
     /// The epoch, and the round of the seal that started it (0 for the first epoch).
-    pub(crate) epoch: u64,
-    pub(crate) sealed: u64,
+    pub epoch: u64,
+    pub sealed: u64,
     /// The voters of this epoch, sorted by id.
-    pub(crate) voters: Vec<Voter>,
+    pub voters: Vec<Voter>,
     /// The voter that campaigns first. `None` in the first epoch.
-    pub(crate) first: Option<MemberId>,
+    pub first: Option<MemberId>,
     members: SortedMap<MemberId, MemberInfo>,
     invites: SortedMap<InviteHash, IssuedInvite>,
     /// Removed members, with the log position of their removal.
@@ -95,7 +95,7 @@ pub(crate) struct Roster {
 
 impl Roster {
     /// Returns the roster of the founders, before any log entry. All of them have the given record types and versions.
-    pub(crate) fn founded(voters: impl IntoIterator<Item = MemberId>, founded: SortedMap<RecordId, u8>) -> Self {
+    pub fn founded(voters: impl IntoIterator<Item = MemberId>, founded: SortedMap<RecordId, u8>) -> Self {
         let beginning = LogPosition { round: 0, position: 0 };
         let (role, reads) = (MemberRole::Voter, &founded);
         let founder =
@@ -106,14 +106,14 @@ impl Roster {
     }
 
     /// Returns the same founders with their vote logs.
-    pub(crate) fn with_vote_logs(mut self, vote_log: impl Fn(&MemberId) -> Option<VoteLogId>) -> Self {
+    pub fn with_vote_logs(mut self, vote_log: impl Fn(&MemberId) -> Option<VoteLogId>) -> Self {
         self.voters.iter_mut().for_each(|voter| voter.vote_log = vote_log(&voter.id));
         self.members.iter_mut().for_each(|(id, member)| member.vote_log = vote_log(id));
         self
     }
 
     /// Loads the roster from the store. `None` if the log has not changed it yet.
-    pub(crate) fn load(rows: &dyn Rows) -> Result<Option<Roster>, Error> {
+    pub fn load(rows: &dyn Rows) -> Result<Option<Roster>, Error> {
         let Some(row) = rows.get(&layout::roster_key())? else { return Ok(None) };
         let roster = codec::decode(&row).map_err(|error| {
             StoreError::Damaged(format!("the roster in the store cannot be decoded: {error}")).into_error()
@@ -133,26 +133,26 @@ impl Roster {
     }
 
     /// Returns all members, without voters that leave with the next seal.
-    pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberId, &MemberInfo)> {
+    pub fn members(&self) -> impl Iterator<Item = (&MemberId, &MemberInfo)> {
         self.members.iter()
     }
 
-    pub(crate) fn member(&self, member: &MemberId) -> Option<&MemberInfo> {
+    pub fn member(&self, member: &MemberId) -> Option<&MemberInfo> {
         self.members.get(member)
     }
 
     /// Returns this member's entry among the voters of the current epoch.
-    pub(crate) fn voter(&self, member: &MemberId) -> Option<&Voter> {
+    pub fn voter(&self, member: &MemberId) -> Option<&Voter> {
         self.voters.binary_search_by(|voter| voter.id.cmp(member)).ok().map(|at| &self.voters[at])
     }
 
-    pub(crate) fn is_voter(&self, member: &MemberId) -> bool {
+    pub fn is_voter(&self, member: &MemberId) -> bool {
         self.voter(member).is_some()
     }
 
     /// Returns whether the roster is still that of the foundation: no epoch has ended, and no member was invited or
     /// removed.
-    pub(crate) fn is_as_founded(&self) -> bool {
+    pub fn is_as_founded(&self) -> bool {
         self.epoch == 0 && self.invites.is_empty() && self.departed.is_empty()
     }
 
@@ -162,7 +162,7 @@ impl Roster {
     }
 
     /// Returns the newest version of a record type that every voter and learner can read.
-    pub(crate) fn readable(&self, record: RecordId) -> Option<u8> {
+    pub fn readable(&self, record: RecordId) -> Option<u8> {
         if self.has_removed_voter() {
             return None;
         }
@@ -176,7 +176,7 @@ impl Roster {
     }
 
     /// Returns whether every voter and learner has announced a program that does not use this record type.
-    pub(crate) fn has_retired(&self, record: RecordId) -> bool {
+    pub fn has_retired(&self, record: RecordId) -> bool {
         let mut nodes = self.members.values().filter(|member| member.role.is_node()).peekable();
         // A new member has announced nothing yet.
         !self.has_removed_voter()
@@ -185,27 +185,27 @@ impl Roster {
     }
 
     /// Returns the voters and learners that cannot read this version of a record type.
-    pub(crate) fn members_unable_to_read(&self, record: RecordId, version: u8) -> impl Iterator<Item = &MemberId> {
+    pub fn members_unable_to_read(&self, record: RecordId, version: u8) -> impl Iterator<Item = &MemberId> {
         let reads = move |member: &MemberInfo| member.reads.get(&record).is_some_and(|newest| *newest >= version);
         self.members.iter().filter(move |(_, member)| member.role.is_node() && !reads(member)).map(|(id, _)| id)
     }
 
     /// Returns whether this member was removed and has not joined again.
-    pub(crate) fn has_left(&self, member: &MemberId) -> bool {
+    pub fn has_left(&self, member: &MemberId) -> bool {
         self.departed.contains_key(member)
     }
 
-    pub(crate) fn departed(&self) -> impl Iterator<Item = &MemberId> {
+    pub fn departed(&self) -> impl Iterator<Item = &MemberId> {
         self.departed.keys()
     }
 
     /// Returns the invites that may be presented.
-    pub(crate) fn invites(&self) -> impl Iterator<Item = &InviteHash> {
+    pub fn invites(&self) -> impl Iterator<Item = &InviteHash> {
         self.invites.keys()
     }
 
     /// Returns the role that this member gets with this invite, or why it may not use it.
-    pub(crate) fn invited(&self, hash: &InviteHash, member: &MemberId) -> Result<MemberRole, MembershipRefusal> {
+    pub fn invited(&self, hash: &InviteHash, member: &MemberId) -> Result<MemberRole, MembershipRefusal> {
         let invited = self.invites.get(hash).ok_or(MembershipRefusal::UnknownInvite)?;
         match &invited.usage {
             InviteUsage::Shared => Err(MembershipRefusal::UsedInvite),
@@ -215,14 +215,13 @@ impl Roster {
     }
 
     /// Returns the role and the expiry of a shared invite.
-    pub(crate) fn shared_invite(&self, hash: &InviteHash) -> Option<(MemberRole, u64)> {
+    pub fn shared_invite(&self, hash: &InviteHash) -> Option<(MemberRole, u64)> {
         let invite = self.invites.get(hash).filter(|invite| invite.usage == InviteUsage::Shared)?;
         Some((invite.role, invite.expires_at_ms))
     }
 
     /// Returns the first shared invite that never expires. `node::format_5` stores a secret of the nodes in this way.
-    #[cfg(all(feature = "dht", feature = "paxos"))]
-    pub(crate) fn permanent_invite(&self) -> Option<&InviteHash> {
+    pub fn permanent_invite(&self) -> Option<&InviteHash> {
         let is_permanent =
             |invite: &IssuedInvite| invite.usage == InviteUsage::Shared && invite.expires_at_ms == u64::MAX;
         let permanent = self.invites.iter().filter(|(_, invite)| is_permanent(invite));
@@ -230,7 +229,7 @@ impl Roster {
     }
 
     /// Returns whether this member has joined with this invite.
-    pub(crate) fn has_used(&self, hash: &InviteHash, member: &MemberId) -> bool {
+    pub fn has_used(&self, hash: &InviteHash, member: &MemberId) -> bool {
         self.invites
             .get(hash)
             .is_some_and(|invited| matches!(&invited.usage, InviteUsage::UsedBy(user) if user == member))
@@ -238,12 +237,12 @@ impl Roster {
 
     /// Returns when this invite expires, in Unix milliseconds. The member that accepts the invite compares this with
     /// its clock.
-    pub(crate) fn expires_at_ms(&self, hash: &InviteHash) -> Option<u64> {
+    pub fn expires_at_ms(&self, hash: &InviteHash) -> Option<u64> {
         self.invites.get(hash).map(|invited| invited.expires_at_ms)
     }
 
     /// Returns the voters of the next epoch, sorted by id, or `None` if a new epoch would change nothing.
-    pub(crate) fn next_voters(&self) -> Option<Vec<Voter>> {
+    pub fn next_voters(&self) -> Option<Vec<Voter>> {
         let wanted = self.members.iter().filter(|(_, member)| member.role == MemberRole::Voter);
         let next: Vec<Voter> = wanted.map(|(id, member)| Voter { id: id.clone(), vote_log: member.vote_log }).collect();
         let same = next.len() == self.voters.len()
@@ -252,12 +251,12 @@ impl Roster {
     }
 
     /// Returns whether this voter gains a vote with the next epoch: this epoch does not name it with that vote log.
-    pub(crate) fn gains_vote(&self, voter: &Voter) -> bool {
+    pub fn gains_vote(&self, voter: &Voter) -> bool {
         self.voter(&voter.id).is_none_or(|now| voter.vote_log.is_some() && voter.vote_log != now.vote_log)
     }
 
     /// Returns whether this member votes in this epoch with this vote log.
-    pub(crate) fn votes(&self, member: &MemberId, vote_log: VoteLogId) -> bool {
+    pub fn votes(&self, member: &MemberId, vote_log: VoteLogId) -> bool {
         self.voter(member).is_some_and(|voter| match voter.vote_log {
             Some(named) => named == vote_log,
             // For a founder without an announced vote log, the peers check that it is the one that they met first.

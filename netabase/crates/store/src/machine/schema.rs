@@ -17,7 +17,7 @@ use crate::storage::{Store, StoreError, layout};
 /// A new store starts with the versions in `founding`. If the program of a node no longer has them, the store remains
 /// empty, and no versions are returned. Eventually consistent records may have any versions: their copy then converts them
 /// to those in `founding`.
-pub(crate) fn bind_schema(
+pub fn bind_schema(
     store: &mut Store,
     catalog: &Catalog,
     round_source: RoundSource,

@@ -36,7 +36,7 @@ const OUTCOME_BYTES: usize = 48;
 
 /// The answer to a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum WriteReply {
+pub enum WriteReply {
     /// It was applied or refused, either now or when an earlier copy arrived.
     Done(Outcome),
     /// The session was closed or never existed. An earlier copy of the write may have been applied.

@@ -12,10 +12,11 @@ use super::schema::descriptor_row;
 use super::versions::{self, StoredVersions, Versions};
 use super::write_rules::WriteRules;
 use crate::Error;
-#[cfg(feature = "client")]
 use crate::command::Conversion;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::{Draft, Rows, WriteSet, layout};
+
+const LOG_TARGET: &str = "netabase::machine::upgrade";
 
 /// Activates the newest version that all members can read. If it is active already and nodes convert by
 /// themselves, converts more rows, and removes those that have expired by `now_ms`.
@@ -67,7 +68,6 @@ pub(super) fn activate(
 }
 
 /// Converts more rows, with the values of the leader. Has no effect unless their version is the one to which rows are converted.
-#[cfg(feature = "client")]
 pub(super) fn apply_conversion(
     write_rules: &WriteRules,
     versions: &mut Versions,
@@ -112,7 +112,7 @@ pub(super) fn retire(
     }
     if removals.is_empty() {
         let name = write_rules.vtable(record).map_or("?", |vtable| vtable.name);
-        tracing::info!(name, "removed all records of a retired type");
+        tracing::info!(target: LOG_TARGET, name, "removed all records of a retired type");
         removals.push(versions.remove(record));
     }
     removals.into_iter().for_each(|removal| draft.write(removal));
@@ -121,7 +121,7 @@ pub(super) fn retire(
 
 /// Returns the next record type whose rows a store without a node must convert or remove. `walked`
 /// contains the record types whose rows were all tried.
-pub(crate) fn next_standalone_clean_up(
+pub fn next_standalone_clean_up(
     catalog: &Catalog,
     versions: &Versions,
     walked: &HashSet<RecordId>,
@@ -135,7 +135,7 @@ pub(crate) fn next_standalone_clean_up(
 }
 
 /// Performs one step of that. Returns whether all rows of the record type were tried.
-pub(crate) fn clean_up_standalone(
+pub fn clean_up_standalone(
     (catalog, write_rules): (&Catalog, &WriteRules),
     versions: &mut Versions,
     draft: &mut Draft<'_>,
@@ -152,5 +152,5 @@ pub(crate) fn clean_up_standalone(
     Ok(stored.is_none_or(|stored| !stored.is_converting() || stored.stuck().is_some()))
 }
 
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use crate::collections::SortedMap;
 use crate::schema::{Catalog, IndexId, IndexVtable, RecordId, RecordVtable, expiry_of_key};
 use crate::storage::{Rows, RowsExt, StoreError, Sum, View, layout};
 
-/// The result of [`Store::verify`](crate::store::Store::verify).
+/// The result of `Store::verify`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Verified {
@@ -18,12 +18,12 @@ pub struct Verified {
 
 /// Checks all records and index rows, and compares all rows with the checksum that every write updates. Returns the
 /// first inconsistency as an error.
-pub(crate) fn verify(view: &View, catalog: &Catalog) -> Result<Verified, Error> {
+pub fn verify(view: &View, catalog: &Catalog) -> Result<Verified, Error> {
     verify_while(view, catalog, &|| true)
 }
 
 /// Like [`verify`], but stops reading when `is_wanted` returns false. The result then means nothing.
-pub(crate) fn verify_while(view: &View, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) -> Result<Verified, Error> {
+pub fn verify_while(view: &View, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) -> Result<Verified, Error> {
     let verified = consistent(view, catalog, is_wanted)?;
     if Sum::of_view(view, is_wanted)? != view.sum() {
         return Err(damaged("the checksum of its rows is wrong: rows were changed or lost".to_owned()));
@@ -132,5 +132,5 @@ fn damaged(what: String) -> Error {
     StoreError::Damaged(what).into_error()
 }
 
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests;

@@ -22,18 +22,18 @@ use crate::storage::{ConversionPass, Preparation, Rows, StoreError, UpgradePhase
 
 /// The versions of every record type that may be written, and the active protocol level once it is above the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Versions {
+pub struct Versions {
     of: SortedMap<RecordId, StoredVersions>,
     preparation: Option<Arc<Preparation>>,
 }
 
 /// The versions of one record type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredVersions {
+pub struct StoredVersions {
     /// The version in which records are written.
-    pub(crate) active: u8,
+    pub active: u8,
     /// The lowest version that stored rows may have.
-    pub(crate) floor: u8,
+    pub floor: u8,
     /// The progress of the conversion to the active version. `None` if no rows remain to be converted.
     pub(super) pass: Option<ConversionPass>,
     /// After a checked switch, the constraints of the active version hold for older rows, too. This has the indexes in which they
@@ -62,7 +62,7 @@ impl StoredVersions {
     }
 
     /// Returns how many rows the last complete pass could not convert, and the reason for the first of them.
-    pub(crate) fn stuck(&self) -> Option<(u64, &str)> {
+    pub fn stuck(&self) -> Option<(u64, &str)> {
         let pass = self.pass.as_ref().filter(|pass| pass.is_complete)?;
         Some((pass.stuck, pass.reason.as_deref().unwrap_or_default()))
     }
@@ -101,7 +101,7 @@ pub(super) fn without_reason(row: Bytes) -> Result<Bytes, Error> {
 
 impl Versions {
     /// Returns the versions of a new cluster or store.
-    pub(crate) fn founded(records: &SortedMap<RecordId, u8>) -> Versions {
+    pub fn founded(records: &SortedMap<RecordId, u8>) -> Versions {
         Versions {
             of: records.iter().map(|(&record, &version)| (record, StoredVersions::new(version))).collect(),
             preparation: None,
@@ -110,7 +110,7 @@ impl Versions {
 
     /// Returns the versions with which a program accepts everything that it can read, and converts it to the newest
     /// version.
-    pub(crate) fn of_program(catalog: &Catalog) -> Versions {
+    pub fn of_program(catalog: &Catalog) -> Versions {
         let stored = |vtable: &RecordVtable| {
             let floor = vtable.versions().map(|vtable| vtable.version).min().unwrap_or(vtable.version);
             StoredVersions { floor, ..StoredVersions::new(vtable.version) }
@@ -119,12 +119,12 @@ impl Versions {
     }
 
     /// Returns the value of the row for a record type whose records have versions from `floor` to `active`.
-    pub(crate) fn value_of((floor, active): (u8, u8)) -> Result<Bytes, Error> {
+    pub fn value_of((floor, active): (u8, u8)) -> Result<Bytes, Error> {
         StoredVersions { floor, ..StoredVersions::new(active) }.encode()
     }
 
     /// Loads the versions from the store.
-    pub(crate) fn load(rows: &dyn Rows) -> Result<Versions, Error> {
+    pub fn load(rows: &dyn Rows) -> Result<Versions, Error> {
         let mut of = SortedMap::new();
         let mut preparation = None;
         for row in rows.scan_prefix(&layout::version_prefix())? {
@@ -145,7 +145,7 @@ impl Versions {
         Ok(versions)
     }
 
-    pub(crate) fn preparation(&self) -> Option<&Preparation> {
+    pub fn preparation(&self) -> Option<&Preparation> {
         self.preparation.as_deref()
     }
 
@@ -180,7 +180,7 @@ impl Versions {
     }
 
     /// Returns how many records of this type prevent an upgrade or the end of a conversion, and the reason for the first one.
-    pub(crate) fn stuck(&self, record: RecordId) -> Option<(u64, &str)> {
+    pub fn stuck(&self, record: RecordId) -> Option<(u64, &str)> {
         let mut all = self.preparation().into_iter().flat_map(|preparation| &preparation.violations);
         let violations = all.find(|violations| RecordId::named(&violations.name) == record);
         violations.map(|it| (it.records, &*it.reason)).or_else(|| self.get(record)?.stuck())
@@ -193,7 +193,7 @@ impl Versions {
         self.of.iter().map(row).collect()
     }
 
-    pub(crate) fn get(&self, record: RecordId) -> Option<&StoredVersions> {
+    pub fn get(&self, record: RecordId) -> Option<&StoredVersions> {
         self.of.get(&record)
     }
 
@@ -219,17 +219,17 @@ impl Versions {
     }
 
     /// Returns the version in which records of this type are written.
-    pub(crate) fn active(&self, record: RecordId) -> Option<u8> {
+    pub fn active(&self, record: RecordId) -> Option<u8> {
         self.of.get(&record).map(|stored| stored.active)
     }
 
     /// Returns the protocol level that every voter and learner supports.
-    pub(crate) fn level(&self) -> Level {
+    pub fn level(&self) -> Level {
         self.active(RecordId::LEVEL).map_or(Level::FIRST, Level::new)
     }
 
     /// Returns whether `apply` runs the user's conversions. From protocol level 2 on, only the leader does, before it proposes.
-    pub(crate) fn converts_locally(&self) -> bool {
+    pub fn converts_locally(&self) -> bool {
         self.level() < Level::SECOND
     }
 
@@ -251,18 +251,18 @@ impl Versions {
     }
 
     /// Returns the version in which each record type is written, and the level.
-    pub(crate) fn all_active(&self) -> SortedMap<RecordId, u8> {
+    pub fn all_active(&self) -> SortedMap<RecordId, u8> {
         self.of.iter().map(|(&record, stored)| (record, stored.active)).collect()
     }
 
     /// Returns the lowest and the highest version that stored rows may have, per record type.
-    pub(crate) fn stored(&self) -> SortedMap<RecordId, (u8, u8)> {
+    pub fn stored(&self) -> SortedMap<RecordId, (u8, u8)> {
         self.records().map(|(record, stored)| (record, (stored.floor, stored.active))).collect()
     }
 
     /// Returns whether this program is too new for these versions: it can write all of them, or later ones, but lacks
     /// an earlier version in which rows may be stored.
-    pub(crate) fn are_too_old_for(&self, catalog: &Catalog) -> bool {
+    pub fn are_too_old_for(&self, catalog: &Catalog) -> bool {
         let mut known = self.records().map(|(record, stored)| (catalog.record(record), stored));
         let is_later = |(vtable, stored): (Option<&RecordVtable>, &StoredVersions)| {
             vtable.is_none_or(|vtable| vtable.version < stored.active)
@@ -317,7 +317,7 @@ pub(super) fn unknown_version(name: &str, ours: u8, theirs: u8) -> Error {
 
 /// The kind of program that writes a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RoundSource {
+pub enum RoundSource {
     /// A node: every round comes from consensus.
     Node,
     /// A program that opens the store without a node.
@@ -328,7 +328,7 @@ pub(crate) enum RoundSource {
 
 impl RoundSource {
     /// Returns the name that is written to the store.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             RoundSource::Node => "node",
             RoundSource::Standalone => "alone",

@@ -13,7 +13,7 @@ mod references;
 use bytes::Bytes;
 
 use self::cascade::Walk;
-pub(crate) use self::cascade::{Affected, Cascade, CascadeBudget, Effect, FoundRecords};
+pub use self::cascade::{Affected, Cascade, CascadeBudget, Effect, FoundRecords};
 pub(super) use self::record_type::{Obstacle, TakenKeys};
 use self::record_type::{OldRow, RecordType};
 use self::references::References;
@@ -27,19 +27,19 @@ use crate::storage::{PendingRemoval, RemovalPhase, Rows, RowsExt, WriteSet};
 
 /// The write rules of one schema, with the ids of its record types and indexes precomputed.
 #[derive(Debug)]
-pub(crate) struct WriteRules {
+pub struct WriteRules {
     records: SortedMap<RecordId, RecordType>,
     references: References,
 }
 
 impl WriteRules {
-    pub(crate) fn new(catalog: &Catalog) -> WriteRules {
+    pub fn new(catalog: &Catalog) -> WriteRules {
         let record = |(id, vtable)| (id, RecordType::new(catalog, id, vtable));
         WriteRules { records: catalog.records().map(record).collect(), references: References::new(catalog) }
     }
 
     /// Returns what `write` does to `rows` in `round`. `versions` holds the versions in which the rows are stored.
-    pub(crate) fn apply(
+    pub fn apply(
         &self,
         rows: &dyn Rows,
         versions: &Versions,
@@ -144,7 +144,7 @@ impl WriteRules {
     }
 
     /// Returns what the removal of the records with these keys would lead to.
-    pub(crate) fn cascade_of(
+    pub fn cascade_of(
         &self,
         rows: &dyn Rows,
         versions: &Versions,
@@ -156,7 +156,7 @@ impl WriteRules {
     }
 
     /// Describes one of [`Cascade::others`]. `None` if it has expired, so that no rule is asked.
-    pub(crate) fn affected(
+    pub fn affected(
         &self,
         rows: &dyn Rows,
         versions: &Versions,
@@ -179,12 +179,12 @@ impl WriteRules {
     }
 
     /// Returns whether this write can be a removal that clears references.
-    pub(crate) fn may_clear(&self, write: &Write) -> bool {
+    pub fn may_clear(&self, write: &Write) -> bool {
         write.value().is_none() && self.references.lead_to(write.record()) && self.references.any_clears()
     }
 
     /// Runs the user's code to take the references with `clear` to removed records out of a stored value.
-    pub(crate) fn cleared_value(
+    pub fn cleared_value(
         &self,
         versions: &Versions,
         record: RecordId,
@@ -204,13 +204,13 @@ impl WriteRules {
     }
 
     /// Returns the records to which a stored value refers.
-    pub(crate) fn targets(&self, record: RecordId, value: &[u8]) -> Vec<RecordKey> {
+    pub fn targets(&self, record: RecordId, value: &[u8]) -> Vec<RecordKey> {
         let keys = self.records.get(&record).and_then(|record_type| record_type.record_keys(value).ok());
         keys.into_iter().flat_map(|keys| keys.into_targets()).collect()
     }
 
     /// Returns the key of the record that `write` changes. `None` if its value cannot be decoded, or if there are several.
-    pub(crate) fn key(&self, write: &Write) -> Option<Bytes> {
+    pub fn key(&self, write: &Write) -> Option<Bytes> {
         match write {
             Write::Put { record, value } | Write::Insert { record, value } | Write::Clear { record, value } => {
                 Some(self.records.get(record)?.record_keys(value).ok()?.key.into())
@@ -232,7 +232,7 @@ impl WriteRules {
 
     /// Returns the changes that remove an expired, doomed or retired record. `None` if it cannot be decoded, or is not stored
     /// under this key.
-    pub(crate) fn removal(
+    pub fn removal(
         &self,
         rows: &dyn Rows,
         versions: &Versions,
@@ -279,7 +279,7 @@ impl WriteRules {
     }
 
     /// Runs the user's conversion of a stored value to this version.
-    pub(crate) fn convert(&self, record: RecordId, version: u8, value: &[u8]) -> Result<Bytes, String> {
+    pub fn convert(&self, record: RecordId, version: u8, value: &[u8]) -> Result<Bytes, String> {
         self.records.get(&record).ok_or(NOT_IN_SCHEMA)?.convert(version, value)
     }
 
@@ -345,5 +345,5 @@ fn decide_removal(rows: &dyn Rows, record: RecordId, ticket: &[u8], round: u64) 
 
 const NOT_IN_SCHEMA: &str = "its record type is not in this schema";
 
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests;

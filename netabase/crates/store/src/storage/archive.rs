@@ -21,7 +21,7 @@ use bytes::Bytes;
 use redb::StorageBackend;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::part::FilePart;
+pub use self::part::FilePart;
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::layout::{ROUND_MAX, applied_row};
@@ -30,14 +30,14 @@ use super::view::{EngineKeepAlive, Layers, View};
 use crate::schema::codec;
 
 /// A file with reads and writes at any offset.
-pub(crate) type RandomAccessFile = Arc<dyn StorageBackend>;
+pub type RandomAccessFile = Arc<dyn StorageBackend>;
 
 /// The size of the chunks in which a file is written, hashed and sent. Only the last chunk is shorter.
-pub(crate) const CHUNK_BYTES: usize = 1 << 20;
+pub const CHUNK_BYTES: usize = 1 << 20;
 /// While a file is written, it is synced after this many bytes.
 const SYNC_BYTES: u64 = 16 << 20;
 
-pub(crate) const MAGIC: &[u8; 8] = b"netasnap";
+pub const MAGIC: &[u8; 8] = b"netasnap";
 /// Must be raised with every change of the format above.
 const FORMAT: u32 = 2;
 const HEAD_BYTES: usize = 16;
@@ -54,31 +54,31 @@ const SYNC_BATCHES: usize = 8;
 
 /// Identifies a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ArchiveId {
+pub struct ArchiveId {
     /// The round whose state it holds.
-    pub(crate) round: u64,
+    pub round: u64,
     /// The hash at the end of the file.
-    pub(crate) hash: [u8; HASH_BYTES],
-    pub(crate) bytes: u64,
+    pub hash: [u8; HASH_BYTES],
+    pub bytes: u64,
 }
 
 /// The header of a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Header {
+pub struct Header {
     /// The format of the rows: `layout::FORMAT`.
     rows: u32,
-    pub(crate) cluster: [u8; 16],
-    pub(crate) round: u64,
+    pub cluster: [u8; 16],
+    pub round: u64,
     /// codec(Descriptor): the schema of the rows, readable with and without the Rust types.
-    pub(crate) descriptor: Vec<u8>,
+    pub descriptor: Vec<u8>,
     /// The checksum of the rows, as kept up to date by the writes. Both the writer and the reader of the file compare
     /// the rows with it.
-    pub(crate) sum: Sum,
+    pub sum: Sum,
 }
 
 /// The reason why a file cannot be written or used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ArchiveError {
+pub enum ArchiveError {
     #[error("it is damaged: {0}")]
     Damaged(&'static str),
     #[error("{0}")]
@@ -93,7 +93,7 @@ pub(crate) enum ArchiveError {
 
 /// The rows of a store as of its last durable round.
 #[derive(Clone)]
-pub(crate) struct DurableState {
+pub struct DurableState {
     base: Arc<dyn Snapshot>,
     round: u64,
     _keep_alive: EngineKeepAlive,
@@ -101,10 +101,10 @@ pub(crate) struct DurableState {
 
 /// The id and the chunk hashes of a file that was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct WrittenArchive {
-    pub(crate) id: ArchiveId,
+pub struct WrittenArchive {
+    pub id: ArchiveId,
     /// The blake3 hash of each chunk of [`CHUNK_BYTES`].
-    pub(crate) chunks: Vec<[u8; HASH_BYTES]>,
+    pub chunks: Vec<[u8; HASH_BYTES]>,
 }
 
 impl DurableState {
@@ -112,13 +112,13 @@ impl DurableState {
         DurableState { base, round, _keep_alive: keep_alive }
     }
 
-    pub(crate) fn round(&self) -> u64 {
+    pub fn round(&self) -> u64 {
         self.round
     }
 
     /// Writes all rows to an empty file and syncs it. Calls `should_continue` before each row, and stops if it returns
     /// `false`.
-    pub(crate) fn pack(
+    pub fn pack(
         &self,
         cluster: [u8; 16],
         file: &dyn StorageBackend,
@@ -128,7 +128,7 @@ impl DurableState {
     }
 
     /// The same without the rows of some key spaces. The file is that of a store which never had them.
-    pub(crate) fn pack_without(
+    pub fn pack_without(
         &self,
         spaces: &[u8],
         cluster: [u8; 16],
@@ -245,7 +245,7 @@ impl<'f> ArchiveWriter<'f> {
 }
 
 /// Writes at an offset, which may be beyond the end of the file.
-pub(crate) fn write(file: &dyn StorageBackend, at: u64, bytes: &[u8]) -> io::Result<()> {
+pub fn write(file: &dyn StorageBackend, at: u64, bytes: &[u8]) -> io::Result<()> {
     let end = at + bytes.len() as u64;
     if file.len()? < end {
         file.set_len(end)?;
@@ -254,7 +254,7 @@ pub(crate) fn write(file: &dyn StorageBackend, at: u64, bytes: &[u8]) -> io::Res
 }
 
 /// Reads the rows of a file in order.
-pub(crate) struct ArchiveReader<'f> {
+pub struct ArchiveReader<'f> {
     file: &'f dyn StorageBackend,
     /// The chunk that was read last. The bytes from `consumed` on are still to be used.
     chunk: Vec<u8>,
@@ -271,7 +271,7 @@ pub(crate) struct ArchiveReader<'f> {
 
 impl<'f> ArchiveReader<'f> {
     /// Reads the header. Do not rely on it before all rows were read.
-    pub(crate) fn begin(file: &'f dyn StorageBackend) -> Result<Self, ArchiveError> {
+    pub fn begin(file: &'f dyn StorageBackend) -> Result<Self, ArchiveError> {
         let sum = Sum::default();
         let header = Header { rows: 0, cluster: [0; 16], round: 0, descriptor: Vec::new(), sum };
         let (chunk, last) = (Vec::new(), Bytes::new());
@@ -315,17 +315,17 @@ impl<'f> ArchiveReader<'f> {
     }
 
     /// The header of the file. Only reliable after all rows were read.
-    pub(crate) fn header(&self) -> &Header {
+    pub fn header(&self) -> &Header {
         &self.header
     }
 
     /// Skips the rows of these key spaces.
-    pub(crate) fn skipping_spaces(self, spaces: &'static [u8]) -> Self {
+    pub fn skipping_spaces(self, spaces: &'static [u8]) -> Self {
         ArchiveReader { skipped_spaces: spaces, ..self }
     }
 
     /// Returns the next row, or `None` after the last row if the hash is correct.
-    pub(crate) fn next_row(&mut self) -> Result<Option<(Bytes, Bytes)>, ArchiveError> {
+    pub fn next_row(&mut self) -> Result<Option<(Bytes, Bytes)>, ArchiveError> {
         let key_bytes = u32::from_be_bytes(self.array()?);
         if key_bytes == END {
             return self.end().map(|()| None);
@@ -397,7 +397,7 @@ impl<'f> ArchiveReader<'f> {
 
     /// Writes all rows to an empty engine. After the hash was checked, writes the meta rows that make it a node's
     /// store, and syncs. `round_source` is `node` or `alone`: who assigns the round numbers.
-    pub(crate) fn into_engine(
+    pub fn into_engine(
         mut self,
         engine: &dyn Engine,
         round_source: &[u8],
@@ -438,7 +438,7 @@ impl<'f> ArchiveReader<'f> {
 }
 
 /// Reads the whole file, and returns its header if the file is valid.
-pub(crate) fn check(file: &dyn StorageBackend, should_continue: &dyn Fn() -> bool) -> Result<Header, ArchiveError> {
+pub fn check(file: &dyn StorageBackend, should_continue: &dyn Fn() -> bool) -> Result<Header, ArchiveError> {
     let mut rows = ArchiveReader::begin(file)?;
     while rows.next_row()?.is_some() {
         if !should_continue() {
@@ -452,7 +452,7 @@ mod part;
 
 impl View {
     /// Returns the rows for an archive. Every round of this view must be durable.
-    pub(crate) fn durable_state(&self) -> DurableState {
+    pub fn durable_state(&self) -> DurableState {
         let Layers { active, flushing, base, keep_alive } = &self.layers;
         debug_assert!(active.is_empty() && flushing.is_none(), "the archive would lack the rounds in memory");
         DurableState::new(Arc::clone(base), self.applied, Arc::clone(keep_alive))

@@ -8,18 +8,18 @@ use redb::StorageBackend;
 use redb::backends::FileBackend;
 
 use super::{StoreError, file_backend};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 use crate::system::access::{make_private, private_file};
 use crate::system::{sync_entry, sync_if_supported};
 
 /// The file under its temporary name, locked. Removed unless it is completed.
-pub(crate) struct PartialBackup {
+pub struct PartialBackup {
     file: File,
     path: PathBuf,
 }
 
 impl PartialBackup {
-    pub(crate) fn create(path: &Path) -> Result<Self> {
+    pub fn create(path: &Path) -> Result<Self> {
         check_absent(path)?;
         let mut name = path.as_os_str().to_owned();
         name.push(".unfinished");
@@ -43,13 +43,13 @@ impl PartialBackup {
     }
 
     /// Empties the file, and returns it for writing.
-    pub(crate) fn open(&self, path: &Path) -> Result<BackupFile> {
+    pub fn open(&self, path: &Path) -> Result<BackupFile> {
         let file = self.file.set_len(0).and_then(|()| self.file.try_clone()).map_err(|error| failed(path, error))?;
         BackupFile::new(file).map_err(StoreError::into_error)
     }
 
     /// Syncs the file and gives it its final name, unless another file has that name by now.
-    pub(crate) fn finish(self, path: &Path) -> Result<()> {
+    pub fn finish(self, path: &Path) -> Result<()> {
         sync_if_supported(&self.file).map_err(|error| failed(path, error))?;
         check_absent(path)?;
         fs::rename(&self.path, path).map_err(|error| failed(path, error))?;
@@ -76,7 +76,7 @@ fn refused(path: &Path, why: &str) -> Error {
     Error::InvalidCall { call: "backup", reason: format!("`{}`: {why}", path.display()) }
 }
 
-pub(crate) fn failed(path: &Path, error: io::Error) -> Error {
+pub fn failed(path: &Path, error: io::Error) -> Error {
     Error::storage(
         format!(
             "the backup `{}` cannot be written: check the disk, its free space and the permissions",
@@ -88,7 +88,7 @@ pub(crate) fn failed(path: &Path, error: io::Error) -> Error {
 
 /// A file that also works on a file system without syncs.
 #[derive(Debug)]
-pub(crate) struct BackupFile {
+pub struct BackupFile {
     contents: FileBackend,
     file: File,
 }

@@ -8,10 +8,7 @@ use super::engine::StoreError;
 /// Runs a call into a library that reads or writes its files.
 ///
 /// The caller must make sure that nothing which a panic may have left in an inconsistent state is used again.
-pub(crate) fn catch_panic<T>(
-    doing: &'static str,
-    call: impl FnOnce() -> Result<T, StoreError>,
-) -> Result<T, StoreError> {
+pub fn catch_panic<T>(doing: &'static str, call: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
     catch_unwind(AssertUnwindSafe(call))
         .unwrap_or_else(|panic| Err(StoreError::Damaged(format!("{doing} failed: {}", panic_message(&*panic)))))
 }
@@ -22,7 +19,7 @@ pub(super) fn catch_page_panic<T>(call: impl FnOnce() -> Result<T, StoreError>) 
         .unwrap_or_else(|_| Err(StoreError::Damaged("a page cannot be decoded".to_owned())))
 }
 
-pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }

@@ -19,29 +19,29 @@ const HAS_AFTER: u8 = 2;
 
 /// The position of a change: its round, and its number within the round, counted from 0 in the order of application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct ChangePosition {
-    pub(crate) round: u64,
-    pub(crate) position: u32,
+pub struct ChangePosition {
+    pub round: u64,
+    pub position: u32,
 }
 
 impl ChangePosition {
     /// The position of the current records as of `round`: after every change of that round.
-    pub(crate) fn of_current(round: u64) -> ChangePosition {
+    pub fn of_current(round: u64) -> ChangePosition {
         ChangePosition { round, position: u32::MAX }
     }
 
     /// The position before every change of `round`.
-    pub(crate) fn start_of(round: u64) -> ChangePosition {
+    pub fn start_of(round: u64) -> ChangePosition {
         ChangePosition { round, position: 0 }
     }
 
     /// The position after every change of `round`.
-    pub(crate) fn after_round(round: u64) -> ChangePosition {
+    pub fn after_round(round: u64) -> ChangePosition {
         ChangePosition::start_of(round.saturating_add(1))
     }
 
     /// The position whose [`next`](Self::next) is this one.
-    pub(crate) fn previous(self) -> ChangePosition {
+    pub fn previous(self) -> ChangePosition {
         match self.position.checked_sub(1) {
             Some(position) => ChangePosition { position, ..self },
             None => ChangePosition::of_current(self.round.saturating_sub(1)),
@@ -49,7 +49,7 @@ impl ChangePosition {
     }
 
     /// The position after this change.
-    pub(crate) fn next(self) -> ChangePosition {
+    pub fn next(self) -> ChangePosition {
         match self.position.checked_add(1) {
             Some(position) => ChangePosition { position, ..self },
             None => ChangePosition::after_round(self.round),
@@ -59,23 +59,23 @@ impl ChangePosition {
 
 /// A record before and after a write. At least one of the two is `Some`.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(crate) record: RecordId,
-    pub(crate) key: Bytes,
+pub struct Change {
+    pub record: RecordId,
+    pub key: Bytes,
     /// The stored value that the write replaced or removed, and the round in which that value was written.
-    pub(crate) before: Option<(u64, Bytes)>,
+    pub before: Option<(u64, Bytes)>,
     /// The stored value that was written.
-    pub(crate) after: Option<Bytes>,
+    pub after: Option<Bytes>,
 }
 
 impl Change {
     /// Returns the stored values before and after the change.
-    pub(crate) fn values(&self) -> impl Iterator<Item = &Bytes> {
+    pub fn values(&self) -> impl Iterator<Item = &Bytes> {
         self.before.iter().map(|(_, value)| value).chain(&self.after)
     }
 
     /// The size of this change in a row.
-    pub(crate) fn encoded_bytes(&self) -> usize {
+    pub fn encoded_bytes(&self) -> usize {
         let before = self.before.as_ref().map_or(0, |(_, value)| 8 + 4 + value.len());
         let after = self.after.as_ref().map_or(0, |value| 4 + value.len());
         4 + 1 + 4 + self.key.len() + before + after

@@ -228,7 +228,7 @@ impl RoundChanges {
 
 /// The result of reading the change table.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Changes {
+pub enum Changes {
     /// The changes from the requested position on, in order.
     Page {
         changes: Vec<(ChangePosition, Change)>,
@@ -241,12 +241,12 @@ pub(crate) enum Changes {
 
 impl View {
     /// Returns the oldest round with all its changes.
-    pub(crate) fn oldest_change(&self) -> Result<u64, Error> {
+    pub fn oldest_change(&self) -> Result<u64, Error> {
         Ok(Floor::read(self.get(&layout::change_floor_key())?).map_err(StoreError::into_error)?.round)
     }
 
     /// Returns the changes from a position on: at least one row, and more rows until they have `bytes_max` bytes.
-    pub(crate) fn changes(&self, from: ChangePosition, bytes_max: usize) -> Result<Changes, Error> {
+    pub fn changes(&self, from: ChangePosition, bytes_max: usize) -> Result<Changes, Error> {
         let oldest = self.oldest_change()?;
         if from.round < oldest {
             return Ok(Changes::Pruned { oldest });
@@ -279,7 +279,7 @@ impl View {
 
     /// Returns the newest changes of a record type, or of one of its records, the newest first: at most `limit`, and about half a
     /// page of bytes. May read the whole table.
-    pub(crate) fn history(
+    pub fn history(
         &self,
         record: RecordId,
         key: Option<&[u8]>,

@@ -27,9 +27,11 @@ use super::redb::row_bytes;
 use super::view::EngineKeepAlive;
 use crate::sync::lock;
 
-#[cfg(all(test, unix, feature = "client"))]
+const LOG_TARGET: &str = "netabase::storage::compact";
+
+#[cfg(all(test, unix))]
 mod growth;
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests;
 
 /// After a copy, rows of this fraction of the file must be replaced or removed before the next one. So copying costs
@@ -43,7 +45,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The files of a store: the one in use, and the copy that may replace it.
-pub(crate) trait CompactionFiles: fmt::Debug + Send + Sync {
+pub trait CompactionFiles: fmt::Debug + Send + Sync {
     /// Returns how much disk space the file in use takes. `None` if unknown; then the file is never compacted.
     fn file_bytes(&self) -> Option<u64>;
     /// Whether the disk has space for this many bytes and still enough for everything else.
@@ -58,18 +60,18 @@ pub(crate) trait CompactionFiles: fmt::Debug + Send + Sync {
 
 /// When a file is copied, and in which steps.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub struct Limits {
     /// Smaller files are never compacted. A busy store needs up to about 200 MiB for its change table and its flushes, however
     /// few records it has. With a lower limit, it would grow back at once and be copied all the time.
-    pub(crate) file_bytes_min: u64,
+    pub file_bytes_min: u64,
     /// The file is copied if it takes more than this many times its live bytes. With a smaller factor, the copy would
     /// soon be as long again: rows at random keys leave pages a third empty, and each flush needs new pages for those
     /// that it changes.
-    pub(crate) excess_factor: u64,
+    pub excess_factor: u64,
     /// How much is copied at a time. Flushes wait meanwhile.
-    pub(crate) chunk_bytes: u64,
+    pub chunk_bytes: u64,
     /// The copy is synced after this many bytes, because redb reuses freed pages only after a sync.
-    pub(crate) sync_bytes: u64,
+    pub sync_bytes: u64,
 }
 
 impl Default for Limits {
@@ -79,7 +81,7 @@ impl Default for Limits {
 }
 
 /// An engine that compacts its file when that makes the file much shorter.
-pub(crate) struct CompactingEngine {
+pub struct CompactingEngine {
     shared: Arc<Shared>,
     copier: Mutex<Option<JoinHandle<()>>>,
 }
@@ -127,7 +129,7 @@ impl Copy {
 
 impl CompactingEngine {
     /// Wraps an engine. Removes what is left of an earlier copy.
-    pub(crate) fn new(engine: Arc<dyn Engine>, files: Box<dyn CompactionFiles>, limits: Limits) -> Arc<Self> {
+    pub fn new(engine: Arc<dyn Engine>, files: Box<dyn CompactionFiles>, limits: Limits) -> Arc<Self> {
         files.remove();
         let (keep_alive, copy, replaced, retry_at) = (EngineKeepAlive::default(), None, None, None);
         let state = State { engine, keep_alive, copy, replaced, retry_at, failed: false, closed: false };
@@ -137,7 +139,7 @@ impl CompactingEngine {
     }
 
     /// Stops compaction for good, because another store is about to replace the file. Reads and writes still work.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.shared.closed.store(true, Ordering::SeqCst);
         {
             let mut state = self.shared.lock();
@@ -161,7 +163,10 @@ impl CompactingEngine {
         let spawned = std::thread::Builder::new().name("netabase-compact".to_owned()).spawn(move || shared.run());
         match spawned {
             Ok(thread) => *copier = Some(thread),
-            Err(error) => tracing::warn!(%error, "cannot start the thread that compacts the store's file"),
+            Err(error) => tracing::warn!(
+                target: LOG_TARGET,
+                %error, "cannot start the thread that compacts the store's file"
+            ),
         }
     }
 }
@@ -269,7 +274,7 @@ impl Shared {
         let after = self.files.file_bytes().unwrap_or_default();
         let (before, ms) = (before.unwrap_or_default(), copy.begun.elapsed().as_millis());
         let live = state.engine.live_bytes();
-        tracing::info!(before, after, live, ms, "compacted the store's file");
+        tracing::info!(target: LOG_TARGET, before, after, live, ms, "compacted the store's file");
         Ok(())
     }
 
@@ -295,7 +300,7 @@ impl Shared {
     }
 
     fn abort_copy(&self, state: &mut State, error: &StoreError) {
-        tracing::warn!(%error, "cannot compact the store's file now, trying again later");
+        tracing::warn!(target: LOG_TARGET, %error, "cannot compact the store's file now, trying again later");
         state.retry_at = Some(Instant::now() + RETRY_DELAY);
         self.discard_copy(state);
     }
@@ -319,7 +324,7 @@ impl Shared {
     fn begin_if_possible(&self, state: &mut State) -> Result<bool, StoreError> {
         let live_bytes = state.engine.live_bytes().unwrap_or(u64::MAX);
         if !self.files.has_free_bytes(self.limits.excess_factor.saturating_mul(live_bytes)) {
-            tracing::info!(live_bytes, "the disk has no space to compact the store's file");
+            tracing::info!(target: LOG_TARGET, live_bytes, "the disk has no space to compact the store's file");
             state.retry_at = Some(Instant::now() + RETRY_DELAY);
             return Ok(false);
         }
@@ -418,15 +423,15 @@ impl Snapshot for SnapshotWithEngine {
 
 /// Refers to the engine that has the store's file open. Used to stop its compaction before another store is installed.
 #[derive(Debug, Default)]
-pub(crate) struct CurrentEngine(Mutex<Weak<CompactingEngine>>);
+pub struct CurrentEngine(Mutex<Weak<CompactingEngine>>);
 
 impl CurrentEngine {
-    pub(crate) fn set(&self, engine: &Arc<CompactingEngine>) {
+    pub fn set(&self, engine: &Arc<CompactingEngine>) {
         *lock(&self.0) = Arc::downgrade(engine);
     }
 
     /// Stops the compaction: the engine renames no files from now on.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         let engine = lock(&self.0).upgrade();
         if let Some(engine) = engine {
             engine.close();

@@ -12,24 +12,24 @@ use crate::schema::codec::{self, CodecError};
 
 /// One pass over the rows of a record type, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ConversionPass {
+pub struct ConversionPass {
     /// The key of the last row that was tried. `None` at the start.
-    pub(crate) after: Option<Bytes>,
+    pub after: Option<Bytes>,
     /// The number of rows in this pass that could not be converted.
-    pub(crate) stuck: u64,
+    pub stuck: u64,
     /// The reason for the first of them, with its key and the remedy.
-    pub(crate) reason: Option<String>,
+    pub reason: Option<String>,
     /// Whether all rows were tried and some could not be converted. The next step then starts a new pass.
-    pub(crate) is_complete: bool,
+    pub is_complete: bool,
     /// `None` until the first step with values of the leader. Encoded after the other fields, and only if it is `Some`, so
     /// that the row of protocol level 1 keeps its bytes.
     #[serde(skip)]
-    pub(crate) proposed: Option<ProposedPass>,
+    pub proposed: Option<ProposedPass>,
 }
 
 /// What a pass stores from protocol level 2 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ProposedPass {
+pub struct ProposedPass {
     pub(crate) first_stuck: Option<StuckRow>,
 }
 
@@ -42,14 +42,14 @@ pub(crate) struct StuckRow {
 }
 
 impl ConversionPass {
-    pub(crate) fn encode(&self) -> Result<Vec<u8>, CodecError> {
+    pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
         match &self.proposed {
             None => codec::encode(self),
             Some(proposed) => codec::encode(&(self, proposed)),
         }
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<ConversionPass> {
+    pub fn decode(bytes: &[u8]) -> Option<ConversionPass> {
         codec::decode(bytes).ok().or_else(|| {
             let (pass, proposed) = codec::decode(bytes).ok()?;
             Some(ConversionPass { proposed: Some(proposed), ..pass })

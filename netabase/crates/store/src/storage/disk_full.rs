@@ -23,6 +23,8 @@ use super::pacer::SyncPacer;
 use crate::error::is_disk_full;
 use crate::sync::lock;
 
+const LOG_TARGET: &str = "netabase::storage::disk_full";
+
 /// How often to check whether there is space again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const BLOCK_BYTES: usize = 4_096;
@@ -47,7 +49,7 @@ impl FailedSync {
 /// Whether a sync waits for space when the disk is full. Off by default. Also counts the open files, and keeps a lock
 /// on the directory until all of them are closed.
 #[derive(Debug, Default)]
-pub(crate) struct DiskFullPolicy {
+pub struct DiskFullPolicy {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -61,7 +63,7 @@ struct State {
 
 impl DiskFullPolicy {
     /// Sets whether syncs wait for space. `false` also ends the syncs that are waiting.
-    pub(crate) fn set_waits_for_space(&self, waits: bool) {
+    pub fn set_waits_for_space(&self, waits: bool) {
         lock(&self.state).waits = waits;
         self.changed.notify_all();
     }
@@ -109,7 +111,7 @@ impl Drop for OpenFileGuard {
 
 /// A file that hides a full disk from redb.
 #[derive(Debug)]
-pub(crate) struct OverflowFile<B> {
+pub struct OverflowFile<B> {
     file: B,
     /// Must be dropped after the file.
     _open: OpenFileGuard,
@@ -123,7 +125,7 @@ pub(crate) struct OverflowFile<B> {
 }
 
 impl<B: StorageBackend> OverflowFile<B> {
-    pub(crate) fn new(file: B, disk_full_policy: Arc<DiskFullPolicy>) -> Self {
+    pub fn new(file: B, disk_full_policy: Arc<DiskFullPolicy>) -> Self {
         Self::with_in_use_flag(file, disk_full_policy, Arc::new(AtomicBool::new(true)))
     }
 
@@ -235,7 +237,7 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
                         && self.in_use.load(Ordering::SeqCst)
                         && self.disk_full_policy.waits_for_space() =>
                 {
-                    tracing::error!(%error, "the disk is full: the store waits for free space");
+                    tracing::error!(target: LOG_TARGET, %error, "the disk is full: the store waits for free space");
                 }
                 written => return written,
             }
@@ -254,7 +256,7 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
             waited = true;
         }
         if waited {
-            tracing::info!("the disk has space again: the store continues");
+            tracing::info!(target: LOG_TARGET, "the disk has space again: the store continues");
         }
         let paced = self.pacer.as_ref().map_or(Ok(()), SyncPacer::before_sync);
         paced.and_then(|()| self.file.sync_data()).map_err(FailedSync::error)
@@ -289,5 +291,5 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
     }
 }
 
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests;

@@ -19,27 +19,27 @@ pub(super) const ROW_OVERHEAD_BYTES: usize = 128;
 
 /// The size of the rounds that no flush has taken yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Unflushed {
+pub struct Unflushed {
     /// Their approximate memory, in bytes.
-    pub(crate) memory: usize,
+    pub memory: usize,
     /// The size of the change rows that were added since the last spill began.
-    pub(crate) changes: usize,
+    pub changes: usize,
     /// Like `memory`, but also counts the rows that were replaced or spilled.
-    pub(crate) written: usize,
+    pub written: usize,
     /// The number of changes of records.
-    pub(crate) writes: usize,
+    pub writes: usize,
 }
 
 /// Rows that change together; `None` removes a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct WriteSet {
-    pub(crate) rows: Vec<(Bytes, Option<Bytes>)>,
+pub struct WriteSet {
+    pub rows: Vec<(Bytes, Option<Bytes>)>,
     /// The change of the record, for watchers.
-    pub(crate) change: Option<Change>,
+    pub change: Option<Change>,
     /// The changes of the records that its removal takes with it. Watchers get them first.
-    pub(crate) cascaded: Vec<Change>,
+    pub cascaded: Vec<Change>,
     /// The contribution of the rows to the checksum of the store.
-    pub(crate) sum: Sum,
+    pub sum: Sum,
 }
 
 impl WriteSet {
@@ -52,7 +52,7 @@ impl WriteSet {
     }
 
     /// Puts or removes a row. `before` must be its current value, because the checksum subtracts it.
-    pub(crate) fn replace(&mut self, key: Bytes, before: Option<&[u8]>, after: Option<Bytes>) {
+    pub fn replace(&mut self, key: Bytes, before: Option<&[u8]>, after: Option<Bytes>) {
         if let Some(before) = before {
             self.sum.subtract(&key, before);
         }
@@ -63,19 +63,19 @@ impl WriteSet {
     }
 
     /// Puts a row that is not part of the checksum.
-    pub(crate) fn put(&mut self, key: Bytes, value: Bytes) {
+    pub fn put(&mut self, key: Bytes, value: Bytes) {
         self.rows.push((key, Some(value)));
     }
 
     /// Removes a row that is not part of the checksum.
-    pub(crate) fn remove(&mut self, key: Bytes) {
+    pub fn remove(&mut self, key: Bytes) {
         self.rows.push((key, None));
     }
 }
 
 /// A round that is being applied. It reads the installed rows and its own writes. All other readers see only the
 /// installed rows.
-pub(crate) struct Draft<'s> {
+pub struct Draft<'s> {
     views: &'s Views,
     /// The installed rows. The read lock is held for the life of the draft: only `install` takes the write lock.
     below: RwLockReadGuard<'s, View>,
@@ -131,12 +131,12 @@ impl<'s> Draft<'s> {
     }
 
     /// From now on, reads hide the records that have expired by `now_ms`.
-    pub(crate) fn read_as_of(&mut self, now_ms: u64) {
+    pub fn read_as_of(&mut self, now_ms: u64) {
         self.read_at_ms = Some(now_ms);
     }
 
     /// Adds the rows to the round.
-    pub(crate) fn write(&mut self, rows: WriteSet) {
+    pub fn write(&mut self, rows: WriteSet) {
         self.sum.join(rows.sum);
         for change in rows.cascaded.into_iter().chain(rows.change) {
             if let Some(removed_numbers) = &mut self.removed_numbers {
@@ -156,12 +156,12 @@ impl<'s> Draft<'s> {
     }
 
     /// Begins a transaction: everything written from now on can be rolled back.
-    pub(crate) fn begin(&mut self) {
+    pub fn begin(&mut self) {
         self.undo = Some(Undo { rows: Vec::new(), changes: self.changes.mark(), sum: self.sum });
     }
 
     /// Ends the transaction and keeps its writes.
-    pub(crate) fn commit(&mut self) {
+    pub fn commit(&mut self) {
         self.undo = None;
     }
 
@@ -180,7 +180,7 @@ impl<'s> Draft<'s> {
 
     /// Publishes the round to readers, atomically. If the engine cannot be read, returns an error and publishes
     /// nothing.
-    pub(crate) fn install(mut self, round: u64) -> Result<(), Error> {
+    pub fn install(mut self, round: u64) -> Result<(), Error> {
         self.count_removed_numbers()?;
         let has_removal = self.may_have_removal && self.get(layout::REMOVAL_KEY)?.is_some();
         let Draft { views, below, mut pending, changes, sum, table, unflushed, .. } = self;

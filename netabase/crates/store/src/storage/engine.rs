@@ -12,10 +12,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk_full::FailedSync;
-use crate::error::{Error, REPAIR_EVENTUAL, damaged_directory, store_advice};
+use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, damaged_directory, store_advice};
 
 /// One ordered map of rows, on disk or in memory.
-pub(crate) trait Engine: Send + Sync + Debug {
+pub trait Engine: Send + Sync + Debug {
     /// Returns the rows as of the last write. The cost does not grow with their number.
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError>;
 
@@ -35,14 +35,12 @@ pub(crate) trait Engine: Send + Sync + Debug {
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError>;
 
     /// Whether [`spill`](Self::spill) is worth a call.
-    #[cfg(feature = "paxos")]
     fn can_spill(&self) -> bool {
         false
     }
 
     /// Stores the next change rows ahead of the other rows of their rounds. Later snapshots have them, but a restart finds them
     /// only after the next write. Returns `false` if nothing was stored.
-    #[cfg(feature = "paxos")]
     fn spill(&self, _rows: &[(Bytes, Bytes)]) -> Result<bool, StoreError> {
         Ok(false)
     }
@@ -59,7 +57,7 @@ pub(crate) trait Engine: Send + Sync + Debug {
 }
 
 /// The rows of an engine as of one write.
-pub(crate) trait Snapshot: Send + Sync {
+pub trait Snapshot: Send + Sync {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
     /// Returns the rows between the bounds in key order, or in reverse. The result is empty if the bounds cross.
@@ -70,7 +68,7 @@ pub(crate) trait Snapshot: Send + Sync {
 pub(crate) type NewRow = (Bytes, Option<Bytes>);
 
 /// The rows of a scan. Ends after the first error.
-pub(crate) type Rows<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), StoreError>> + 'a>;
+pub type Rows<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), StoreError>> + 'a>;
 
 /// Whether no key can lie between the bounds. Check this before calling `range` on an ordered map: some maps panic if
 /// the bounds cross.
@@ -86,13 +84,12 @@ pub(super) fn is_empty_range(lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> bool {
 
 /// An error of an engine. Users get it as [`Error::DataDirectory`] or [`Error::Storage`].
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum StoreError {
+pub enum StoreError {
     #[error("another process has the database open")]
     Locked,
     #[error("the database is damaged: {0}")]
     Damaged(String),
     /// Damage, with the name of the file and the remedy.
-    #[cfg(feature = "tools")]
     #[error("{0}")]
     Explained(String),
     #[error("this version of Netabase did not write the database: {0}")]
@@ -121,12 +118,12 @@ impl StoreError {
     }
 
     /// Like [`into_error`](Self::into_error), with the advice for the store of a member.
-    pub(crate) fn in_replicated_store(self) -> Error {
+    pub fn in_replicated_store(self) -> Error {
         self.with_advice("the store", &store_advice())
     }
 
     /// The same for `eventual.redb`.
-    pub(crate) fn in_eventual_store(self) -> Error {
+    pub fn in_eventual_store(self) -> Error {
         self.with_advice("`eventual.redb`", REPAIR_EVENTUAL)
     }
 
@@ -140,13 +137,13 @@ impl StoreError {
     }
 
     /// Whether a sync of the file failed, so that it must not be trusted again.
-    pub(crate) fn is_failed_sync(&self) -> bool {
+    pub fn is_failed_sync(&self) -> bool {
         matches!(self, StoreError::Io(error) if FailedSync::is_cause_of(error))
     }
 
     /// Converts to the public error, with advice. Not a `From` implementation: with another `From` than the
     /// reflexive one, the compiler could not infer the error type of `?` in a user's `async` block.
-    pub(crate) fn into_error(self) -> Error {
+    pub fn into_error(self) -> Error {
         match self {
             StoreError::Locked => Error::DataDirectory {
                 reason:
@@ -178,7 +175,6 @@ impl StoreError {
                 };
                 Error::storage(format!("{advice} ({error})"), error)
             }
-            #[cfg(feature = "tools")]
             StoreError::Explained(reason) => Error::DataDirectory { reason },
             StoreError::Closed => Error::ShutDown,
             StoreError::Failed(reason) => Error::Storage {

@@ -11,7 +11,7 @@ use crate::system::access::private_file;
 ///
 /// Closing it is not enough: while another thread starts a child process, that process shares all open files, with their locks.
 #[derive(Debug)]
-pub(crate) struct FileLock(pub(crate) File);
+pub struct FileLock(pub File);
 
 /// Opens or creates a file, and locks it.
 pub(crate) fn lock_file(path: &Path) -> Result<FileLock, StoreError> {

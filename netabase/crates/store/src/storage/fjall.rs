@@ -36,6 +36,8 @@ use super::layout::ROWS_TABLE;
 use super::store_directory::{self, StoreDirectory};
 use crate::sync::lock;
 
+const LOG_TARGET: &str = "netabase::storage::fjall";
+
 /// The size at which a memtable is full, which a write can exceed, and the size of the tables. The larger the tables,
 /// the longer it takes to merge some, and closing the database waits for that. fjall stores both with the keyspace.
 const MEMTABLE_BYTES: u64 = 16 << 20;
@@ -61,7 +63,7 @@ const OPEN_FILES_MAX: usize = 256;
 const THREADS: usize = 3;
 
 /// Rows in a fjall database.
-pub(crate) struct FjallEngine {
+pub struct FjallEngine {
     database: Arc<OpenDatabase>,
     writer: Mutex<()>,
 }
@@ -97,14 +99,14 @@ impl Drop for OpenDatabase {
             Ok(())
         });
         if let Err(error) = closed {
-            tracing::error!(%error, "closing a fjall store failed");
+            tracing::error!(target: LOG_TARGET, %error, "closing a fjall store failed");
         }
     }
 }
 
 impl FjallEngine {
     /// Opens the store in the directory at `path`, or creates it.
-    pub(crate) fn open_directory(path: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
+    pub fn open_directory(path: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let directory = StoreDirectory::open(path, store_directory::FJALL, |path| {
             catch_panic("creating the database", || {
                 let tables = Leveled::default().with_table_target_size(TABLE_BYTES);

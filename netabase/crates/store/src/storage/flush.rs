@@ -16,8 +16,10 @@ use super::sum::Sum;
 use super::view::{Overlay, OverlayKey};
 use crate::Error;
 
+const LOG_TARGET: &str = "netabase::storage::flush";
+
 /// Rounds to write durably. After an error the engine must be reopened.
-pub(crate) struct Flush {
+pub struct Flush {
     engine: Arc<dyn Engine>,
     rows: Overlay,
     round: u64,
@@ -30,15 +32,16 @@ impl Flush {
     }
 
     /// The round that will be durable after this flush.
-    #[cfg(test)]
-    pub(crate) fn round(&self) -> u64 {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn round(&self) -> u64 {
         self.round
     }
 
     /// Writes the rounds and syncs them. The keys of the `extra` rows must lie between those of the indexes and those
     /// of the changes, in key order, because the engine is fastest with sorted rows.
-    pub(crate) fn run(&self, extra: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<FlushDone, Error> {
-        let _span = tracing::debug_span!("flush", last_round = self.round, rows = self.rows.len()).entered();
+    pub fn run(&self, extra: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<FlushDone, Error> {
+        let _span = tracing::debug_span!(target: LOG_TARGET, "flush", last_round = self.round, rows = self.rows.len())
+            .entered();
         let between = [layout::SPACE_SESSION];
         let owned = |(key, value): (&OverlayKey, &Option<Bytes>)| (key.bytes.clone(), value.clone());
         let below = self.rows.range::<_, [u8]>((Bound::Unbounded, Bound::Excluded(&between[..]))).map(owned);
@@ -54,23 +57,21 @@ impl Flush {
 }
 
 /// The result of a durable flush, for `end_flush`.
-pub(crate) struct FlushDone {
+pub struct FlushDone {
     pub(super) base: Arc<dyn Snapshot>,
     pub(super) round: u64,
     pub(super) sum: Sum,
 }
 
 /// Change rows to move out of memory before their rounds are flushed.
-#[cfg(feature = "paxos")]
-pub(crate) struct Spill {
+pub struct Spill {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) rows: Vec<(Bytes, Bytes)>,
 }
 
-#[cfg(feature = "paxos")]
 impl Spill {
-    pub(crate) fn run(self) -> Result<SpillDone, Error> {
-        let _span = tracing::debug_span!("spill", rows = self.rows.len()).entered();
+    pub fn run(self) -> Result<SpillDone, Error> {
+        let _span = tracing::debug_span!(target: LOG_TARGET, "spill", rows = self.rows.len()).entered();
         let is_stored = self.engine.spill(&self.rows).map_err(StoreError::into_error)?;
         let base = self.engine.snapshot().map_err(StoreError::into_error)?;
         Ok(SpillDone { base, rows: if is_stored { self.rows } else { Vec::new() } })
@@ -78,8 +79,7 @@ impl Spill {
 }
 
 /// The rows that a spill has stored, for `end_spill`.
-#[cfg(feature = "paxos")]
-pub(crate) struct SpillDone {
+pub struct SpillDone {
     pub(super) base: Arc<dyn Snapshot>,
     pub(super) rows: Vec<(Bytes, Bytes)>,
 }
@@ -87,7 +87,7 @@ pub(crate) struct SpillDone {
 /// Rows that no new view needs. Freeing them takes milliseconds, so it must not happen on the thread that applies
 /// rounds.
 #[must_use = "dropping it takes milliseconds: do it on a background thread"]
-pub(crate) struct RetiredRows {
+pub struct RetiredRows {
     pub(super) _rows: Overlay,
     /// Dropping the last snapshot of a file that is no longer in use closes the file.
     pub(super) _base: Arc<dyn Snapshot>,

@@ -25,7 +25,7 @@ pub enum StoreKind {
     /// fjall, a log-structured merge tree in one directory. Needs the cargo feature `fjall`.
     ///
     /// It writes records with random keys faster than redb, and reads them more slowly. The guide
-    /// [Memory, disk and engines](crate::docs::sizing) says when to choose it.
+    /// `netabase::docs::sizing` says when to choose it.
     ///
     /// Its newest rows take some tens of MiB of memory in addition to the cache, and its journal can exceed 64 MiB on
     /// disk. A start reads that journal again, which can take some seconds. Closing the store waits until a merge of its

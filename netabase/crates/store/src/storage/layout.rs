@@ -38,12 +38,12 @@ pub(super) const ROWS_TABLE: &str = "netabase-rows";
 /// The version of the format in this file, stored in [`META_FORMAT`].
 pub(super) const FORMAT: u32 = 3;
 
-pub(crate) const SPACE_RECORD: u8 = 0x01;
-pub(crate) const SPACE_SESSION: u8 = 0x03;
-pub(crate) const SPACE_REQUEST: u8 = 0x04;
+pub const SPACE_RECORD: u8 = 0x01;
+pub const SPACE_SESSION: u8 = 0x03;
+pub const SPACE_REQUEST: u8 = 0x04;
 const SPACE_INDEX: u8 = 0x02;
 const SPACE_CHANGE: u8 = 0x05;
-pub(crate) const SPACE_ROSTER: u8 = 0x06;
+pub const SPACE_ROSTER: u8 = 0x06;
 const SPACE_VERSION: u8 = 0x07;
 /// The expiry clock, the counters of generated keys, and a large removal.
 pub(crate) const SPACE_CLOCK: u8 = 0x08;
@@ -58,16 +58,14 @@ pub(super) const META_SUM: &str = "sum";
 /// Whether a node or a program without a node (`netabase::store`) assigns the round numbers: `node` or `alone`.
 pub(crate) const META_ROUND_SOURCE: &str = "keeper";
 /// codec(Descriptor) of all versions that were ever in use.
-pub(crate) const META_DESCRIPTOR: &str = "descriptor";
+pub const META_DESCRIPTOR: &str = "descriptor";
 /// A hash of the last build of the program that has read all records whose shape has untraced parts.
 pub(crate) const META_CHECKED_BUILD: &str = "checked build";
 /// codec(whether each record type is eventually consistent), in the replicated store of a node, a `Store`, and the copy of a client.
-pub(crate) const META_CONSISTENCY: &str = "consistency";
+pub const META_CONSISTENCY: &str = "consistency";
 /// The number of starts as BE8, in the `eventual.redb` of a member.
-#[cfg(feature = "paxos")]
-pub(crate) const META_STARTS: &str = "starts";
+pub const META_STARTS: &str = "starts";
 /// codec(the last change row of this store that is in `changes.redb`): see the module `spill`.
-#[cfg(feature = "paxos")]
 pub(super) const META_SPILLED: &str = "spilled";
 
 const ROUND_BYTES: usize = 8;
@@ -75,22 +73,22 @@ const RECORD_PREFIX_BYTES: usize = 1 + 4;
 pub(super) const INDEX_PREFIX_BYTES: usize = 1 + 4 + 4;
 const SESSION_KEY_BYTES: usize = 1 + 8 + 4;
 
-pub(crate) fn record_prefix(record: RecordId) -> [u8; RECORD_PREFIX_BYTES] {
+pub fn record_prefix(record: RecordId) -> [u8; RECORD_PREFIX_BYTES] {
     let [a, b, c, d] = record.0.to_be_bytes();
     [SPACE_RECORD, a, b, c, d]
 }
 
-pub(crate) fn record_key(record: RecordId, key: &[u8]) -> Bytes {
+pub fn record_key(record: RecordId, key: &[u8]) -> Bytes {
     joined(&record_prefix(record), &[key])
 }
 
 /// Returns the value of a record row: the round of the write and the encoded record.
-pub(crate) fn record_value(round: u64, stored: &[u8]) -> Bytes {
+pub fn record_value(round: u64, stored: &[u8]) -> Bytes {
     joined(&round.to_be_bytes(), &[stored])
 }
 
 /// Returns the round of the last write and the stored value, which shares the row's memory.
-pub(crate) fn split_record_value(row: &Bytes) -> Option<(u64, Bytes)> {
+pub fn split_record_value(row: &Bytes) -> Option<(u64, Bytes)> {
     let round = u64::from_be_bytes(*row.first_chunk()?);
     Some((round, row.slice(ROUND_BYTES..)))
 }
@@ -102,12 +100,12 @@ pub(crate) fn index_prefix(record: RecordId, index: IndexId) -> [u8; INDEX_PREFI
 }
 
 /// The common prefix of the rows of all indexes of a record type.
-pub(crate) fn indexes_prefix(record: RecordId) -> [u8; RECORD_PREFIX_BYTES] {
+pub fn indexes_prefix(record: RecordId) -> [u8; RECORD_PREFIX_BYTES] {
     let [a, b, c, d] = record.0.to_be_bytes();
     [SPACE_INDEX, a, b, c, d]
 }
 
-pub(crate) fn index_key(record: RecordId, index: IndexId, index_key: &[u8], key: &[u8]) -> Bytes {
+pub fn index_key(record: RecordId, index: IndexId, index_key: &[u8], key: &[u8]) -> Bytes {
     joined(&index_prefix(record, index), &[index_key, key])
 }
 
@@ -125,7 +123,7 @@ pub(crate) fn index_value(index_key: &[u8]) -> Bytes {
 }
 
 /// Returns the index key and the primary key of an index row. They share the row's memory.
-pub(crate) fn split_index_row(row_key: &Bytes, row_value: &[u8]) -> Option<(Bytes, Bytes)> {
+pub fn split_index_row(row_key: &Bytes, row_value: &[u8]) -> Option<(Bytes, Bytes)> {
     let index_key_bytes = u32::from_be_bytes(row_value.try_into().ok()?) as usize;
     let key_at = INDEX_PREFIX_BYTES.checked_add(index_key_bytes)?;
     if key_at > row_key.len() {
@@ -135,7 +133,7 @@ pub(crate) fn split_index_row(row_key: &Bytes, row_value: &[u8]) -> Option<(Byte
 }
 
 /// Returns the primary key of a record row. It shares the row's memory.
-pub(crate) fn split_record_key(row_key: &Bytes) -> Option<Bytes> {
+pub fn split_record_key(row_key: &Bytes) -> Option<Bytes> {
     (row_key.len() >= RECORD_PREFIX_BYTES).then(|| row_key.slice(RECORD_PREFIX_BYTES..))
 }
 
@@ -144,7 +142,7 @@ pub(crate) fn session_key(round: u64, position: u32) -> Bytes {
 }
 
 /// Returns the round and position in a session row's key.
-pub(crate) fn split_session_key(row_key: &[u8]) -> Option<(u64, u32)> {
+pub fn split_session_key(row_key: &[u8]) -> Option<(u64, u32)> {
     if row_key.len() != SESSION_KEY_BYTES {
         return None;
     }
@@ -152,7 +150,7 @@ pub(crate) fn split_session_key(row_key: &[u8]) -> Option<(u64, u32)> {
     Some((u64::from_be_bytes(*round), u32::from_be_bytes(position.try_into().ok()?)))
 }
 
-pub(crate) fn request_key(id: [u8; 16]) -> Bytes {
+pub fn request_key(id: [u8; 16]) -> Bytes {
     joined(&[SPACE_REQUEST], &[&id])
 }
 
@@ -188,7 +186,7 @@ pub(crate) fn roster_key() -> Bytes {
 }
 
 /// The key of the row with the versions of a record type.
-pub(crate) fn version_key(record: RecordId) -> Bytes {
+pub fn version_key(record: RecordId) -> Bytes {
     joined(&version_prefix(), &[&record.0.to_be_bytes()])
 }
 
@@ -259,10 +257,10 @@ pub(super) const REMOVAL_KEY: &[u8] = &[SPACE_CLOCK, 0];
 
 /// The last step of a removal of expired records, if it has left some. From protocol level 2 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ExpiryBacklog {
+pub struct ExpiryBacklog {
     /// The time that the clocks of a majority had reached.
-    pub(crate) now_ms: u64,
-    pub(crate) round: u64,
+    pub now_ms: u64,
+    pub round: u64,
 }
 
 pub(crate) fn clock_row(clock_ms: u64, backlog: Option<ExpiryBacklog>) -> Bytes {
@@ -281,7 +279,7 @@ pub(crate) fn split_clock_row(row: &[u8]) -> Option<(u64, Option<ExpiryBacklog>)
     }
 }
 
-pub(crate) fn meta_key(name: &str) -> Bytes {
+pub fn meta_key(name: &str) -> Bytes {
     joined(&[SPACE_META], &[name.as_bytes()])
 }
 
@@ -296,7 +294,7 @@ pub(crate) fn prefix_range(prefix: &[u8]) -> (Bound<&[u8]>, Bound<Bytes>) {
 }
 
 /// Returns the lowest bound above everything that begins with `prefix`.
-pub(crate) fn successor(prefix: &[u8]) -> Bound<Bytes> {
+pub fn successor(prefix: &[u8]) -> Bound<Bytes> {
     crate::schema::successor(prefix.to_vec()).map(Bytes::from)
 }
 
@@ -312,7 +310,7 @@ fn joined(head: &[u8], tail: &[&[u8]]) -> Bytes {
 /// The greatest valid round. A node that applies a million rounds per second reaches it after a hundred thousand years.
 /// Greater values come from damaged files or malicious peers; rejecting them prevents an overflow when counting
 /// continues.
-pub(crate) const ROUND_MAX: u64 = 1 << 62;
+pub const ROUND_MAX: u64 = 1 << 62;
 
 pub(super) fn applied_row(round: u64) -> (Bytes, Option<Bytes>) {
     (meta_key(META_APPLIED), Some(Bytes::copy_from_slice(&round.to_be_bytes())))

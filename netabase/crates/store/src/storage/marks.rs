@@ -22,11 +22,11 @@ use crate::Error;
 use crate::schema::{RecordId, codec};
 
 /// Identifies a large removal. It is random, and only the caller learns it, since it is all that the decision needs.
-pub(crate) type Ticket = [u8; 16];
+pub type Ticket = [u8; 16];
 
 /// What a removal does to a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Mark {
+pub enum Mark {
     Remove = 1,
     /// The record stays, without its references to the removed ones.
     Clear = 2,
@@ -37,36 +37,27 @@ impl Mark {
         layout::mark_key(record, self as u8, key)
     }
 
-    pub(crate) fn is_on(self, rows: &(impl Rows + ?Sized), record: RecordId, key: &[u8]) -> Result<bool, Error> {
+    pub fn is_on(self, rows: &(impl Rows + ?Sized), record: RecordId, key: &[u8]) -> Result<bool, Error> {
         Ok(rows.get(&self.row_key(record, key))?.is_some())
     }
 
     /// Returns the keys of the records of a type that have this mark.
-    pub(crate) fn keys(
-        self,
-        rows: &dyn Rows,
-        record: RecordId,
-    ) -> Result<impl Iterator<Item = Result<Bytes, Error>>, Error> {
+    pub fn keys(self, rows: &dyn Rows, record: RecordId) -> Result<impl Iterator<Item = Result<Bytes, Error>>, Error> {
         let prefix = self.row_key(record, &[]);
         Ok(rows.scan_prefix(&prefix)?.map(move |row| Ok(row?.0.slice(prefix.len()..))))
     }
 
     /// Returns the row that puts this mark on a record, or takes it away.
-    pub(crate) fn row(
-        self,
-        rows: &dyn Rows,
-        (record, key): &(RecordId, Bytes),
-        is_on: bool,
-    ) -> Result<WriteSet, Error> {
+    pub fn row(self, rows: &dyn Rows, (record, key): &(RecordId, Bytes), is_on: bool) -> Result<WriteSet, Error> {
         WriteSet::of_row(rows, self.row_key(*record, key), is_on.then(Bytes::new))
     }
 }
 
 /// The marked records that one step handles, from the last one to the first. Some may have lost their mark since.
-pub(crate) type MarkBatch = Vec<(RecordId, Bytes)>;
+pub type MarkBatch = Vec<(RecordId, Bytes)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum RemovalPhase {
+pub enum RemovalPhase {
     Marking,
     Clearing,
     Sweeping,
@@ -75,18 +66,18 @@ pub(crate) enum RemovalPhase {
 
 /// The progress of the large removal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PendingRemoval {
-    pub(crate) ticket: Ticket,
-    pub(crate) phase: RemovalPhase,
+pub struct PendingRemoval {
+    pub ticket: Ticket,
+    pub phase: RemovalPhase,
     /// The round of its last step.
-    pub(crate) round: u64,
+    pub round: u64,
     /// Each kind of mark has a stack of batches. These are their heights.
     batches_to_remove: u64,
     batches_to_clear: u64,
 }
 
 impl PendingRemoval {
-    pub(crate) fn new(ticket: Ticket, round: u64) -> PendingRemoval {
+    pub fn new(ticket: Ticket, round: u64) -> PendingRemoval {
         PendingRemoval { ticket, phase: RemovalPhase::Marking, round, batches_to_remove: 0, batches_to_clear: 0 }
     }
 
@@ -98,7 +89,7 @@ impl PendingRemoval {
     }
 
     /// Returns the row that puts a batch on its stack.
-    pub(crate) fn push(&mut self, mark: Mark, batch: &[(RecordId, Bytes)]) -> WriteSet {
+    pub fn push(&mut self, mark: Mark, batch: &[(RecordId, Bytes)]) -> WriteSet {
         let mut changes = WriteSet::default();
         if !batch.is_empty() {
             *self.batches(mark) += 1;
@@ -108,7 +99,7 @@ impl PendingRemoval {
     }
 
     /// Returns the newest batch, and the removal of its row. Both are empty if there is none.
-    pub(crate) fn pop(&mut self, rows: &dyn Rows, mark: Mark) -> Result<(MarkBatch, WriteSet), Error> {
+    pub fn pop(&mut self, rows: &dyn Rows, mark: Mark) -> Result<(MarkBatch, WriteSet), Error> {
         let height = self.batches(mark);
         if *height == 0 {
             return Ok(Default::default());
@@ -120,7 +111,7 @@ impl PendingRemoval {
         Ok((batch, WriteSet::of_row(rows, row_key, None)?))
     }
 
-    pub(crate) fn load(rows: &(impl Rows + ?Sized)) -> Result<Option<PendingRemoval>, Error> {
+    pub fn load(rows: &(impl Rows + ?Sized)) -> Result<Option<PendingRemoval>, Error> {
         if !rows.may_have_removal() {
             return Ok(None);
         }
@@ -153,14 +144,14 @@ fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T, Error> {
 
 /// Tells the doomed records of one source of rows from the others.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Doomed {
+pub struct Doomed {
     is_sweeping: bool,
 }
 
 impl Doomed {
     pub(super) const NONE: Doomed = Doomed { is_sweeping: false };
 
-    pub(crate) fn of(rows: &(impl Rows + ?Sized)) -> Result<Doomed, Error> {
+    pub fn of(rows: &(impl Rows + ?Sized)) -> Result<Doomed, Error> {
         let phase = PendingRemoval::load(rows)?.map(|pending| pending.phase);
         Ok(Doomed { is_sweeping: phase == Some(RemovalPhase::Sweeping) })
     }
@@ -169,7 +160,7 @@ impl Doomed {
         self.is_sweeping
     }
 
-    pub(crate) fn contains(self, rows: &(impl Rows + ?Sized), record: RecordId, key: &[u8]) -> Result<bool, Error> {
+    pub fn contains(self, rows: &(impl Rows + ?Sized), record: RecordId, key: &[u8]) -> Result<bool, Error> {
         Ok(self.is_sweeping && Mark::Remove.is_on(rows, record, key)?)
     }
 }

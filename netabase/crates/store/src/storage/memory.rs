@@ -14,7 +14,7 @@ use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
 
 /// Rows in memory, lost when the last handle is dropped.
 #[derive(Default)]
-pub(crate) struct MemoryEngine {
+pub struct MemoryEngine {
     rows: RwLock<OrdMap<Bytes, Bytes>>,
 }
 

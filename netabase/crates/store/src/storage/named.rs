@@ -11,18 +11,18 @@ use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
 
 /// A file of records, and what to do if it is damaged.
 #[derive(Debug)]
-pub(crate) struct NamedFile {
-    pub(crate) path: PathBuf,
-    pub(crate) advice: String,
+pub struct NamedFile {
+    pub path: PathBuf,
+    pub advice: String,
 }
 
 impl NamedFile {
-    pub(crate) fn explain(&self, error: StoreError) -> StoreError {
+    pub fn explain(&self, error: StoreError) -> StoreError {
         let StoreError::Damaged(what) = error else { return error };
         StoreError::Explained(format!("`{}` is damaged ({what}). {}", self.path.display(), self.advice))
     }
 
-    pub(crate) fn wrap(self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
+    pub fn wrap(self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
         Arc::new(NamedEngine { engine: Some(engine), file: Arc::new(self) })
     }
 }

@@ -14,7 +14,7 @@ use crate::collections::SortedMap;
 use crate::schema::RecordId;
 
 /// Greater keys are forgotten with their records. Otherwise one record with `u64::MAX` would use up all numbers for good.
-pub(crate) const KEPT_NUMBER_MAX: u64 = u64::MAX / 2;
+pub const KEPT_NUMBER_MAX: u64 = u64::MAX / 2;
 
 /// Reads a key or a counter as a number.
 pub(crate) fn as_number(bytes: &[u8]) -> Option<u64> {

@@ -33,7 +33,7 @@ const UNLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const MAGIC: [u8; 4] = *b"redb";
 
 /// Opens the file with this name, or creates it.
-pub(crate) async fn open(name: &str) -> Result<RedbEngine> {
+pub async fn open(name: &str) -> Result<RedbEngine> {
     let directory = private_directory().await?;
     let file = lock(&directory, name).await?;
     let marker = format!("{name}.unfinished");

@@ -16,7 +16,7 @@ const REPLACED_BYTES_MAX: usize = 8;
 const STEP_BYTES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Patch(Vec<Step>);
+pub struct Patch(Vec<Step>);
 
 /// Appends new bytes, and then a part of the old ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,14 +27,14 @@ struct Step {
 }
 
 /// The old bytes of one or more patches.
-pub(crate) struct Base {
+pub struct Base {
     bytes: Bytes,
     /// Where each block begins. Small changes do not need it.
     blocks: OnceCell<HashMap<[u8; BLOCK_BYTES], usize>>,
 }
 
 impl Base {
-    pub(crate) fn new(bytes: Bytes) -> Self {
+    pub fn new(bytes: Bytes) -> Self {
         Base { bytes, blocks: OnceCell::new() }
     }
 
@@ -43,7 +43,7 @@ impl Base {
     }
 
     /// Returns the patch that gives these new bytes. `None` if it would take more than about `bytes_max`.
-    pub(crate) fn patch_to(&self, new: &Bytes, bytes_max: usize) -> Option<Patch> {
+    pub fn patch_to(&self, new: &Bytes, bytes_max: usize) -> Option<Patch> {
         let old = &self.bytes[..];
         let (mut steps, mut done, mut at, mut old_end, mut bytes) = (Vec::new(), 0, 0, 0_usize, 0);
         while let Some(block) = new[at..].first_chunk::<BLOCK_BYTES>() {
@@ -99,7 +99,7 @@ impl Patch {
     }
 
     /// Returns the new bytes. `None` if the old ones are too few, or if there would be more than `bytes_max`.
-    pub(crate) fn apply(&self, old: &[u8], bytes_max: usize) -> Option<Bytes> {
+    pub fn apply(&self, old: &[u8], bytes_max: usize) -> Option<Bytes> {
         let (mut parts, mut bytes_left) = (Vec::with_capacity(2 * self.0.len()), bytes_max);
         for Step { inserted, start, length } in &self.0 {
             let copied = old.get(usize::try_from(*start).ok()?..)?.get(..usize::try_from(*length).ok()?)?;

@@ -43,7 +43,7 @@ const PATCH_SHARE: usize = 128;
 const CACHED_MAX: usize = 16;
 const CACHED_BYTES_MAX: usize = 8 << 20;
 
-pub(crate) struct PatchedEngine {
+pub struct PatchedEngine {
     engine: Arc<dyn Engine>,
     /// The prefixes of the keys whose rows are patched, with their changes in the change table.
     prefixes: Vec<Bytes>,
@@ -62,7 +62,7 @@ struct Bases {
 
 impl PatchedEngine {
     /// Wraps an engine. Only one wrapper at a time may write rows that are patched. After a failed write, it must be dropped.
-    pub(crate) fn open(engine: Arc<dyn Engine>, prefixes: Vec<Bytes>) -> Result<Arc<dyn Engine>, StoreError> {
+    pub fn open(engine: Arc<dyn Engine>, prefixes: Vec<Bytes>) -> Result<Arc<dyn Engine>, StoreError> {
         let (snapshot, mut bases) = (engine.snapshot()?, Bases::default());
         for row in snapshot.scan(Bound::Included(&[SPACE_REFERENCE]), Bound::Excluded(&[SPACE_BASE]), false)? {
             let (key, id) = row?;

@@ -15,13 +15,13 @@ const MARKER: u8 = 0;
 
 /// What an upgrade changes. This is plain data, so the old program can read it, too.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UpgradePlan {
+pub struct UpgradePlan {
     pub(crate) rising: Vec<RisingType>,
-    pub(crate) retired: Vec<RecordId>,
+    pub retired: Vec<RecordId>,
 }
 
 impl UpgradePlan {
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.rising.is_empty() && self.retired.is_empty()
     }
 
@@ -48,7 +48,7 @@ pub(crate) struct Constraint {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum UpgradePhase {
+pub enum UpgradePhase {
     Checking,
     /// Puts to the rising types wait, so that the check catches up with them.
     Frozen,
@@ -58,28 +58,28 @@ pub(crate) enum UpgradePhase {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Preparation {
+pub struct Preparation {
     /// Identifies the check of one leader. The next one starts over, since its program may convert in another way.
-    pub(crate) run: u64,
-    pub(crate) plan: UpgradePlan,
-    pub(crate) phase: UpgradePhase,
+    pub run: u64,
+    pub plan: UpgradePlan,
+    pub phase: UpgradePhase,
     /// The last round whose writes `violations` covers. `None` before the first complete check.
-    pub(crate) checked_round: Option<u64>,
-    pub(crate) violations: Vec<Violations>,
+    pub checked_round: Option<u64>,
+    pub violations: Vec<Violations>,
     /// The round in which an operator last asked for a check.
-    pub(crate) requested_round: u64,
+    pub requested_round: u64,
     /// Whether an operator has ended the trial. A violation takes that back.
-    pub(crate) is_approved: bool,
+    pub is_approved: bool,
 }
 
 /// The records of one type that prevent the switch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Violations {
+pub struct Violations {
     /// The stored name of the type.
-    pub(crate) name: String,
-    pub(crate) records: u64,
+    pub name: String,
+    pub records: u64,
     /// The key, the cause and the remedy for the first one.
-    pub(crate) reason: String,
+    pub reason: String,
     /// The records that cause the first one.
     pub(crate) causes: Vec<Cause>,
 }
@@ -110,19 +110,19 @@ impl Violations {
         Ok(true)
     }
 
-    pub(crate) fn to_error(&self) -> Error {
+    pub fn to_error(&self) -> Error {
         Error::ConversionStuck { record: self.name.clone(), records: self.records, reason: self.reason.clone() }
     }
 }
 
 impl Preparation {
     /// Whether the old versions are still in use, and writes must be checked.
-    pub(crate) fn is_checking(&self) -> bool {
+    pub fn is_checking(&self) -> bool {
         matches!(self.phase, UpgradePhase::Checking | UpgradePhase::Frozen)
     }
 
     /// Fails if a record prevents the pending upgrade.
-    pub(crate) fn check_not_stuck(rows: &(impl Rows + ?Sized)) -> Result<(), Error> {
+    pub fn check_not_stuck(rows: &(impl Rows + ?Sized)) -> Result<(), Error> {
         let Some(row) = rows.get(&layout::preparation_key())? else { return Ok(()) };
         for violations in Preparation::decode(&row)?.violations {
             if violations.still_hold(rows)? {
@@ -132,11 +132,11 @@ impl Preparation {
         Ok(())
     }
 
-    pub(crate) fn encode(&self) -> Bytes {
+    pub fn encode(&self) -> Bytes {
         codec::encode(&(MARKER, self)).expect("plain data always encodes").into()
     }
 
-    pub(crate) fn decode(row: &[u8]) -> Result<Preparation, Error> {
+    pub fn decode(row: &[u8]) -> Result<Preparation, Error> {
         match codec::decode(row) {
             Ok((MARKER, preparation)) => Ok(preparation),
             _ => Err(StoreError::Damaged("the state of the schema upgrade is invalid".to_owned()).into_error()),

@@ -22,7 +22,7 @@ const BLOCK_BYTES: usize = 4_096;
 pub(super) const CHECKED_BYTES_MAX: u64 = 256 << 20;
 
 /// Opens a file for reading. A missing file reads like an empty one.
-pub(crate) fn read_file(path: &Path) -> Result<Arc<dyn StorageBackend>, StoreError> {
+pub fn read_file(path: &Path) -> Result<Arc<dyn StorageBackend>, StoreError> {
     match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Arc::new(InMemoryBackend::new())),
         file => Ok(Arc::new(file_backend(file?)?)),
@@ -30,7 +30,7 @@ pub(crate) fn read_file(path: &Path) -> Result<Arc<dyn StorageBackend>, StoreErr
 }
 
 /// Checks the pages of a node's redb file before it is opened, unless that would take long.
-pub(crate) fn check_small_file(file: Arc<dyn StorageBackend>) -> Result<(), StoreError> {
+pub fn check_small_file(file: Arc<dyn StorageBackend>) -> Result<(), StoreError> {
     if !(1..=CHECKED_BYTES_MAX).contains(&file.len()?) {
         return Ok(());
     }
@@ -39,7 +39,7 @@ pub(crate) fn check_small_file(file: Arc<dyn StorageBackend>) -> Result<(), Stor
 
 /// A file that is only read, with the written blocks on top.
 #[derive(Debug)]
-pub(crate) struct ReadOnlyFile(Mutex<State>);
+pub struct ReadOnlyFile(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -52,13 +52,12 @@ struct State {
 }
 
 impl ReadOnlyFile {
-    pub(crate) fn new(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
+    pub fn new(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
         let bytes = file.len()?;
         Ok(ReadOnlyFile(Mutex::new(State { file, file_bytes: bytes, bytes, blocks: BTreeMap::new() })))
     }
 
-    #[cfg(feature = "tools")]
-    pub(crate) fn open(path: &Path) -> Result<Self, StoreError> {
+    pub fn open(path: &Path) -> Result<Self, StoreError> {
         let file = read_file(path)?;
         if file.len()? == 0 {
             // redb would create a database in it.
@@ -68,7 +67,7 @@ impl ReadOnlyFile {
     }
 
     /// Compares every page that is in use with its checksum.
-    pub(crate) fn check_pages(self) -> Result<(), StoreError> {
+    pub fn check_pages(self) -> Result<(), StoreError> {
         open_database(self).map(drop)
     }
 }

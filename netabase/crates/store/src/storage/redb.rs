@@ -23,9 +23,9 @@ use redb::{
     StorageBackend, StorageError, Table, TableDefinition, TableHandle,
 };
 
-pub(crate) use self::newest_commit::prefer_newest_commit;
+pub use self::newest_commit::prefer_newest_commit;
 use self::shared_file::SharedFile;
-pub(crate) use self::unchecked::UncheckedDatabase;
+pub use self::unchecked::UncheckedDatabase;
 use super::catch_panic::{catch_page_panic, catch_panic};
 use super::disk_full::{DiskFullPolicy, OverflowFile};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, is_empty_range};
@@ -42,7 +42,7 @@ const ROW_OVERHEAD_BYTES: usize = 8;
 /// How much memory redb's cache may take: the default for the rows, and less for the log, which is rarely read. redb's
 /// own default is 1 GiB per database. The process may need up to twice as much, because several threads allocate and
 /// free pages.
-pub(crate) const CACHE_BYTES: usize = 64 << 20;
+pub const CACHE_BYTES: usize = 64 << 20;
 const LOG_CACHE_BYTES: usize = 4 << 20;
 
 /// After a smaller write, freeing the replaced pages is not worth two more syncs.
@@ -54,7 +54,7 @@ const ROWS_UNTIL_RUN: usize = 16;
 
 /// Rows in a redb database.
 #[derive(Debug)]
-pub(crate) struct RedbEngine {
+pub struct RedbEngine {
     database: Database,
     file: Arc<dyn StorageBackend>,
     /// How many rows were written since pages were last freed.
@@ -64,13 +64,13 @@ pub(crate) struct RedbEngine {
 }
 
 /// Returns the backend for a file. Fails if another process has the file open.
-pub(crate) fn file_backend(file: File) -> Result<FileBackend, StoreError> {
+pub fn file_backend(file: File) -> Result<FileBackend, StoreError> {
     FileBackend::new(file).map_err(from_database)
 }
 
 /// Opens a database that does not hold rows, and compares every page that is in use with its checksum. By itself, redb
 /// does that only after a crash. Panics on damaged files become errors here, too.
-pub(crate) fn open_database(backend: impl StorageBackend) -> Result<Database, StoreError> {
+pub fn open_database(backend: impl StorageBackend) -> Result<Database, StoreError> {
     // With the default policy, writes to a full disk fail. The wrapper only tells them from failed syncs.
     let file = OverflowFile::new(backend, Arc::default()).paced();
     catch_page_panic(|| {
@@ -82,7 +82,7 @@ pub(crate) fn open_database(backend: impl StorageBackend) -> Result<Database, St
 
 impl RedbEngine {
     /// Opens the database at `path`, or creates it.
-    pub(crate) fn open_file(path: &Path) -> Result<Self, StoreError> {
+    pub fn open_file(path: &Path) -> Result<Self, StoreError> {
         Self::open_backend(open_or_make(path)?)
     }
 
@@ -96,7 +96,6 @@ impl RedbEngine {
     }
 
     /// Like `open_file_with_policy`, for the chunks of the module `spill`. Those are mostly read once, when they are pruned.
-    #[cfg(feature = "paxos")]
     pub(crate) fn open_spill_file(path: &Path, disk_full_policy: &Arc<DiskFullPolicy>) -> Result<Self, StoreError> {
         const SPILL_CACHE_BYTES: usize = 2 << 20;
         Self::open_cached(
@@ -106,12 +105,12 @@ impl RedbEngine {
     }
 
     /// Opens the database in `backend`, or creates it if the backend is empty.
-    pub(crate) fn open_backend(backend: impl StorageBackend) -> Result<Self, StoreError> {
+    pub fn open_backend(backend: impl StorageBackend) -> Result<Self, StoreError> {
         Self::open_cached(backend, CACHE_BYTES)
     }
 
     /// Like `open_backend`, with this cache size.
-    pub(crate) fn open_cached(backend: impl StorageBackend, cache_bytes: usize) -> Result<Self, StoreError> {
+    pub fn open_cached(backend: impl StorageBackend, cache_bytes: usize) -> Result<Self, StoreError> {
         catch_page_panic(|| {
             let file: Arc<dyn StorageBackend> = Arc::new(backend);
             let shared = SharedFile(Arc::clone(&file));
@@ -385,7 +384,7 @@ fn from_redb(error: impl Into<redb::Error>) -> StoreError {
 
 #[cfg(test)]
 mod damage;
-#[cfg(all(test, unix, feature = "client"))]
+#[cfg(all(test, unix))]
 mod growth;
 mod newest_commit;
 mod shared_file;

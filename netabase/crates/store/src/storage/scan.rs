@@ -14,7 +14,7 @@ use super::view::{Layers, Overlay, OverlayKey, Pending};
 use crate::Error;
 
 /// Rows in key order, or in reverse. Ends after the first error.
-pub(crate) struct Scan<'a> {
+pub struct Scan<'a> {
     /// The rows of the round that is being applied, `active`, and `flushing`: the uppermost layer first.
     overlays: [Option<Cursor<'a>>; 3],
     base: Option<engine::Rows<'a>>,

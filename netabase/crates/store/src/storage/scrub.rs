@@ -24,7 +24,7 @@ use crate::system::is_bad_sector;
 
 /// An engine whose rows can be checked in steps.
 #[derive(Debug)]
-pub(crate) struct ScrubbedEngine {
+pub struct ScrubbedEngine {
     engine: Arc<dyn Engine>,
     /// `None` between passes. Writes and steps take turns with this lock.
     pass: Mutex<Option<Pass>>,
@@ -42,7 +42,7 @@ struct Pass {
 
 /// The state of a pass after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scrubbed {
+pub enum Scrubbed {
     Partly,
     Completely,
 }
@@ -58,7 +58,7 @@ impl ScrubbedEngine {
     }
 
     /// Returns whether a step has found damage.
-    pub(crate) fn has_found_damage(&self) -> bool {
+    pub fn has_found_damage(&self) -> bool {
         self.has_found_damage.load(Ordering::Relaxed)
     }
 
@@ -66,7 +66,7 @@ impl ScrubbedEngine {
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if the rows do not match their checksum, or cannot be decoded.
-    pub(crate) fn step(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {
+    pub fn step(&self, bytes_max: u64) -> Result<Scrubbed, StoreError> {
         let step = self.check_next(bytes_max).map_err(|error| match error {
             StoreError::Io(error) if is_bad_sector(&error) => StoreError::Damaged(error.to_string()),
             other => other.of_own_file(),
@@ -150,12 +150,10 @@ impl Engine for ScrubbedEngine {
         Ok(())
     }
 
-    #[cfg(feature = "paxos")]
     fn can_spill(&self) -> bool {
         self.engine.can_spill()
     }
 
-    #[cfg(feature = "paxos")]
     fn spill(&self, rows: &[(Bytes, Bytes)]) -> Result<bool, StoreError> {
         self.engine.spill(rows)
     }

@@ -12,10 +12,11 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-pub(crate) use self::groups::{Group, groups, groups_of_values};
-pub(crate) use self::mixed::MixedIndex;
+pub use self::groups::{Group, groups, groups_of_values};
+pub use self::mixed::MixedIndex;
 use self::mixed::PlanRows;
-pub(crate) use self::pages::{PAGE_BYTES, PAGE_ROWS, PAGE_SKIPPED_MAX, PageKeys, Pages};
+pub(crate) use self::pages::PAGE_SKIPPED_MAX;
+pub use self::pages::{PAGE_BYTES, PAGE_ROWS, PageKeys, Pages};
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
 use super::layout;
@@ -31,20 +32,20 @@ const REMEMBERED_BYTES_MIN: usize = 512;
 
 /// A record that a plan selected, in encoded form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
-    pub(crate) key: Bytes,
+pub struct Row {
+    pub key: Bytes,
     /// The index key under which the record was found; `None` if the plan does not use an index.
-    pub(crate) index_key: Option<Bytes>,
+    pub index_key: Option<Bytes>,
     /// The round of the record's last write.
-    pub(crate) round: u64,
+    pub round: u64,
     /// The stored value, as `Record::__decode` expects it.
-    pub(crate) value: Bytes,
+    pub value: Bytes,
 }
 
 impl Row {
     /// The position after which the plan continues once it has returned this row. It is the position of the row,
     /// because the record may have moved or been removed by then.
-    pub(crate) fn place(&self) -> After {
+    pub fn place(&self) -> After {
         let key = self.key.to_vec();
         match &self.index_key {
             None => After::Key(key),
@@ -54,7 +55,7 @@ impl Row {
 }
 
 /// Queries by plan on any source of rows: a view, a round that is being applied, a transaction.
-pub(crate) trait RowsExt: Rows {
+pub trait RowsExt: Rows {
     /// Returns the record under `key` and the round of its last write; `None` if there is none or it has expired.
     /// `vtable` is that of the record type.
     fn record(&self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
@@ -250,7 +251,7 @@ fn expiry_row(row_key: &Bytes, row_value: &[u8]) -> Result<(u64, Bytes), Error> 
     expiry.ok_or_else(|| damaged("a row of the expiry index is invalid"))
 }
 
-pub(crate) fn not_in_index(vtable: &RecordVtable) -> Error {
+pub fn not_in_index(vtable: &RecordVtable) -> Error {
     let reason = format!(
         "no `{}` with this key is in the index now, so the query cannot continue after it: use `after_record(&last)`",
         vtable.name
@@ -258,13 +259,13 @@ pub(crate) fn not_in_index(vtable: &RecordVtable) -> Error {
     Error::InvalidCall { call: "after", reason }
 }
 
-pub(crate) fn not_ready(vtable: &RecordVtable, index: IndexId) -> Error {
+pub fn not_ready(vtable: &RecordVtable, index: IndexId) -> Error {
     let name = vtable.newest_with_index(index).and_then(|vtable| vtable.index(index)).map_or("?", |index| index.name);
     Error::IndexNotReady { record: vtable.name.to_owned(), index: name.to_owned() }
 }
 
 /// The records that a plan selects. Ends after the first error.
-pub(crate) struct Select<'a, R: ?Sized> {
+pub struct Select<'a, R: ?Sized> {
     source: &'a R,
     rows: PlanRows<'a, R>,
     record: RecordId,
@@ -299,7 +300,7 @@ impl<R: Rows + ?Sized> Select<'_, R> {
     }
 
     /// The position after which to continue, if the query ended because of that limit.
-    pub(crate) fn cut(&self) -> Option<&After> {
+    pub fn cut(&self) -> Option<&After> {
         self.cut.as_ref()
     }
 
@@ -381,7 +382,7 @@ impl<R: Rows + ?Sized> Iterator for Select<'_, R> {
 }
 
 /// The bounds of a scan.
-pub(crate) type RowBounds = (Bound<Bytes>, Bound<Bytes>);
+pub type RowBounds = (Bound<Bytes>, Bound<Bytes>);
 
 fn record_bounds(plan: &Plan) -> RowBounds {
     let prefix = layout::record_prefix(plan.record);

@@ -33,7 +33,7 @@ use super::select::as_slice;
 use crate::sync::lock;
 
 /// Rows in a sled database.
-pub(crate) struct SledEngine {
+pub struct SledEngine {
     directory: Arc<SledDirectory>,
     /// Whether a write has failed. It is locked during a write.
     ///
@@ -51,7 +51,7 @@ impl fmt::Debug for SledEngine {
 
 impl SledEngine {
     /// Opens the store in the directory at `path`, or creates it.
-    pub(crate) fn open_directory(path: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
+    pub fn open_directory(path: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let directory = Arc::new(SledDirectory::open(path, cache_bytes)?);
         Ok(SledEngine { directory, has_failed: Mutex::default(), now: RwLock::default() })
     }

@@ -31,8 +31,10 @@ use super::layout;
 use crate::schema::codec;
 use crate::sync::lock;
 
+const LOG_TARGET: &str = "netabase::storage::spill";
+
 /// The file of the chunks.
-pub(crate) trait SpillFile: Send + Sync + Debug {
+pub trait SpillFile: Send + Sync + Debug {
     /// Opens the file, or creates it with a durable name.
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError>;
     fn remove(&self) -> Result<(), StoreError>;
@@ -48,7 +50,7 @@ struct LastRow {
 
 /// An engine, and the chunks that belong to it.
 #[derive(Debug)]
-pub(crate) struct SpillingEngine {
+pub struct SpillingEngine {
     engine: Arc<dyn Engine>,
     file: Box<dyn SpillFile>,
     state: Mutex<Option<Spilled>>,
@@ -61,7 +63,7 @@ struct Spilled {
 }
 
 impl SpillingEngine {
-    pub(crate) fn open(engine: Arc<dyn Engine>, file: Box<dyn SpillFile>) -> Result<Arc<dyn Engine>, StoreError> {
+    pub fn open(engine: Arc<dyn Engine>, file: Box<dyn SpillFile>) -> Result<Arc<dyn Engine>, StoreError> {
         let snapshot = engine.snapshot()?;
         let last = snapshot.get(&layout::meta_key(layout::META_SPILLED))?;
         let last = last.map(|row| codec::decode(&row)).transpose();
@@ -97,7 +99,10 @@ fn open_chunks(file: &dyn SpillFile, last: LastRow, floor: Floor) -> Result<Opti
     match opened {
         Ok(None) | Err(StoreError::Damaged(_) | StoreError::Foreign(_)) => {
             let round = last.position.round;
-            tracing::warn!(round, "`changes.redb` is missing or damaged: watches cannot resume from before this round");
+            tracing::warn!(
+                target: LOG_TARGET,
+                round, "`changes.redb` is missing or damaged: watches cannot resume from before this round"
+            );
             Ok(None)
         }
         opened => opened,
@@ -150,7 +155,7 @@ impl Engine for SpillingEngine {
             None => match self.file.open() {
                 Ok(chunks) => (chunks, Bytes::new()),
                 Err(error) => {
-                    tracing::debug!(%error, "`changes.redb` cannot be created");
+                    tracing::debug!(target: LOG_TARGET, %error, "`changes.redb` cannot be created");
                     return Ok(false);
                 }
             },

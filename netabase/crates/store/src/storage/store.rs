@@ -9,13 +9,11 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-#[cfg(feature = "client")]
 use super::archive::DurableState;
 use super::changes::{CHANGE_BYTES_MAX, ChangeTable};
 use super::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed};
 use super::engine::{Engine, Snapshot, StoreError};
 use super::flush::{Flush, FlushDone, RetiredRows};
-#[cfg(feature = "paxos")]
 use super::flush::{Spill, SpillDone};
 use super::layout::{ROUND_MAX, applied_row};
 use super::scrub::ScrubbedEngine;
@@ -25,7 +23,7 @@ use super::{PatchedEngine, layout};
 use crate::Error;
 
 /// Rows in an engine, with the applied rounds on top.
-pub(crate) struct Store {
+pub struct Store {
     engine: Arc<ScrubbedEngine>,
     views: Views,
     changes: ChangeTable,
@@ -41,13 +39,13 @@ pub(crate) struct Store {
 
 impl Store {
     /// Opens the store in an engine. An empty engine becomes a store at round 0.
-    pub(crate) fn open(engine: Arc<dyn Engine>) -> Result<Store, Error> {
+    pub fn open(engine: Arc<dyn Engine>) -> Result<Store, Error> {
         Store::open_with(engine, CHANGE_BYTES_MAX)
     }
 
     /// Opens the store with another size limit for the change table. All nodes need the same limit, because they must
     /// prune the same rounds. With 0 there is no change table, and nothing can be watched.
-    pub(crate) fn open_with(engine: Arc<dyn Engine>, change_bytes_max: u64) -> Result<Store, Error> {
+    pub fn open_with(engine: Arc<dyn Engine>, change_bytes_max: u64) -> Result<Store, Error> {
         let engine = PatchedEngine::open_if_needed(engine).map_err(StoreError::into_error)?;
         let base = snapshot_or_create(&*engine).map_err(StoreError::into_error)?;
         let (applied, sum) = read_applied_state(&*base).map_err(StoreError::into_error)?;
@@ -70,12 +68,12 @@ impl Store {
         })
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub fn view(&self) -> View {
         self.views.view()
     }
 
     /// Returns a view without the rounds that are not durable yet.
-    pub(crate) fn durable_view(&self) -> View {
+    pub fn durable_view(&self) -> View {
         let (base, keep_alive) = (Arc::clone(&self.durable_base), Arc::clone(&self.views.read().layers.keep_alive));
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive };
         let has_removal = !matches!(layers.get(layout::REMOVAL_KEY), Ok(None));
@@ -83,53 +81,52 @@ impl Store {
         View { layers, has_removal, corrections, applied: self.durable, sum: self.durable_sum, taken_at_ms: None }
     }
 
-    pub(crate) fn views(&self) -> Views {
+    pub fn views(&self) -> Views {
         self.views.clone()
     }
 
     /// Returns the engine, to check its rows. The handle does not keep the file open.
-    pub(crate) fn scrubbed(&self) -> Weak<ScrubbedEngine> {
+    pub fn scrubbed(&self) -> Weak<ScrubbedEngine> {
         Arc::downgrade(&self.engine)
     }
 
     /// Returns the checksum of the rows as of the last installed round.
-    pub(crate) fn sum(&self) -> Sum {
+    pub fn sum(&self) -> Sum {
         self.views.read().sum
     }
 
     /// Returns the last installed round.
-    pub(crate) fn applied(&self) -> u64 {
+    pub fn applied(&self) -> u64 {
         self.views.read().applied
     }
 
     /// Returns the round that a restart finds.
-    pub(crate) fn durable_round(&self) -> u64 {
+    pub fn durable_round(&self) -> u64 {
         self.durable
     }
 
     /// Approximate memory of the rounds that are not durable yet. Callers use it to decide when to flush.
-    pub(crate) fn overlay_bytes(&self) -> usize {
+    pub fn overlay_bytes(&self) -> usize {
         self.unflushed.memory + self.flushing_bytes
     }
 
-    #[cfg(feature = "paxos")]
-    pub(crate) fn unflushed(&self) -> Unflushed {
+    pub fn unflushed(&self) -> Unflushed {
         self.unflushed
     }
 
     /// Starts a new round. Readers see nothing of it before it is installed. Dropping the draft discards it.
-    pub(crate) fn draft(&mut self) -> Draft<'_> {
+    pub fn draft(&mut self) -> Draft<'_> {
         Draft::new(&self.views, &mut self.changes, &mut self.unflushed, self.keeps_removed_numbers)
     }
 
     /// Sets whether later rounds raise the counter of a record type to the keys that they remove.
-    pub(crate) fn keep_removed_numbers(&mut self, keeps: bool) {
+    pub fn keep_removed_numbers(&mut self, keeps: bool) {
         self.keeps_removed_numbers = keeps;
     }
 
     /// Moves the rounds that are applied but not durable into a flush. Returns `None` if there is nothing to do or a
     /// flush is running. The flush may hold no rows, if the engine awaits a write.
-    pub(crate) fn begin_flush(&mut self) -> Option<Flush> {
+    pub fn begin_flush(&mut self) -> Option<Flush> {
         let mut newest = self.views.write();
         let due = newest.applied != self.durable || self.engine.awaits_write();
         if !due || newest.layers.flushing.is_some() {
@@ -143,7 +140,7 @@ impl Store {
 
     /// Lets readers find the flushed rows in the engine. Drop the returned value on another thread, because it may be
     /// the last handle to a large map.
-    pub(crate) fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
+    pub fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
         let FlushDone { base, round, sum } = done;
         let mut newest = self.views.write();
         let Some(flushed) = newest.layers.flushing.take() else {
@@ -158,8 +155,7 @@ impl Store {
 
     /// Returns the change rows that are in memory, if the engine can store them ahead of their rounds. No flush may run until
     /// `end_spill`.
-    #[cfg(feature = "paxos")]
-    pub(crate) fn begin_spill(&mut self) -> Option<Spill> {
+    pub fn begin_spill(&mut self) -> Option<Spill> {
         let newest = self.views.read();
         if newest.layers.flushing.is_some() || !self.engine.can_spill() {
             return None;
@@ -172,8 +168,7 @@ impl Store {
     }
 
     /// Lets readers find the spilled rows in the engine.
-    #[cfg(feature = "paxos")]
-    pub(crate) fn end_spill(&mut self, SpillDone { base, rows }: SpillDone) {
+    pub fn end_spill(&mut self, SpillDone { base, rows }: SpillDone) {
         let mut newest = self.views.write();
         newest.layers.base = base;
         for (key, row) in rows {
@@ -187,7 +182,7 @@ impl Store {
     }
 
     /// Call this after a failed flush: readers return to the last durable round.
-    pub(crate) fn discard_flush(&mut self) {
+    pub fn discard_flush(&mut self) {
         let mut newest = self.views.write();
         (newest.layers.active, newest.layers.flushing) = (Overlay::new(), None);
         newest.layers.base = Arc::clone(&self.durable_base);
@@ -197,15 +192,14 @@ impl Store {
     }
 
     /// Returns the rows as a restart would find them.
-    #[cfg(feature = "client")]
-    pub(crate) fn durable_state(&self) -> DurableState {
+    pub fn durable_state(&self) -> DurableState {
         let newest = self.views.read();
         DurableState::new(Arc::clone(&self.durable_base), self.durable, Arc::clone(&newest.layers.keep_alive))
     }
 
     /// Replaces this store by another one of a later round. Existing `Views` then return views of the new store. Must
     /// not be called during a flush, which could not be ended any more. Drop the returned view on another thread.
-    pub(crate) fn replace_with(&mut self, next: Store) -> View {
+    pub fn replace_with(&mut self, next: Store) -> View {
         debug_assert!(next.applied() >= self.applied(), "readers never return to an earlier round");
         let views = self.views.clone();
         let newest = next.views.read().clone();
@@ -217,18 +211,18 @@ impl Store {
     }
 
     /// Returns a meta row as it is in the engine.
-    pub(crate) fn meta(&self, name: &str) -> Result<Option<Bytes>, Error> {
+    pub fn meta(&self, name: &str) -> Result<Option<Bytes>, Error> {
         self.views.read().layers.base.get(&layout::meta_key(name)).map_err(StoreError::into_error)
     }
 
     /// Writes a meta row durably. Only for use while the store is being opened; must not be called during a flush.
-    pub(crate) fn set_meta(&mut self, name: &str, value: Bytes) -> Result<(), Error> {
+    pub fn set_meta(&mut self, name: &str, value: Bytes) -> Result<(), Error> {
         self.write_rows_at_open(vec![(layout::meta_key(name), Some(value))])
     }
 
     /// Writes rows that are not part of the checksum, durably. Only for use while the store is being opened; must not
     /// be called during a flush.
-    pub(crate) fn write_rows_at_open(&mut self, rows: Vec<(Bytes, Option<Bytes>)>) -> Result<(), Error> {
+    pub fn write_rows_at_open(&mut self, rows: Vec<(Bytes, Option<Bytes>)>) -> Result<(), Error> {
         self.engine.write(&mut rows.into_iter(), true).map_err(StoreError::into_error)?;
         self.durable_base = self.engine.snapshot().map_err(StoreError::into_error)?;
         self.views.write().layers.base = Arc::clone(&self.durable_base);

@@ -28,16 +28,16 @@ const BYTES: usize = 16;
 
 /// The checksum of some rows, or the difference that a write makes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Sum(u128);
+pub struct Sum(u128);
 
 impl Sum {
     /// Adds a row.
-    pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
+    pub fn add(&mut self, key: &[u8], value: &[u8]) {
         self.join(of_row(key, value));
     }
 
     /// Removes a row.
-    pub(crate) fn subtract(&mut self, key: &[u8], value: &[u8]) {
+    pub fn subtract(&mut self, key: &[u8], value: &[u8]) {
         self.join(of_row(key, value).negated());
     }
 
@@ -52,14 +52,14 @@ impl Sum {
     }
 
     /// Whether the checksum covers this row.
-    pub(crate) fn covers(row_key: &[u8]) -> bool {
+    pub fn covers(row_key: &[u8]) -> bool {
         row_key.first().is_some_and(|space| {
             *space < layout::SPACE_SESSION || matches!(*space, layout::SPACE_ROSTER | layout::SPACE_CLOCK)
         })
     }
 
     /// Computes the checksum of a view. Reads all rows, or stops when `is_wanted` returns false.
-    pub(crate) fn of_view(view: &View, is_wanted: &dyn Fn() -> bool) -> Result<Sum, Error> {
+    pub fn of_view(view: &View, is_wanted: &dyn Fn() -> bool) -> Result<Sum, Error> {
         let mut sum = Sum::default();
         let upper = [layout::SPACE_SESSION];
         for row in view.scan(Bound::Unbounded, Bound::Excluded(&upper), false)?.take_while(|_| is_wanted()) {
@@ -74,14 +74,14 @@ impl Sum {
     }
 
     /// Returns the checksum that was stored with an engine's rows.
-    pub(crate) fn stored(base: &dyn Snapshot) -> Result<Sum, StoreError> {
+    pub fn stored(base: &dyn Snapshot) -> Result<Sum, StoreError> {
         let row = base.get(&layout::meta_key(layout::META_SUM))?;
         let sum = row.as_deref().and_then(Sum::decoded);
         sum.ok_or_else(|| StoreError::Damaged("the checksum of its rows is missing or invalid".to_owned()))
     }
 
     /// Returns the row that stores this checksum.
-    pub(crate) fn row(self) -> (Bytes, Option<Bytes>) {
+    pub fn row(self) -> (Bytes, Option<Bytes>) {
         (layout::meta_key(layout::META_SUM), Some(Bytes::copy_from_slice(&self.0.to_be_bytes())))
     }
 

@@ -66,7 +66,7 @@ impl Borrow<[u8]> for OverlayKey {
 pub(super) type Pending = BTreeMap<Bytes, Option<Bytes>>;
 
 /// A source of rows: a view, or a round that is being applied.
-pub(crate) trait Rows {
+pub trait Rows {
     /// The time of the read: records that have expired by then are hidden. `None` if every row is visible, as it must
     /// be when `apply` reads, because all nodes have to read the same rows.
     fn read_at_ms(&self) -> Option<u64> {
@@ -140,7 +140,7 @@ impl Rows for Layers {
 /// engine's file keeps the pages of the snapshot. Long-lived readers should therefore take a newer view from time to
 /// time.
 #[derive(Clone)]
-pub(crate) struct View {
+pub struct View {
     pub(super) layers: Layers,
     pub(super) applied: u64,
     pub(super) sum: Sum,
@@ -152,12 +152,12 @@ pub(crate) struct View {
 
 impl View {
     /// The last round whose writes are in this view.
-    pub(crate) fn applied(&self) -> u64 {
+    pub fn applied(&self) -> u64 {
         self.applied
     }
 
     /// The checksum of the rows, which the writes kept up to date.
-    pub(crate) fn sum(&self) -> Sum {
+    pub fn sum(&self) -> Sum {
         self.sum
     }
 }
@@ -196,22 +196,22 @@ impl fmt::Debug for View {
 /// handle to its overlay, so a round is added in place. With a second handle, such as a published copy, every round
 /// would have to copy the tree nodes that it changes, which costs 20 µs per put.
 #[derive(Clone)]
-pub(crate) struct Views {
+pub struct Views {
     newest: Arc<RwLock<View>>,
 }
 
 impl Views {
-    pub(crate) fn new(view: View) -> Self {
+    pub fn new(view: View) -> Self {
         Views { newest: Arc::new(RwLock::new(view)) }
     }
 
     /// Returns the newest view: everything up to the last applied round, without the records that have expired by now.
-    pub(crate) fn view(&self) -> View {
+    pub fn view(&self) -> View {
         View { taken_at_ms: Some(clock::now_ms()), ..self.read().clone() }
     }
 
     /// Replaces the view that readers get.
-    pub(crate) fn replace(&self, view: View) {
+    pub fn replace(&self, view: View) {
         let before = std::mem::replace(&mut *self.write(), view);
         // This may close a snapshot of the engine, without the lock.
         drop(before);

@@ -95,20 +95,20 @@ struct Faults {
 /// Lets this many more changes succeed on the disks that share it. All later changes fail, as after a power cut at that
 /// moment.
 #[derive(Clone, Debug)]
-pub(crate) struct Fuse(Arc<AtomicU64>);
+pub struct Fuse(Arc<AtomicU64>);
 
 impl Fuse {
     /// Creates a fuse that lets this many changes succeed.
-    pub(crate) fn of(changes: u64) -> Self {
+    pub fn of(changes: u64) -> Self {
         Fuse(Arc::new(AtomicU64::new(changes)))
     }
 
     /// Returns how many more changes succeed.
-    pub(crate) fn left(&self) -> u64 {
+    pub fn left(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn burn(&self) -> io::Result<()> {
+    pub fn burn(&self) -> io::Result<()> {
         let burnt = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         burnt.map(drop).map_err(|_| io::Error::other("the power of this disk was cut by its fuse"))
     }
@@ -145,41 +145,6 @@ impl ForgetfulDisk {
         ForgetfulDisk { period: state.period, ..self.clone() }
     }
 
-    /// Returns another disk with the same content, like a copy of its files.
-    #[cfg(feature = "paxos")]
-    pub(crate) fn copy(&self) -> ForgetfulDisk {
-        let copy = ForgetfulDisk::new();
-        copy.lock().files = self.lock().files.clone();
-        copy
-    }
-
-    /// Returns the content of its file.
-    #[cfg(feature = "paxos")]
-    pub(crate) fn bytes(&self) -> Vec<u8> {
-        let image = &self.lock().files[self.file];
-        let mut bytes = vec![0; image.len() as usize];
-        image.read(0, &mut bytes).expect("the buffer has the length of the file");
-        bytes
-    }
-
-    /// Replaces the content of its file durably, whatever faults the disk has.
-    #[cfg(feature = "paxos")]
-    pub(crate) fn set_bytes(&self, bytes: &[u8]) {
-        self.lock().files[self.file] = Image::of(bytes);
-    }
-
-    /// Returns the handle of the second file on this disk.
-    #[cfg(feature = "paxos")]
-    pub(crate) fn journal(&self) -> ForgetfulDisk {
-        ForgetfulDisk { file: 1, ..self.clone() }
-    }
-
-    #[cfg(feature = "paxos")]
-    pub(crate) fn open_log(&self) -> Result<crate::consensus::LogFiles, crate::storage::StoreError> {
-        let database = crate::storage::open_database(self.clone())?;
-        Ok(crate::consensus::LogFiles { database, journal: Arc::new(self.journal()) })
-    }
-
     /// Makes every write fail with an I/O error, without any effect; `false` ends this.
     pub fn fail_writes(&self, fail: bool) {
         self.lock().faults.fail_writes = fail;
@@ -191,11 +156,6 @@ impl ForgetfulDisk {
     /// loses them unless they are written again.
     pub fn fail_syncs(&self, fail: bool) {
         self.fail_syncs_with(fail.then_some(io::ErrorKind::Other));
-    }
-
-    /// The same with this kind of error. NFS and thinly provisioned volumes report a lack of space only at the sync.
-    pub(crate) fn fail_syncs_with(&self, kind: Option<io::ErrorKind>) {
-        self.lock().faults.fail_syncs = kind;
     }
 
     /// Makes every sync wait; `false` lets them all continue.
@@ -216,11 +176,6 @@ impl ForgetfulDisk {
     /// As with a sparse file, extending the file needs no space, but writing to it does.
     pub fn limit_bytes(&self, bytes_max: Option<u64>) {
         self.lock().faults.bytes_max = bytes_max;
-    }
-
-    /// Shares this fuse from now on; `None` removes it.
-    pub(crate) fn set_fuse(&self, fuse: Option<Fuse>) {
-        self.lock().faults.fuse = fuse;
     }
 
     /// Returns how many syncs returned `Ok`, including the ignored ones.
@@ -266,6 +221,59 @@ impl ForgetfulDisk {
         } else {
             Err(io::Error::other("the power of this disk was cut after it was opened"))
         }
+    }
+}
+
+/// The methods of [`ForgetfulDisk`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait ForgetfulDiskInternal: Sized {
+    /// Returns another disk with the same content, like a copy of its files.
+    fn copy(&self) -> ForgetfulDisk;
+
+    /// Returns the content of its file.
+    fn bytes(&self) -> Vec<u8>;
+
+    /// Replaces the content of its file durably, whatever faults the disk has.
+    fn set_bytes(&self, bytes: &[u8]);
+
+    /// Returns the handle of the second file on this disk.
+    fn journal(&self) -> ForgetfulDisk;
+
+    /// The same with this kind of error. NFS and thinly provisioned volumes report a lack of space only at the sync.
+    fn fail_syncs_with(&self, kind: Option<io::ErrorKind>);
+
+    /// Shares this fuse from now on; `None` removes it.
+    fn set_fuse(&self, fuse: Option<Fuse>);
+}
+
+impl ForgetfulDiskInternal for ForgetfulDisk {
+    fn copy(&self) -> ForgetfulDisk {
+        let copy = ForgetfulDisk::new();
+        copy.lock().files = self.lock().files.clone();
+        copy
+    }
+
+    fn bytes(&self) -> Vec<u8> {
+        let image = &self.lock().files[self.file];
+        let mut bytes = vec![0; image.len() as usize];
+        image.read(0, &mut bytes).expect("the buffer has the length of the file");
+        bytes
+    }
+
+    fn set_bytes(&self, bytes: &[u8]) {
+        self.lock().files[self.file] = Image::of(bytes);
+    }
+
+    fn journal(&self) -> ForgetfulDisk {
+        ForgetfulDisk { file: 1, ..self.clone() }
+    }
+
+    fn fail_syncs_with(&self, kind: Option<io::ErrorKind>) {
+        self.lock().faults.fail_syncs = kind;
+    }
+
+    fn set_fuse(&self, fuse: Option<Fuse>) {
+        self.lock().faults.fuse = fuse;
     }
 }
 

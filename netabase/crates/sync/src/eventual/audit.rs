@@ -43,7 +43,7 @@ use crate::error::{Error, Result};
 use crate::network::{Reply, RequestError};
 use crate::storage::View;
 
-/// The result of an audit of the eventually consistent records. Returned by [`Netabase::audit`](crate::Netabase::audit).
+/// The result of an audit of the eventually consistent records. Returned by `Netabase::audit`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Audit {

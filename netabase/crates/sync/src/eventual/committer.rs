@@ -24,7 +24,6 @@ use super::scopes::Waiters;
 use crate::command::{Applied, Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
-#[cfg(feature = "client")]
 use crate::machine::DurableState;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Plan, RecordVtable};
@@ -32,6 +31,8 @@ use crate::storage::{Engine, FlushDone, View, Views};
 use crate::tasks::time::{self, Instant};
 use crate::tasks::{self, Thread, spawn_blocking};
 use crate::timing::Histogram;
+
+const LOG_TARGET: &str = "netabase::eventual::committer";
 
 /// The maximum number of requests that wait for the thread.
 const QUEUE_MAX: usize = 1_024;
@@ -46,13 +47,13 @@ const FOLD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The copy, for the handle and the exchange. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct EventualRecords {
+pub struct EventualRecords {
     copy: ClusterId,
     catalog: Catalog,
     views: Views,
-    pub(crate) scrubbed: std::sync::Weak<crate::storage::ScrubbedEngine>,
+    pub scrubbed: std::sync::Weak<crate::storage::ScrubbedEngine>,
     /// Whether a write was damaged when it was read for another node.
-    pub(crate) has_read_damage: watch::Sender<bool>,
+    pub has_read_damage: watch::Sender<bool>,
     /// Delivers changes to watchers; closed when the thread ends.
     hub: Arc<Hub>,
     requests: mpsc::Sender<Request>,
@@ -62,7 +63,7 @@ pub(crate) struct EventualRecords {
     /// The requests of devices that wait for durable writes.
     pub(super) waiters: Arc<Waiters>,
     /// The durations of the writes of this node and of its clients.
-    pub(crate) writes: Arc<Histogram>,
+    pub writes: Arc<Histogram>,
 }
 
 /// Returns why no write may be stored at the moment, if there is a reason.
@@ -86,12 +87,12 @@ pub(super) type PushResult = Result<Result<bool, RefusedRow>>;
 
 impl EventualRecords {
     /// Returns the newest view of the records.
-    pub(crate) fn view(&self) -> View {
+    pub fn view(&self) -> View {
         self.views.view()
     }
 
     /// Returns whether a fetch or the check in the background has found damaged rows.
-    pub(crate) fn is_damaged(&self) -> bool {
+    pub fn is_damaged(&self) -> bool {
         *self.has_read_damage.borrow() || self.scrubbed.upgrade().is_some_and(|engine| engine.has_found_damage())
     }
 
@@ -103,22 +104,22 @@ impl EventualRecords {
     }
 
     /// Returns the random id of this copy, which cursors of watches contain.
-    pub(crate) fn copy(&self) -> ClusterId {
+    pub fn copy(&self) -> ClusterId {
         self.copy
     }
 
-    pub(crate) fn hub(&self) -> &Arc<Hub> {
+    pub fn hub(&self) -> &Arc<Hub> {
         &self.hub
     }
 
-    pub(crate) fn catalog(&self) -> &Catalog {
+    pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
     /// Stores or removes a record. Returns when that is durable here. With `replaced`, this must still be the stored value.
     /// Otherwise changes nothing and returns `None`. With a request id, does this once: repetitions change nothing and return the
     /// outcome of the first call.
-    pub(crate) async fn write(
+    pub async fn write(
         &self,
         request: Option<RequestId>,
         replaced: Option<Bytes>,
@@ -128,7 +129,7 @@ impl EventualRecords {
     }
 
     /// Like [`write`](Self::write), if the rights of a user allow it.
-    pub(crate) async fn write_as(
+    pub async fn write_as(
         &self,
         rights: Rights,
         request: Option<RequestId>,
@@ -150,7 +151,7 @@ impl EventualRecords {
     }
 
     /// Makes a step of a removal by query: see [`Batch::remove_selected`].
-    pub(crate) async fn remove_selected(
+    pub async fn remove_selected(
         &self,
         rights: Rights,
         plan: Plan,
@@ -162,8 +163,7 @@ impl EventualRecords {
     }
 
     /// Stores a meta row.
-    #[cfg(feature = "client")]
-    pub(crate) async fn put_meta(&self, name: &'static str, value: Bytes) -> Result<()> {
+    pub async fn put_meta(&self, name: &'static str, value: Bytes) -> Result<()> {
         let put = move |batch: &mut Batch<'_>| {
             batch.put_meta(name, value);
             Ok(())
@@ -210,29 +210,27 @@ impl EventualRecords {
     }
 
     /// Returns how many records need another program.
-    pub(crate) fn unread(&self) -> Result<u64> {
+    pub fn unread(&self) -> Result<u64> {
         load_unread(&self.view())
     }
 
     /// Returns the durable rows, for a backup.
-    #[cfg(feature = "client")]
-    pub(crate) fn durable_state(&self) -> DurableState {
+    pub fn durable_state(&self) -> DurableState {
         self.durable_view().durable_state()
     }
 
     /// Opens the records of a restored backup once, so that an error shows before a node uses them.
-    #[cfg(feature = "client")]
-    pub(crate) fn check(engine: Arc<dyn Engine>, catalog: &Catalog) -> Result<()> {
+    pub fn check(engine: Arc<dyn Engine>, catalog: &Catalog) -> Result<()> {
         LocalCopy::open(engine, catalog, usize::MAX).map(drop)
     }
 
     /// Returns a hash of all records.
-    pub(crate) fn content_hash(&self) -> Result<[u8; 32]> {
+    pub fn content_hash(&self) -> Result<[u8; 32]> {
         content_hash::of(&self.view())
     }
 
     /// Returns the newest view without the rows that a power cut could undo.
-    pub(crate) fn durable_view(&self) -> View {
+    pub fn durable_view(&self) -> View {
         self.durable.view()
     }
 
@@ -322,7 +320,7 @@ impl Committer {
         let thread = tasks::spawn_thread("netabase-commits", async move || {
             let failure = thread.run(queue, closed).await.err();
             if let Some(error) = &failure {
-                tracing::error!(%error, "eventually consistent records can no longer be written");
+                tracing::error!(target: LOG_TARGET, %error, "eventually consistent records can no longer be written");
             }
             hub_to_close.close(failure.as_ref());
         })?;

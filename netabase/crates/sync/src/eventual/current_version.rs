@@ -13,7 +13,7 @@ impl EventualRecords {
     /// `None` if the record was removed. Returns nothing if this program cannot read the record, or has never received it.
     ///
     /// Changes to merged fields do not raise the number.
-    pub(crate) fn current_version(&self, record: RecordId, key: &[u8]) -> Result<Option<(u128, Option<Bytes>)>> {
+    pub fn current_version(&self, record: RecordId, key: &[u8]) -> Result<Option<(u128, Option<Bytes>)>> {
         let view = self.durable_view();
         let row = view.get(&layout::timestamp_key(record, key))?;
         let Some(write) = row.as_ref().and_then(layout::split_timestamp_value) else { return Ok(None) };

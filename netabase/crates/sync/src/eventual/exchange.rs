@@ -36,15 +36,16 @@ use super::row::{Row, Vector, VectorHash};
 use super::schemas::Pushers;
 use super::scopes::{MemberLink, States, follow, report};
 use super::session::Session;
-use crate::cluster::Event;
 use crate::collections::HashMap;
 use crate::error::{Error, Result};
-use crate::event::EventBus;
+use crate::eventual::SyncEvents;
 use crate::level::Level;
 use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply, RequestError};
 use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
 use crate::tasks::{self, Thread};
+
+const LOG_TARGET: &str = "netabase::eventual::exchange";
 
 /// How long a peer may be silent before it answers a comparison. Short, since this node asks no other peer in the meantime.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,7 +77,7 @@ pub(super) struct ExchangeParts {
     pub(super) reads: Arc<RwLock<()>>,
     pub(super) row_check: RowCheck,
     pub(super) progress: Arc<Progress>,
-    pub(super) event_bus: Arc<EventBus<Event>>,
+    pub(super) event_bus: Arc<dyn SyncEvents>,
 }
 
 /// The running thread of the exchange. It ends when it is closed or dropped.
@@ -114,7 +115,10 @@ impl Exchange {
             tokio::select! {
                 biased;
                 _ = closed => {}
-                Err(error) = report(&records, &states) => tracing::error!(%error, "this device no longer syncs"),
+                Err(error) = report(&records, &states) => tracing::error!(
+                    target: LOG_TARGET,
+                    %error, "this device no longer syncs"
+                ),
                 () = follow(&link, &records, &states) => {}
             }
         })?;

@@ -18,12 +18,14 @@ use super::local_copy::load_vector;
 use super::message::{Answer, Request, Then};
 use super::progress::SyncProgress;
 use super::row::{Vector, WriterId};
-use crate::cluster::Event;
 use crate::collections::HashMap;
 use crate::entropy;
+use crate::eventual::SyncEvent;
 use crate::level::Level;
 use crate::network::RequestError;
 use crate::tasks::time::{self, Instant};
+
+const LOG_TARGET: &str = "netabase::eventual::fetcher";
 
 /// How often this node asks a peer for missing writes, in case a push was lost.
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +54,7 @@ enum Fetched {
 impl ExchangeParts {
     fn report_progress(&self, progress: Option<SyncProgress>) {
         if let Some(SyncProgress { peer, done, total, bytes }) = progress {
-            self.event_bus.publish(&Event::SyncProgressed { peer, done, total, bytes });
+            self.event_bus.publish(SyncEvent::SyncProgressed { peer, done, total, bytes });
         }
     }
 
@@ -104,14 +106,14 @@ impl ExchangeParts {
                 Err(FetchError::Refused(refused)) => refused.to_string(),
                 Err(error @ FetchError::OtherSchema { .. }) => error.to_string(),
                 Err(error) => {
-                    tracing::debug!(%peer, %error, "a fetch of records ended early");
+                    tracing::debug!(target: LOG_TARGET, %peer, %error, "a fetch of records ended early");
                     continue;
                 }
             };
             if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) {
                 reported_at = Some(Instant::now());
-                tracing::warn!(%peer, %refused, "this node cannot store a record of another node");
-                self.event_bus.publish(&Event::RecordsRefused { peer, reason: refused });
+                tracing::warn!(target: LOG_TARGET, %peer, %refused, "this node cannot store a record of another node");
+                self.event_bus.publish(SyncEvent::RecordsRefused { peer, reason: refused });
             }
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::any_message::encode_answer;
-pub(crate) use self::any_message::{AnyMessage, next_page};
+pub use self::any_message::{AnyMessage, next_page};
 use super::content_hash;
 use super::local_copy::{Batch, LocalCopy, load_dropped, load_unread, page, start_session};
 use super::message::{Answer, Message, Page, Request, SessionStart, Then, WritePosition, WriteRange};
@@ -85,7 +85,7 @@ struct ExpectedFetch {
 }
 
 /// The copy of one node. Every call checks it.
-pub(crate) struct CheckedCopy {
+pub struct CheckedCopy {
     disk: Arc<dyn Engine>,
     catalog: Catalog,
     copy: LocalCopy,
@@ -100,7 +100,7 @@ pub(crate) struct CheckedCopy {
 }
 
 impl CheckedCopy {
-    pub(crate) fn new(catalog: Catalog, now_ms: u64) -> Self {
+    pub fn new(catalog: Catalog, now_ms: u64) -> Self {
         CheckedCopy::of_writer(WriterId(1), catalog, now_ms)
     }
 
@@ -112,7 +112,7 @@ impl CheckedCopy {
     }
 
     /// Restarts the node with a program that has these record types.
-    pub(crate) fn restart(&mut self, catalog: Catalog) {
+    pub fn restart(&mut self, catalog: Catalog) {
         self.catalog = catalog;
         self.writer = self.unused_writer();
         self.copy = open(self.writer, &self.disk, &self.catalog);
@@ -128,16 +128,16 @@ impl CheckedCopy {
         writers.find(|writer| !has_written(*writer)).expect("an input names few writers")
     }
 
-    pub(crate) fn now_ms(&self) -> u64 {
+    pub fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    pub(crate) fn advance_clock(&mut self, ms: u64) {
+    pub fn advance_clock(&mut self, ms: u64) {
         self.now_ms += ms;
     }
 
     /// Returns the sequence that the next write of this writer must have.
-    pub(crate) fn next_sequence(&self, writer: u64) -> u64 {
+    pub fn next_sequence(&self, writer: u64) -> u64 {
         self.expected.vector.get(WriterId(writer)).saturating_add(1)
     }
 
@@ -155,7 +155,7 @@ impl CheckedCopy {
     }
 
     /// Applies a write of this node. It must be refused if only another program can read the record.
-    pub(crate) fn write(&mut self, write: &Write) {
+    pub fn write(&mut self, write: &Write) {
         let key = WriteRules::new(&self.catalog).key(write);
         let current = key.and_then(|key| self.expected.rows.get(&(write.record(), key)));
         let is_fixed = |row: &Row| self.needs_other_program(row) || row.timestamp.time == HybridTime::MAX;
@@ -172,7 +172,7 @@ impl CheckedCopy {
     }
 
     /// Drops all tombstones that are older than this, unless the node is receiving pages.
-    pub(crate) fn drop_tombstones(&mut self, retention: Duration) {
+    pub fn drop_tombstones(&mut self, retention: Duration) {
         if self.fetch.is_some() {
             return;
         }
@@ -195,7 +195,7 @@ impl CheckedCopy {
     }
 
     /// Handles a request of a member.
-    pub(crate) fn request(&mut self, bytes: &[u8]) {
+    pub fn request(&mut self, bytes: &[u8]) {
         let Ok(Message { request, .. }) = codec::decode(bytes) else { return };
         match request {
             Request::Push { rows } if is_modelled(&rows) => self.push(&rows),
@@ -224,7 +224,7 @@ impl CheckedCopy {
     }
 
     /// Handles the answer of a member to a fetch of this node.
-    pub(crate) fn answer(&mut self, bytes: &[u8]) {
+    pub fn answer(&mut self, bytes: &[u8]) {
         match codec::decode(bytes) {
             Ok(Answer::Page(page) | Answer::FirstPage { page, .. }) if is_modelled(&page.rows) => self.receive(page),
             Ok(Answer::Audit(answer)) => self.audit_answer(answer),
@@ -373,7 +373,7 @@ impl CheckedCopy {
     }
 
     /// Exchanges all rows with another node, which has made these writes. Both must have the same rows afterwards.
-    pub(crate) fn exchange_with_new_node(mut self, writes: &[Write]) {
+    pub fn exchange_with_new_node(mut self, writes: &[Write]) {
         let mut other = CheckedCopy::of_writer(self.unused_writer(), self.catalog.clone(), self.now_ms);
         writes.iter().for_each(|write| other.write(write));
         other.fetch_from(&mut self);
@@ -397,7 +397,7 @@ impl CheckedCopy {
 }
 
 /// Applies any write of a client to a new copy: once as a new record, once more, and once as a replacement.
-pub(crate) fn apply_any(catalog: &Catalog, write: &Write) {
+pub fn apply_any(catalog: &Catalog, write: &Write) {
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let mut copy = open(WriterId(1), &disk, catalog);
     let key = WriteRules::new(catalog).key(write).filter(|_| catalog.record(write.record()).is_some());

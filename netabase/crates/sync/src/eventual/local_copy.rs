@@ -36,7 +36,6 @@ mod recent_joins;
 mod removal;
 mod repair;
 mod requests;
-#[cfg(feature = "paxos")]
 mod retired;
 mod rights;
 mod scope_pages;
@@ -62,25 +61,24 @@ use self::folds::FoldKey;
 use self::gap::Gap;
 pub(super) use self::generations::revived_records;
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use self::lost::lose_records;
-#[cfg(feature = "client")]
-pub(crate) use self::merged::MERGED_BYTES_MAX;
+pub use self::lost::lose_records;
+pub use self::merged::MERGED_BYTES_MAX;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 pub(super) use self::range_sums::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
 use self::recent_joins::RecentJoins;
-pub(crate) use self::removal::REMOVAL_KEYS_MAX;
-pub(crate) use self::rights::{Rights, UserRights};
+pub use self::removal::REMOVAL_KEYS_MAX;
+pub use self::rights::{Rights, UserRights};
 pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
 use self::scope_sizes::ScopeSizes;
-pub(crate) use self::scope_writers::CopyRole;
+pub use self::scope_writers::CopyRole;
 use self::scope_writers::ScopeWriters;
 use self::stored::{contribution_by, current_write, damaged};
-pub(crate) use self::stuck::{check_not_stuck, stuck_records};
+pub use self::stuck::{check_not_stuck, stuck_records};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
 pub(super) use self::unread::load_unread;
-pub(crate) use self::uploads::UploadRules;
+pub use self::uploads::UploadRules;
 use super::layout;
 use super::row::{Content, CurrentWrite, DroppedTombstones, Row, Vector, WriterId};
 use super::scopes::ScopeId;

@@ -29,15 +29,15 @@ mod audit;
 mod checkpoint;
 mod committer;
 mod content_hash;
-#[cfg(feature = "dht")]
 mod current_version;
+mod events;
 mod exchange;
 mod fetch_error;
 mod fetcher;
 mod field_times;
 mod future_rows;
-#[cfg(feature = "fuzzing")]
-pub(crate) mod fuzz;
+#[cfg(feature = "testing")]
+pub mod fuzz;
 mod layout;
 mod local_copy;
 mod message;
@@ -54,20 +54,27 @@ mod session;
 mod store;
 #[cfg(test)]
 mod tests;
+mod write_refusal;
 
 pub use self::audit::Audit;
-pub(crate) use self::committer::EventualRecords;
-#[cfg(feature = "client")]
-pub(crate) use self::local_copy::MERGED_BYTES_MAX;
+pub use self::committer::EventualRecords;
+pub use self::events::{SyncEvent, SyncEvents};
+pub use self::local_copy::MERGED_BYTES_MAX;
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::keep_tombstones;
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use self::local_copy::lose_records;
-pub(crate) use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records};
-#[cfg(feature = "client")]
-pub(crate) use self::peers::ClusterNodes;
-pub(crate) use self::peers::Peers;
+pub use self::local_copy::lose_records;
+pub use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records};
+pub use self::peers::ClusterNodes;
+pub use self::peers::Peers;
 pub use self::progress::SyncProgress;
-pub(crate) use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeId, serve_device};
+pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeId, serve_device};
 pub use self::scopes::{ScopeAccess, ScopeState};
-pub(crate) use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
+pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
+pub use self::write_refusal::WriteRefusal;
+
+/// The messages between a device and a member, for tests that play a device against a real cluster.
+pub mod device_protocol {
+    pub use super::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, Vector, WriterId};
+    pub use super::scopes::{Answer, Decision, Known, Request, Slot, Standing, Upload, WriterSecret};
+}

@@ -17,7 +17,7 @@ use crate::network::Network;
 const PEERS_MAX: usize = 1_024;
 
 /// The members of a cluster that have a copy of all records.
-pub(crate) trait ClusterNodes: Debug + Send + Sync {
+pub trait ClusterNodes: Debug + Send + Sync {
     fn contains(&self, peer: PeerId) -> bool;
     fn list(&self) -> Vec<PeerId>;
     /// Whether this peer is a client that may write.
@@ -25,7 +25,7 @@ pub(crate) trait ClusterNodes: Debug + Send + Sync {
 }
 
 #[derive(Debug)]
-pub(crate) struct Peers {
+pub struct Peers {
     /// `None` if this node exchanges records with every connected peer.
     cluster: Option<Arc<dyn ClusterNodes>>,
     /// Whether clients of the cluster may keep a copy.
@@ -38,14 +38,13 @@ pub(crate) struct Peers {
 
 impl Peers {
     /// Exchanges records with all other nodes of the cluster, and with clients that keep a copy.
-    #[cfg(feature = "client")]
-    pub(crate) fn of_cluster(cluster: Arc<dyn ClusterNodes>, clients_may_copy: bool) -> Self {
+    pub fn of_cluster(cluster: Arc<dyn ClusterNodes>, clients_may_copy: bool) -> Self {
         Peers { cluster: Some(cluster), clients_may_copy, ..Peers::all() }
     }
 
     /// Exchanges records with all connected peers: in a private network they have the key, and a client connects only to
     /// members.
-    pub(crate) fn all() -> Self {
+    pub fn all() -> Self {
         Peers { cluster: None, clients_may_copy: false, clients: Mutex::default(), received: Mutex::default() }
     }
 
@@ -120,7 +119,7 @@ impl Peers {
     }
 }
 
-#[cfg(all(test, feature = "client"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -12,7 +12,7 @@ use crate::tasks::time::{self, Instant};
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How far this node or client has got with fetching eventually consistent records. Returned by
-/// [`Netabase::sync_progress`](crate::Netabase::sync_progress).
+/// `Netabase::sync_progress`.
 ///
 /// It counts writes, including those that later ones have replaced. So `done` may jump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]

@@ -12,10 +12,10 @@ use crate::schema::RecordId;
 /// One start of a node. A restart is a new writer, so a node that runs on an old copy of its directory never gives two
 /// writes the same number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct WriterId(pub(super) u64);
+pub struct WriterId(pub u64);
 
 impl WriterId {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         WriterId(u64::from_be_bytes(entropy::bytes()))
     }
 
@@ -39,16 +39,16 @@ fn rank(timestamp: Timestamp, sequence: u64, author: Option<WritePosition>) -> R
 
 /// When a record was written. Of two writes to a key, the one with the greater timestamp wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Timestamp {
+pub struct Timestamp {
     /// The clock of the writer, but later than the write that this one replaced.
-    pub(super) time: HybridTime,
-    pub(super) writer: WriterId,
+    pub time: HybridTime,
+    pub writer: WriterId,
 }
 
 /// Milliseconds since 1970 in the upper 48 bits, and a counter in the lower 16 bits (Kulkarni, Demirbas, Madappa, Avva
 /// and Leone, "Logical Physical Clocks", 2014).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct HybridTime(pub(super) u64);
+pub struct HybridTime(pub u64);
 
 const COUNTER_BITS: u32 = 16;
 
@@ -58,7 +58,7 @@ impl HybridTime {
     /// No write can replace one with this time.
     pub(super) const MAX: HybridTime = HybridTime(u64::MAX);
 
-    pub(super) fn of_clock(now_ms: u64) -> Self {
+    pub fn of_clock(now_ms: u64) -> Self {
         HybridTime(now_ms.min(HybridTime::CLOCK_MAX.0 >> COUNTER_BITS) << COUNTER_BITS)
     }
 
@@ -75,24 +75,24 @@ pub(super) type Generation = Timestamp;
 /// A write, as nodes exchange it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "SentRow", into = "SentRow")]
-pub(super) struct Row {
-    pub(super) record: RecordId,
-    pub(super) key: Bytes,
+pub struct Row {
+    pub record: RecordId,
+    pub key: Bytes,
     /// A contribution has only the writer, since no other writer can replace it.
-    pub(super) timestamp: Timestamp,
+    pub timestamp: Timestamp,
     /// The number of the write among those of its writer, from 1.
-    pub(super) sequence: u64,
-    pub(super) content: Content,
+    pub sequence: u64,
+    pub content: Content,
     /// Only for a record with `merge_fields`. Audits and peers with protocol level 1 do not get them.
-    pub(super) field_times: Option<FieldTimes>,
+    pub field_times: Option<FieldTimes>,
     /// Only for a contribution that a member has *relayed* as a write of its own: the write that made it.
-    pub(super) author: Option<WritePosition>,
+    pub author: Option<WritePosition>,
 }
 
 /// The content of a write. A write to a record with merged fields becomes two: one for its plain fields, if they were
 /// changed, and a contribution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Content {
+pub enum Content {
     /// The record was removed.
     Removal,
     /// The stored value of a record without merged fields.
@@ -104,14 +104,14 @@ pub(super) enum Content {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Contribution {
-    pub(super) generation: Generation,
-    pub(super) changes: Bytes,
+pub struct Contribution {
+    pub generation: Generation,
+    pub changes: Bytes,
 }
 
 impl Content {
     /// Returns the value that the writer stored. A contribution changes the record, but does not replace its value.
-    pub(super) fn value(&self) -> Option<&Bytes> {
+    pub fn value(&self) -> Option<&Bytes> {
         match self {
             Content::Record(value) | Content::PlainFields { value, .. } => Some(value),
             Content::Removal | Content::Contribution(_) => None,
@@ -129,7 +129,7 @@ impl Content {
 
 impl Row {
     /// Returns a write without field times.
-    pub(super) fn new(record: RecordId, key: Bytes, timestamp: Timestamp, sequence: u64, content: Content) -> Self {
+    pub fn new(record: RecordId, key: Bytes, timestamp: Timestamp, sequence: u64, content: Content) -> Self {
         Row { record, key, timestamp, sequence, content, field_times: None, author: None }
     }
 
@@ -261,7 +261,7 @@ pub(super) type VectorHash = [u8; 32];
 
 /// Per writer, up to which sequence a node has every write, or a later one to the same key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Vector(BTreeMap<WriterId, u64>);
+pub struct Vector(BTreeMap<WriterId, u64>);
 
 impl Vector {
     pub(super) fn get(&self, writer: WriterId) -> u64 {
@@ -293,7 +293,7 @@ impl Vector {
     }
 
     /// Returns how many writes the vector covers.
-    pub(super) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.0.values().copied().fold(0, u64::saturating_add)
     }
 
@@ -316,7 +316,7 @@ impl Vector {
         *hasher.finalize().as_bytes()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (WriterId, u64)> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = (WriterId, u64)> + '_ {
         self.0.iter().map(|(&writer, &sequence)| (writer, sequence))
     }
 }

@@ -21,45 +21,44 @@ mod follow;
 mod message;
 mod packed_rows;
 mod serve;
-#[cfg(all(test, feature = "paxos"))]
-mod tests;
 mod waiters;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::device::ScopeState;
-pub(crate) use self::device::{Device, Refused};
+pub use self::device::{Device, Refused};
 pub(super) use self::device::{States, report};
-pub(crate) use self::follow::MemberLink;
+pub use self::follow::MemberLink;
 pub(super) use self::follow::follow;
-pub(super) use self::message::{AHEAD_MS_MAX, Decided, Decision, ScopeNames, ScopePage, Slot, Upload};
+pub(super) use self::message::{AHEAD_MS_MAX, Decided, ScopeNames, ScopePage};
+pub use self::message::{Answer, Decision, Known, Request, Slot, Standing, Upload};
 pub(super) use self::packed_rows::PackedRows;
 pub use self::serve::ScopeAccess;
-pub(crate) use self::serve::{DeviceUser, serve_device};
+pub use self::serve::{DeviceUser, serve_device};
 pub(super) use self::waiters::Waiters;
 use super::row::WriterId;
 use crate::entropy;
 
 /// A hash of the encoded value of a scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ScopeId(pub(super) [u8; 16]);
+pub struct ScopeId(pub(super) [u8; 16]);
 
 impl ScopeId {
-    pub(crate) fn of(scope: &[u8]) -> Self {
+    pub fn of(scope: &[u8]) -> Self {
         ScopeId(hash(b"scope", scope))
     }
 }
 
 /// Proves that a writer belongs to a device. Only the device and the members see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct WriterSecret([u8; 16]);
+pub struct WriterSecret([u8; 16]);
 
 impl WriterSecret {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         WriterSecret(entropy::bytes())
     }
 
-    pub(super) fn writer(self, scope: ScopeId) -> WriterId {
+    pub fn writer(self, scope: ScopeId) -> WriterId {
         WriterId(u64::from_be_bytes(hash(b"writer", &[self.0, scope.0].concat())))
     }
 }

@@ -18,13 +18,13 @@ use super::peers::Peers;
 use super::progress::{Progress, SyncProgress};
 use super::row::Row;
 use super::scopes::{Device, MemberLink, States};
-use crate::cluster::Event;
 use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
 #[cfg(feature = "native")]
 use crate::directory::{Disk, wait_until_closed, write_refusal};
 use crate::error::{Error, Result};
-use crate::event::{EventBus, Hub};
+use crate::event::Hub;
+use crate::eventual::SyncEvents;
 use crate::network::{ClusterId, Network};
 use crate::schema::{Catalog, RecordVtable};
 #[cfg(feature = "native")]
@@ -33,28 +33,28 @@ use crate::storage::{Engine, View};
 use crate::tasks;
 
 /// The size of a message that fits the largest record that any node can write, with its key and the rest of a page.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * RECORD_BYTES_CEILING + (1 << 20);
+pub const MESSAGE_BYTES_MAX: usize = 2 * RECORD_BYTES_CEILING + (1 << 20);
 
 /// The parts of a node or a client that the store uses.
-pub(crate) struct EventualParts {
+pub struct EventualParts {
     /// The id of the cluster or of the private network.
-    pub(crate) cluster: ClusterId,
+    pub cluster: ClusterId,
     /// The eventually consistent record types.
-    pub(crate) catalog: Catalog,
+    pub catalog: Catalog,
     /// The largest record of a peer that fits into the messages of this node. Its own writes may have a lower limit.
-    pub(crate) record_bytes_max: usize,
-    pub(crate) engine: Arc<dyn Engine>,
+    pub record_bytes_max: usize,
+    pub engine: Arc<dyn Engine>,
     /// The disk that has the engine's file.
     #[cfg(feature = "native")]
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) network: Network,
-    pub(crate) peers: Peers,
-    pub(crate) event_bus: Arc<EventBus<Event>>,
+    pub disk: Arc<dyn Disk>,
+    pub network: Network,
+    pub peers: Peers,
+    pub event_bus: Arc<dyn SyncEvents>,
 }
 
 /// The open records. The threads end when this is dropped.
 #[derive(Debug)]
-pub(crate) struct EventualStore {
+pub struct EventualStore {
     /// The id of the log that numbers the changes.
     id: ClusterId,
     role: CopyRole,
@@ -75,7 +75,7 @@ struct Threads {
 }
 
 /// Ends the threads of a store without waiting for them, if the thread of its node panics.
-pub(crate) struct StopOnDrop(pub(crate) Arc<EventualStore>);
+pub struct StopOnDrop(pub Arc<EventualStore>);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
@@ -88,8 +88,8 @@ impl Drop for StopOnDrop {
 
 /// The records, and their exchange with other nodes. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct ExchangedRecords {
-    pub(crate) records: EventualRecords,
+pub struct ExchangedRecords {
+    pub records: EventualRecords,
     peers: Arc<Peers>,
     audits: AuditQueue,
     audited_revivals: Arc<AuditedRevivals>,
@@ -101,7 +101,7 @@ pub(crate) struct ExchangedRecords {
 impl ExchangedRecords {
     /// Returns the nodes with which this one exchanges records, and for each one how many writes of this copy it lacked
     /// when it last asked. `None` if it has not asked yet, or if only an audit can tell.
-    pub(crate) fn missing_writes(&self, network: &Network) -> Result<SortedMap<PeerId, Option<u64>>> {
+    pub fn missing_writes(&self, network: &Network) -> Result<SortedMap<PeerId, Option<u64>>> {
         let view = self.records.durable_view();
         let (missing, (_, revival)) = (self.peers.missing(&load_vector(&view)?, network), revived_records(&view)?);
         let is_known = |peer| self.audited_revivals.covers(peer, revival);
@@ -109,17 +109,17 @@ impl ExchangedRecords {
     }
 
     /// Returns the progress of the last fetch that had several pages.
-    pub(crate) fn progress(&self) -> Option<SyncProgress> {
+    pub fn progress(&self) -> Option<SyncProgress> {
         self.progress.get()
     }
 
     /// Returns `None` if this copy has all records.
-    pub(crate) fn device(self) -> Option<Device> {
+    pub fn device(self) -> Option<Device> {
         Some(Device { records: self.records, states: self.device_states? })
     }
 
     /// Compares the records with those of all connected nodes, one after the other.
-    pub(crate) async fn audit(&self) -> Result<Audit> {
+    pub async fn audit(&self) -> Result<Audit> {
         if self.device_states.is_some() {
             let reason =
                 "a copy with scopes is not audited: to download a scope again, unsubscribe and subscribe".into();
@@ -133,7 +133,7 @@ impl ExchangedRecords {
 
 impl EventualStore {
     /// Opens the records, and starts to exchange all of them with the peers.
-    pub(crate) fn open(parts: EventualParts) -> Result<Arc<Self>> {
+    pub fn open(parts: EventualParts) -> Result<Arc<Self>> {
         let role = if parts.peers.is_cluster() { CopyRole::Member } else { CopyRole::Peer };
         let (cluster, network, event_bus) = (parts.cluster, parts.network.clone(), Arc::clone(&parts.event_bus));
         Self::start(parts, role, |exchanged, own_rows, audit_requests| {
@@ -155,7 +155,7 @@ impl EventualStore {
     }
 
     /// Opens the records of a device, and starts to exchange its scopes through `link`.
-    pub(crate) fn open_device(parts: EventualParts, link: impl MemberLink + Send + 'static) -> Result<Arc<Self>> {
+    pub fn open_device(parts: EventualParts, link: impl MemberLink + Send + 'static) -> Result<Arc<Self>> {
         let states = Arc::new(States::new(Arc::clone(&parts.event_bus)));
         Self::start(parts, CopyRole::Device, |exchanged, _, _| {
             exchanged.device_states = Some(Arc::clone(&states));
@@ -204,16 +204,16 @@ impl EventualStore {
     }
 
     /// Returns whether this copy stores the records of a type. A device stores only those with a scope.
-    pub(crate) fn stores(&self, vtable: &RecordVtable) -> bool {
+    pub fn stores(&self, vtable: &RecordVtable) -> bool {
         vtable.eventual && (self.role != CopyRole::Device || vtable.scope.is_some())
     }
 
-    pub(crate) fn exchanged(&self) -> Result<ExchangedRecords> {
+    pub fn exchanged(&self) -> Result<ExchangedRecords> {
         self.with_records(ExchangedRecords::clone)
     }
 
     /// Returns the newest view of the records.
-    pub(crate) fn view(&self) -> Result<View> {
+    pub fn view(&self) -> Result<View> {
         self.with_records(|exchanged| exchanged.records.view())
     }
 
@@ -222,13 +222,12 @@ impl EventualStore {
     }
 
     /// Returns the hub that delivers the changes, and the id of the log that numbers them.
-    pub(crate) fn changes(&self) -> (Arc<Hub>, ClusterId) {
+    pub fn changes(&self) -> (Arc<Hub>, ClusterId) {
         (Arc::clone(&self.hub), self.id)
     }
 
     /// Stores meta rows by their names. A shutdown waits for this.
-    #[cfg(feature = "client")]
-    pub(crate) async fn put_meta(&self, rows: impl IntoIterator<Item = (&'static str, Bytes)>) -> Result<()> {
+    pub async fn put_meta(&self, rows: impl IntoIterator<Item = (&'static str, Bytes)>) -> Result<()> {
         let _running = self.threads.lock().await;
         for (name, row) in rows {
             self.exchanged()?.records.put_meta(name, row).await?;
@@ -237,7 +236,7 @@ impl EventualStore {
     }
 
     /// Ends both threads, and waits until they have released the file. The records stay readable.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         self.end_threads(&mut *self.threads.lock().await).await;
     }
 
@@ -251,12 +250,12 @@ impl EventualStore {
     }
 
     /// Drops the views. Later calls fail with `ShutDown`.
-    pub(crate) fn release(&self) {
+    pub fn release(&self) {
         drop(self.records.write().unwrap_or_else(PoisonError::into_inner).take());
     }
 
     /// Releases the records and ends the threads. Resolves when all files of the disk are closed.
-    pub(crate) async fn close(&self) {
+    pub async fn close(&self) {
         let mut threads = self.threads.lock().await;
         self.release();
         self.end_threads(&mut threads).await;

@@ -14,8 +14,7 @@ mod offline;
 mod pushed;
 mod removals;
 mod requests;
-#[cfg(feature = "paxos")]
-mod slow_links;
+mod scopes;
 mod versions;
 
 use std::sync::Arc;
@@ -30,7 +29,7 @@ use super::row::{Row, Timestamp, Vector, WriterId};
 use crate::clock::skew_thread_clock;
 use crate::command::{Outcome, Write};
 use crate::error::Result;
-use crate::schema::{Catalog, Key, Record, RecordId};
+use crate::schema::{Catalog, Key, QueryInternal as _, Record, RecordId};
 use crate::storage::{Engine, MemoryEngine, RowsExt};
 use crate::testing::Random;
 

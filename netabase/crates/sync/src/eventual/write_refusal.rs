@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Why the members did not accept a write that a device had made in its copy. See [`RefusedWrite`](crate::RefusedWrite).
+/// Why the members did not accept a write that a device had made in its copy. See `RefusedWrite`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteRefusal {

@@ -17,7 +17,7 @@ use crate::consensus::regressions::far_behind::{cluster_of, offer_snapshot, snap
 use crate::consensus::regressions::harness::{DEADLINE, Harness, OTHER, passive, until, until_within};
 use crate::consensus::regressions::scripted_peer::{PendingAnswer, ScriptedPeer};
 use crate::error::Result;
-use crate::testing::{Random, Simulation, Unsynced, fault, note, spawn};
+use crate::testing::{ForgetfulDiskInternal as _, Random, Simulation, Unsynced, fault, note, spawn};
 
 /// The body of each entry repeats this. It is no batch, so the node has no effect.
 const BODY: &[u8] = b"the body of an entry ";

@@ -19,6 +19,7 @@ use crate::consensus::message::{
     Envelope, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest, PaxosAnswer, PaxosRequest,
     SyncRequest,
 };
+use crate::network::NetworkLimitsInternal as _;
 use crate::network::{
     self, Channel, ClusterId, Identity, Inbound, Network, NetworkConfig, NetworkEvent, NetworkLimits, RequestError,
     Sockets,
@@ -190,8 +191,9 @@ impl Voter {
         let peers = [honest[0].0, honest[1].0];
         let credentials = Arc::new(FounderCredentials::new(me, genesis));
         // The voter's own limits must not stop it from sending large messages.
-        let limits =
-            NetworkLimits { heartbeat_bytes_max: 1 << 20, forward_bytes_max: 64 << 20, ..NetworkLimits::default() };
+        let limits = NetworkLimits::default()
+            .with_payload_bytes_max(Channel::Heartbeat, 1 << 20)
+            .with_payload_bytes_max(Channel::Forward, 64 << 20);
         let config = NetworkConfig {
             keypair: identity.keypair().clone(),
             listen: Vec::new(),

@@ -5,51 +5,51 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 use futures_timer::Delay;
-pub(crate) use web_time::Instant;
+pub use web_time::Instant;
 
 /// Resolves at a certain time.
-pub(crate) type Sleep = Delay;
+pub type Sleep = Delay;
 
 /// The time has passed before the future was ready.
 #[derive(Debug)]
-pub(crate) struct Elapsed;
+pub struct Elapsed;
 
-pub(crate) fn now() -> Instant {
+pub fn now() -> Instant {
     Instant::now()
 }
 
-pub(crate) fn sleep(duration: Duration) -> Sleep {
+pub fn sleep(duration: Duration) -> Sleep {
     Delay::new(duration)
 }
 
-pub(crate) fn sleep_until(deadline: Instant) -> Sleep {
+pub fn sleep_until(deadline: Instant) -> Sleep {
     sleep(deadline.saturating_duration_since(Instant::now()))
 }
 
-pub(crate) async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Output, Elapsed> {
+pub async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Output, Elapsed> {
     match select(pin!(future), sleep(duration)).await {
         Either::Left((output, _)) => Ok(output),
         Either::Right(_) => Err(Elapsed),
     }
 }
 
-pub(crate) async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Output, Elapsed> {
+pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Output, Elapsed> {
     timeout(deadline.saturating_duration_since(Instant::now()), future).await
 }
 
 /// Ticks at once, and then once per period.
-pub(crate) struct Interval {
+pub struct Interval {
     next: Instant,
     period: Duration,
 }
 
-pub(crate) fn interval(period: Duration) -> Interval {
+pub fn interval(period: Duration) -> Interval {
     Interval { next: Instant::now(), period }
 }
 
 impl Interval {
     /// Waits for the next tick, and returns the time for which it was due. A tick is not lost if this future is dropped.
-    pub(crate) async fn tick(&mut self) -> Instant {
+    pub async fn tick(&mut self) -> Instant {
         let due = self.next;
         if due > Instant::now() {
             sleep_until(due).await;

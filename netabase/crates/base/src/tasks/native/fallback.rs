@@ -24,13 +24,13 @@ pub(super) fn runtime() -> Handle {
     Handle::try_current().unwrap_or_else(|_| RUNTIME.clone())
 }
 
-/// Whether tokio's clock counts although it may be paused: in a simulation, and in the unit tests of this crate.
+/// Whether tokio's clock counts although it may be paused: in a simulation, and in a unit test that asks for it.
 pub(super) fn is_time_simulated() -> bool {
     #[cfg(feature = "testing")]
-    if crate::simulated::World::current().is_some() {
+    if crate::simulated::World::current().is_some() || crate::testing::follows_paused_clock() {
         return true;
     }
-    cfg!(test)
+    false
 }
 
 /// Makes this runtime the current one until the result is dropped, unless that of the caller runs on real time.
@@ -47,8 +47,7 @@ fn has_real_clock() -> bool {
 }
 
 /// Gives a future a runtime on real time for all that it does, including its sockets.
-#[cfg(any(feature = "native", feature = "client"))]
-pub(crate) fn on_real_time<F: Future + ?Sized>(mut future: std::pin::Pin<Box<F>>) -> impl Future<Output = F::Output> {
+pub fn on_real_time<F: Future + ?Sized>(mut future: std::pin::Pin<Box<F>>) -> impl Future<Output = F::Output> {
     std::future::poll_fn(move |context| {
         let _runtime = enter_if_needed();
         future.as_mut().poll(context)

@@ -4,37 +4,37 @@
 
 use std::time::Duration;
 
-pub(crate) use tokio::time::{Instant, Sleep};
+pub use tokio::time::{Instant, Sleep};
 use tokio::time::{Interval, Timeout};
 
 use super::fallback::{enter_if_needed, is_time_simulated};
 
 /// Returns the time on the clock of these timers.
-pub(crate) fn now() -> Instant {
+pub fn now() -> Instant {
     if is_time_simulated() { Instant::now() } else { std::time::Instant::now().into() }
 }
 
-pub(crate) fn sleep(duration: Duration) -> Sleep {
+pub fn sleep(duration: Duration) -> Sleep {
     let _runtime = enter_if_needed();
     tokio::time::sleep(duration)
 }
 
-pub(crate) fn sleep_until(deadline: Instant) -> Sleep {
+pub fn sleep_until(deadline: Instant) -> Sleep {
     let _runtime = enter_if_needed();
     tokio::time::sleep_until(deadline)
 }
 
-pub(crate) fn timeout<F: IntoFuture>(duration: Duration, future: F) -> Timeout<F::IntoFuture> {
+pub fn timeout<F: IntoFuture>(duration: Duration, future: F) -> Timeout<F::IntoFuture> {
     let _runtime = enter_if_needed();
     tokio::time::timeout(duration, future)
 }
 
-pub(crate) fn timeout_at<F: IntoFuture>(deadline: Instant, future: F) -> Timeout<F::IntoFuture> {
+pub fn timeout_at<F: IntoFuture>(deadline: Instant, future: F) -> Timeout<F::IntoFuture> {
     let _runtime = enter_if_needed();
     tokio::time::timeout_at(deadline, future)
 }
 
-pub(crate) fn interval(period: Duration) -> Interval {
+pub fn interval(period: Duration) -> Interval {
     let _runtime = enter_if_needed();
     tokio::time::interval(period)
 }

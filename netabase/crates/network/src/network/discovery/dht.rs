@@ -55,11 +55,13 @@ use crate::{
 pub(super) use self::handle::RunningDht;
 pub use self::publisher::PublisherId;
 pub(in crate::network) use self::rendezvous::Rendezvous;
-pub(crate) use self::{
+pub use self::{
     handle::DhtHandle,
     publisher::Publisher,
     signed_value::{CONTENT_BYTES_MAX, SignedValue, Unsigned, ValueKey},
 };
+
+const LOG_TARGET: &str = "netabase::network::discovery::dht";
 
 const KEY_FILE: &str = "dht.key";
 const NODES_FILE: &str = "dht.nodes";
@@ -120,7 +122,10 @@ pub(super) fn start(
     spawn("netabase-dht", async move || match DhtNode::new(config, me, channels) {
         Ok(node) => node.run().await,
         Err(error) => {
-            tracing::error!(%error, "the DHT cannot be used: this node finds others only on its local network")
+            tracing::error!(
+                target: LOG_TARGET,
+                %error, "the DHT cannot be used: this node finds others only on its local network"
+            )
         }
     })?;
     Ok(running)

@@ -22,6 +22,8 @@ use super::{
 };
 use crate::network::dialer::FoundPeers;
 
+const LOG_TARGET: &str = "netabase::network::discovery::mdns";
+
 /// How often this node checks the interfaces of its machine and its table.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an answer counts. Packets can get lost.
@@ -45,7 +47,7 @@ pub(super) async fn run(
             },
             Err(error) => error,
         };
-        tracing::warn!(%error, "cannot use mDNS (UDP port 5353) to find other nodes: trying again");
+        tracing::warn!(target: LOG_TARGET, %error, "cannot use mDNS (UDP port 5353) to find other nodes: trying again");
         let ended = async { while own_addresses.changed().await.is_ok() {} };
         if tokio::time::timeout(ERROR_PAUSE, ended).await.is_ok() {
             return;

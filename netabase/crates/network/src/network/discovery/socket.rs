@@ -15,6 +15,8 @@ use tokio::net::UdpSocket;
 use super::packet::PACKET_BYTES_MAX;
 use crate::system::sockets::{IS_BOUND_TO_GROUP, is_oversized_datagram, share_port};
 
+const LOG_TARGET: &str = "netabase::network::discovery::socket";
+
 /// The address of all mDNS messages. Routers do not forward packets to it.
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 /// The port from which and to which they are sent.
@@ -73,7 +75,10 @@ impl MulticastSocket {
             match self.socket.join_multicast_v4(GROUP, *interface) {
                 // The interface had another address before, and the socket is in the group already.
                 Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-                    tracing::warn!(%interface, %error, "cannot find other nodes on this network with mDNS");
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        %interface, %error, "cannot find other nodes on this network with mDNS"
+                    );
                 }
                 _ => {}
             }
@@ -91,7 +96,7 @@ impl MulticastSocket {
                 Err(error) => Err(error),
             };
             if let Err(error) = sent {
-                tracing::debug!(%interface, %error, "cannot send an mDNS message");
+                tracing::debug!(target: LOG_TARGET, %interface, %error, "cannot send an mDNS message");
             }
         }
     }

@@ -21,6 +21,8 @@ use crate::network::{
     tcp::is_own_address,
 };
 
+const LOG_TARGET: &str = "netabase::network::driver::nat";
+
 /// How long a relayed connection stays after a direct one has replaced it, so that open requests get their answers.
 const REPLACED_DURATION: Duration = Duration::from_secs(5);
 
@@ -35,10 +37,13 @@ impl Driver {
                 self.with_nat(|nat| nat.info.add_reachable(src_peer_id, Instant::now()));
             }
             NatBehaviourEvent::Dcutr(dcutr::Event { remote_peer_id: peer, result }) => match result {
-                Ok(_) => tracing::info!(%peer, "connected directly, without the relay"),
-                Err(error) => tracing::info!(%peer, %error, "no direct connection: the relay is used"),
+                Ok(_) => tracing::info!(target: LOG_TARGET, %peer, "connected directly, without the relay"),
+                Err(error) => tracing::info!(
+                    target: LOG_TARGET,
+                    %peer, %error, "no direct connection: the relay is used"
+                ),
             },
-            other => tracing::debug!(?other, "an event of a relay"),
+            other => tracing::debug!(target: LOG_TARGET, ?other, "an event of a relay"),
         }
     }
 
@@ -66,12 +71,15 @@ impl Driver {
                     let opts =
                         DialOpts::peer_id(relay).condition(PeerCondition::Always).addresses(vec![address]).build();
                     if let Err(error) = self.swarm.dial(opts) {
-                        tracing::debug!(%relay, %error, "a dial from the listening port could not be started");
+                        tracing::debug!(
+                            target: LOG_TARGET,
+                            %relay, %error, "a dial from the listening port could not be started"
+                        );
                     }
                 }
                 RelayAction::Reserve(relay, address) => match self.swarm.listen_on(through_relay(relay, &address)) {
                     Ok(listener) => self.relays.on_listening(relay, listener),
-                    Err(error) => tracing::debug!(%relay, %error, "cannot use this relay"),
+                    Err(error) => tracing::debug!(target: LOG_TARGET, %relay, %error, "cannot use this relay"),
                 },
             }
         }
@@ -80,7 +88,7 @@ impl Driver {
 
     pub(super) fn on_endpoint(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
         if endpoint.is_relayed() {
-            tracing::info!(%peer, "connected through a relay");
+            tracing::info!(target: LOG_TARGET, %peer, "connected through a relay");
             self.relayed.insert(connection, (peer, None));
         }
     }

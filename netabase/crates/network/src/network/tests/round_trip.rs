@@ -148,7 +148,6 @@ async fn a_request_to_an_unconnected_peer_fails() {
 }
 
 /// An error about an invalid address refers to this log line.
-#[cfg(feature = "paxos")]
 #[tokio::test]
 async fn a_node_logs_its_full_address() {
     // If another test reaches a log line first, without a subscriber, tracing can disable it for the whole process.

@@ -48,6 +48,7 @@ fn ask(from: &Network, to: &Network, payload: &'static [u8]) -> impl Future<Outp
 /// lost its directory, the node did not recall it.
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_rejoins_immediately_is_reported_again() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(1);
     let (_a, mut a_events, b, _eb) = pair(&fabric).await;
     let _b = fabric.join(b.peer_id());
@@ -56,6 +57,7 @@ async fn a_peer_that_rejoins_immediately_is_reported_again() {
 
 #[tokio::test(start_paused = true)]
 async fn round_trips_on_all_channels() {
+    crate::testing::follow_paused_clock();
     let (a, _ea, b, _eb) = pair(&Fabric::new(1)).await;
     for channel in Channel::ALL {
         let answer = a.request(b.peer_id(), channel, Bytes::from_static(b"x"), TIMEOUT).await;
@@ -70,6 +72,7 @@ async fn round_trips_on_all_channels() {
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_partition_is_a_timeout_and_heals() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(2);
     let (a, _ea, b, mut eb) = pair(&fabric).await;
     fabric.partition(&[&[a.peer_id()], &[b.peer_id()]]);
@@ -84,6 +87,7 @@ async fn a_silent_partition_is_a_timeout_and_heals() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_across_a_new_partition_is_lost() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(3);
     let (a, _ea) = fabric.join(PeerId::random());
     let (b, mut eb) = fabric.join(PeerId::random());
@@ -97,6 +101,7 @@ async fn an_answer_across_a_new_partition_is_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closing_partition_disconnects() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(4);
     let (a, mut ea, b, mut eb) = pair(&fabric).await;
     fabric.set_filter(Some(Box::new(|message| !message.answer)));
@@ -115,6 +120,7 @@ async fn a_closing_partition_disconnects() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cut_peer_is_gone_until_it_joins_again() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(5);
     let (a, mut ea, b, _eb) = pair(&fabric).await;
     fabric.set_filter(Some(Box::new(|message| !message.answer)));
@@ -133,6 +139,7 @@ async fn a_cut_peer_is_gone_until_it_joins_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_reply_refuses() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(6);
     let (a, _ea) = fabric.join(PeerId::random());
     let (b, mut eb) = fabric.join(PeerId::random());
@@ -144,6 +151,7 @@ async fn a_dropped_reply_refuses() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_receive_fills_only_its_bounded_queue() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(7);
     let (a, _ea) = fabric.join(PeerId::random());
     let (b, _eb) = fabric.join(PeerId::random());
@@ -165,6 +173,7 @@ async fn a_peer_that_does_not_receive_fills_only_its_bounded_queue() {
 
 #[tokio::test(start_paused = true)]
 async fn delays_keep_the_order_of_a_channel_and_follow_the_seed() {
+    crate::testing::follow_paused_clock();
     async fn arrivals(seed: u64) -> (Vec<u8>, Duration) {
         let fabric = Fabric::new(seed);
         fabric.set_delay(Duration::from_millis(1)..Duration::from_millis(500));
@@ -190,6 +199,7 @@ async fn delays_keep_the_order_of_a_channel_and_follow_the_seed() {
 
 #[tokio::test(start_paused = true)]
 async fn losses_and_one_way_blocks_are_timeouts() {
+    crate::testing::follow_paused_clock();
     let fabric = Fabric::new(10);
     let (a, _ea, b, _eb) = pair(&fabric).await;
     fabric.set_loss(1000);

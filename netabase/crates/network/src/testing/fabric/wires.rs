@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::collections::HashMap;
 
-/// The messages that nodes and clients have sent, from [`Cluster::traffic`](crate::testing::Cluster::traffic).
+/// The messages that nodes and clients have sent, from `Cluster::traffic`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Traffic {

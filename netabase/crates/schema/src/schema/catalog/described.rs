@@ -14,7 +14,7 @@ use crate::sync::lock;
 static CREATED: Mutex<Vec<(RecordDescriptor, &RecordVtable)>> = Mutex::new(Vec::new());
 
 impl Catalog {
-    pub(crate) fn described(descriptor: Descriptor, eventual: &[RecordId]) -> Catalog {
+    pub fn described(descriptor: Descriptor, eventual: &[RecordId]) -> Catalog {
         let records = descriptor.records().iter().filter_map(|record| {
             let id = RecordId::named(&record.name);
             Some((id, vtable(record, eventual.contains(&id))?))
@@ -24,7 +24,7 @@ impl Catalog {
     }
 
     /// Combines the descriptors in the two stores of a node or of a backup.
-    pub(crate) fn of_stores(replicated: Option<Descriptor>, eventual: Option<Descriptor>) -> Catalog {
+    pub fn of_stores(replicated: Option<Descriptor>, eventual: Option<Descriptor>) -> Catalog {
         let eventual = eventual.unwrap_or_else(|| Descriptor::new(Vec::new()));
         let ids: Vec<_> = eventual.records().iter().map(|record| RecordId::named(&record.name)).collect();
         Catalog::described(eventual.merged(replicated.as_ref()), &ids)

@@ -4,13 +4,13 @@ use std::cell::{Cell, RefCell};
 
 /// A field or a variant that the type has, but the bytes do not.
 #[derive(Clone, Debug)]
-pub(crate) struct Gap {
+pub struct Gap {
     /// The name of the struct or enum.
-    pub(crate) owner: String,
+    pub owner: String,
     /// The variant that has the field, if it is not in a struct.
-    pub(crate) variant: Option<u32>,
-    pub(crate) name: String,
-    pub(crate) position: u32,
+    pub variant: Option<u32>,
+    pub name: String,
+    pub position: u32,
     pub(crate) is_field: bool,
     /// Whether zero bytes decode to the `Default` of the field.
     pub(crate) has_zero: bool,

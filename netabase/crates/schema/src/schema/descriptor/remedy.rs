@@ -15,7 +15,7 @@ use crate::schema::codec::Encoding;
 use crate::schema::shape::{Field, Kind};
 
 /// Says what to do with a program whose newest version of a record type is `newest`, and that lacks a version in use.
-pub(crate) fn missing_version_remedy(newest: u8, missing: u8) -> String {
+pub fn missing_version_remedy(newest: u8, missing: u8) -> String {
     if missing > newest {
         format!("this program is older than the data: run a release with version {missing}")
     } else {

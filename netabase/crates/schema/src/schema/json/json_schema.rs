@@ -12,26 +12,26 @@ use crate::schema::merge;
 use crate::schema::shape::{Field, Form, Kind, Variant};
 
 /// The schemas that have a name: `components.schemas` of the document.
-pub(crate) struct Components {
-    pub(crate) schemas: Map<String, Value>,
+pub struct Components {
+    pub schemas: Map<String, Value>,
     names: BTreeSet<String>,
 }
 
-pub(crate) struct RecordSchemas {
-    pub(crate) record: Value,
+pub struct RecordSchemas {
+    pub record: Value,
     /// The record without a generated key.
-    pub(crate) new_record: Value,
-    pub(crate) key: Value,
+    pub new_record: Value,
+    pub key: Value,
 }
 
 impl Components {
     /// No type of a record gets the name of one of these schemas.
-    pub(crate) fn new(schemas: Map<String, Value>) -> Components {
+    pub fn new(schemas: Map<String, Value>) -> Components {
         Components { names: schemas.keys().cloned().collect(), schemas }
     }
 
     /// Adds the types of a record.
-    pub(crate) fn add(&mut self, version: &VersionDescriptor) -> RecordSchemas {
+    pub fn add(&mut self, version: &VersionDescriptor) -> RecordSchemas {
         let declared = Declared::new(version, &mut self.names);
         for (id, name) in &declared.names {
             let schema = match &declared.types[*id as usize].kind {
@@ -58,12 +58,12 @@ impl Components {
         Self::reference(&name)
     }
 
-    pub(crate) fn reference(name: &str) -> Value {
+    pub fn reference(name: &str) -> Value {
         json!({"$ref": format!("#/components/schemas/{name}")})
     }
 
     /// Returns the schema of an object that has all of these properties, and no others.
-    pub(crate) fn object<'n>(properties: impl IntoIterator<Item = (&'n str, Value)>) -> Value {
+    pub fn object<'n>(properties: impl IntoIterator<Item = (&'n str, Value)>) -> Value {
         let (required, schemas): (Vec<_>, Vec<_>) = properties.into_iter().unzip();
         let properties: Map<_, _> = required.iter().map(|name| (*name).to_owned()).zip(schemas).collect();
         json!({"type": "object", "properties": properties, "required": required, "additionalProperties": false})

@@ -18,7 +18,7 @@ use crate::schema::key::{Key, KeyError, KeyForm, Spelling};
 
 /// Returns the encoded key. An array may have fewer elements than the key has fields: it then selects all keys that begin with
 /// them.
-pub(crate) fn key_from_json(form: &KeyForm, json: &Value) -> Result<Vec<u8>, String> {
+pub fn key_from_json(form: &KeyForm, json: &Value) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
     encode(form, json, &mut out)?;
     Ok(out)
@@ -26,7 +26,7 @@ pub(crate) fn key_from_json(form: &KeyForm, json: &Value) -> Result<Vec<u8>, Str
 
 /// Returns the JSON of a key that a person has typed: a string needs no quotes. A whole key of a type with several spellings
 /// gets that of the record.
-pub(crate) fn key_from_text(form: &KeyForm, text: &str) -> Value {
+pub fn key_from_text(form: &KeyForm, text: &str) -> Value {
     let key = |json: &Value| key_from_json(form, json).ok();
     let string = Value::from(text);
     let fits = |json: &Value| match json {
@@ -41,7 +41,7 @@ pub(crate) fn key_from_text(form: &KeyForm, text: &str) -> Value {
 }
 
 /// Returns the bytes with which all keys begin whose first field begins with this text.
-pub(crate) fn text_prefix(form: &KeyForm, text: &str) -> Result<Vec<u8>, String> {
+pub fn text_prefix(form: &KeyForm, text: &str) -> Result<Vec<u8>, String> {
     // Only text accepts both. Their encodings differ where the shorter one ends.
     let both = key_from_json(form, &text.into()).ok().zip(key_from_json(form, &format!("{text}?").into()).ok());
     let (whole, longer) = both.ok_or("this field is not text: use `equals`, `from` or `below`")?;
@@ -135,7 +135,7 @@ fn encode_fields(forms: &[&KeyForm], json: &Value, out: &mut Vec<u8>) -> Result<
 }
 
 /// Returns an encoded key as JSON.
-pub(crate) fn key_to_json(form: &KeyForm, mut key: &[u8]) -> Result<Value, KeyError> {
+pub fn key_to_json(form: &KeyForm, mut key: &[u8]) -> Result<Value, KeyError> {
     let json = decode(form, &mut key)?;
     if key.is_empty() { Ok(json) } else { Err(KeyError::Trailing(key.len())) }
 }

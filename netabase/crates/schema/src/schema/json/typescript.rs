@@ -15,7 +15,7 @@ const PRELUDE: &str =
     "/** An integer, which is a string if it is beyond 2^53. */\nexport type Integer = number | string;\n";
 
 /// Returns the declarations of all types, and of `Records`, which has the record, the key and the indexes of each record type.
-pub(crate) fn typescript(descriptor: &Descriptor) -> String {
+pub fn typescript(descriptor: &Descriptor) -> String {
     let mut names = BTreeSet::from(["Integer".to_owned(), "Records".to_owned()]);
     let (mut types, mut records) = (PRELUDE.to_owned(), String::new());
     for record in descriptor.records() {

@@ -10,11 +10,10 @@ use crate::schema::shape::{Field, Form, Kind};
 
 /// A struct, an enum or an array is unfolded wherever it is used. Those beyond these limits count as any JSON.
 const FOR_FILES: Detail = Detail { depth_max: 16, types_max: 10_000, has_names: false };
-#[cfg(feature = "console")]
 const FOR_PAGES: Detail = Detail { depth_max: 8, types_max: 500, has_names: true };
 const ARRAY_ELEMENTS_MAX: u64 = 16;
 
-/// What a record, or a value in it, is in JSON. Returned by [`JsonRecords::value_type`](crate::JsonRecords::value_type).
+/// What a record, or a value in it, is in JSON. Returned by `JsonRecords::value_type`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ValueType {
@@ -52,28 +51,55 @@ impl ValueType {
     pub fn ordered<'v>(&'v self, value: &'v Value) -> impl Serialize {
         Ordered(self, value)
     }
+}
 
+/// The methods of [`ValueType`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait ValueTypeInternal: Sized {
     /// Returns a name that is close to that in Rust.
-    pub(crate) fn name(&self) -> &str {
+    fn name(&self) -> &str;
+
+    /// Returns this type without its name.
+    fn kind(&self) -> &ValueType;
+
+    /// Returns the kind of the type inside an `Option`, or else of this one.
+    fn required(&self) -> &ValueType;
+
+    /// Empty unless this is a struct with named fields.
+    fn fields(&self) -> &[(String, ValueType)];
+
+    fn member(&self, name: &str) -> &ValueType;
+
+    fn element(&self, position: usize) -> &ValueType;
+
+    /// Returns the members of an object in their declared order. Those of another version follow.
+    fn members<'v>(&'v self, value: &'v Value) -> Vec<(&'v str, &'v ValueType, &'v Value)>;
+
+    /// Returns the type of the elements of a list, or else the required type.
+    fn single(&self) -> &ValueType;
+
+    /// Returns a value to begin with: zero, empty, or the first variant.
+    fn blank(&self) -> Value;
+}
+
+impl ValueTypeInternal for ValueType {
+    fn name(&self) -> &str {
         if let ValueType::Named(name, _) = self { name } else { "" }
     }
 
-    /// Returns this type without its name.
-    pub(crate) fn kind(&self) -> &ValueType {
+    fn kind(&self) -> &ValueType {
         if let ValueType::Named(_, kind) = self { kind } else { self }
     }
 
-    /// Returns the kind of the type inside an `Option`, or else of this one.
-    pub(crate) fn required(&self) -> &ValueType {
+    fn required(&self) -> &ValueType {
         if let ValueType::Option(inner) = self.kind() { inner.kind() } else { self.kind() }
     }
 
-    /// Empty unless this is a struct with named fields.
-    pub(crate) fn fields(&self) -> &[(String, ValueType)] {
+    fn fields(&self) -> &[(String, ValueType)] {
         if let ValueType::Struct(fields) = self.required() { fields } else { &[] }
     }
 
-    pub(crate) fn member(&self, name: &str) -> &ValueType {
+    fn member(&self, name: &str) -> &ValueType {
         let found = match self.required() {
             ValueType::Map(value) => Some(&**value),
             ValueType::Enum(variants) => {
@@ -84,7 +110,7 @@ impl ValueType {
         found.unwrap_or(&ValueType::Other)
     }
 
-    pub(crate) fn element(&self, position: usize) -> &ValueType {
+    fn element(&self, position: usize) -> &ValueType {
         match self.required() {
             ValueType::List(element) => element,
             ValueType::Tuple(elements) => elements.get(position).unwrap_or(&ValueType::Other),
@@ -92,8 +118,7 @@ impl ValueType {
         }
     }
 
-    /// Returns the members of an object in their declared order. Those of another version follow.
-    pub(crate) fn members<'v>(&'v self, value: &'v Value) -> Vec<(&'v str, &'v ValueType, &'v Value)> {
+    fn members<'v>(&'v self, value: &'v Value) -> Vec<(&'v str, &'v ValueType, &'v Value)> {
         let Some(object) = value.as_object() else { return vec![("value", self, value)] };
         let mut members: Vec<_> = object.iter().map(|(name, value)| (&**name, self.member(name), value)).collect();
         members
@@ -101,15 +126,11 @@ impl ValueType {
         members
     }
 
-    /// Returns the type of the elements of a list, or else the required type.
-    #[cfg(feature = "console")]
-    pub(crate) fn single(&self) -> &ValueType {
+    fn single(&self) -> &ValueType {
         if let ValueType::List(element) = self.required() { element.required() } else { self.required() }
     }
 
-    /// Returns a value to begin with: zero, empty, or the first variant.
-    #[cfg(feature = "console")]
-    pub(crate) fn blank(&self) -> Value {
+    fn blank(&self) -> Value {
         match self.kind() {
             ValueType::Bool => false.into(),
             ValueType::Integer | ValueType::Float => 0.into(),
@@ -145,12 +166,11 @@ impl Serialize for Ordered<'_> {
 }
 
 impl VersionDescriptor {
-    pub(crate) fn value_type(&self) -> ValueType {
+    pub fn value_type(&self) -> ValueType {
         self.unfold(FOR_FILES)
     }
 
-    #[cfg(feature = "console")]
-    pub(crate) fn named_type(&self) -> ValueType {
+    pub fn named_type(&self) -> ValueType {
         self.unfold(FOR_PAGES)
     }
 

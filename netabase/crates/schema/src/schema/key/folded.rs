@@ -45,7 +45,7 @@ impl Text for Lowercase {
 }
 
 /// Unlike `str::to_lowercase`, this treats a sigma alike wherever it stands, so the start of a text gives the start of its key.
-pub(crate) fn lowercase(text: &str) -> String {
+pub fn lowercase(text: &str) -> String {
     text.chars().flat_map(char::to_lowercase).map(|letter| if letter == 'ς' { 'σ' } else { letter }).collect()
 }
 

@@ -13,8 +13,8 @@ pub(crate) const SECONDS_PER_DAY: i128 = 86_400;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeSpelling {
     pub(crate) library: Library,
-    pub(crate) kind: TimeKind,
-    pub(crate) style: TimeStyle,
+    pub kind: TimeKind,
+    pub style: TimeStyle,
 }
 
 /// The crate that defines the type.
@@ -27,7 +27,7 @@ pub(crate) enum Library {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum TimeKind {
+pub enum TimeKind {
     Date,
     /// A time of day.
     Time,
@@ -41,7 +41,7 @@ pub(crate) enum TimeKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum TimeStyle {
+pub enum TimeStyle {
     /// Text in ISO 8601: `2026-01-31T12:00:00Z`, `PT1H30M`.
     Iso,
     /// The text of `time`'s feature `serde-human-readable`: `2026-01-31 12:00:00.0 +00:00:00`.
@@ -66,15 +66,15 @@ impl Library {
 
 /// The time since 1970, the time since midnight, or the length of a duration.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub struct Moment {
     /// Rounded down.
-    pub(crate) seconds: i128,
+    pub seconds: i128,
     /// Exceeds a second only in a leap second of chrono.
-    pub(crate) nanos: u32,
+    pub nanos: u32,
 }
 
 impl Moment {
-    pub(crate) fn from_nanos(nanos: i128) -> Moment {
+    pub fn from_nanos(nanos: i128) -> Moment {
         let second = NANOS_PER_SECOND.into();
         Moment { seconds: nanos.div_euclid(second), nanos: nanos.rem_euclid(second) as u32 }
     }
@@ -99,7 +99,7 @@ impl TimeSpelling {
     }
 
     /// Whether the type has these nanoseconds in this second.
-    pub(crate) fn has(self, moment: Moment) -> bool {
+    pub fn has(self, moment: Moment) -> bool {
         let has_leap_seconds = self.library == Library::Chrono && self.kind != TimeKind::Duration;
         let may_leap = has_leap_seconds && moment.seconds.rem_euclid(60) == 59;
         moment.nanos < NANOS_PER_SECOND * if may_leap { 2 } else { 1 }

@@ -5,7 +5,7 @@ use crate::schema::ids::id;
 
 impl KeyForm {
     /// Returns the length of the key with which `bytes` begin. `None` if they end before it does.
-    pub(crate) fn length_in(&self, bytes: &[u8]) -> Option<usize> {
+    pub fn length_in(&self, bytes: &[u8]) -> Option<usize> {
         let length = match self {
             KeyForm::Unsigned(length) | KeyForm::Signed(length) => usize::from(*length),
             KeyForm::Bool => 1,
@@ -28,7 +28,7 @@ impl KeyForm {
     }
 
     /// Returns the layouts of its fields, or itself if it has none.
-    pub(crate) fn fields(&self) -> Vec<&KeyForm> {
+    pub fn fields(&self) -> Vec<&KeyForm> {
         match self {
             KeyForm::Tuple(forms) => forms.iter().collect(),
             KeyForm::Fields(fields) => fields.iter().map(|(_, form)| form).collect(),
@@ -38,7 +38,7 @@ impl KeyForm {
 
     /// Like [`fields`](Self::fields), but if the only field is a tuple, as from the function of an index, returns its fields.
     #[cfg(feature = "json")]
-    pub(crate) fn tuple(&self) -> Vec<&KeyForm> {
+    pub fn tuple(&self) -> Vec<&KeyForm> {
         match self.fields()[..] {
             [only] => only.fields(),
             _ => self.fields(),
@@ -51,7 +51,7 @@ impl KeyForm {
     }
 
     /// Returns a hash of what the bytes of a key mean. Appended variants and the spellings of JSON do not change it.
-    pub(crate) fn layout(&self) -> u32 {
+    pub fn layout(&self) -> u32 {
         id("layout:", &self.layout_text())
     }
 
@@ -75,7 +75,7 @@ impl KeyForm {
 
     /// Whether a text for its first field is a search for words.
     #[cfg(any(feature = "json", feature = "search"))]
-    pub(crate) fn is_words(&self) -> bool {
+    pub fn is_words(&self) -> bool {
         matches!(self.fields()[..], [KeyForm::Spelled(Spelling::Words, _)])
     }
 

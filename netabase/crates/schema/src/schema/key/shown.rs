@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{Key, KeyError, KeyForm, hex};
 
 /// Formats an encoded key. Incomplete keys end in `…`.
-pub(crate) fn shown(form: &KeyForm, mut bytes: &[u8]) -> String {
+pub fn shown(form: &KeyForm, mut bytes: &[u8]) -> String {
     let mut out = String::new();
     if show(form, &mut bytes, &mut out).is_err() {
         out.push('…');

@@ -67,7 +67,7 @@ impl Spelling {
     ///
     /// Returns `None` and leaves `input` unchanged if the bytes are not a whole value, and for texts and [`Spelling::Field`]. The caller
     /// then shows the inner form.
-    pub(crate) fn read(&self, inner: &KeyForm, input: &mut &[u8]) -> Option<Value> {
+    pub fn read(&self, inner: &KeyForm, input: &mut &[u8]) -> Option<Value> {
         let rest = &mut &**input;
         let json = match self {
             Spelling::Names(names) => names.get(usize::from(u16::decode(rest).ok()?))?.as_str().into(),
@@ -91,7 +91,7 @@ impl Spelling {
 }
 
 /// Whether serde's `rename_all` can turn one name into the other.
-pub(crate) fn is_same_word(one: &str, other: &str) -> bool {
+pub fn is_same_word(one: &str, other: &str) -> bool {
     let letters = |name: &str| name.replace(['_', '-'], "").to_lowercase();
     letters(one) == letters(other)
 }

@@ -11,7 +11,7 @@ const WORD_CHARS_MAX: usize = 64;
 
 /// Returns the words in their order. Punctuation also separates the parts of `foo_bar` and `example.org`, and each Chinese
 /// character is a word.
-pub(crate) fn split(text: &str) -> Vec<String> {
+pub fn split(text: &str) -> Vec<String> {
     let mut plain = String::with_capacity(text.len());
     for letter in lowercase(&text.nfkd().collect::<String>()).chars().filter(|letter| !is_accent(*letter)) {
         match without_stroke(letter) {

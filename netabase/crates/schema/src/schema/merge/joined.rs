@@ -15,15 +15,15 @@ use super::{Merge, NewMergedFields, catch_panic, parts};
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct OwnWrite {
-    pub(crate) writer: u64,
+    pub writer: u64,
     /// Each write of a writer has a greater one.
-    pub(crate) sequence: u64,
+    pub sequence: u64,
     /// Whether the write fails if the stored value has changed since it was read.
-    pub(crate) is_update: bool,
+    pub is_update: bool,
 }
 
 /// Returns the sequence of the contribution of a writer, or 0 if it has none.
-pub(crate) type LastSequence<'l> = &'l dyn Fn(u64) -> u64;
+pub type LastSequence<'l> = &'l dyn Fn(u64) -> u64;
 
 /// The contributions to one field of the type `F`.
 #[doc(hidden)]
@@ -149,15 +149,15 @@ impl<F: Merge> JoinedField for Encoded<F> {
 }
 
 /// The contributions to all merged fields of a record. Each one has an encoded part for each field.
-pub(crate) struct JoinedFields(Vec<Box<dyn JoinedField>>);
+pub struct JoinedFields(Vec<Box<dyn JoinedField>>);
 
 impl JoinedFields {
-    pub(crate) fn new(fields: NewMergedFields) -> Self {
+    pub fn new(fields: NewMergedFields) -> Self {
         JoinedFields(fields())
     }
 
     /// Replaces the contribution of a writer. Returns whether it is valid.
-    pub(crate) fn receive(&mut self, writer: u64, contribution: &[u8]) -> bool {
+    pub fn receive(&mut self, writer: u64, contribution: &[u8]) -> bool {
         let received = catch_panic(|| {
             let parts = parts::decode_parts(contribution, self.0.len())?;
             self.0.iter_mut().zip(parts).try_for_each(|(field, part)| field.receive(writer, &part))
@@ -166,13 +166,13 @@ impl JoinedFields {
     }
 
     /// Records that the contribution of a writer with this sequence does not count.
-    pub(crate) fn exclude(&mut self, writer: u64, sequence: u64) {
+    pub fn exclude(&mut self, writer: u64, sequence: u64) {
         self.0.iter_mut().for_each(|field| field.exclude(writer, sequence));
     }
 
     /// Applies the changes in the merged fields of `value`, and returns the new contribution of the writer. `None` if there are
     /// no changes. After an error, `self` must be dropped.
-    pub(crate) fn contribute(&mut self, value: &[u8], write: OwnWrite) -> Result<Option<Bytes>, String> {
+    pub fn contribute(&mut self, value: &[u8], write: OwnWrite) -> Result<Option<Bytes>, String> {
         catch_panic(|| {
             let written = parts::merged_parts(value, self.0.len())?;
             let mut is_changed = false;
@@ -185,12 +185,12 @@ impl JoinedFields {
     }
 
     /// See [`Joined::refers_ahead`].
-    pub(crate) fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
+    pub fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
         catch_panic(|| Ok(self.0.iter().any(|field| field.refers_ahead(writer, last_sequence)))).unwrap_or(true)
     }
 
     /// Returns the stored value of the record with these plain fields.
-    pub(crate) fn value(&mut self, plain: &[u8]) -> Result<Bytes, String> {
+    pub fn value(&mut self, plain: &[u8]) -> Result<Bytes, String> {
         catch_panic(|| {
             let fields: Result<Vec<Bytes>, String> = self.0.iter_mut().map(|field| field.value()).collect();
             parts::joined(plain, &fields?).map(Bytes::from)
@@ -198,30 +198,30 @@ impl JoinedFields {
     }
 
     /// Returns the fold of each field.
-    pub(crate) fn fold(&mut self, writers: &[u64]) -> Result<Vec<Bytes>, String> {
+    pub fn fold(&mut self, writers: &[u64]) -> Result<Vec<Bytes>, String> {
         catch_panic(|| self.0.iter_mut().map(|field| field.fold(writers)).collect())
     }
 
     /// Replaces all contributions by a fold. After an error, `self` must be dropped.
-    pub(crate) fn read_fold(&mut self, folds: &[Bytes]) -> Result<(), String> {
+    pub fn read_fold(&mut self, folds: &[Bytes]) -> Result<(), String> {
         if folds.len() != self.0.len() {
             return Err("the fold has other fields".to_owned());
         }
         catch_panic(|| self.0.iter_mut().zip(folds).try_for_each(|(field, fold)| field.read_fold(fold)))
     }
 
-    pub(crate) fn must_unfold(&self) -> bool {
+    pub fn must_unfold(&self) -> bool {
         self.0.iter().any(|field| field.must_unfold())
     }
 
-    pub(crate) fn forget_fold(&mut self) {
+    pub fn forget_fold(&mut self) {
         self.0.iter_mut().for_each(|field| field.forget_fold());
     }
 }
 
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "testing"))]
 impl OwnWrite {
-    pub(crate) fn put(writer: u64, sequence: u64) -> Self {
+    pub fn put(writer: u64, sequence: u64) -> Self {
         OwnWrite { writer, sequence, is_update: false }
     }
 }

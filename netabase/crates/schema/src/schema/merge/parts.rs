@@ -19,7 +19,7 @@ pub(in crate::schema) fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Returns the value of the plain fields. It shares the memory of the stored value.
-pub(crate) fn plain(value: &Bytes) -> Option<Bytes> {
+pub fn plain(value: &Bytes) -> Option<Bytes> {
     split(value).map(|(plain, _)| value.slice_ref(plain))
 }
 

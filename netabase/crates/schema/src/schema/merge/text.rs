@@ -5,8 +5,8 @@ mod contribution;
 mod difference;
 mod edit;
 mod encoding;
-#[cfg(feature = "fuzzing")]
-pub(crate) mod fuzz;
+#[cfg(feature = "testing")]
+pub mod fuzz;
 mod history;
 mod joined;
 mod keystrokes;

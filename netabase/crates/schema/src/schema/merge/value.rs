@@ -17,7 +17,7 @@ fn decode_fields(value: &[u8], fields: Vec<&mut dyn MergedField>) -> Result<(), 
 }
 
 /// Returns the copy of a record that a write encodes. `None` if it has no merged fields, and needs no copy.
-pub(crate) fn to_write<R: Record>(record: &R) -> Option<R> {
+pub fn to_write<R: Record>(record: &R) -> Option<R> {
     let mut record = R::__VTABLE.merged.map(|_| record.__clone())?;
     record.__merged_fields().into_iter().for_each(|field| field.begin_write());
     Some(record)
@@ -58,7 +58,7 @@ pub fn decode_merged<R: Record>(value: &[u8]) -> Result<R> {
 ///
 /// If the change leaves the plain fields as they were, the new value has their stored bytes. Without that, a `HashMap`
 /// would appear as changed, because it has another order each time it is decoded.
-pub(crate) fn update<R: Record>(
+pub fn update<R: Record>(
     stored: &Bytes,
     change: impl FnOnce(R) -> Result<R>,
     to_value: impl FnOnce(&R) -> Result<Bytes>,

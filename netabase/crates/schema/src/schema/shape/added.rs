@@ -5,15 +5,15 @@ use crate::schema::codec::Gap;
 
 /// A variant or a field that the types have, but an earlier version does not.
 #[derive(Clone, Debug)]
-pub(crate) struct Added {
+pub struct Added {
     /// The variant that has the field, if it is not in a struct.
     variant: Option<String>,
-    pub(crate) gap: Gap,
+    pub gap: Gap,
 }
 
 impl Added {
     /// `owner` has the name of the type, and that of the variant.
-    pub(crate) fn is(&self, owner: (&str, Option<&str>), name: &str) -> bool {
+    pub fn is(&self, owner: (&str, Option<&str>), name: &str) -> bool {
         (&*self.gap.owner, self.variant.as_deref()) == owner && self.gap.name == name
     }
 }
@@ -53,7 +53,7 @@ impl Shape {
     }
 
     /// Returns the shape without these members, and without the types that only they contain.
-    pub(crate) fn without(mut self, added: &[Added]) -> Shape {
+    pub fn without(mut self, added: &[Added]) -> Shape {
         let mut gaps: Vec<&Gap> = added.iter().map(|added| &added.gap).collect();
         // Each removal moves the members after it.
         gaps.sort_by_key(|gap| std::cmp::Reverse((gap.is_field, gap.position)));

@@ -7,7 +7,7 @@ type Member<'s> = (&'s str, String);
 
 impl Shape {
     /// Describes this shape at the first place where the other one differs, such as "with `age: u8` in `Account`".
-    pub(crate) fn difference(&self, other: &Shape) -> Option<String> {
+    pub fn difference(&self, other: &Shape) -> Option<String> {
         let (id, ours, theirs) = self.first_other_type(other)?;
         let (our_members, their_members) = (members(&ours.kind), members(&theirs.kind));
         let at = first_other(&our_members, &their_members)?;

@@ -1,16 +1,11 @@
-//! Indexes over several fields and named indexes: their bytes, their bounds, and the results of queries.
+//! Indexes over several fields and named indexes: their bytes and their bounds.
 
-use std::collections::BTreeSet;
-
-use proptest::collection::vec;
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use super::{difference, plan};
 use crate::NetabaseSchema;
-use crate::schema::{After, Catalog, IndexId, Key, Query, Record, leading, starts_with};
-use crate::storage::StoreKind;
-use crate::store::Store;
+use crate::schema::{After, Catalog, IndexId, Key, Record, leading};
 
 use std::ops::Bound::{Excluded, Included};
 
@@ -64,53 +59,6 @@ proptest! {
         let key: AccountByAllKey = tuple(&a);
         prop_assert_eq!(key.to_bytes(), bytes(&a));
     }
-
-    /// Compares each query with a filter over all records.
-    #[test]
-    fn queries_match_a_filter(accounts in vec(any_account(), 0..20), one in any_account(), two in any_account()) {
-        let store = Store::<Account>::open("", StoreKind::Memory).expect("it opens");
-        let mut nicks = BTreeSet::new();
-        let mut all: Vec<Account> = Vec::new();
-        for mut account in accounts {
-            account.nick = account.nick.filter(|nick| nicks.insert(nick.clone()));
-            all.retain(|other| other.id != account.id);
-            // The replaced record may have freed its nickname; the test does not use it again.
-            store.put_record(account.clone()).expect("it is stored");
-            all.push(account);
-        }
-        let pair = |account: &Account| (account.city.clone(), account.balance);
-        all.sort_by_key(|account| (pair(account), account.id));
-        let (low, high) = (pair(&one).min(pair(&two)), pair(&one).max(pair(&two)));
-        let expected = |matches: &dyn Fn(&Account) -> bool| -> Vec<Account> {
-            all.iter().filter(|account| matches(account)).cloned().collect()
-        };
-        let cases = [
-            (Account::by_city_balance(..), expected(&|_| true)),
-            (Account::by_city_balance(low.clone()), expected(&|account| pair(account) == low)),
-            (Account::by_city_balance(low.clone()..high.clone()), expected(&|a| (&low..&high).contains(&&pair(a)))),
-            (Account::by_city_balance(low.clone()..=high.clone()), expected(&|a| (&low..=&high).contains(&&pair(a)))),
-            (Account::by_city_balance(low.clone()..), expected(&|account| pair(account) >= low)),
-            (Account::by_city_balance(..high.clone()), expected(&|account| pair(account) < high)),
-            (Account::by_city_balance(leading(&low.0)), expected(&|account| account.city == low.0)),
-            (Account::by_city_balance(leading((&low.0, low.1))), expected(&|account| pair(account) == low)),
-        ];
-        for (query, mut expected) in cases {
-            prop_assert_eq!(&store.query(query.clone()).expect("a query"), &expected, "{:?}", query);
-            prop_assert_eq!(store.count(query.clone()).expect("a query"), expected.len() as u64);
-            let first = &expected[..expected.len().min(3)];
-            prop_assert_eq!(&store.query(query.clone().limit(3)).expect("a query"), first);
-            if let Some(last) = first.last() {
-                let rest = store.query(query.clone().after_record(last)).expect("a query");
-                prop_assert_eq!(&rest, &expected[first.len()..], "{:?} after {:?}", query, last);
-            }
-            expected.reverse();
-            prop_assert_eq!(&store.query(query.clone().reverse()).expect("a query"), &expected, "{:?}", query);
-            if let Some((first, rest)) = expected.split_first() {
-                let found = store.query(query.clone().reverse().after_record(first)).expect("a query");
-                prop_assert_eq!(&found, rest, "{:?} back from {:?}", query, first);
-            }
-        }
-    }
 }
 
 #[test]
@@ -133,28 +81,6 @@ fn leading_fields_are_a_prefix_of_the_bytes() {
     let mut above = two.clone();
     *above.last_mut().expect("it is not empty") = 1;
     assert_eq!(bounds(Account::by_all(leading((Some("x"), "y")))), (Included(two), Excluded(above)));
-}
-
-#[test]
-fn records_with_none_sort_first_and_are_all_indexed() {
-    let store = Store::<Account>::open("", StoreKind::Memory).expect("it opens");
-    let accounts = [account(1, "Rome", 1, Some("b")), account(2, "Rome", 1, None), account(3, "Paris", 9, Some("a"))];
-    store.put_records(accounts).expect("they are stored");
-    let ids = |query: Query<Account>| {
-        store.query(query).expect("a query").iter().map(|account| account.id).collect::<Vec<_>>()
-    };
-    assert_eq!(ids(Account::by_all(..)), [2, 3, 1]);
-    assert_eq!(ids(Account::by_all(leading(None::<String>))), [2]);
-    assert_eq!(ids(Account::by_all((None::<String>, "Rome", 1))), [2]);
-    assert_eq!(ids(Account::by_all((Some("a"), "", 0)..)), [3, 1]);
-    assert_eq!(ids(Account::by_nickname(..)), [3, 1]);
-    assert_eq!(ids(Account::by_nickname(starts_with("b"))), [1]);
-    // A changed record leaves no old index row.
-    store.put_record(account(3, "Paris", -9, None)).expect("it is stored");
-    assert_eq!(ids(Account::by_all(..)), [3, 2, 1]);
-    assert_eq!(ids(Account::by_city_balance(leading("Paris"))), [3]);
-    assert_eq!(ids(Account::by_city_balance(("Paris", 9))), [0; 0]);
-    store.verify().expect("index rows and records agree");
 }
 
 #[test]

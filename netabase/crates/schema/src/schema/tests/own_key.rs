@@ -4,9 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::key::{KeyForm, decode_all, shown};
 use crate::error::Error;
-use crate::schema::{Catalog, Key, KeyError, Record, starts_with};
-use crate::storage::StoreKind;
-use crate::store::Store;
+use crate::schema::{Catalog, Key, KeyError, Record};
 use crate::{NetabaseKey, NetabaseSchema};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, NetabaseKey)]
@@ -132,21 +130,4 @@ struct Task {
     label: Label,
     #[netabase(index)]
     status: Status,
-}
-
-#[test]
-fn queries_work_with_user_defined_keys() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = Store::<Task>::open(folder.path().join("tasks"), StoreKind::Redb).expect("it opens");
-    let task = |label: &str, status| Task { label: Label(label.to_owned()), status };
-    let tasks = [task("a", Status::Closed), task("ab", Status::Open), task("b", Status::Paid), task("c", Status::Open)];
-    store.put_records(tasks.clone()).expect("they are stored");
-    let labels = |query| -> Vec<String> {
-        store.query(query).expect("they are read").into_iter().map(|task: Task| task.label.0).collect()
-    };
-    assert_eq!(labels(Task::by_status(Status::Open)), ["ab", "c"]);
-    assert_eq!(labels(Task::by_status(Status::Paid..)), ["b", "a"]);
-    assert_eq!(labels(Task::by_status(..).reverse()), ["a", "b", "c", "ab"]);
-    assert_eq!(labels(Task::range(starts_with("a"))), ["a", "ab"]);
-    assert_eq!(store.get_record::<Task>(&tasks[2].label).expect("it is read").as_ref(), Some(&tasks[2]));
 }

@@ -15,7 +15,7 @@ use crate::machine::fixture::entry;
 use crate::machine::{
     CommandAnswer, Machine, OpenTransaction, RefusedWrite, Roster, RoundSource, WriteReply, bind_schema, verify,
 };
-use crate::schema::{After, Catalog, Query, Record, RecordId, RecordOf, Schema};
+use crate::schema::{After, Catalog, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema};
 use crate::storage::{
     ChangePosition, Changes, Engine, MemoryEngine, PAGE_SKIPPED_MAX, Pages, Rows as _, RowsExt, Store, WriteSet, layout,
 };
@@ -135,7 +135,7 @@ impl Node {
 
     /// Returns whether the row exists, even if no read returns it.
     fn stores(&self, id: u64) -> bool {
-        let key = crate::Key::to_bytes(&id);
+        let key = crate::schema::Key::to_bytes(&id);
         self.machine.views().view().stored(record(), &key).expect("in-memory read").is_some()
     }
 
@@ -154,7 +154,7 @@ impl Node {
     }
 
     fn got(&self, id: u64) -> Option<Login> {
-        let key = crate::Key::to_bytes(&id);
+        let key = crate::schema::Key::to_bytes(&id);
         let row = self.machine.views().view().record(record(), &Login::__VTABLE, &key).expect("in-memory read");
         row.map(|(_, value)| Login::__decode(&value).expect("a login"))
     }

@@ -15,7 +15,7 @@ use crate::storage::{Constraint, Preparation, RisingType, UpgradePhase, UpgradeP
 const SHORT_PASS_RECORDS: usize = 256;
 
 /// The programs that must all support an upgrade.
-pub(crate) trait Programs {
+pub trait Programs {
     /// Returns the newest version that all of them read.
     fn readable(&self, record: RecordId) -> Option<u8>;
 
@@ -34,7 +34,7 @@ impl Programs for Catalog {
 }
 
 /// Returns the upgrade that all programs support, and that has not switched yet.
-pub(crate) fn upgrade_plan(catalog: &Catalog, programs: &dyn Programs, versions: &Versions) -> UpgradePlan {
+pub fn upgrade_plan(catalog: &Catalog, programs: &dyn Programs, versions: &Versions) -> UpgradePlan {
     let mut plan = UpgradePlan::default();
     for (record, vtable) in catalog.records() {
         let stored = versions.get(record);
@@ -65,7 +65,7 @@ fn new_constraints(catalog: &Catalog, new: &RecordVtable, stored: &StoredVersion
 }
 
 /// The state of one run. Apply each of its commands before you ask for the next one. After a failure, take a new `Preparer`.
-pub(crate) struct Preparer {
+pub struct Preparer {
     catalog: Catalog,
     rules: WriteRules,
     record_bytes_max: usize,
@@ -79,7 +79,7 @@ pub(crate) struct Preparer {
 }
 
 impl Preparer {
-    pub(crate) fn new(catalog: &Catalog, record_bytes_max: usize, is_trial: bool) -> Preparer {
+    pub fn new(catalog: &Catalog, record_bytes_max: usize, is_trial: bool) -> Preparer {
         let rules = WriteRules::new(catalog);
         Preparer {
             catalog: catalog.clone(),
@@ -94,7 +94,7 @@ impl Preparer {
 
     /// Returns `None` if there is nothing to do now. With `is_report_old`, checks the writes since the last report. Runs the user's
     /// code, so call it on a thread that may block.
-    pub(crate) fn next(
+    pub fn next(
         &mut self,
         view: &View,
         programs: &dyn Programs,

@@ -9,7 +9,7 @@ use crate::Error;
 use crate::command::{Action, Command, MemberId, MembershipChange, Outcome, Refusal, SessionId, VoteLogId, Write};
 use crate::machine::fixture::entry;
 use crate::machine::{CommandAnswer, DueUpgrade, Machine, Roster, WriteReply, verify};
-use crate::schema::{Catalog, Query, Record, RecordId, Schema};
+use crate::schema::{Catalog, Query, QueryInternal as _, Record, RecordId, Schema};
 use crate::storage::{Engine, MemoryEngine, RowsExt, Store};
 
 mod one {
@@ -187,7 +187,9 @@ fn old_and_new_programs_agree_until_a_version_is_activated() {
             node.put(&account(id, "the same")).expect("accepted");
         }
         node.put(&account(3, "another")).expect("accepted");
-        node.act(Write::Remove { record: record(), key: crate::Key::to_bytes(&4_u64).into() }).unwrap().unwrap();
+        node.act(Write::Remove { record: record(), key: crate::schema::Key::to_bytes(&4_u64).into() })
+            .unwrap()
+            .unwrap();
         let early = two::Account::from(account(5, "early"));
         assert_eq!(node.put(&early), Err(Refusal::NotActive { record: record(), active: 1 }));
         node.reads(1, 2);
@@ -282,7 +284,7 @@ fn rows_that_cannot_be_converted_remain_and_are_counted() {
     assert_eq!(node.machine.due_upgrade(|_, due| due != DueUpgrade::Stuck), None, "retries are excluded here");
     // After a write and a removal have solved the conflicts, the remaining rows can be converted.
     node.put(&two::Account { id: 2, city: "x".into(), street: "y".into(), name: "other".into(), visits: 1 }).unwrap();
-    node.act(Write::Remove { record: record(), key: crate::Key::to_bytes(&3_u64).into() }).unwrap().unwrap();
+    node.act(Write::Remove { record: record(), key: crate::schema::Key::to_bytes(&3_u64).into() }).unwrap().unwrap();
     assert_eq!(node.machine.due_upgrade(|_, _| true), Some((record(), DueUpgrade::Stuck)));
     node.upgrade().expect("it applies").expect("accepted");
     assert_eq!((stuck(&node), node.versions()), (None, (2, 2)));

@@ -16,21 +16,21 @@ use crate::storage::{Doomed, Mark, Rows, RowsExt, layout};
 
 /// How much the cascades of one command may still remove and clear.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CascadeBudget {
-    pub(crate) records: usize,
+pub struct CascadeBudget {
+    pub records: usize,
     removed_bytes: usize,
     /// This is less, since the new values travel in the command.
     cleared_bytes: usize,
 }
 
 impl CascadeBudget {
-    pub(crate) const UNLIMITED: CascadeBudget =
+    pub const UNLIMITED: CascadeBudget =
         CascadeBudget { records: usize::MAX, removed_bytes: usize::MAX, cleared_bytes: usize::MAX };
 
     pub(crate) const NONE: CascadeBudget = CascadeBudget { records: 0, removed_bytes: 0, cleared_bytes: 0 };
 
     /// This is small, since a command delays all later ones.
-    pub(crate) fn per_command() -> CascadeBudget {
+    pub fn per_command() -> CascadeBudget {
         CascadeBudget { records: batch_size(256), removed_bytes: 4 << 20, cleared_bytes: 512 << 10 }
     }
 
@@ -44,17 +44,17 @@ impl CascadeBudget {
 
 /// Distinct records, in the order in which they were found.
 #[derive(Default)]
-pub(crate) struct FoundRecords {
+pub struct FoundRecords {
     list: Vec<RecordKey>,
     set: HashSet<RecordKey>,
 }
 
 impl FoundRecords {
-    pub(crate) fn list(&self) -> &[RecordKey] {
+    pub fn list(&self) -> &[RecordKey] {
         &self.list
     }
 
-    pub(crate) fn contains(&self, record: &RecordKey) -> bool {
+    pub fn contains(&self, record: &RecordKey) -> bool {
         self.set.contains(record)
     }
 
@@ -69,15 +69,15 @@ impl FoundRecords {
 }
 
 /// What the removal of some records, its *roots*, leads to. After a refusal, it has the records that have caused it.
-pub(crate) struct Cascade {
+pub struct Cascade {
     /// The roots that exist, and then the records that go with them.
-    pub(crate) removed: FoundRecords,
-    pub(crate) roots: usize,
-    pub(crate) cleared: FoundRecords,
+    pub removed: FoundRecords,
+    pub roots: usize,
+    pub cleared: FoundRecords,
     pub(crate) blocker: Option<Blocker>,
     /// Whether expired records have helped to exceed the budget.
     has_spent_on_expired: bool,
-    pub(crate) left: Result<CascadeBudget, Refusal>,
+    pub left: Result<CascadeBudget, Refusal>,
 }
 
 /// A record that would remain, and refers to a removed one.
@@ -89,12 +89,12 @@ pub(crate) struct Blocker {
 }
 
 impl Cascade {
-    pub(crate) fn is_blocked_by_expired(&self) -> bool {
+    pub fn is_blocked_by_expired(&self) -> bool {
         self.blocker.as_ref().map_or(self.has_spent_on_expired, |blocker| blocker.has_expired)
     }
 
     /// Returns all records but the roots.
-    pub(crate) fn others(&self) -> impl Iterator<Item = &RecordKey> {
+    pub fn others(&self) -> impl Iterator<Item = &RecordKey> {
         let blocker = self.blocker.iter().map(|blocker| &blocker.record);
         self.removed.list[self.roots..].iter().chain(&self.cleared.list).chain(blocker)
     }
@@ -249,13 +249,13 @@ impl<'w> Walk<'w> {
 }
 
 /// A record that a removal concerns, for the rules of the application.
-pub(crate) struct Affected {
-    pub(crate) record: RecordId,
-    pub(crate) value: Bytes,
-    pub(crate) effect: Effect,
+pub struct Affected {
+    pub record: RecordId,
+    pub value: Bytes,
+    pub effect: Effect,
 }
 
-pub(crate) enum Effect {
+pub enum Effect {
     /// The removal is refused, which reveals that the record exists.
     Revealed,
     Removed,

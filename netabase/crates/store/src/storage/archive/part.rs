@@ -7,14 +7,14 @@ use super::RandomAccessFile;
 
 /// A range of a file that is read and written like a file of its own, so that one file can hold several archives.
 #[derive(Debug)]
-pub(crate) struct FilePart {
+pub struct FilePart {
     file: RandomAccessFile,
     range: Range<u64>,
 }
 
 impl FilePart {
     /// The range may end after the file, which then grows with the part.
-    pub(crate) fn new(file: RandomAccessFile, range: Range<u64>) -> Self {
+    pub fn new(file: RandomAccessFile, range: Range<u64>) -> Self {
         FilePart { file, range }
     }
 

@@ -1,14 +1,16 @@
 //! Copies made step by step, between flushes and at the same time as flushes, compared with an ordered map.
 
+mod disks;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::disks::Disks;
 use super::*;
 use crate::directory::Directory;
-use crate::node::Volume as _;
 use crate::storage::view::{Rows as _, View};
-use crate::storage::{Store, StoreKind, WriteSet};
-use crate::testing::{Disks, Fuse, MountedDisks, Random, Unsynced};
+use crate::storage::{RedbEngine, Store, WriteSet};
+use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
 
 type Oracle = BTreeMap<Bytes, Bytes>;
 
@@ -18,7 +20,6 @@ const BY_HAND: Limits = Limits { file_bytes_min: u64::MAX, excess_factor: 2, chu
 /// A store with its expected rows.
 struct Bench {
     disks: Disks,
-    mounted: MountedDisks,
     engine: Arc<CompactingEngine>,
     store: Store,
     rows: Oracle,
@@ -27,16 +28,14 @@ struct Bench {
 
 impl Bench {
     fn new(seed: u64) -> Self {
-        let disks = Disks::new();
-        disks.compact_at(BY_HAND);
+        let disks = Disks::new(BY_HAND);
         Bench::on(disks, Oracle::new(), seed)
     }
 
     fn on(disks: Disks, rows: Oracle, seed: u64) -> Self {
-        let mounted = disks.mount();
-        let engine = mounted.open_redb().expect("a database");
+        let engine = disks.open();
         let store = Store::open_with(Arc::clone(&engine) as _, 0).expect("a store");
-        Bench { disks, mounted, engine, store, rows, random: Random::new(seed) }
+        Bench { disks, engine, store, rows, random: Random::new(seed) }
     }
 
     /// Applies a round that overwrites, inserts and removes `count` rows. It is not durable yet.
@@ -93,8 +92,8 @@ impl Bench {
 
     /// Reopens the store, as after a restart.
     fn reopened(self) -> Self {
-        let Bench { disks, mounted, engine, store, rows, .. } = self;
-        drop((mounted, store, engine));
+        let Bench { disks, engine, store, rows, .. } = self;
+        drop((store, engine));
         Bench::on(disks, rows, 1)
     }
 }
@@ -195,7 +194,7 @@ fn a_power_cut_at_any_disk_operation_loses_nothing() {
         if ends {
             assert!(first.bytes_used() > 0 && bench.disks.copy().is_none(), "the copy must have replaced the file");
         }
-        disks.power_cut(unsynced);
+        let disks = disks.power_cut(unsynced);
         drop(bench);
         let mut bench = Bench::on(disks, Oracle::new(), 1);
         assert!(bench.disks.copy().is_none(), "an unfinished copy must be removed");
@@ -254,16 +253,21 @@ fn an_installed_store_is_not_replaced_by_a_copy_of_the_old_one() {
     bench.fill();
     bench.copy_all();
     let (view, before) = (bench.store.view(), bench.rows.clone());
-    let engine = bench.mounted.create_new_store(StoreKind::Redb).expect("a sound disk").expect("a store");
+    let current = CurrentEngine::default();
+    current.set(&bench.engine);
+
+    let disk = ForgetfulDisk::new();
+    let engine = RedbEngine::open_backend(disk.clone()).expect("a store");
     let key = Bytes::from_static(&[1, 9]);
     engine.write(&mut std::iter::once((key.clone(), Some(key.clone()))), true).expect("a sound disk");
     drop(engine);
-    bench.mounted.install_new_store(StoreKind::Redb, 99, crate::node::ReplacedStore::Gone).expect("a sound disk");
+    current.close();
+    bench.disks.replace_store(disk);
     assert!(bench.disks.copy().is_none());
     // Later writes, and a later copy.
     bench.change(10);
     bench.flush().expect("the write goes to the old store");
-    let installed = bench.mounted.open_redb().expect("a database");
+    let installed = bench.disks.open();
     assert!(installed.snapshot().expect("a snapshot").get(&key).expect("the rows can be read").is_some());
     assert_eq!(rows_of(&view), before, "an existing view must stay readable");
     drop(bench);

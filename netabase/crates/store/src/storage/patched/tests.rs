@@ -63,7 +63,7 @@ fn stored_patches_stay_readable() -> Result<(), StoreError> {
 }
 
 #[test]
-fn the_format_row_changes_with_the_first_patched_row() -> crate::Result<()> {
+fn the_format_row_changes_with_the_first_patched_row() -> crate::error::Result<()> {
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let mut store = Store::open(open(&disk).map_err(StoreError::into_error)?)?;
     for (bytes, is_released) in [(PATCHED_BYTES_MIN - 1, true), (PATCHED_BYTES_MIN, false)] {

@@ -19,7 +19,7 @@ const TRANSACTION_IDS_AT: [usize; 2] = [168, 296];
 
 /// If the flags select the older commit, makes redb check the newer one and use it if it is complete. A crash between the two
 /// phases of a commit looks the same, and then either commit is right. No database may have the file open.
-pub(crate) fn prefer_newest_commit(file: &dyn StorageBackend) -> io::Result<()> {
+pub fn prefer_newest_commit(file: &dyn StorageBackend) -> io::Result<()> {
     // redb then reads the whole file.
     if !(HEADER_BYTES as u64..=CHECKED_BYTES_MAX).contains(&file.len()?) {
         return Ok(());

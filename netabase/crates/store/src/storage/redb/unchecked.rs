@@ -12,10 +12,10 @@ use crate::storage::read_only::ReadOnlyFile;
 
 /// Reads can panic, so they need `catch_panic`.
 #[derive(Debug)]
-pub(crate) struct UncheckedDatabase(Option<Database>);
+pub struct UncheckedDatabase(Option<Database>);
 
 impl UncheckedDatabase {
-    pub(crate) fn open(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
+    pub fn open(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
         let file = ReadOnlyFile::new(file)?;
         let open = || Builder::new().set_cache_size(LOG_CACHE_BYTES).create_with_backend(file).map_err(from_database);
         Ok(UncheckedDatabase(Some(catch_page_panic(open)?)))

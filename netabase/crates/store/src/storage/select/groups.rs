@@ -14,12 +14,12 @@ const GROUPS_MAX: usize = 10_000;
 const GROUP_BYTES_MAX: usize = 1 << 20;
 
 /// The encoded value of a group, and its number of records.
-pub(crate) type Group = (Bytes, u64);
+pub type Group = (Bytes, u64);
 
 /// Returns the groups that have records, in the order of the plan. Its limit is one on the groups.
 ///
 /// `form` is the layout of the first fields, and `count` counts the records of one group.
-pub(crate) fn groups<R: RowsExt + ?Sized>(
+pub fn groups<R: RowsExt + ?Sized>(
     rows: &R,
     (plan, vtable): (&Plan, &RecordVtable),
     form: &KeyForm,
@@ -59,7 +59,7 @@ pub(crate) fn groups<R: RowsExt + ?Sized>(
 }
 
 /// Returns the same groups as [`groups`], from all values that the plan selects without its limit and its start.
-pub(crate) fn groups_of_values(
+pub fn groups_of_values(
     values: &[Bytes],
     plan: &Plan,
     vtable: &RecordVtable,

@@ -19,7 +19,7 @@ use crate::storage::engine::is_empty_range;
 use crate::storage::{Rows, Scan};
 
 /// An index whose rows are not simply those under its name.
-pub(crate) struct MixedIndex {
+pub struct MixedIndex {
     record: RecordId,
     record_name: &'static str,
     id: IndexId,
@@ -31,7 +31,7 @@ pub(crate) struct MixedIndex {
 
 impl MixedIndex {
     /// Returns `None` if the plan can read the stored rows as they are. Fails if its index is new and not built yet.
-    pub(crate) fn of<R: Rows + ?Sized>(rows: &R, plan: &Plan, newest: &RecordVtable) -> Result<Option<MixedIndex>> {
+    pub fn of<R: Rows + ?Sized>(rows: &R, plan: &Plan, newest: &RecordVtable) -> Result<Option<MixedIndex>> {
         let record = plan.record;
         let Some(id) = plan.index.filter(|_| newest.before.is_some()) else { return Ok(None) };
         let Some((floor, active)) = rows.versions_of(record)? else { return Ok(None) };
@@ -77,7 +77,7 @@ impl MixedIndex {
     }
 
     /// Whether the stored keys are known to differ from those of the query.
-    pub(crate) fn has_other_keys(&self) -> bool {
+    pub fn has_other_keys(&self) -> bool {
         self.change == KeyChange::Declared || self.corrections.has_moved_records()
     }
 
@@ -124,7 +124,7 @@ impl MixedIndex {
 
 /// The rows that a plan reads. Index rows may have the prefix of any version's index. Ends after the first error.
 #[allow(clippy::large_enum_variant, reason = "the usual case needs no allocation")]
-pub(crate) enum PlanRows<'a, R: ?Sized> {
+pub enum PlanRows<'a, R: ?Sized> {
     Stored(Scan<'a>),
     Merged(Box<MergedRows<'a, R>>),
 }
@@ -146,7 +146,7 @@ struct StoredRows<'a> {
     rest: Scan<'a>,
 }
 
-pub(crate) struct MergedRows<'a, R: ?Sized> {
+pub struct MergedRows<'a, R: ?Sized> {
     source: &'a R,
     index: MixedIndex,
     stored: Vec<StoredRows<'a>>,

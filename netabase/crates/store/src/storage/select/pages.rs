@@ -14,16 +14,16 @@ use crate::batch_size::batch_size;
 use crate::schema::{After, Plan, RecordVtable};
 
 /// The maximum size of a page. A page always holds at least one record.
-pub(crate) const PAGE_ROWS: usize = 256;
-pub(crate) const PAGE_BYTES: usize = 1 << 20;
+pub const PAGE_ROWS: usize = 256;
+pub const PAGE_BYTES: usize = 1 << 20;
 /// A page ends after it skipped this many rows, even if it has no rows.
 pub(crate) const PAGE_SKIPPED_MAX: usize = 4_096;
 
-pub(crate) type PageKeys = (Vec<(After, u64)>, Option<After>);
+pub type PageKeys = (Vec<(After, u64)>, Option<After>);
 
 /// The rest of a plan that is read in pages.
 #[derive(Debug)]
-pub(crate) struct Pages {
+pub struct Pages {
     /// Continues after the last row that was read.
     plan: Plan,
     /// How many more rows the plan may return.
@@ -32,23 +32,23 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    pub(crate) fn of(plan: Plan) -> Pages {
+    pub fn of(plan: Plan) -> Pages {
         let left = plan.limit.unwrap_or(usize::MAX);
         Pages { plan, left, ended: left == 0 }
     }
 
     /// Whether there are no more pages.
-    pub(crate) fn is_finished(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.ended
     }
 
     /// The position after which the next page starts; `None` if there are no more pages.
-    pub(crate) fn next(&self) -> Option<&After> {
+    pub fn next(&self) -> Option<&After> {
         self.plan.after.as_ref().filter(|_| !self.ended)
     }
 
     /// Returns the next page. If an error ended it, the error follows its rows.
-    pub(crate) fn read<S: RowsExt>(&mut self, source: &S, vtable: &RecordVtable) -> VecDeque<Result<Row, Error>> {
+    pub fn read<S: RowsExt>(&mut self, source: &S, vtable: &RecordVtable) -> VecDeque<Result<Row, Error>> {
         let mut page = VecDeque::new();
         if let Err(error) = self.read_into(&mut page, source, vtable) {
             self.ended = true;
@@ -58,7 +58,7 @@ impl Pages {
     }
 
     /// Returns the positions of the records of the next page with the rounds of their last writes, and where to continue.
-    pub(crate) fn read_keys<S: RowsExt>(mut self, source: &S, vtable: &RecordVtable) -> Result<PageKeys, Error> {
+    pub fn read_keys<S: RowsExt>(mut self, source: &S, vtable: &RecordVtable) -> Result<PageKeys, Error> {
         let rows = self.read(source, vtable).into_iter().map(|row| row.map(|row| (row.place(), row.round)));
         Ok((rows.collect::<Result<_, _>>()?, self.next().cloned()))
     }

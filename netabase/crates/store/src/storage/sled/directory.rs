@@ -21,6 +21,8 @@ use crate::storage::layout::ROWS_TABLE;
 use crate::storage::store_directory::{self, StoreDirectory, sync_if_present};
 use crate::system::sync_directory;
 
+const LOG_TARGET: &str = "netabase::storage::sled::directory";
+
 /// The smallest cache that sled accepts.
 const CACHE_BYTES_MIN: usize = 256;
 
@@ -115,7 +117,7 @@ impl Drop for SledDirectory {
             Ok(())
         });
         if let Err(error) = closed {
-            tracing::error!(%error, "closing a sled store failed");
+            tracing::error!(target: LOG_TARGET, %error, "closing a sled store failed");
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::schema::RecordId;
 use crate::storage::{
     Change, ChangePosition, Changes, Engine, MemoryEngine, RedbEngine, Rows, Store, StoreError, View, WriteSet, layout,
 };
-use crate::testing::{ForgetfulDisk, Fuse, Random, Unsynced};
+use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
 
 /// Room for about four chunks.
 const TABLE_BYTES: u64 = 1 << 20;

@@ -52,7 +52,6 @@ struct PageWrite {
 
 impl Image {
     /// Returns a synced image with this content.
-    #[cfg(feature = "paxos")]
     pub(super) fn of(bytes: &[u8]) -> Self {
         let mut image = Image::default();
         image.set_len(bytes.len() as u64);

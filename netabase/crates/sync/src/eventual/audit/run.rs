@@ -8,9 +8,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::sessions::{AUDIT_TIMEOUT, EndedAudit, SESSION_TIMEOUT};
 use super::{Audit, AuditError, AuditInbound, AuditedNodes, Repaired, Sessions, answer, compare};
-use crate::cluster::Event;
 use crate::entropy;
 use crate::error::Result;
+use crate::eventual::SyncEvent;
 use crate::eventual::exchange::ExchangeParts;
 use crate::eventual::local_copy::{load_dropped, load_vector};
 use crate::eventual::message::{Answer, AuditAnswer, AuditRequest, KeyRange, Request, send};
@@ -20,6 +20,8 @@ use crate::schema::codec;
 use crate::storage::{Sum, View};
 use crate::tasks::spawn_blocking;
 use crate::tasks::time::{self, Instant};
+
+const LOG_TARGET: &str = "netabase::eventual::audit::run";
 
 /// How often this node compares its records with those of another one.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -80,7 +82,10 @@ impl ExchangeParts {
             match compared.unwrap_or(Err(AuditError::Timeout)) {
                 Ok(()) => audit.compared.push(peer),
                 Err(error) => {
-                    tracing::info!(%peer, %error, "the records could not be compared with those of another node");
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        %peer, %error, "the records could not be compared with those of another node"
+                    );
                     audit.skipped.push(peer);
                 }
             }
@@ -193,8 +198,11 @@ impl ExchangeParts {
     /// Reports how many rows of this node another one has restored.
     fn report(&self, ended: Option<EndedAudit>) {
         if let Some((peer, records)) = ended.filter(|(_, records)| *records > 0) {
-            tracing::warn!(%peer, records, "this node had lost records, and got them back from another one: check the disk");
-            self.event_bus.publish(&Event::RecordsRepaired { peer, records });
+            tracing::warn!(
+                target: LOG_TARGET,
+                %peer, records, "this node had lost records, and got them back from another one: check the disk"
+            );
+            self.event_bus.publish(SyncEvent::RecordsRepaired { peer, records });
         }
     }
 }

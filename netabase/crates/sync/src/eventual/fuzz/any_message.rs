@@ -13,7 +13,7 @@ use crate::schema::{RecordId, codec};
 
 /// A valid encoding of any contents.
 #[derive(Debug, Default)]
-pub(crate) struct AnyMessage {
+pub struct AnyMessage {
     rows: Vec<Row>,
     vector: Vector,
     dropped: DroppedTombstones,
@@ -23,7 +23,7 @@ pub(crate) struct AnyMessage {
 
 impl AnyMessage {
     /// Adds a write; `None` removes the record.
-    pub(crate) fn add_row(
+    pub fn add_row(
         &mut self,
         (record, key, value): (RecordId, Bytes, Option<Bytes>),
         (writer, sequence): (u64, u64),
@@ -35,38 +35,38 @@ impl AnyMessage {
     }
 
     /// Lets the vector cover the writes up to this one.
-    pub(crate) fn cover(&mut self, (writer, sequence): (u64, u64)) {
+    pub fn cover(&mut self, (writer, sequence): (u64, u64)) {
         self.vector.raise(WriterId(writer), sequence);
     }
 
     /// Lets the sender drop this tombstone.
-    pub(crate) fn drop_tombstone(&mut self, (writer, sequence): (u64, u64), time_ms: u64) {
+    pub fn drop_tombstone(&mut self, (writer, sequence): (u64, u64), time_ms: u64) {
         self.dropped.writes.raise(WriterId(writer), sequence);
         self.dropped.until = self.dropped.until.max(HybridTime::of_clock(time_ms));
     }
 
     /// Lets the page be the first one of a session.
-    pub(crate) fn start(&mut self, is_complete: bool, is_sender_behind: bool) {
+    pub fn start(&mut self, is_complete: bool, is_sender_behind: bool) {
         self.start = Some(SessionStart { is_complete, is_sender_behind, dropped: self.dropped.clone() });
     }
 
     /// Lets the sender have these writes, which the receiver already has.
-    pub(crate) fn hold(&mut self, (writer, first): (u64, u64), more: u8) {
+    pub fn hold(&mut self, (writer, first): (u64, u64), more: u8) {
         let last = first.saturating_add(more.into());
         self.known_ranges.push(WriteRange { writer: WriterId(writer), first, last });
     }
 
-    pub(crate) fn push(self) -> Vec<u8> {
+    pub fn push(self) -> Vec<u8> {
         encode_request(Request::Push { rows: self.rows })
     }
 
     /// Returns a fetch of everything that the vector does not cover.
-    pub(crate) fn fetch(self) -> Vec<u8> {
+    pub fn fetch(self) -> Vec<u8> {
         encode_request(Request::Fetch { id: 1, above: self.vector, dropped: self.dropped.writes })
     }
 
     /// Returns a page of rows. It is the last one if there is no position of a next one.
-    pub(crate) fn page(self, next: Option<(u64, u64)>) -> Vec<u8> {
+    pub fn page(self, next: Option<(u64, u64)>) -> Vec<u8> {
         let then = match next {
             Some((writer, sequence)) => Then::Continue((WriterId(writer), sequence)),
             None => Then::Adopt(self.vector),
@@ -80,7 +80,7 @@ impl AnyMessage {
     }
 
     /// Returns a request of an audit.
-    pub(crate) fn audit(self, kind: u8) -> Vec<u8> {
+    pub fn audit(self, kind: u8) -> Vec<u8> {
         let range = self.range();
         encode_request(Request::Audit(match kind % 8 {
             0 => AuditRequest::Start { vector: self.vector },
@@ -91,7 +91,7 @@ impl AnyMessage {
     }
 
     /// Returns an answer to a request of this node's audit.
-    pub(crate) fn audit_answer(self, kind: u8) -> Vec<u8> {
+    pub fn audit_answer(self, kind: u8) -> Vec<u8> {
         let (range, rows) = (self.range(), self.rows);
         let sums = rows.iter().map(|row| RangeSum { end: Some(layout::key_of(row)), sum: [kind; 16] });
         let answer = match kind % 3 {
@@ -104,7 +104,7 @@ impl AnyMessage {
 }
 
 /// Returns the request for the page that starts at this write.
-pub(crate) fn next_page((writer, sequence): (u64, u64)) -> Vec<u8> {
+pub fn next_page((writer, sequence): (u64, u64)) -> Vec<u8> {
     encode_request(Request::Continue { id: 1, from: (WriterId(writer), sequence) })
 }
 

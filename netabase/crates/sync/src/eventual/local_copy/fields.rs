@@ -22,6 +22,8 @@ use crate::schema::merge::{self, JoinedFields, SeparateFields};
 use crate::schema::{RecordId, codec};
 use crate::storage::{Change, WriteSet};
 
+const LOG_TARGET: &str = "netabase::eventual::local_copy::fields";
+
 /// Larger field times of a peer are ignored.
 const TIMES_BYTES_MAX: usize = 64 << 10;
 
@@ -133,6 +135,7 @@ impl Batch<'_> {
         });
         let warn = |reason: &String| {
             tracing::warn!(
+                target: LOG_TARGET,
                 record = vtable.name,
                 reason,
                 "two changes to a record cannot be combined: the later one wins"

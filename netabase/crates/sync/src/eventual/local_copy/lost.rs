@@ -11,7 +11,7 @@ use crate::storage::{Engine, Rows as _, Store, Sum, layout as store_layout};
 
 /// Removes the rows of the records and contributions for which `is_lost` returns `true`, and returns their number. No node may
 /// have the file open. The index rows stay. The checksum matches the remaining rows, so only an audit finds the loss.
-pub(crate) fn lose_records(engine: Arc<dyn Engine>, mut is_lost: impl FnMut() -> bool) -> Result<u64> {
+pub fn lose_records(engine: Arc<dyn Engine>, mut is_lost: impl FnMut() -> bool) -> Result<u64> {
     let mut store = Store::open(engine)?;
     let (view, mut lost, mut rows) = (store.view(), 0, Vec::new());
     for row in CurrentRows::new(&view, &KeyRange::default())? {

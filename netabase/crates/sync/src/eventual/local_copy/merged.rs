@@ -33,8 +33,7 @@ const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
 const JOINED_BYTES_MAX: usize = 8 << 20;
 
 /// The maximum size of the merged fields in a value, with the changes to them.
-#[cfg(feature = "client")]
-pub(crate) const MERGED_BYTES_MAX: usize = JOINED_BYTES_MAX + CONTRIBUTION_BYTES_MAX;
+pub const MERGED_BYTES_MAX: usize = JOINED_BYTES_MAX + CONTRIBUTION_BYTES_MAX;
 
 impl Batch<'_> {
     /// Returns the merged fields of a record type. `None` if it has none.

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use super::Batch;
 use super::stored::stored_value;
 use crate::command::{Applied, Refusal, Write};
-use crate::error::Result;
+use crate::error::{ErrorInternal as _, Result};
 use crate::schema::{Plan, RecordVtable, Selector};
 use crate::storage::{RowsExt, layout};
 
 /// The most keys in one step. Other writes wait for it.
-pub(crate) const REMOVAL_KEYS_MAX: usize = 128;
+pub const REMOVAL_KEYS_MAX: usize = 128;
 
 impl Batch<'_> {
     /// Removes those of these records that the plan selects. [`Applied::number`] counts them. After the inner error, the batch

@@ -14,6 +14,8 @@ use crate::schema::codec;
 use crate::schema::merge::JoinedFields;
 use crate::storage::{Rows as _, layout as store_layout};
 
+const LOG_TARGET: &str = "netabase::eventual::local_copy::repair";
+
 impl Batch<'_> {
     /// Stores the rows that this node has lost, and returns their number. `theirs` is the vector that the other node had
     /// before it read the rows. Returns `None` if this node cannot tell yet which rows are lost.
@@ -77,7 +79,7 @@ impl Batch<'_> {
         let effect = match self.effect_of(row, false)? {
             Ok(effect) => effect,
             Err(refused) => {
-                tracing::warn!(%refused, "this node has lost a record, and cannot store it again");
+                tracing::warn!(target: LOG_TARGET, %refused, "this node has lost a record, and cannot store it again");
                 return Ok(false);
             }
         };

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::schema::RecordId;
 
 /// The rules of an application for one user. They get stored values.
-pub(crate) trait UserRights: Send + Sync {
+pub trait UserRights: Send + Sync {
     fn may_read(&self, record: RecordId, value: &[u8]) -> bool;
 
     /// Returns whether the record type and the scope of a key allow any write.
@@ -22,7 +22,7 @@ pub(crate) trait UserRights: Send + Sync {
 }
 
 /// `None` for a writer that no rules limit.
-pub(crate) type Rights = Option<Arc<dyn UserRights>>;
+pub type Rights = Option<Arc<dyn UserRights>>;
 
 impl Batch<'_> {
     /// Makes a change for a user.

@@ -25,7 +25,7 @@ use crate::storage::Rows;
 
 /// What a copy does for scopes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum CopyRole {
+pub enum CopyRole {
     /// It has all records: a node of a private network, or a client without scopes.
     #[default]
     Peer,

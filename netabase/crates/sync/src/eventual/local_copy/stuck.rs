@@ -19,13 +19,15 @@ use crate::eventual::row::Row;
 use crate::schema::{RecordId, RecordVtable, shown};
 use crate::storage::Rows;
 
+const LOG_TARGET: &str = "netabase::eventual::local_copy::stuck";
+
 /// This meta row exists once all stuck records are marked. The releases up to 0.1.2 have hidden them without a mark.
 const META_MARKED: &str = "stuck";
 /// The status and the metrics count the marks on each call.
 const COUNTED_MAX: usize = 1_000;
 
 /// Returns how many records of a type are stuck, and the key, the cause and the remedy for the first one.
-pub(crate) fn stuck_records(rows: &dyn Rows, record: RecordId) -> Result<Option<(u64, String)>> {
+pub fn stuck_records(rows: &dyn Rows, record: RecordId) -> Result<Option<(u64, String)>> {
     let mut marks = rows.scan_prefix(&layout::stuck_key(record, &[]))?.take(COUNTED_MAX);
     let Some((_, reason)) = marks.next().transpose()? else { return Ok(None) };
     let count = marks.try_fold(1, |count, mark| mark.map(|_| count + 1))?;
@@ -33,7 +35,7 @@ pub(crate) fn stuck_records(rows: &dyn Rows, record: RecordId) -> Result<Option<
 }
 
 /// Fails if a key has no record only because that is stuck.
-pub(crate) fn check_not_stuck(rows: &dyn Rows, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<()> {
+pub fn check_not_stuck(rows: &dyn Rows, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<()> {
     let Some(reason) = mark(rows, record, vtable, key)? else { return Ok(()) };
     Err(Error::Codec { record: vtable.name.to_owned(), reason: String::from_utf8_lossy(&reason).into_owned() })
 }
@@ -61,7 +63,10 @@ impl LocalCopy {
 
         for (record, vtable) in versioned {
             if let Some((records, reason)) = stuck_records(&self.store.view(), record)? {
-                tracing::warn!(record = vtable.name, records, reason, "some records cannot be converted");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    record = vtable.name, records, reason, "some records cannot be converted"
+                );
             }
         }
         Ok(())

@@ -24,6 +24,8 @@ use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
 use crate::schema::RecordId;
 use crate::storage::{Rows, Scan, View, WriteSet, layout as store_layout};
 
+const LOG_TARGET: &str = "netabase::eventual::local_copy::unread";
+
 /// Rows without the one with this key, which is known to be missing: that saves a search on the disk.
 struct Without<'r> {
     rows: &'r dyn Rows,
@@ -180,7 +182,10 @@ impl Batch<'_> {
         if unread == 0 {
             let record =
                 self.catalog.record(record).map_or_else(|| format!("{record:?}"), |known| known.name.to_owned());
-            tracing::warn!(record, "another program wrote records that this one cannot read: update this program");
+            tracing::warn!(
+                target: LOG_TARGET,
+                record, "another program wrote records that this one cannot read: update this program"
+            );
         }
         let unread = if after { unread + 1 } else { unread.saturating_sub(1) };
         let mut changes = WriteSet::default();

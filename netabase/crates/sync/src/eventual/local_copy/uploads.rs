@@ -20,9 +20,9 @@ use super::merged::{check_growth, check_size};
 use super::pages::{read_content, written_row};
 use super::scope_pages::scope_vector;
 use super::stored::{contribution_by, stored_contribution, stored_value};
-use crate::cluster::WriteRefusal;
 use crate::command::truncate_reason;
 use crate::error::Result;
+use crate::eventual::WriteRefusal;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp, WriterId};
 use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
 use crate::schema::RecordId;
@@ -32,10 +32,10 @@ use crate::schema::RecordId;
 const WORK_BYTES_MAX: usize = 512 << 10;
 
 /// The limits of an upload, in addition to the rights of its user.
-pub(crate) struct UploadRules {
-    pub(crate) is_read_only: bool,
-    pub(crate) record_bytes_max: usize,
-    pub(crate) scope_bytes_max: Option<u64>,
+pub struct UploadRules {
+    pub is_read_only: bool,
+    pub record_bytes_max: usize,
+    pub scope_bytes_max: Option<u64>,
 }
 
 /// The rows that would change a record.

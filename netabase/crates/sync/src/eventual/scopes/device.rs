@@ -7,11 +7,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::ScopeId;
-use crate::cluster::{Event, WriteRefusal};
 use crate::error::{Error, Result};
-use crate::event::EventBus;
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, refused_after, subscriptions};
+use crate::eventual::{SyncEvent, SyncEvents, WriteRefusal};
 use crate::schema::RecordId;
 use crate::sync::lock;
 
@@ -19,7 +18,7 @@ use crate::sync::lock;
 pub(super) const SCOPES_MAX: usize = 4_096;
 pub(super) const SCOPE_BYTES_MAX: usize = 256;
 
-/// How a scope of a device relates to the members. A part of [`ScopeStatus`](crate::ScopeStatus).
+/// How a scope of a device relates to the members. A part of `ScopeStatus`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum ScopeState {
@@ -40,31 +39,31 @@ pub enum ScopeState {
 
 /// A write that the device has undone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Refused {
-    pub(crate) id: u64,
-    pub(crate) record: RecordId,
-    pub(crate) key: Bytes,
+pub struct Refused {
+    pub id: u64,
+    pub record: RecordId,
+    pub key: Bytes,
     /// The stored value that the device had. `None` if it had no record.
-    pub(crate) value: Option<Bytes>,
-    pub(crate) reason: WriteRefusal,
+    pub value: Option<Bytes>,
+    pub reason: WriteRefusal,
 }
 
 /// The states that the contact with the member has shown.
 #[derive(Debug)]
 pub(in crate::eventual) struct States {
     states: Mutex<BTreeMap<ScopeId, ScopeState>>,
-    event_bus: Arc<EventBus<Event>>,
+    event_bus: Arc<dyn SyncEvents>,
 }
 
 impl States {
-    pub(in crate::eventual) fn new(event_bus: Arc<EventBus<Event>>) -> Self {
+    pub(in crate::eventual) fn new(event_bus: Arc<dyn SyncEvents>) -> Self {
         States { states: Mutex::default(), event_bus }
     }
 
     /// Replaces all states. A scope without one is offline.
     pub(super) fn set(&self, states: BTreeMap<ScopeId, ScopeState>) {
         if std::mem::replace(&mut *lock(&self.states), states.clone()) != states {
-            self.event_bus.publish(&Event::ScopesChanged);
+            self.event_bus.publish(SyncEvent::ScopesChanged);
         }
     }
 }
@@ -77,23 +76,23 @@ pub(in crate::eventual) async fn report(records: &EventualRecords, states: &Stat
         for refused in refused_after(&records.durable_view(), last)? {
             let Refused { id, record, reason, .. } = refused?;
             let record = records.catalog().record(record).map_or("?", |vtable| vtable.name).to_owned();
-            states.event_bus.publish(&Event::WriteRefused { record, reason });
+            states.event_bus.publish(SyncEvent::WriteRefused { record, reason });
             last = id;
         }
-        states.event_bus.publish(&Event::ScopesChanged);
+        states.event_bus.publish(SyncEvent::ScopesChanged);
     }
     Ok(())
 }
 
 /// The copy of a device, for the handle.
 #[derive(Debug)]
-pub(crate) struct Device {
+pub struct Device {
     pub(in crate::eventual) records: EventualRecords,
     pub(in crate::eventual) states: Arc<States>,
 }
 
 impl Device {
-    pub(crate) async fn subscribe(&self, scope: Bytes) -> Result<()> {
+    pub async fn subscribe(&self, scope: Bytes) -> Result<()> {
         let refused = |reason| Err(Error::InvalidCall { call: "subscribe", reason });
         if scope.len() > SCOPE_BYTES_MAX {
             return refused(format!(
@@ -107,12 +106,12 @@ impl Device {
         refused(format!("this device has {SCOPES_MAX} scopes, and no more are allowed: unsubscribe from one"))
     }
 
-    pub(crate) async fn unsubscribe(&self, scope: Bytes) -> Result<()> {
+    pub async fn unsubscribe(&self, scope: Bytes) -> Result<()> {
         self.records.change(move |batch| batch.unsubscribe(ScopeId::of(&scope))).await
     }
 
     /// Returns the encoded scopes in their order, each with its state and its number of records with unsent writes.
-    pub(crate) fn scopes(&self) -> Result<Vec<(Bytes, ScopeState, u64)>> {
+    pub fn scopes(&self) -> Result<Vec<(Bytes, ScopeState, u64)>> {
         let (states, view, mut scopes) = (lock(&self.states.states).clone(), self.records.view(), Vec::new());
         for subscription in subscriptions(&view)? {
             let records = subscription.unsent(&view)?.map(|write| write.map(|(_, record, key)| (record, key)));
@@ -130,11 +129,11 @@ impl Device {
     }
 
     /// Returns the refused writes, oldest first.
-    pub(crate) fn refused(&self) -> Result<Vec<Refused>> {
+    pub fn refused(&self) -> Result<Vec<Refused>> {
         refused_after(&self.records.view(), 0)?.collect()
     }
 
-    pub(crate) async fn dismiss(&self, id: u64) -> Result<()> {
+    pub async fn dismiss(&self, id: u64) -> Result<()> {
         let dismiss = move |batch: &mut Batch<'_>| {
             batch.dismiss_refused(id);
             Ok(())

@@ -27,7 +27,8 @@ const COMPARE_WAIT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The connection of a device.
-pub(crate) trait MemberLink {
+#[expect(async_fn_in_trait, reason = "its callers stay on one thread")]
+pub trait MemberLink {
     type Member: Copy;
 
     /// Returns the member that the client uses. Fails with `ConnectionLost` if none answers, and with `ShutDown` or `Removed`

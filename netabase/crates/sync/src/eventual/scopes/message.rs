@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{PackedRows, WriterSecret};
-use crate::cluster::WriteRefusal;
+use crate::eventual::WriteRefusal;
 use crate::eventual::message::WriteRange;
 use crate::eventual::row::{Row, Vector, WritePosition};
 
@@ -14,7 +14,7 @@ pub(in crate::eventual) const AHEAD_MS_MAX: u64 = 60_000;
 pub(super) const UPLOAD_ROWS_MAX: usize = 8_192;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Request {
+pub enum Request {
     /// Asks which scopes have another standing. Waits this long for one at most.
     Compare {
         scopes: Vec<Known>,
@@ -36,7 +36,7 @@ pub(super) enum Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub enum Answer {
     /// The positions of the scopes in the request that have another standing, and the clock of the member.
     Compared {
         changed: Vec<(u32, Standing)>,
@@ -56,15 +56,15 @@ pub(super) enum Answer {
 
 /// What a device assumes about a scope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Known {
-    pub(super) scope: Bytes,
+pub struct Known {
+    pub scope: Bytes,
     /// Whether it has removed the scope.
-    pub(super) is_denied: bool,
-    pub(super) standing: Standing,
+    pub is_denied: bool,
+    pub standing: Standing,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Standing {
+pub enum Standing {
     /// The user may read the scope, whose vector has this hash.
     Allowed([u8; 8]),
     Denied,
@@ -79,17 +79,17 @@ impl Standing {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::eventual) struct ScopePage {
+pub struct ScopePage {
     pub(in crate::eventual) rows: PackedRows,
     /// What the device covers with these rows. In the last page, this is the vector of the scope.
-    pub(in crate::eventual) covered: Vector,
+    pub covered: Vector,
     pub(in crate::eventual) is_last: bool,
     /// The dropped tombstones of the scope, if the device has missed one.
     pub(in crate::eventual) dropped: Vector,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::eventual) struct ScopeNames {
+pub struct ScopeNames {
     /// In ascending order.
     pub(in crate::eventual) ranges: Vec<WriteRange>,
     /// The first write that they leave out.
@@ -106,35 +106,35 @@ impl ScopeNames {
 
 /// Unsent writes of a device.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::eventual) struct Upload {
-    pub(in crate::eventual) scope: Bytes,
+pub struct Upload {
+    pub scope: Bytes,
     /// Those of all writers in `records`.
-    pub(in crate::eventual) secrets: Vec<WriterSecret>,
+    pub secrets: Vec<WriterSecret>,
     /// The vector of the scope on the device. A member that lacks some of it leaves doubtful records undecided.
-    pub(in crate::eventual) above: Vector,
+    pub above: Vector,
     /// The rows of each record. One without a time gets that of the member.
-    pub(in crate::eventual) records: Vec<Vec<Row>>,
+    pub records: Vec<Vec<Row>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::eventual) struct Decided {
+pub struct Decided {
     /// For the first records of the upload. `None` if the member lacks writes, or if a row is from the future.
-    pub(in crate::eventual) decisions: Vec<Option<Decision>>,
+    pub decisions: Vec<Option<Decision>>,
     /// The vector of the scope afterwards.
     pub(in crate::eventual) vector: Vector,
     pub(in crate::eventual) now_ms: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::eventual) struct Decision {
-    pub(in crate::eventual) refusal: Option<WriteRefusal>,
+pub struct Decision {
+    pub refusal: Option<WriteRefusal>,
     /// One for each row of the record.
-    pub(in crate::eventual) slots: Vec<Slot>,
+    pub slots: Vec<Slot>,
 }
 
 /// What the member has in the place of an uploaded row.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::eventual) enum Slot {
+pub enum Slot {
     /// That row, as this write.
     Sent(WritePosition),
     Other(Row),

@@ -21,7 +21,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const UNCONFIRMED: &str =
     "the member reaches no majority, so it cannot confirm the rights of this user: wait for the cluster";
 
-/// What a user may do in a scope. Returned by the rule of [`ClientRules::allow_scopes`](crate::ClientRules::allow_scopes).
+/// What a user may do in a scope. Returned by the rule of `ClientRules::allow_scopes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ScopeAccess {
     /// Nothing. Devices remove the scope.
@@ -33,7 +33,8 @@ pub enum ScopeAccess {
 }
 
 /// The user of a device, as a member sees them.
-pub(crate) trait DeviceUser {
+#[expect(async_fn_in_trait, reason = "its callers stay on one thread")]
+pub trait DeviceUser {
     /// Returns the rights in a scope, or why they are unknown.
     fn access(&self, scope: &[u8]) -> Result<ScopeAccess, String>;
 
@@ -52,11 +53,7 @@ pub(crate) trait DeviceUser {
 }
 
 /// Returns the encoded answer to a request. `None` if the request is invalid.
-pub(crate) async fn serve_device(
-    records: &EventualRecords,
-    user: &impl DeviceUser,
-    request: &[u8],
-) -> Result<Option<Bytes>> {
+pub async fn serve_device(records: &EventualRecords, user: &impl DeviceUser, request: &[u8]) -> Result<Option<Bytes>> {
     let may_read = |scope: &Bytes| user.access(scope).is_ok_and(|access| access >= ScopeAccess::Read);
     let limited = |bytes_max: u32| (bytes_max as usize).clamp(1, PAGE_BYTES_MAX);
     let answer = match codec::decode(request) {

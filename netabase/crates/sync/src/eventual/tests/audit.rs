@@ -267,7 +267,7 @@ async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
         disk: Arc::new(Directory::open(directory.path(), crate::storage::CACHE_BYTES)?),
         network: network.clone(),
         peers: Peers::all(),
-        event_bus: EventBus::new(),
+        event_bus: EventBus::<crate::eventual::SyncEvent>::new(),
     })?;
     let ask = async |request| {
         let message = codec::encode(&Message { cluster, request: Request::Audit(request) }).expect("it can be encoded");

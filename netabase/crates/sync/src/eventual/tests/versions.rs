@@ -11,9 +11,9 @@ use crate::eventual::local_copy::{LocalCopy, RefusedRow, load_unread, page};
 use crate::eventual::row::{Content, Row, Vector, WriterId};
 use crate::eventual::{layout, stuck_records};
 use crate::machine::verify;
-use crate::schema::{Catalog, Key, Record};
+use crate::schema::{Catalog, Key, QueryInternal as _, Record};
 use crate::storage::{Engine, RedbEngine, RowsExt, Store, StoreError, layout as store_layout};
-use crate::testing::{ForgetfulDisk, Fuse, Random, Unsynced};
+use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, crate::NetabaseSchema)]
 #[netabase(crate = "crate", name = "note", version = 2, from = Note, consistency = "eventual")]

@@ -18,11 +18,11 @@ use crate::{
 
 /// Publishes and fetches records in the DHT. Cheap to clone, and does not keep the DHT node running.
 #[derive(Clone, Debug)]
-pub(crate) struct DhtHandle {
+pub struct DhtHandle {
     pub(super) addresses: watch::Receiver<Vec<Multiaddr>>,
     members: watch::Receiver<FoundPeers>,
     /// How many other nodes of the DHT this one knows.
-    pub(crate) nodes: watch::Receiver<usize>,
+    pub nodes: watch::Receiver<usize>,
     requests: mpsc::Sender<Request>,
 }
 
@@ -69,22 +69,22 @@ impl RunningDht {
 
 impl DhtHandle {
     /// The number of nodes that get a copy of each published value.
-    pub(crate) const COPIES: usize = K_VALUE.get();
+    pub const COPIES: usize = K_VALUE.get();
     /// The number of records that a node can provide.
-    pub(crate) const PROVIDED_MAX: usize = PROVIDED_MAX;
+    pub const PROVIDED_MAX: usize = PROVIDED_MAX;
 
     /// Returns the full addresses at which this node belongs to the DHT.
-    pub(crate) fn addresses(&self) -> Vec<Multiaddr> {
+    pub fn addresses(&self) -> Vec<Multiaddr> {
         self.addresses.borrow().clone()
     }
 
     /// Returns the members of this network that belong to the DHT, too.
-    pub(crate) fn members(&self) -> FoundPeers {
+    pub fn members(&self) -> FoundPeers {
         FoundPeers::clone(&self.members.borrow())
     }
 
     /// Returns how many other nodes of the DHT this one knows.
-    pub(crate) fn known_nodes(&self) -> usize {
+    pub fn known_nodes(&self) -> usize {
         *self.nodes.borrow()
     }
 
@@ -93,20 +93,20 @@ impl DhtHandle {
     }
 
     /// Resolves when this node knows another one of the DHT.
-    pub(crate) async fn wait_until_connected(&self) -> Result<()> {
+    pub async fn wait_until_connected(&self) -> Result<()> {
         let mut nodes = self.nodes.clone();
         nodes.wait_for(|nodes| *nodes > 0).await.map(drop).map_err(|_| Error::ShutDown)
     }
 
     /// Sends a value to the nodes that are closest to its key. Returns how many store it, or a newer version.
-    pub(crate) async fn publish(&self, value: SignedValue) -> Result<usize> {
+    pub async fn publish(&self, value: SignedValue) -> Result<usize> {
         let (done, copies) = oneshot::channel();
         self.request(Request::Publish { value, done }).await?;
         copies.await.map_err(|_| Error::ShutDown)
     }
 
     /// Returns the newest value that the nodes of the DHT have for this key. At the timeout, it is the newest one so far.
-    pub(crate) async fn fetch(&self, key: ValueKey, timeout: Duration) -> Result<Option<SignedValue>> {
+    pub async fn fetch(&self, key: ValueKey, timeout: Duration) -> Result<Option<SignedValue>> {
         if !self.is_connected() {
             // The other nodes may be gone for good.
             let (done, stored) = oneshot::channel();
@@ -128,18 +128,18 @@ impl DhtHandle {
     }
 
     /// Announces this node as a provider of a record. Returns `false` if it provides too many records.
-    pub(crate) async fn start_providing(&self, name: [u8; 32]) -> Result<bool> {
+    pub async fn start_providing(&self, name: [u8; 32]) -> Result<bool> {
         let (done, is_accepted) = oneshot::channel();
         self.request(Request::StartProviding { name, done }).await?;
         is_accepted.await.map_err(|_| Error::ShutDown)
     }
 
-    pub(crate) async fn stop_providing(&self, name: [u8; 32]) -> Result<()> {
+    pub async fn stop_providing(&self, name: [u8; 32]) -> Result<()> {
         self.request(Request::StopProviding { name }).await
     }
 
     /// Returns the members that provide a record. At the timeout, these are the ones that were found so far.
-    pub(crate) async fn providers(&self, name: [u8; 32], timeout: Duration) -> Result<Providers> {
+    pub async fn providers(&self, name: [u8; 32], timeout: Duration) -> Result<Providers> {
         let (providers, is_complete) = self.search(timeout, |found| Request::FindProviders { name, found }).await?;
         if is_complete || self.is_connected() { Ok(providers) } else { Err(unreachable()) }
     }
@@ -221,4 +221,4 @@ pub(super) struct Found {
 }
 
 /// Members with their addresses in the main network.
-pub(crate) type Providers = BTreeMap<PeerId, Vec<Multiaddr>>;
+pub type Providers = BTreeMap<PeerId, Vec<Multiaddr>>;

@@ -47,6 +47,8 @@ use crate::{
     },
 };
 
+const LOG_TARGET: &str = "netabase::network::discovery::dht::node";
+
 /// Nodes of the DHT with their addresses. The order is random: if there are too many to dial, others come next time.
 type Nodes = HashMap<PeerId, Vec<Multiaddr>>;
 
@@ -107,7 +109,7 @@ impl DhtNode {
             record_providers: RecordProviders::default(),
         };
         if let Err(error) = node.listen() {
-            tracing::warn!(%error, "the DHT cannot listen: still trying");
+            tracing::warn!(target: LOG_TARGET, %error, "the DHT cannot listen: still trying");
         }
         Ok(node)
     }
@@ -217,7 +219,7 @@ impl DhtNode {
         ports.iter().for_each(|port| self.swarm.add_external_address(port.clone()));
         self.kad().store_mut().providers.set_ports(ports);
         let addresses: Vec<Multiaddr> = listening.into_iter().map(|address| address.with(Protocol::P2p(me))).collect();
-        tracing::info!(?addresses, "the DHT listens");
+        tracing::info!(target: LOG_TARGET, ?addresses, "the DHT listens");
         self.dht_addresses.send_replace(addresses);
     }
 
@@ -270,7 +272,7 @@ impl DhtNode {
         let previous = self.search_pause;
         self.search_pause = (2 * previous).min(pause_max);
         if is_isolated && !self.bootstrap.is_empty() && previous < pause_max && self.search_pause == pause_max {
-            tracing::warn!("no bootstrap node and no other node of the DHT answers: still trying");
+            tracing::warn!(target: LOG_TARGET, "no bootstrap node and no other node of the DHT answers: still trying");
         }
         if self.lookup.is_empty() {
             let saved_nodes = self.saved_nodes.nodes().filter(|_| is_isolated);
@@ -292,7 +294,7 @@ impl DhtNode {
         let Some(rendezvous) = self.rendezvous() else { return };
         let has_ports = !self.own_addresses.borrow().is_empty();
         if has_ports && let Err(error) = self.kad().start_providing(rendezvous.key()) {
-            tracing::debug!(%error, "cannot announce this node in the DHT");
+            tracing::debug!(target: LOG_TARGET, %error, "cannot announce this node in the DHT");
         }
         self.kad().get_providers(rendezvous.key());
     }
@@ -394,7 +396,7 @@ impl DhtNode {
         // A client has no addresses.
         let is_dialled = member != self.me && !addresses.is_empty();
         if is_dialled && self.table.insert(member, ip, addresses.clone(), Instant::now()) {
-            tracing::debug!(%member, %ip, "found a member through the DHT");
+            tracing::debug!(target: LOG_TARGET, %member, %ip, "found a member through the DHT");
             self.found.send_replace(self.table.peers());
         }
         Some((member, addresses))
@@ -419,8 +421,11 @@ async fn resolve(nodes: Vec<(PeerId, Multiaddr)>) -> Nodes {
         };
         match tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((&*name, 0))).await {
             Ok(Ok(found)) => addresses.extend(found.filter_map(|at| address.replace(0, |_| Some(at.ip().into())))),
-            Ok(Err(error)) => tracing::warn!(%name, %error, "cannot resolve the name of a bootstrap node"),
-            Err(_) => tracing::warn!(%name, "the name of a bootstrap node is not resolved in time"),
+            Ok(Err(error)) => tracing::warn!(
+                target: LOG_TARGET,
+                %name, %error, "cannot resolve the name of a bootstrap node"
+            ),
+            Err(_) => tracing::warn!(target: LOG_TARGET, %name, "the name of a bootstrap node is not resolved in time"),
         }
     }
     resolved

@@ -13,9 +13,9 @@ const PREFIX: &str = "netabase-publisher-";
 const TEXT_PURPOSE: &str = "netabase publisher text v1";
 
 /// Identifies who publishes records: a private network or a cluster. Returned by
-/// [`Netabase::publisher_id`](crate::Netabase::publisher_id).
+/// `Netabase::publisher_id`.
 ///
-/// Programs need it to read the records, as [`PublishedRecords`](crate::PublishedRecords) describes. It is not a secret, and
+/// Programs need it to read the records, as `PublishedRecords` describes. It is not a secret, and
 /// does not reveal the key of the network. Copy it as text:
 ///
 /// ```
@@ -58,16 +58,16 @@ impl FromStr for PublisherId {
 
 /// The key pair of a publisher.
 #[derive(Clone)]
-pub(crate) struct Publisher(ed25519::Keypair);
+pub struct Publisher(ed25519::Keypair);
 
 impl Publisher {
     /// All members derive the same key pair from a secret that no stranger has.
-    pub(crate) fn from_secret(secret: [u8; 32]) -> Self {
+    pub fn from_secret(secret: [u8; 32]) -> Self {
         let secret = ed25519::SecretKey::try_from_bytes(secret).expect("any 32 bytes are an ed25519 key");
         Publisher(secret.into())
     }
 
-    pub(crate) fn id(&self) -> PublisherId {
+    pub fn id(&self) -> PublisherId {
         PublisherId(self.0.public().to_bytes())
     }
 

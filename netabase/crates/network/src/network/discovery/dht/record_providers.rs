@@ -17,6 +17,8 @@ use super::{
     node::DhtNode,
 };
 
+const LOG_TARGET: &str = "netabase::network::discovery::dht::record_providers";
+
 #[derive(Debug, Default)]
 pub(super) struct RecordProviders {
     /// The names of the records that this node provides, each with the time of its next announcement.
@@ -65,7 +67,7 @@ impl DhtNode {
         *next = now + PROVIDER_LIFETIME / 2;
         let key = rendezvous.key_of_record(name);
         if let Err(error) = self.kad().start_providing(key) {
-            tracing::debug!(%error, "cannot announce a provider in the DHT");
+            tracing::debug!(target: LOG_TARGET, %error, "cannot announce a provider in the DHT");
         }
     }
 

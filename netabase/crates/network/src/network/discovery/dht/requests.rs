@@ -24,6 +24,8 @@ use super::node::DhtNode;
 use super::signed_value::SignedValue;
 use crate::clock;
 
+const LOG_TARGET: &str = "netabase::network::discovery::dht::requests";
+
 /// The address from which the values of this node itself come, in the limits of the store.
 const THIS_NODE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
@@ -67,7 +69,7 @@ impl DhtNode {
                 let publication = Publication { value, acknowledgements: 0, copies: 0, done };
                 match self.kad().put_record(record, Quorum::All) {
                     Ok(query) => drop(self.requests_in_progress.publishing.insert(query, publication)),
-                    Err(error) => tracing::debug!(%error, "cannot publish a record"),
+                    Err(error) => tracing::debug!(target: LOG_TARGET, %error, "cannot publish a record"),
                 }
             }
             Request::Fetch { key, found } => {

@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 use crate::system::access::private_file;
 
+const LOG_TARGET: &str = "netabase::network::discovery::dht::saved_nodes";
+
 /// The addresses in the file.
 const NODES_MAX: usize = 64;
 /// While the file has fewer, each new node is written at once: the node may run only for a moment.
@@ -56,7 +58,7 @@ impl SavedNodes {
         }
         let text: String = known.iter().map(|node| format!("{node}\n")).collect();
         if let Err(error) = write(path, &text) {
-            tracing::warn!(%error, path = %path.display(), "cannot save the nodes of the DHT");
+            tracing::warn!(target: LOG_TARGET, %error, path = %path.display(), "cannot save the nodes of the DHT");
         }
         self.nodes = known;
         self.next_write = now + WRITE_INTERVAL;
@@ -71,7 +73,10 @@ fn read(path: &Path) -> String {
     };
     read().unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            tracing::warn!(%error, path = %path.display(), "cannot read the saved nodes of the DHT");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error, path = %path.display(), "cannot read the saved nodes of the DHT"
+            );
         }
         String::new()
     })

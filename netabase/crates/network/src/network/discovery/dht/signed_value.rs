@@ -26,26 +26,26 @@ const SIGNATURE: Range<usize> = 89..153;
 const HEAD_BYTES: usize = SIGNATURE.end;
 
 /// The greatest size of the content.
-pub(crate) const CONTENT_BYTES_MAX: usize = VALUE_BYTES_MAX - HEAD_BYTES;
+pub const CONTENT_BYTES_MAX: usize = VALUE_BYTES_MAX - HEAD_BYTES;
 
 /// The parts of a value that its publisher chooses.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Unsigned<'a> {
-    pub(crate) name: [u8; 32],
+pub struct Unsigned<'a> {
+    pub name: [u8; 32],
     /// Of two values with the same name, the one with the greater version is newer.
-    pub(crate) version: u128,
-    pub(crate) signed_at_ms: u64,
+    pub version: u128,
+    pub signed_at_ms: u64,
     /// Empty for a removed record.
-    pub(crate) content: &'a [u8],
+    pub content: &'a [u8],
 }
 
 /// A value with a valid signature.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct SignedValue(Vec<u8>);
+pub struct SignedValue(Vec<u8>);
 
 impl SignedValue {
     /// Returns `None` if the content is longer than [`CONTENT_BYTES_MAX`].
-    pub(crate) fn sign(publisher: &Publisher, value: &Unsigned<'_>) -> Option<Self> {
+    pub fn sign(publisher: &Publisher, value: &Unsigned<'_>) -> Option<Self> {
         let Unsigned { name, version, signed_at_ms, content } = value;
         let head = [&[FORMAT][..], &publisher.id().0, name, &version.to_be_bytes(), &signed_at_ms.to_be_bytes()];
         let head = head.concat();
@@ -54,7 +54,7 @@ impl SignedValue {
     }
 
     /// Checks the bytes that another node has sent.
-    pub(crate) fn parse(bytes: Vec<u8>) -> Option<Self> {
+    pub fn parse(bytes: Vec<u8>) -> Option<Self> {
         if bytes.len() < HEAD_BYTES || bytes.len() > VALUE_BYTES_MAX || bytes[0] != FORMAT {
             return None;
         }
@@ -64,7 +64,7 @@ impl SignedValue {
     }
 
     /// Returns the key under which the DHT stores the value. So no other publisher can occupy it.
-    pub(crate) fn key(&self) -> ValueKey {
+    pub fn key(&self) -> ValueKey {
         ValueKey::new(PublisherId(self.array(PUBLISHER)), self.array(NAME))
     }
 
@@ -92,7 +92,7 @@ impl SignedValue {
     }
 
     /// Returns the content, which is empty for a removed record.
-    pub(crate) fn content(&self) -> &[u8] {
+    pub fn content(&self) -> &[u8] {
         &self.0[HEAD_BYTES..]
     }
 
@@ -116,10 +116,10 @@ impl fmt::Debug for SignedValue {
 
 /// The key of a value in the DHT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct ValueKey([u8; 32]);
+pub struct ValueKey([u8; 32]);
 
 impl ValueKey {
-    pub(crate) fn new(publisher: PublisherId, name: [u8; 32]) -> Self {
+    pub fn new(publisher: PublisherId, name: [u8; 32]) -> Self {
         let of_publisher = [publisher.0, name].concat();
         ValueKey(blake3::derive_key("netabase key of a published record in the DHT v1", &of_publisher))
     }

@@ -12,20 +12,20 @@ use crate::schema::merge::{Joined as _, OwnWrite};
 const FIRST: u64 = 1;
 
 /// A character: its writer and its number.
-pub(crate) type Character = (u32, u64);
+pub type Character = (u32, u64);
 
 /// A contribution that can be decoded, but may refer to anything.
-pub(crate) struct AnyContribution(TextContribution);
+pub struct AnyContribution(TextContribution);
 
 impl AnyContribution {
     /// Returns a contribution that can refer to the characters of these writers, which are numbered from 0.
-    pub(crate) fn new(writers: u64) -> Self {
+    pub fn new(writers: u64) -> Self {
         let others = (0..writers).map(|writer| (Author { writer, first: FIRST }, Ranges::default())).collect();
         AnyContribution(TextContribution { first: FIRST, others, ..TextContribution::default() })
     }
 
     /// Inserts a text, and perhaps another number of characters than it has.
-    pub(crate) fn insert(&mut self, parent: Option<Character>, is_before: bool, text: &str, length: u64) {
+    pub fn insert(&mut self, parent: Option<Character>, is_before: bool, text: &str, length: u64) {
         let place = match parent.map(|(writer, number)| (writer + 1, number)) {
             None => Place::Start,
             Some(parent) if is_before => Place::Before(parent),
@@ -35,29 +35,29 @@ impl AnyContribution {
         self.0.text.push_str(text);
     }
 
-    pub(crate) fn remove(&mut self, (writer, number): Character, length: u64) {
+    pub fn remove(&mut self, (writer, number): Character, length: u64) {
         self.0.others[writer as usize].1.extend(once(number..number.saturating_add(length)));
     }
 
     /// Removes characters from the text of this contribution.
-    pub(crate) fn remove_own(&mut self, number: u64, length: u64) {
+    pub fn remove_own(&mut self, number: u64, length: u64) {
         self.0.removed.extend(once(number..number.saturating_add(length)));
     }
 
-    pub(crate) fn encode(self) -> Vec<u8> {
+    pub fn encode(self) -> Vec<u8> {
         codec::encode(&self.0).expect("plain data encodes")
     }
 }
 
 /// The contributions that a node has stored.
 #[derive(Default)]
-pub(crate) struct CheckedText {
+pub struct CheckedText {
     joined: JoinedText,
 }
 
 impl CheckedText {
     /// Receives a contribution, if it can be decoded.
-    pub(crate) fn receive(&mut self, writer: u64, contribution: &[u8]) {
+    pub fn receive(&mut self, writer: u64, contribution: &[u8]) {
         if let Ok(contribution) = self.joined.decode(writer, contribution) {
             self.joined.receive(writer, contribution);
             self.text();
@@ -65,7 +65,7 @@ impl CheckedText {
     }
 
     /// Returns the text. It must be the same as on a node that has received only the last contributions.
-    pub(crate) fn text(&mut self) -> Text {
+    pub fn text(&mut self) -> Text {
         let text = self.joined.value();
         assert_eq!(text, tree::order(&self.joined.contributions).text());
         text
@@ -73,7 +73,7 @@ impl CheckedText {
 
     /// Stores a text with changes to the current one. The text must then be the same, unless another writer has already
     /// moved or removed the next characters of this one.
-    pub(crate) fn store(&mut self, writer: u64, text: &Text) {
+    pub fn store(&mut self, writer: u64, text: &Text) {
         let author = Author { writer, first: FIRST };
         let length = self.joined.contributions.get(&writer).map_or(0, TextContribution::length);
         let is_expected = !self.joined.contributions.values().any(|other| refers_to_later(other, author, length));

@@ -41,7 +41,7 @@ impl Standalone {
         self.write(|_| {
             let mut rows = WriteSet::default();
             for id in ids {
-                let row_key = layout::record_key(record(), &crate::Key::to_bytes(&id));
+                let row_key = layout::record_key(record(), &crate::schema::Key::to_bytes(&id));
                 rows.put(row_key, layout::record_value(1, &[1]));
             }
             vec![rows]
@@ -74,7 +74,7 @@ fn damaged_records_block_only_the_expiry_clock() {
     assert_eq!(alone.expire(1_700), (99, 999));
     // After a write has repaired them, they are removed and the clock advances.
     for id in (0..300).chain([450]) {
-        let row_key = layout::record_key(record(), &crate::Key::to_bytes(&id));
+        let row_key = layout::record_key(record(), &crate::schema::Key::to_bytes(&id));
         alone.write(|_| {
             let mut rows = WriteSet::default();
             rows.put(row_key, layout::record_value(1, &value(&login(id, 1_000 + id))));

@@ -33,7 +33,9 @@ fn transactions_hide_expired_records_but_only_the_log_removes_them() {
     skew_thread_clock(2 * HOUR_S);
     let mut open_transaction = OpenTransaction::new(node.machine.views().view());
     assert_eq!(
-        open_transaction.get(record(), &Login::__VTABLE, &crate::Key::to_bytes(&1_u64)).expect("in-memory read"),
+        open_transaction
+            .get(record(), &Login::__VTABLE, &crate::schema::Key::to_bytes(&1_u64))
+            .expect("in-memory read"),
         None
     );
     assert_eq!(
@@ -67,12 +69,14 @@ fn a_page_ends_after_a_limited_number_of_expired_records() {
     node.act(Action::Transact(Arc::new(Transaction { writes, ..Transaction::default() }))).expect("accepted");
     skew_thread_clock(2 * HOUR_S);
     let view = node.machine.views().view();
-    let ended_behind = After::Key(crate::Key::to_bytes(&(PAGE_SKIPPED_MAX as u64 - 1)));
+    let ended_behind = After::Key(crate::schema::Key::to_bytes(&(PAGE_SKIPPED_MAX as u64 - 1)));
     let mut pages = Pages::of(Login::all().limit(1).plan::<Login>());
     assert!(pages.read(&view, &Login::__VTABLE).is_empty());
     assert_eq!(pages.next(), Some(&ended_behind));
     let rows = pages.read(&view, &Login::__VTABLE);
-    assert!(rows.len() == 1 && rows[0].as_ref().is_ok_and(|row| row.key[..] == crate::Key::to_bytes(&ids.end)[..]));
+    assert!(
+        rows.len() == 1 && rows[0].as_ref().is_ok_and(|row| row.key[..] == crate::schema::Key::to_bytes(&ids.end)[..])
+    );
     assert!(pages.is_finished());
     // A transaction reads on to the first record, and rows after that one are not part of its read set.
     let first_page = || {
@@ -107,8 +111,9 @@ fn removing_hidden_records_is_no_conflict_but_refreshing_them_is() {
     };
     let get = |id: u64| {
         read(&move |open_transaction| {
-            let found =
-                open_transaction.get(record(), &Login::__VTABLE, &crate::Key::to_bytes(&id)).expect("in-memory read");
+            let found = open_transaction
+                .get(record(), &Login::__VTABLE, &crate::schema::Key::to_bytes(&id))
+                .expect("in-memory read");
             assert_eq!(found, None);
         })
     };
@@ -126,7 +131,9 @@ fn removing_hidden_records_is_no_conflict_but_refreshing_them_is() {
         let write_rules = WriteRules::new(&node.catalog);
         let insert = Write::Insert { record: record(), value: value(&login(2, None)) };
         assert_eq!(
-            open_transaction.get(record(), &Login::__VTABLE, &crate::Key::to_bytes(&2_u64)).expect("in-memory read"),
+            open_transaction
+                .get(record(), &Login::__VTABLE, &crate::schema::Key::to_bytes(&2_u64))
+                .expect("in-memory read"),
             None
         );
         assert!(open_transaction.write(&write_rules, &node.catalog, &insert).expect("in-memory read").is_err());
@@ -157,7 +164,9 @@ fn refreshing_a_record_that_was_removed_meanwhile_is_a_conflict() {
     let until = now_ms() + HOUR_MS;
     node.put(&login(1, until)).expect("accepted");
     let mut open_transaction = OpenTransaction::new(node.machine.views().view());
-    let read = open_transaction.get(record(), &Login::__VTABLE, &crate::Key::to_bytes(&1_u64)).expect("in-memory read");
+    let read = open_transaction
+        .get(record(), &Login::__VTABLE, &crate::schema::Key::to_bytes(&1_u64))
+        .expect("in-memory read");
     assert_eq!(read, Some(value(&login(1, until))));
     node.expire(until);
     let reads = open_transaction.into_reads();

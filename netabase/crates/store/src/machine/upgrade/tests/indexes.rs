@@ -88,7 +88,9 @@ fn an_index_in_a_later_version_does_not_affect_earlier_ones() {
         }
         STRICT.store(true, Ordering::Relaxed);
         node.put(&Plain { id: 1, text: "new".into() }).expect("the replaced value is not decoded");
-        node.act(Write::Remove { record: record(), key: crate::Key::to_bytes(&2_u64).into() }).unwrap().unwrap();
+        node.act(Write::Remove { record: record(), key: crate::schema::Key::to_bytes(&2_u64).into() })
+            .unwrap()
+            .unwrap();
     }
     assert_eq!(old.machine.sum(), new.machine.sum());
     assert_eq!(old.machine.state_hash().unwrap(), new.machine.state_hash().unwrap());
@@ -132,7 +134,7 @@ fn refusals_are_noted_in_the_active_version() {
         "{refused:?}"
     );
     let reads = Transaction { reads: open_transaction.into_reads(), ..Transaction::default() };
-    node.act(Write::Remove { record: record(), key: crate::Key::to_bytes(&1_u64).into() }).unwrap().unwrap();
+    node.act(Write::Remove { record: record(), key: crate::schema::Key::to_bytes(&1_u64).into() }).unwrap().unwrap();
     assert_eq!(node.act(Action::Transact(Arc::new(reads))).unwrap(), Err(Refusal::Conflict));
 }
 

@@ -92,7 +92,7 @@ fn a_late_or_repeated_conversion_undoes_no_write() {
     let mut node = Node::converting::<two::Account>(accounts(4));
     let late = node.prepare();
     node.put(&two::Account { visits: 7, ..account(0, "new").into() }).unwrap();
-    node.act(Write::Remove { record: record(), key: crate::Key::to_bytes(&1_u64).into() }).unwrap().unwrap();
+    node.act(Write::Remove { record: record(), key: crate::schema::Key::to_bytes(&1_u64).into() }).unwrap().unwrap();
     node.put(&account(2, "changed in the old version")).unwrap();
     node.convert(&late);
     node.convert(&late);

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::unsent::unsent_rows;
 use super::{Subscription, subscriptions};
-use crate::cluster::WriteRefusal;
 use crate::error::Result;
+use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
 use crate::eventual::local_copy::stored::{StoredWrite, contribution_at, writes_from};
 use crate::eventual::local_copy::{Batch, STEP_BYTES, STEP_ROWS};

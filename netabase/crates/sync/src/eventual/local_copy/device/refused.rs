@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::Subscription;
 use super::unsent::unsent_rows;
-use crate::cluster::WriteRefusal;
 use crate::error::Result;
+use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
 use crate::eventual::local_copy::Batch;
 use crate::eventual::local_copy::stored::{damaged, stored_value};

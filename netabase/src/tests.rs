@@ -1,0 +1,5 @@
+//! Tests of the inner crates that need a node or a `Store`.
+
+mod hostile_device;
+mod keys;
+mod slow_links;
