@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use encoding_rs::Encoding;
 use netabase::{Cursor, Role};
 
-use crate::import::parse_offset;
+use crate::utc_offset::parse_offset;
 
 const AFTER_HELP: &str = "\
 Examples:

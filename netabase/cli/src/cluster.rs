@@ -13,8 +13,9 @@ use tokio::net::TcpListener;
 
 use crate::arguments::{Options, Serve, is_standard_stream};
 use crate::failure::{Failure, Result};
+use crate::invite::cluster_invite;
 use crate::output::{note, print_json, print_text, progress, table};
-use crate::{Session, cluster_invite};
+use crate::session::Session;
 
 /// The doctor and the console show this many characters of an id.
 const SHORT_ID_CHARS: usize = 6;

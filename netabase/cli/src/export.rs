@@ -16,27 +16,15 @@ use futures::future::join_all;
 use indicatif::ProgressBar;
 use netabase::tools::ValueType;
 use netabase::{JsonEntry, JsonQuery, JsonRecords, JsonType};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::Session;
 use crate::cell::{DEFAULT, marked};
+use crate::decimals::with_decimals;
+use crate::export_line::{END, Line};
 use crate::failure::{Failure, Result};
-use crate::import::with_decimals;
 use crate::output::{print_json, print_text, printable, progress, write};
 use crate::records::read_pages;
-
-/// The last line of an export.
-pub(crate) const END: &str = r#"{"end":true}"#;
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Line {
-    #[serde(rename = "type")]
-    pub(crate) record_type: String,
-    /// `None` stands for the version that the cluster writes.
-    pub(crate) version: Option<u8>,
-    pub(crate) record: Value,
-}
+use crate::session::Session;
 
 impl Session<'_> {
     pub(crate) async fn export(&self, mut types: Vec<String>, as_csv: bool) -> Result {

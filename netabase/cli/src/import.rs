@@ -9,71 +9,37 @@
 
 mod json;
 mod report;
+mod row;
 mod source;
 mod spelling;
 mod table;
 mod text;
 mod waiting;
 
-use std::fmt;
 use std::mem::take;
 
 use futures::future::try_join_all;
 use netabase::tools::CheckedRecord;
 use netabase::{Error, JsonRecords, JsonType};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(crate) use self::json::read_record;
 use self::report::Report;
+use self::row::{Batch, Place, Row};
 use self::source::Source;
 use self::spelling::is_same_name;
-pub(crate) use self::spelling::{parse_offset, with_decimals};
 pub(crate) use self::text::Text;
 use self::waiting::Waiting;
-use crate::Session;
 use crate::arguments::Import;
 use crate::failure::{Failure, Result};
 use crate::output::shortened;
+use crate::session::Session;
 
 /// A batch ends with the row that reaches one of these limits.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ROWS: usize = 4_096;
 /// A dry run looks up this many keys at a time.
 const LOOKUPS_MAX: usize = 256;
-
-/// Where a row begins.
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct Place {
-    line: u64,
-    /// Its number in the array around all records, which can have a single line.
-    element: Option<u64>,
-    /// The number of bytes before it, which tells the rows of one line apart.
-    offset: u64,
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}", self.line)?;
-        self.element.map_or(Ok(()), |element| write!(f, ", record {element} of the array"))
-    }
-}
-
-struct Row {
-    place: Place,
-    /// As it is written in the input.
-    text: String,
-    /// The record, or why the row is refused.
-    record: Result<Value, String>,
-}
-
-/// Consecutive rows of one record type.
-#[derive(Default)]
-struct Batch {
-    record_type: String,
-    rows: Vec<Row>,
-    bytes: usize,
-}
 
 #[derive(Clone, Copy, PartialEq)]
 enum Pass {

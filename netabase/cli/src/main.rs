@@ -3,30 +3,31 @@
 mod arguments;
 mod cell;
 mod cluster;
+mod decimals;
 mod export;
+mod export_line;
 mod failure;
 mod import;
+mod invite;
 mod output;
 mod records;
 mod selection;
+mod session;
+mod utc_offset;
 
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
+use netabase::Identity;
 use netabase::tools::{self, Inspector};
-use netabase::{Identity, Invite};
 use serde_json::json;
 
 use crate::arguments::{Arguments, Command, Inspect, Options, is_standard_stream};
 use crate::failure::{Failure, Result};
-
-/// The open cluster or directory, and the options of all commands.
-struct Session<'s> {
-    inspector: &'s Inspector,
-    options: &'s Options,
-}
+use crate::invite::{cluster_invite, read_invite};
+use crate::session::Session;
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -161,11 +162,6 @@ impl Session<'_> {
             Inspect::Serve(serve) => self.serve(serve).await,
         }
     }
-
-    /// Makes later reads include all acknowledged writes, unless the user accepts older records.
-    async fn catch_up(&self) -> Result {
-        if self.options.stale { Ok(()) } else { self.inspector.catch_up().await.map_err(Failure::Stale) }
-    }
 }
 
 /// Creates no key, since a mistyped name would then give the directory to a node that does not exist.
@@ -177,30 +173,6 @@ fn read_key(path: &Path) -> Result<Identity> {
         )));
     }
     Ok(Identity::load_or_create_file(path)?)
-}
-
-/// Errors do not repeat the argument, which may be a secret.
-fn read_invite(argument: &str) -> Result<Invite> {
-    if argument.trim_start().starts_with("netabase-invite-") {
-        return Ok(argument.parse()?);
-    }
-    let text = std::fs::read_to_string(argument);
-    Ok(text
-        .map_err(Failure::io("the invite does not begin with `netabase-invite-`, and is no readable file"))?
-        .parse()?)
-}
-
-/// Returns the invite with which to connect. If it is in a file, the members are by default remembered next to that.
-fn cluster_invite(argument: &str, options: &Options) -> Result<Invite> {
-    let invite = read_invite(argument)?.with_peers(options.peers.iter().filter(|peer| !peer.is_empty()))?;
-    if let Some(members_file) = &options.members_file {
-        return Ok(invite.with_members_file(members_file));
-    }
-    // A pipe, such as `/dev/stdin`, has no directory.
-    let Some(file) = std::fs::canonicalize(argument).ok().filter(|path| path.is_file()) else { return Ok(invite) };
-    let mut members_file = file.into_os_string();
-    members_file.push(".members");
-    Ok(invite.with_members_file(members_file))
 }
 
 fn no_source() -> Failure {

@@ -5,11 +5,11 @@ use std::io::{self, Read};
 use netabase::{Cursor, JsonEntry, JsonQuery, JsonRecords};
 use serde_json::{Value, json};
 
-use crate::Session;
 use crate::arguments::{Order, RecordName, Selection};
 use crate::failure::{Failure, Result};
 use crate::import::{self, Text};
 use crate::output::{RecordTable, cell, print_json, print_text, record_text, table};
+use crate::session::Session;
 
 /// The default number of records in a table.
 const TABLE_RECORDS: usize = 100;

@@ -5,8 +5,8 @@
 use memchr::memchr3;
 use serde_json::Value;
 
+use super::row::{Place, Row};
 use super::text::{Text, into_string, is_comment};
-use super::{Place, Row};
 use crate::failure::{Failure, Result};
 
 /// Enough for the largest record of 16 MiB, if each byte needs an escape sequence.

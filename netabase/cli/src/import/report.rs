@@ -7,7 +7,7 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::Place;
+use super::row::Place;
 use crate::arguments::{Import, Options};
 use crate::failure::{Failure, Result};
 use crate::output::{counted, note, progress};

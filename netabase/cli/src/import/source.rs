@@ -10,12 +10,13 @@ use netabase::tools::ValueType;
 use serde_json::Value;
 
 use super::json::JsonRows;
-use super::spelling::{Marks, Speller, with_decimals};
+use super::row::{Known, Place, Row};
+use super::spelling::{Marks, Speller};
 use super::table::Table;
 use super::text::{Text, is_comment};
-use super::{Place, Row};
 use crate::arguments::{DecimalMark, Import, is_standard_stream};
-use crate::export::{END, Line};
+use crate::decimals::with_decimals;
+use crate::export_line::{END, Line};
 use crate::failure::{Failure, Result};
 use crate::output::shortened;
 
@@ -36,13 +37,6 @@ pub(super) struct Source<'s> {
 enum Rows {
     Json(JsonRows),
     Table(Box<Table>),
-}
-
-pub(super) struct Known {
-    version: u8,
-    value_type: ValueType,
-    pub(super) key: Vec<String>,
-    pub(super) example: Value,
 }
 
 impl<'s> Source<'s> {

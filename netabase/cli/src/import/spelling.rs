@@ -14,10 +14,10 @@ use netabase::tools::ValueType;
 use serde_json::Value;
 
 use self::date::DateKind;
-pub(crate) use self::date::parse_offset;
 pub(super) use self::number::Marks;
 use self::number::Number;
 use crate::arguments::Spellings;
+use crate::decimals::is_decimal;
 use crate::output::shortened;
 
 /// The words for a missing number, boolean or date.
@@ -134,29 +134,6 @@ impl Speller<'_> {
 fn within(part: impl ToString, (mut path, reason): Refusal) -> Refusal {
     path.insert(0, shortened(&part.to_string()));
     (path, reason)
-}
-
-/// Whether a type that is text in JSON accepts only numbers, as `Decimal` does.
-pub(super) fn is_decimal(example: &Value) -> bool {
-    example == "0" || example == "1"
-}
-
-/// Turns the fields with decimal numbers into text. Their types let the format choose, but only text keeps all of their digits.
-/// Bytes in hex become text as well, since a table treats them alike.
-pub(crate) fn with_decimals(value_type: ValueType, example: &Value) -> ValueType {
-    match value_type {
-        ValueType::Hex => ValueType::Text,
-        ValueType::Other if is_decimal(example) => ValueType::Text,
-        ValueType::Option(inner) => ValueType::Option(with_decimals(*inner, example).into()),
-        ValueType::Struct(fields) => {
-            let field = |(name, field): (String, _)| {
-                let field = with_decimals(field, &example[&name]);
-                (name, field)
-            };
-            ValueType::Struct(fields.into_iter().map(field).collect())
-        }
-        other => other,
-    }
 }
 
 fn means_none(text: &str, value_type: &ValueType, example: &Value) -> bool {

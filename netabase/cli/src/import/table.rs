@@ -1,17 +1,18 @@
 //! Reads the rows of CSV and TSV: finds the header and the separator, and turns each row into a record.
 
+mod column;
 mod remark;
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use netabase::tools::ValueType;
 use serde_json::{Map, Value};
 
+use self::column::{Column, Field};
 use self::remark::Remarks;
 use super::json::{RECORD_BYTES_MAX, parse_cell, too_large};
-use super::source::Known;
+use super::row::{Known, Place, Row};
 use super::spelling::{field_list, find_name};
 use super::text::{Text, into_string};
-use super::{Place, Row};
 use crate::cell::{DEFAULT, unmarked};
 use crate::failure::{Failure, Result};
 use crate::output::shortened;
@@ -21,8 +22,6 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 const HEAD_BYTES: usize = 256 << 10;
 const HEAD_LINES: usize = 50;
 const CELLS_MAX: usize = 65_536;
-
-type Field = (String, ValueType);
 
 pub(super) struct Table {
     text: Text,
@@ -34,13 +33,6 @@ pub(super) struct Table {
     pub(super) notices: Vec<String>,
     columns: Vec<Column>,
     remarks: Remarks,
-}
-
-enum Column {
-    Field(Field),
-    Ignored,
-    /// It has no name. A value in it may belong to another column.
-    Empty,
 }
 
 /// A row as it is written, and its cells.

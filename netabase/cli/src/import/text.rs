@@ -5,7 +5,7 @@ use std::io::Read;
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use memchr::memchr2_iter;
 
-use super::Place;
+use super::row::Place;
 use crate::failure::{Failure, Result};
 
 const CHUNK_BYTES: usize = 64 << 10;

@@ -8,7 +8,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use serde_json::Value;
 
-use super::{Batch, Place, Row};
+use super::row::{Batch, Place, Row};
 use crate::failure::{Failure, Result};
 
 /// The place, the text and the JSON of a row. That is a string, since the list around it must not add to its depth.

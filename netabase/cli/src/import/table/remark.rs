@@ -8,10 +8,10 @@ use std::mem::take;
 use netabase::tools::ValueType;
 use serde_json::Value;
 
-use super::Column;
-use crate::import::Place;
-use crate::import::source::Known;
-use crate::import::spelling::{is_decimal, is_same_name};
+use super::column::Column;
+use crate::decimals::is_decimal;
+use crate::import::row::{Known, Place};
+use crate::import::spelling::is_same_name;
 use crate::import::text::is_comment;
 use crate::output::counted;
 
