@@ -26,7 +26,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 use super::audit::{Audit, AuditInbound, AuditedRevivals, RowCheck};
 use super::committer::{EventualRecords, PushResult};
 use super::fetch_error::FetchError;
-use super::local_copy::{load_vector, load_vector_and_rest, start_session};
+use super::local_copy::{PushOutcome, load_vector, load_vector_and_rest, start_session};
 use super::message::{Answer, Checkpoint, Message, Request, send};
 use super::peers::Peers;
 use super::progress::Progress;
@@ -174,7 +174,7 @@ impl ExchangeParts {
                 }
                 Some(stored) = pushes.next(), if !pushes.is_empty() => {
                     let (from, result, reply): (PeerId, PushResult, Reply) = stored;
-                    if matches!(result, Ok(Ok(false))) {
+                    if matches!(result, Ok(PushOutcome::NeedsFetch)) {
                         // If a fetch is waiting already, the next periodic one asks this peer.
                         let _ = behind.try_send(from);
                     }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use self::any_message::encode_answer;
 pub(crate) use self::any_message::{AnyMessage, next_page};
 use super::content_hash;
-use super::local_copy::{Batch, LocalCopy, load_dropped, load_unread, page, start_session};
+use super::local_copy::{Batch, LocalCopy, PushOutcome, load_dropped, load_unread, page, start_session};
 use super::message::{Answer, Message, Page, Request, SessionStart, Then, WritePosition, WriteRange};
 use super::row::{Content, DroppedTombstones, HybridTime, Row, Vector, WriterId};
 use crate::command::Write;
@@ -237,7 +237,7 @@ impl CheckedCopy {
             let (is_new, may_be_removed) = (self.expected.is_new(row), self.expected.may_be_removed(row));
             let (writer, sequence) = position(row);
             match self.commit(|batch| batch.push(slice::from_ref(row))) {
-                Ok(true) => {
+                PushOutcome::Stored => {
                     assert!(!is_new || !may_be_removed, "the record may have been removed: {row:?}");
                     self.expected.store(row);
                     self.expected.vector.raise(writer, sequence);
@@ -246,12 +246,12 @@ impl CheckedCopy {
                         fetch.missing.insert(position(row));
                     }
                 }
-                Ok(false) => {
+                PushOutcome::NeedsFetch => {
                     let is_next = sequence - self.expected.vector.get(writer) == 1;
                     assert!(!is_next || may_be_removed, "no write is missing before {row:?}");
                     break;
                 }
-                Err(_) => break,
+                PushOutcome::Refused(_) => break,
             }
         }
         self.check();

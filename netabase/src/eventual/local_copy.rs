@@ -1,5 +1,13 @@
 //! This node's copy of the eventually consistent records: applies its own writes and those of others.
 //!
+//! ```text
+//! Batch ─┬─▶ Fetching: the session with a node ─────┐    ┌─▶ OwnWriters: numbers, times ─┐
+//!        ├─▶ Subscriber: the scopes of a device ────┼────┼─▶ Merges: joins ──────────────┤
+//!        └─▶ own writes, uploads, repair, cleanup ──┘    └───────────────────────────────┴─▶ Writes ─▶ CopyDraft
+//! ```
+//! Each type owns its state, and gets those to its right as arguments. The operations in the last line are functions without
+//! state. [`Writes`] has the vector, the dropped tombstones, the folds and the declared scopes.
+//!
 //! Invariants:
 //! - A row of another node changes the copy only if its timestamp is greater than that of the current write to the key, or
 //!   if it has a later change to a field (`local_copy/fields.rs`). Only an audit replaces a damaged value of the same write.
@@ -12,12 +20,13 @@
 //! - An author has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
+mod batch;
 mod checksums;
 mod convert;
 mod device;
+mod draft;
 mod effect;
 mod fetch;
-mod fetch_state;
 mod fields;
 mod finish;
 mod folds;
@@ -28,8 +37,11 @@ mod join;
 #[cfg(any(test, feature = "testing"))]
 mod lost;
 mod merged;
+mod own_writers;
 mod own_writes;
 mod pages;
+mod parts;
+mod program;
 mod range_sums;
 mod received;
 mod recent_joins;
@@ -47,60 +59,61 @@ mod stuck;
 mod tombstones;
 mod unread;
 mod uploads;
+mod writes;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub(super) use self::device::{Subscription, refused_after, subscriptions};
-use self::effect::Effect;
-pub(super) use self::fetch::Received;
-use self::fetch_state::{Fetch, Finish};
-use self::folds::FoldKey;
-use self::gap::Gap;
+pub(super) use self::batch::Batch;
+use self::convert::{Conversion, begin_conversion, convert_rows, remove_index_rows, retry_next};
+pub(super) use self::device::refused::refused_after;
+use self::device::subscriber::Subscriber;
+pub(super) use self::device::subscription::{Subscription, subscriptions};
+use self::draft::{CopyDraft, Rounds};
+use self::fetch::Fetching;
+pub(super) use self::fetch::{PushOutcome, Received};
 pub(super) use self::generations::revived_records;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::lost::lose_records;
 #[cfg(feature = "client")]
 pub(crate) use self::merged::MERGED_BYTES_MAX;
+use self::merged::Merges;
+use self::own_writers::OwnWriters;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
+use self::parts::Parts;
+use self::program::Program;
 pub(super) use self::range_sums::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
-use self::recent_joins::RecentJoins;
+pub(super) use self::received::RefusedRow;
+#[cfg(test)]
+pub(super) use self::received::RowOutcome;
 pub(crate) use self::removal::REMOVAL_KEYS_MAX;
 pub(crate) use self::rights::{Rights, UserRights};
 pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
-use self::scope_sizes::ScopeSizes;
 pub(crate) use self::scope_writers::CopyRole;
-use self::scope_writers::ScopeWriters;
-use self::stored::{contribution_by, current_write, damaged};
+use self::stuck::{META_MARKED, can_be_stuck, log_stuck};
 pub(crate) use self::stuck::{check_not_stuck, stuck_records};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
 pub(super) use self::unread::load_unread;
 pub(crate) use self::uploads::UploadRules;
+use self::writes::Writes;
 use super::layout;
-use super::row::{Content, CurrentWrite, DroppedTombstones, Row, Vector, WriterId};
+use super::row::WriterId;
 use super::scopes::ScopeId;
 use crate::error::Result;
-use crate::machine::{RoundSource, Versions, WriteRules, bind_schema};
+use crate::machine::{RoundSource, Versions, bind_schema};
 use crate::network::ClusterId;
-use crate::schema::{Catalog, RecordId};
-use crate::storage::{
-    Draft, Engine, Flush, FlushDone, PatchedEngine, Rows, Store, StoreError, View, Views, WriteSet,
-    layout as store_layout,
-};
+use crate::schema::Catalog;
+use crate::storage::{Engine, Flush, FlushDone, PatchedEngine, Store, StoreError, View, Views, layout as store_layout};
 use crate::{clock, entropy};
 
 /// The maximum number of batches in a flush.
 const FLUSH_BATCHES_MAX: u64 = 16;
 /// The maximum size of these batches. The last one may exceed it.
 const FLUSH_BYTES_MAX: usize = 8 << 20;
-/// The maximum number and the maximum size of the rows that one step of a long change reads. The last one may exceed it.
-const STEP_ROWS: usize = 1_000;
-const STEP_BYTES: usize = 4 << 20;
 
 /// The name of the meta row with the id of the copy.
 const META_ID: &str = "copy";
@@ -108,42 +121,13 @@ const META_ID: &str = "copy";
 pub(super) struct LocalCopy {
     id: ClusterId,
     store: Store,
-    catalog: Catalog,
-    write_rules: WriteRules,
-    versions: Versions,
-    record_bytes_max: usize,
-    writer: WriterId,
-    vector: Vector,
-    dropped: DroppedTombstones,
-    /// The session in which this node receives pages.
-    fetch: Option<Fetch>,
-    /// The session whose pages have all arrived.
-    finish: Option<Finish>,
-    /// The round of the last batch.
-    round: u64,
-    /// The number of batches since the start of the last flush.
-    unflushed: u64,
-    /// The greatest sequence of each writer in a write row, for the writers that were looked up.
-    last_stored: BTreeMap<WriterId, u64>,
-    recent_joins: RecentJoins,
-    fold_key: Option<FoldKey>,
-    /// Whether the copy may have rows with field times.
-    has_field_times: bool,
-    scopes: ScopeWriters,
-    scope_sizes: ScopeSizes,
-    /// Whether this device may have rows of a scope that it no longer stores.
-    is_clearing: bool,
-}
-
-/// Why a row of another node was refused. Nothing of it was stored.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum RefusedRow {
-    #[error("an earlier release wrote it more than a minute in the future: compare the clocks, or upgrade that node")]
-    FromFuture,
-    #[error("it takes {bytes} bytes, and {bytes_max} are allowed: raise `Limits::record_bytes_max` on every node")]
-    TooLarge { bytes: usize, bytes_max: usize },
-    #[error("it is invalid: {0}")]
-    Invalid(String),
+    program: Program,
+    rounds: Rounds,
+    writes: Writes,
+    merges: Merges,
+    own: OwnWriters,
+    fetching: Fetching,
+    subscriber: Subscriber,
 }
 
 impl LocalCopy {
@@ -164,6 +148,7 @@ impl LocalCopy {
         // A retired type stays readable and writable here, until the cluster has agreed to remove it.
         let newest = catalog.records().map(|(record, vtable)| (record, vtable.version)).collect();
         let stored_versions = bind_schema(&mut store, catalog, RoundSource::Eventual, &newest)?;
+
         let view = store.view();
         let id = match store.meta(META_ID)?.as_deref().and_then(|id| id.try_into().ok()) {
             Some(id) => ClusterId(id),
@@ -173,37 +158,84 @@ impl LocalCopy {
                 id
             }
         };
+
         let mut copy = LocalCopy {
             id,
-            catalog: catalog.clone(),
-            write_rules: WriteRules::new(catalog),
-            versions: Versions::of_program(catalog),
-            record_bytes_max,
-            writer,
-            vector: load_vector(&view)?,
-            dropped: load_dropped(&view)?,
-            fetch: None,
-            finish: None,
-            round: store.applied(),
-            unflushed: 0,
-            last_stored: BTreeMap::new(),
-            recent_joins: RecentJoins::default(),
-            fold_key: FoldKey::load(&store)?,
-            has_field_times: view.scan_prefix(&layout::field_times_prefix())?.next().is_some(),
-            scopes: ScopeWriters::load(&view)?,
-            scope_sizes: ScopeSizes::default(),
-            is_clearing: subscriptions(&view)?.iter().any(Subscription::is_clearing),
+            program: Program::new(catalog, record_bytes_max),
+            rounds: Rounds::after(store.applied()),
+            writes: Writes::load(&store, writer)?,
+            merges: Merges::default(),
+            own: OwnWriters::new(writer),
+            fetching: Fetching::load(&view)?,
+            subscriber: Subscriber::load(&view)?,
             store,
         };
         copy.convert(&stored_versions)?;
         copy.retry_stuck()?;
-        copy.finish = Finish::load(&copy.store.view())?;
         Ok(copy)
+    }
+
+    /// Converts the record types whose stored version is not the one of this program.
+    fn convert(&mut self, stored: &Versions) -> Result<()> {
+        let conversion = Conversion::plan(&self.store.view(), self.program.catalog(), stored)?;
+        if conversion.is_downgrade {
+            // The stored changes have values that this program cannot read, so no watch may continue there.
+            self.id = ClusterId(entropy::bytes());
+            self.store.set_meta(META_ID, Bytes::copy_from_slice(&self.id.0))?;
+        }
+
+        for record in conversion.records {
+            self.step(|draft, _| begin_conversion(draft, record))?;
+            while self.step(|draft, _| remove_index_rows(draft, record))? {}
+
+            let mut after = None;
+            while let Some(last) = self.step(|draft, writes| convert_rows(draft, writes, record, after.as_ref()))? {
+                after = Some(last);
+            }
+
+            let vtable = self.program.catalog().record(record);
+            let versions = vtable.map(|vtable| Versions::value_of((vtable.version, vtable.version))).transpose()?;
+            self.store.write_rows_at_open(vec![(store_layout::version_key(record), versions)])?;
+        }
+        Ok(())
+    }
+
+    /// Shows the stuck records that this program can convert, and logs the others.
+    fn retry_stuck(&mut self) -> Result<()> {
+        self.retry_keys(&layout::stuck_prefix())?;
+
+        let versioned: Vec<_> = self.program.catalog().records().filter(|(_, vtable)| can_be_stuck(vtable)).collect();
+        if !versioned.is_empty() && self.store.meta(META_MARKED)?.is_none() {
+            for (record, _) in &versioned {
+                self.retry_keys(&layout::timestamp_key(*record, &[]))?;
+            }
+            self.store.set_meta(META_MARKED, Bytes::from_static(&[1]))?;
+        }
+
+        versioned.into_iter().try_for_each(|(record, vtable)| log_stuck(&self.store.view(), record, vtable))
+    }
+
+    /// Retries the keys of the marks or the timestamp rows with this prefix.
+    fn retry_keys(&mut self, prefix: &[u8]) -> Result<()> {
+        let mut after = None;
+        while let Some(last) = self.step(|draft, writes| retry_next(draft, writes, prefix, after.as_ref()))? {
+            after = Some(last);
+        }
+        Ok(())
+    }
+
+    /// Makes a step of a conversion in a batch of its own, and makes that durable.
+    fn step<T>(&mut self, step: impl FnOnce(&mut CopyDraft<'_>, &mut Writes) -> Result<T>) -> Result<T> {
+        let mut batch = self.begin();
+        let result = batch.convert(step)?;
+        batch.install()?;
+        self.flush()?;
+        Ok(result)
     }
 
     /// Sets what this copy does for scopes. Without this call, it is a [`CopyRole::Peer`].
     pub(super) fn with_role(mut self, role: CopyRole) -> Self {
-        self.scopes.set_role(role);
+        self.writes.scopes_mut().set_role(role);
         self
     }
 
@@ -228,28 +260,28 @@ impl LocalCopy {
 
     /// Returns whether this node is in a session in which it receives pages.
     pub(super) fn is_fetching(&self) -> bool {
-        self.fetch.is_some() || self.is_finishing()
+        self.fetching.is_active()
     }
 
     /// Returns whether the next batches must finish a session, see [`Batch::finish_step`].
     pub(super) fn is_finishing(&self) -> bool {
-        self.finish.is_some()
+        self.fetching.is_finishing()
     }
 
     /// Returns whether the next batches must remove the rows of a scope, see [`Batch::clear_step`].
     pub(super) fn is_clearing(&self) -> bool {
-        self.is_clearing
+        self.subscriber.is_clearing()
     }
 
     /// Returns the scopes that may have new durable writes since the last call.
     pub(super) fn take_changed_scopes(&mut self) -> BTreeSet<ScopeId> {
         let is_durable = self.is_durable();
-        self.scopes.take_changed(is_durable)
+        self.writes.scopes_mut().take_changed(is_durable)
     }
 
     /// Returns whether [`Batch::store_folds`] would store one.
     pub(super) fn has_new_folds(&self) -> bool {
-        self.recent_joins.has_new_folds()
+        self.merges.has_new_folds()
     }
 
     /// Starts a batch of changes. If a changed batch is dropped, the copy must be dropped, too: its vector may already
@@ -260,33 +292,9 @@ impl LocalCopy {
 
     /// Starts a batch whose writes are made at this time.
     pub(super) fn begin_at(&mut self, now_ms: u64) -> Batch<'_> {
-        Batch {
-            now_ms,
-            draft: self.store.draft(),
-            round: &mut self.round,
-            unflushed: &mut self.unflushed,
-            last_stored: &mut self.last_stored,
-            recent_joins: &mut self.recent_joins,
-            fold_key: &mut self.fold_key,
-            has_field_times: &mut self.has_field_times,
-            scopes: &mut self.scopes,
-            scope_sizes: &mut self.scope_sizes,
-            is_clearing: &mut self.is_clearing,
-            catalog: &self.catalog,
-            write_rules: &self.write_rules,
-            versions: &self.versions,
-            record_bytes_max: self.record_bytes_max,
-            writer: self.writer,
-            vector: &mut self.vector,
-            dropped: &mut self.dropped,
-            fetch: &mut self.fetch,
-            finish: &mut self.finish,
-            own_rows: Vec::new(),
-            unjoined: BTreeSet::new(),
-            is_changed: false,
-            gap: Gap::default(),
-            rights: None,
-        }
+        let draft = CopyDraft::new(self.store.draft(), &self.program, &mut self.rounds, now_ms);
+        let parts = Parts { draft, writes: &mut self.writes, merges: &mut self.merges, own: &mut self.own };
+        Batch::new(parts, &mut self.fetching, &mut self.subscriber)
     }
 
     /// Returns whether all installed batches are durable.
@@ -296,12 +304,12 @@ impl LocalCopy {
 
     /// Returns whether a flush must start before the next batch is installed.
     pub(super) fn must_flush(&self) -> bool {
-        self.unflushed >= FLUSH_BATCHES_MAX || self.store.overlay_bytes() >= FLUSH_BYTES_MAX
+        self.rounds.unflushed() >= FLUSH_BATCHES_MAX || self.store.overlay_bytes() >= FLUSH_BYTES_MAX
     }
 
     /// Starts to make all installed batches durable. Batches can be installed while the flush runs.
     pub(super) fn begin_flush(&mut self) -> Option<Flush> {
-        self.unflushed = 0;
+        self.rounds.on_flush();
         self.store.begin_flush()
     }
 
@@ -317,175 +325,4 @@ impl LocalCopy {
         let Some(flush) = self.begin_flush() else { return Ok(()) };
         self.end_flush(flush.run([]))
     }
-}
-
-/// Changes that become visible and durable together.
-pub(super) struct Batch<'c> {
-    now_ms: u64,
-    draft: Draft<'c>,
-    round: &'c mut u64,
-    unflushed: &'c mut u64,
-    last_stored: &'c mut BTreeMap<WriterId, u64>,
-    recent_joins: &'c mut RecentJoins,
-    fold_key: &'c mut Option<FoldKey>,
-    has_field_times: &'c mut bool,
-    scopes: &'c mut ScopeWriters,
-    scope_sizes: &'c mut ScopeSizes,
-    is_clearing: &'c mut bool,
-    catalog: &'c Catalog,
-    write_rules: &'c WriteRules,
-    versions: &'c Versions,
-    record_bytes_max: usize,
-    writer: WriterId,
-    vector: &'c mut Vector,
-    dropped: &'c mut DroppedTombstones,
-    fetch: &'c mut Option<Fetch>,
-    finish: &'c mut Option<Finish>,
-    /// The writes of this node in this batch.
-    own_rows: Vec<Row>,
-    /// The records with merged fields that other nodes have changed since they were last joined.
-    unjoined: BTreeSet<(RecordId, Bytes)>,
-    is_changed: bool,
-    /// Of timestamp rows.
-    gap: Gap,
-    /// Those of the user whose change is being made.
-    rights: Rights,
-}
-
-impl Batch<'_> {
-    /// Returns the round in which this batch will be installed.
-    fn next_round(&self) -> u64 {
-        *self.round + 1
-    }
-
-    pub(super) fn put_meta(&mut self, name: &str, value: Bytes) {
-        self.set_row(store_layout::meta_key(name), Some(value));
-    }
-
-    /// Stores or removes a single row.
-    fn set_row(&mut self, row_key: Bytes, row: Option<Bytes>) {
-        self.draft.write(WriteSet { rows: vec![(row_key, row)], ..WriteSet::default() });
-        self.is_changed = true;
-    }
-
-    /// Publishes the changes to readers, if there are any, and returns the writes of this node.
-    pub(super) fn install(mut self) -> Result<Vec<Row>> {
-        self.join_changed()?;
-        if !self.is_changed {
-            return Ok(Vec::new());
-        }
-        self.confirm_folds();
-        *self.round = self.next_round();
-        *self.unflushed += 1;
-        self.draft.install(*self.round)?;
-        Ok(self.own_rows)
-    }
-
-    /// Returns the current write to a key, which may have removed the record.
-    fn current(&self, record: RecordId, key: &[u8]) -> Result<Option<CurrentWrite>> {
-        current_write(&self.draft, record, key)
-    }
-
-    /// Returns the write that this one replaces if it is later: a contribution replaces that of the same author.
-    fn replaced_by(&mut self, row: &Row) -> Result<Option<CurrentWrite>> {
-        let Content::Contribution(_) = row.content else {
-            let stored = self.gap.get(&self.draft, &layout::timestamp_key(row.record, &row.key))?;
-            return stored.map(|stored| layout::split_timestamp_value(&stored).ok_or_else(damaged)).transpose();
-        };
-        let stored = contribution_by(&self.draft, row.record, &row.key, row.author().0)?;
-        Ok(stored.map(|Row { timestamp, sequence, author, .. }| CurrentWrite {
-            timestamp,
-            sequence,
-            generation: None,
-            original: None,
-            author,
-        }))
-    }
-
-    /// Adds the rows of a write to the changes that it causes, and makes them.
-    fn store(&mut self, row: &Row, replaced: Option<CurrentWrite>, mut effect: Effect) {
-        if let Some(write) = &replaced {
-            effect.changes.remove(layout::checksum_key(write.position()));
-        }
-        effect.changes.put(layout::checksum_key(row.position()), checksums::checksum_of(row));
-        self.store_keeping_checksum(row, replaced, effect);
-    }
-
-    /// The same for a write that was read from this copy. A new checksum would hide its damage.
-    fn store_keeping_checksum(&mut self, row: &Row, replaced: Option<CurrentWrite>, effect: Effect) {
-        let Effect { mut changes, original, stuck } = effect;
-        self.store_times(row, replaced.as_ref(), &mut changes);
-        let Row { record, key, timestamp, sequence, content, .. } = row;
-        let (record, sequence, writer) = (*record, *sequence, timestamp.writer);
-        if let Content::Contribution(contribution) = content {
-            let (author, made) = row.author();
-            changes.put(layout::contribution_key(record, key, author), layout::contribution_value(made, contribution));
-            if let Some(relayed) = replaced.as_ref().filter(|write| write.author.is_some()) {
-                changes.remove(layout::relay_key(record, key, author));
-                changes.remove(layout::author_key(relayed.position()));
-            }
-            if row.author.is_some() {
-                changes.put(layout::relay_key(record, key, author), layout::relay_value(row.position()));
-                changes.put(layout::author_key(row.position()), layout::number_value(author.0));
-            }
-            if self.fold_key.is_some() {
-                changes.remove(layout::fold_key(record, key));
-            }
-        } else {
-            let write = CurrentWrite {
-                timestamp: *timestamp,
-                sequence,
-                generation: content.generation(),
-                original,
-                author: None,
-            };
-            let row_key = layout::timestamp_key(record, key);
-            self.gap.fill(&row_key);
-            changes.put(row_key, layout::timestamp_value(&write));
-            if let Some(mark) = stuck {
-                changes.put(layout::stuck_key(record, key), mark);
-            } else if replaced.as_ref().is_some_and(|write| write.original.is_some()) && self.can_be_stuck(record) {
-                changes.remove(layout::stuck_key(record, key));
-            }
-        }
-        if let Some(write) = replaced {
-            changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
-        }
-        changes.put(layout::write_key(writer, sequence), layout::write_value(record, key));
-        if let Some(scope) = self.scopes.note_stored(row) {
-            let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
-            self.scope_sizes.note_stored(scope, row, before.map_or(0, |(_, value)| value.len()));
-        }
-        self.draft.write(changes);
-        self.is_changed = true;
-    }
-
-    fn raise(&mut self, writer: WriterId, sequence: u64) -> bool {
-        let is_raised = self.vector.raise(writer, sequence);
-        if is_raised {
-            self.set_row(layout::vector_key(writer), Some(layout::vector_value(sequence)));
-            self.scopes.note_raised(writer);
-        }
-        is_raised
-    }
-}
-
-/// Rows in key order, and the last one of them if there may be more.
-type NextRows = (Vec<(Bytes, Bytes)>, Option<Bytes>);
-
-/// Returns the next rows with this prefix, after the row `after`.
-fn next_rows(rows: &dyn Rows, prefix: &[u8], after: Option<&Bytes>) -> Result<NextRows> {
-    let lower = after.map_or(Bound::Included(prefix), |after| Bound::Excluded(&after[..]));
-    let upper = store_layout::successor(prefix);
-    let (mut next, mut bytes) = (Vec::new(), 0);
-    for row in rows.scan(lower, upper.as_ref().map(|upper| &upper[..]), false)? {
-        let (row_key, row) = row?;
-        bytes += row.len();
-        next.push((row_key, row));
-        if next.len() == STEP_ROWS || bytes >= STEP_BYTES {
-            let last = next.last().map(|(row_key, _)| row_key.clone());
-            return Ok((next, last));
-        }
-    }
-    Ok((next, None))
 }

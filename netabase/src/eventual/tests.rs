@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::audit::Repaired;
 use super::content_hash;
-use super::local_copy::{Batch, LocalCopy, RefusedRow, page, start_session};
+use super::local_copy::{Batch, LocalCopy, PushOutcome, RefusedRow, RowOutcome, page, start_session};
 use super::message::{Page, Then};
 use super::row::{Row, Timestamp, Vector, WriterId};
 use crate::clock::skew_thread_clock;
@@ -111,7 +111,13 @@ impl Node {
         Ok((result, rows))
     }
 
-    fn receive(&mut self, rows: &[Row]) -> Result<std::result::Result<bool, RefusedRow>> {
+    fn receive_valid(&mut self, rows: &[Row]) -> Result<()> {
+        let outcome = self.receive(rows)?;
+        assert!(!matches!(outcome, PushOutcome::Refused(_)), "{outcome:?}");
+        Ok(())
+    }
+
+    fn receive(&mut self, rows: &[Row]) -> Result<PushOutcome> {
         Ok(self.apply(|batch| batch.push(rows))?.0)
     }
 
@@ -209,7 +215,7 @@ fn run(seed: u64) -> Result<()> {
             }
             5..8 if !pushes.is_empty() => {
                 let (to, rows) = pushes.swap_remove(random.index(pushes.len()));
-                nodes[to].receive(&rows)?.expect("the rows are valid");
+                nodes[to].receive_valid(&rows)?;
             }
             8 if !pushes.is_empty() => drop(pushes.swap_remove(random.index(pushes.len()))),
             9 => nodes[node].restart(),
@@ -274,13 +280,13 @@ fn a_record_type_can_be_added() -> Result<()> {
 fn a_late_write_does_not_bring_a_removed_record_back() -> Result<()> {
     let (mut one, mut other) = (Node::new(0), Node::new(-30));
     let first = one.write(&put(7, "first"))?;
-    assert_eq!(other.receive(&first)?, Ok(true));
+    assert_eq!(other.receive(&first)?, PushOutcome::Stored);
     let removed = other.write(&remove(7))?;
-    assert_eq!(one.receive(&removed)?, Ok(true));
+    assert_eq!(one.receive(&removed)?, PushOutcome::Stored);
     assert_eq!((one.notes(), other.notes()), (vec![], vec![]), "although the clock of the second node is behind");
     let mut third = Node::new(0);
-    assert_eq!(third.receive(&removed)?, Ok(true));
-    assert_eq!(third.receive(&first)?, Ok(true));
+    assert_eq!(third.receive(&removed)?, PushOutcome::Stored);
+    assert_eq!(third.receive(&first)?, PushOutcome::Stored);
     assert_eq!(third.notes(), []);
     Ok(())
 }
@@ -290,11 +296,11 @@ fn a_gap_is_noticed() -> Result<()> {
     let (mut one, mut other) = (Node::new(0), Node::new(0));
     let lost = one.write(&put(1, "lost"))?;
     let next = one.write(&put(2, "next"))?;
-    assert_eq!(other.receive(&next)?, Ok(false));
+    assert_eq!(other.receive(&next)?, PushOutcome::NeedsFetch);
     assert_eq!(other.notes(), []);
     other.fetch(&one, usize::MAX)?;
     assert_eq!(other.notes().len(), 2);
-    assert_eq!(other.receive(&lost)?, Ok(true), "it is known");
+    assert_eq!(other.receive(&lost)?, PushOutcome::Stored, "it is known");
     Ok(())
 }
 
@@ -307,7 +313,7 @@ fn an_old_copy_of_a_disk_is_another_writer() -> Result<()> {
     other.fetch(&one, usize::MAX)?;
     one.restart();
     let rows = one.write(&put(2, "after"))?;
-    assert_eq!(other.receive(&rows)?, Ok(true));
+    assert_eq!(other.receive(&rows)?, PushOutcome::Stored);
     assert_eq!(rows[0].sequence, 1, "a restarted node counts from the beginning, under a new id");
     Ok(())
 }
@@ -334,7 +340,7 @@ fn no_other_node_writes_in_the_name_of_this_one() -> Result<()> {
     node.apply(|batch| Ok(batch.begin_fetch()))?;
     assert!(!node.apply(|batch| batch.receive(&page))?.0.is_new);
     let forged = Row { sequence: 2, timestamp: Timestamp { time: own.timestamp.time.next(0), ..own.timestamp }, ..own };
-    assert!(matches!(node.receive(&[forged])?, Err(RefusedRow::Invalid(_))));
+    assert!(matches!(node.receive(&[forged])?, PushOutcome::Refused(RefusedRow::Invalid(_))));
     assert_eq!(node.write(&put(1, "second"))?[0].sequence, 2);
     Ok(())
 }
@@ -346,8 +352,8 @@ fn two_records_cannot_have_the_same_write_number() -> Result<()> {
     let first = one.write(&put(1, "first"))?;
     let second = Row { sequence: 1, ..one.write(&put(2, "second"))?.remove(0) };
     let mut batch = other.copy.begin();
-    assert_eq!(batch.merge(&first[0])?, Ok(true));
-    assert!(matches!(batch.merge(&second)?, Err(RefusedRow::Invalid(_))));
+    assert_eq!(batch.merge(&first[0])?, RowOutcome::Stored);
+    assert!(matches!(batch.merge(&second)?, RowOutcome::Refused(RefusedRow::Invalid(_))));
     Ok(())
 }
 

@@ -10,122 +10,142 @@
 
 use bytes::Bytes;
 
+use super::draft::CopyDraft;
+use super::effect::Effect;
 use super::pages::read_content;
-use super::stored::damaged;
-use super::{Batch, LocalCopy, META_ID, STEP_BYTES, next_rows};
+use super::stored::{STEP_BYTES, damaged, next_rows, stored_value};
+use super::unread::count_unread;
+use super::writes::Writes;
 use crate::collections::{HashSet, SortedMap};
-use crate::entropy;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Row};
 use crate::machine::Versions;
-use crate::network::ClusterId;
-use crate::schema::RecordId;
+use crate::schema::{Catalog, RecordId};
 use crate::storage::{Rows, WriteSet, layout as store_layout};
 
-impl LocalCopy {
-    /// Converts the record types whose stored version is not the one of this program.
-    pub(super) fn convert(&mut self, stored: &Versions) -> Result<()> {
+/// The work that a start must do.
+pub(super) struct Conversion {
+    pub(super) records: HashSet<RecordId>,
+    /// Whether this program has an earlier version of one of these record types, or lacks one.
+    pub(super) is_downgrade: bool,
+}
+
+impl Conversion {
+    /// Finds the record types whose stored version is not the one of this program.
+    pub(super) fn plan(rows: &dyn Rows, catalog: &Catalog, stored: &Versions) -> Result<Self> {
         let before = stored.stored();
         let newest: SortedMap<RecordId, (u8, u8)> =
-            self.catalog.records().map(|(record, vtable)| (record, (vtable.version, vtable.version))).collect();
+            catalog.records().map(|(record, vtable)| (record, (vtable.version, vtable.version))).collect();
         let mut changed: HashSet<RecordId> = before.keys().chain(newest.keys()).copied().collect();
         changed.retain(|record| before.get(record) != newest.get(record));
+
         // The program may have got the variant or the field that it lacked, without a new version.
-        for (record, vtable) in self.catalog.records() {
+        for (record, vtable) in catalog.records() {
             let has_untraced = vtable.versions().any(|known| known.untraced_type().is_some());
-            let unread = self.store.view().get(&layout::unread_key(record))?;
+            let unread = rows.get(&layout::unread_key(record))?;
             if has_untraced && unread.is_some_and(|row| layout::split_number_value(&row) != Some(0)) {
                 changed.insert(record);
             }
         }
-        let version = |of: Option<&(u8, u8)>| of.map(|(_, newest)| *newest);
-        if changed.iter().any(|record| version(newest.get(record)) < version(before.get(record))) {
-            // The stored changes have values that this program cannot read, so no watch may continue there.
-            self.id = ClusterId(entropy::bytes());
-            self.store.set_meta(META_ID, Bytes::copy_from_slice(&self.id.0))?;
-        }
-        for record in changed {
-            self.step(|batch| batch.begin_conversion(record))?;
-            while self.step(|batch| batch.remove_index_rows(record))? {}
-            let mut after = None;
-            while let Some(last) = self.step(|batch| batch.convert_rows(record, after.as_ref()))? {
-                after = Some(last);
-            }
-            let versions = newest.get(&record).map(|versions| Versions::value_of(*versions)).transpose()?;
-            self.store.write_rows_at_open(vec![(store_layout::version_key(record), versions)])?;
-        }
-        Ok(())
-    }
 
-    pub(super) fn step<T>(&mut self, step: impl FnOnce(&mut Batch<'_>) -> Result<T>) -> Result<T> {
-        let mut batch = self.begin();
-        let result = step(&mut batch)?;
-        batch.install()?;
-        self.flush()?;
-        Ok(result)
+        let version = |versions: Option<&(u8, u8)>| versions.map(|(_, newest)| *newest);
+        let is_downgrade = changed.iter().any(|record| version(newest.get(record)) < version(before.get(record)));
+        Ok(Conversion { records: changed, is_downgrade })
     }
 }
 
-impl Batch<'_> {
-    fn begin_conversion(&mut self, record: RecordId) -> Result<()> {
-        let mut changes = WriteSet::default();
-        changes.put(store_layout::version_key(record), Versions::value_of((1, u8::MAX))?);
-        changes.remove(layout::unread_key(record));
-        self.draft.write(changes);
-        self.is_changed = true;
-        Ok(())
+pub(super) fn begin_conversion(draft: &mut CopyDraft<'_>, record: RecordId) -> Result<()> {
+    let mut changes = WriteSet::default();
+    changes.put(store_layout::version_key(record), Versions::value_of((1, u8::MAX))?);
+    changes.remove(layout::unread_key(record));
+    draft.write(changes);
+    Ok(())
+}
+
+/// Removes the next index rows of a record type. Returns whether there may be more.
+pub(super) fn remove_index_rows(draft: &mut CopyDraft<'_>, record: RecordId) -> Result<bool> {
+    let (rows, next) = next_rows(draft.rows(), &store_layout::indexes_prefix(record), None)?;
+    let mut changes = WriteSet::default();
+    for (row_key, row) in rows {
+        changes.replace(row_key, Some(&row), None);
+    }
+    draft.write(changes);
+    Ok(next.is_some())
+}
+
+/// Converts the next records of a type. Returns the row after which the next call must start.
+pub(super) fn convert_rows(
+    draft: &mut CopyDraft<'_>,
+    writes: &mut Writes,
+    record: RecordId,
+    after: Option<&Bytes>,
+) -> Result<Option<Bytes>> {
+    let (rows, next) = next_rows(draft.rows(), &layout::timestamp_key(record, &[]), after)?;
+    let mut bytes = 0;
+    for (row_key, row) in rows {
+        let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
+        let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
+        let content = read_content(draft.rows(), record, &key, &write)?;
+        if content == Content::Removal {
+            continue;
+        }
+
+        let was_shown = draft.remove_record_row(record, &key)?;
+        let mut effect = Effect::of_content(draft, record, &key, &content)?;
+        if was_shown {
+            // The record is still the same, so watchers get no change.
+            effect.changes.change = None;
+        }
+        count_unread(draft, record, None, effect.original.as_ref())?;
+
+        let row = Row::new(record, key, write.timestamp, write.sequence, content);
+        writes.store_keeping_checksum(draft, &row, Some(write), effect);
+        bytes += row.bytes();
+        if bytes >= STEP_BYTES {
+            return Ok(Some(row_key));
+        }
+    }
+    Ok(next)
+}
+
+/// Retries the next records that may be stuck (`stuck.rs`). Returns the row after which the next call must start.
+pub(super) fn retry_next(
+    draft: &mut CopyDraft<'_>,
+    writes: &mut Writes,
+    prefix: &[u8],
+    after: Option<&Bytes>,
+) -> Result<Option<Bytes>> {
+    let (rows, next) = next_rows(draft.rows(), prefix, after)?;
+    let mut bytes = 0;
+    for (row_key, _) in rows {
+        let (record, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
+        bytes += retry(draft, writes, record, key)?;
+        if bytes >= STEP_BYTES {
+            return Ok(Some(row_key));
+        }
+    }
+    Ok(next)
+}
+
+/// Shows or marks a record that is not shown. Returns its size.
+fn retry(draft: &mut CopyDraft<'_>, writes: &mut Writes, record: RecordId, key: Bytes) -> Result<usize> {
+    // An earlier program or release may have replaced the record, and left its mark.
+    let mark_key = layout::stuck_key(record, &key);
+    if draft.rows().get(&mark_key)?.is_some() {
+        draft.set_row(mark_key, None);
     }
 
-    /// Removes the next index rows of a record type. Returns whether there may be more.
-    fn remove_index_rows(&mut self, record: RecordId) -> Result<bool> {
-        let (rows, next) = next_rows(&self.draft, &store_layout::indexes_prefix(record), None)?;
-        let mut changes = WriteSet::default();
-        for (row_key, row) in rows {
-            changes.replace(row_key, Some(&row), None);
-        }
-        self.draft.write(changes);
-        self.is_changed = true;
-        Ok(next.is_some())
+    let Some(write) = draft.current(record, &key)?.filter(|write| write.original.is_some()) else { return Ok(0) };
+    if stored_value(draft.rows(), record, &key)?.is_some()
+        || draft.program().needs_other_program(record, write.original.as_ref())
+    {
+        return Ok(0);
     }
 
-    /// Converts the next records of a type. Returns the row after which the next call must start.
-    fn convert_rows(&mut self, record: RecordId, after: Option<&Bytes>) -> Result<Option<Bytes>> {
-        let (rows, next) = next_rows(&self.draft, &layout::timestamp_key(record, &[]), after)?;
-        let mut bytes = 0;
-        for (row_key, row) in rows {
-            let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
-            let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
-            let content = read_content(&self.draft, record, &key, &write)?;
-            if content == Content::Removal {
-                continue;
-            }
-            let was_shown = self.remove_record_row(record, &key)?;
-            let mut effect = self.effect_of_content(&self.draft, record, &key, &content)?;
-            if was_shown {
-                // The record is still the same, so watchers get no change.
-                effect.changes.change = None;
-            }
-            self.count_unread(record, None, effect.original.as_ref())?;
-            let row = Row::new(record, key, write.timestamp, write.sequence, content);
-            bytes += row.bytes();
-            self.store_keeping_checksum(&row, Some(write), effect);
-            if bytes >= STEP_BYTES {
-                return Ok(Some(row_key));
-            }
-        }
-        Ok(next)
-    }
-
-    /// Removes the row of a record without its index rows. Returns whether there was one.
-    pub(super) fn remove_record_row(&mut self, record: RecordId, key: &[u8]) -> Result<bool> {
-        let row_key = store_layout::record_key(record, key);
-        let row = self.draft.get(&row_key)?;
-        let mut changes = WriteSet::default();
-        if let Some(row) = &row {
-            changes.replace(row_key, Some(row), None);
-        }
-        self.draft.write(changes);
-        Ok(row.is_some())
-    }
+    let content = read_content(draft.rows(), record, &key, &write)?;
+    let effect = Effect::of_content(draft, record, &key, &content)?;
+    let row = Row::new(record, key, write.timestamp, write.sequence, content);
+    writes.store_keeping_checksum(draft, &row, Some(write), effect);
+    Ok(row.bytes())
 }

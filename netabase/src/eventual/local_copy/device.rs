@@ -6,11 +6,9 @@
 //! - A write of the device stays unsent until a member has decided about it, or a later write has replaced it.
 //! - No unsent write is removed for another reason without a *refused* row, in the same batch.
 
-mod clear;
-mod download;
-mod refused;
-mod subscription;
+pub(super) mod decisions;
+pub(super) mod download;
+pub(super) mod refused;
+pub(super) mod subscriber;
+pub(super) mod subscription;
 mod unsent;
-
-pub(in crate::eventual) use self::refused::refused_after;
-pub(in crate::eventual) use self::subscription::{Subscription, subscriptions};

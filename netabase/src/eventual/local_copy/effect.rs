@@ -1,9 +1,17 @@
 //! The effect of a write on the records that this program shows.
 
+use std::ops::Bound;
+
 use bytes::Bytes;
 
-use crate::schema::merge;
-use crate::storage::{Change, WriteSet};
+use super::draft::CopyDraft;
+use super::join::Join;
+use super::stuck::new_stuck_mark;
+use crate::command::Write;
+use crate::error::Result;
+use crate::eventual::row::{Content, Row};
+use crate::schema::{RecordId, merge};
+use crate::storage::{Change, Rows, Scan, WriteSet, layout as store_layout};
 
 /// The changes that a write causes in the records that this program shows.
 #[derive(Default)]
@@ -36,5 +44,82 @@ impl Effect {
         let stored = changes.change.as_ref().and_then(|change| merge::plain(change.after.as_ref()?));
         let original = (stored.as_ref() != Some(plain)).then(|| plain.clone());
         Effect { changes, original, stuck: None }
+    }
+
+    /// Returns what a write changes that replaces the record or removes it.
+    pub(super) fn of_content(draft: &CopyDraft<'_>, record: RecordId, key: &Bytes, content: &Content) -> Result<Self> {
+        let value = joined_value(draft, record, key, content)?;
+        Effect::of_value(draft, draft.rows(), record, key, content, value)
+    }
+
+    /// Returns what a write changes if its key has no record.
+    pub(super) fn of_first(draft: &CopyDraft<'_>, row: &Row) -> Result<Self> {
+        let rows = Without { rows: draft.rows(), missing: store_layout::record_key(row.record, &row.key) };
+        let value = joined_value(draft, row.record, &row.key, &row.content)?;
+        Effect::of_value(draft, &rows, row.record, &row.key, &row.content, value)
+    }
+
+    /// Returns what a write changes in `rows` if the record gets this value. Without one, it is not shown.
+    pub(super) fn of_value(
+        draft: &CopyDraft<'_>,
+        rows: &dyn Rows,
+        record: RecordId,
+        key: &Bytes,
+        content: &Content,
+        value: Option<Bytes>,
+    ) -> Result<Self> {
+        let program = draft.program();
+        let mut stuck = None;
+        if let Some(value) = value.filter(|_| !program.needs_other_program(record, content.value())) {
+            let write = Write::Put { record, value };
+            let (changes, outcome) = program.changes_of(rows, &write, draft.round())?;
+            let is_stored = outcome.is_ok() && changes.change.as_ref().is_some_and(|change| change.key == *key);
+            match content {
+                Content::PlainFields { value, .. } if is_stored => return Ok(Effect::of_plain(changes, value)),
+                _ if is_stored => return Ok(Effect::new(changes, content.value())),
+                _ => stuck = new_stuck_mark(program, key, &write, &outcome),
+            }
+        }
+
+        Ok(Effect { changes: hide(draft, record, key)?, original: content.value().cloned(), stuck })
+    }
+
+    /// Returns whether the changes store a record that queries can find.
+    pub(super) fn shows_record(&self) -> bool {
+        self.changes.change.as_ref().is_some_and(|change| change.after.is_some())
+    }
+}
+
+/// Returns the changes after which this program does not show a record.
+pub(super) fn hide(draft: &CopyDraft<'_>, record: RecordId, key: &Bytes) -> Result<WriteSet> {
+    // This is refused only if the record type is unknown. Then there is nothing to hide.
+    let (changes, _) = draft.changes_of(&Write::Remove { record, key: key.clone() })?;
+    Ok(changes)
+}
+
+/// Returns the value of a write with the stored contributions. `None` if it has none that fits the record type.
+fn joined_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], content: &Content) -> Result<Option<Bytes>> {
+    Ok(match (content, draft.program().merged_fields(record)) {
+        (Content::Record(value), None) => Some(value.clone()),
+        (Content::PlainFields { generation, value }, Some(fields)) => {
+            Join::load(draft.rows(), fields, record, key, *generation)?.fields.value(value).ok()
+        }
+        _ => None,
+    })
+}
+
+/// Rows without the one with this key, which is known to be missing: that saves a search on the disk.
+struct Without<'r> {
+    rows: &'r dyn Rows,
+    missing: Bytes,
+}
+
+impl Rows for Without<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        if key == self.missing { Ok(None) } else { self.rows.get(key) }
+    }
+
+    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>> {
+        self.rows.scan(lower, upper, reverse)
     }
 }

@@ -12,17 +12,16 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::effect::Effect;
-use super::fetch_state::Fetch;
-use super::pages::read_content;
+use super::finish::Finish;
+use super::parts::Parts;
+use super::received::{RefusedRow, RowOutcome, lacks, merge_row};
 use super::stored::damaged;
-use super::{Batch, RefusedRow};
+use super::writes::Writes;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::message::{Page, SessionStart, Then, WritePosition, WriteRange};
-use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Vector, WriterId};
-use crate::schema::RecordId;
-use crate::storage::{Rows, WriteSet};
+use crate::eventual::message::{Page, SessionStart, Then, WriteRange};
+use crate::eventual::row::{Row, Vector, WritePosition, WriterId};
+use crate::storage::Rows;
 
 /// The result of storing a page.
 #[derive(Debug, Default)]
@@ -33,121 +32,191 @@ pub(in crate::eventual) struct Received {
     pub(in crate::eventual) refused: Option<RefusedRow>,
 }
 
-impl Batch<'_> {
+/// The result of storing a push. The rows before the first one that fails are stored.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::eventual) enum PushOutcome {
+    Stored,
+    /// The sender must be asked for a page: writes are missing before a row, its record may have been removed, or the
+    /// last session is not finished.
+    NeedsFetch,
+    Refused(RefusedRow),
+}
+
+/// The session in which this node receives pages. Pushes pass through it, because a session must account for them.
+pub(super) struct Fetching {
+    state: State,
+}
+
+enum State {
+    Idle,
+    Receiving(Fetch),
+    /// All pages have arrived.
+    Finishing(Finish),
+}
+
+impl Fetching {
+    pub(super) fn load(rows: &dyn Rows) -> Result<Self> {
+        Ok(Fetching { state: Finish::load(rows)?.map_or(State::Idle, State::Finishing) })
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        !matches!(self.state, State::Idle)
+    }
+
+    pub(super) fn is_finishing(&self) -> bool {
+        matches!(self.state, State::Finishing(_))
+    }
+
     /// Starts to receive pages. Returns the vector of this node, and that of its dropped tombstones. `None` if this node is
     /// still removing records after the last session.
-    pub(in crate::eventual) fn begin_fetch(&mut self) -> Option<(Vector, Vector)> {
-        if self.finish.is_some() {
+    pub(super) fn begin(&mut self, writes: &Writes) -> Option<(Vector, Vector)> {
+        if self.is_finishing() {
             return None;
         }
-        let start = SessionStart::default();
-        *self.fetch = Some(Fetch { start, next: (WriterId(0), 0), missing: Vec::new(), has_refused: false });
-        Some((self.vector.clone(), self.dropped.writes.clone()))
+
+        self.state = State::Receiving(Fetch::default());
+        Some((writes.vector().clone(), writes.dropped().writes.clone()))
     }
 
     /// Ends a session, also if pages are missing. The stored rows remain.
-    pub(in crate::eventual) fn end_fetch(&mut self) {
-        *self.fetch = None;
+    pub(super) fn end(&mut self) {
+        if !self.is_finishing() {
+            self.state = State::Idle;
+        }
     }
 
     /// Stores the next page.
-    pub(in crate::eventual) fn receive(&mut self, page: &Page) -> Result<Received> {
-        let Some(mut fetch) = self.fetch.take() else { return Ok(Received::default()) };
-        if let Some(start) = &page.start {
-            // At once, so that the writes of this node during the session are later.
-            self.raise_dropped_until(start.dropped.until);
-            fetch.start = start.clone();
-        }
-        let mut received = Received::default();
-        for row in &page.rows {
-            let merged = if fetch.start.is_sender_behind { self.merge_doubtful(row)? } else { self.merge(row)? };
-            match merged {
-                Ok(is_new) => received.is_new |= is_new,
-                Err(refused) => received.refused = received.refused.or(Some(refused)),
-            }
-        }
-        fetch.has_refused |= received.refused.is_some();
-        if fetch.start.is_complete {
-            self.find_missing(&mut fetch, page)?;
-        }
+    pub(super) fn receive(&mut self, parts: &mut Parts<'_>, page: &Page) -> Result<Received> {
+        let State::Receiving(fetch) = &mut self.state else { return Ok(Received::default()) };
+        let mut received = fetch.store(parts, page)?;
+
         match &page.then {
-            Then::Continue(next) => {
-                fetch.next = *next;
-                *self.fetch = Some(fetch);
-            }
+            Then::Continue(next) => fetch.next = *next,
             // The vector would cover the refused row.
-            Then::Adopt(vector) if !fetch.has_refused => {
-                received.is_new |= self.begin_finish(fetch.missing, vector, fetch.start.dropped)?;
+            Then::Adopt(_) if fetch.has_refused => self.state = State::Idle,
+            Then::Adopt(vector) => {
+                let finish = Finish::new(&fetch.missing, vector.clone(), std::mem::take(&mut fetch.start.dropped));
+                received.is_new |= finish.has_removals() || lacks(parts.writes, parts.own, vector);
+                self.state = State::Finishing(finish);
+                self.finish_step(parts)?;
             }
-            Then::Adopt(_) => {}
         }
         Ok(received)
     }
 
-    /// Stores a row of a node that lacks removals. If the record may have been removed, this node writes it again, so that
-    /// it wins over the tombstones that other nodes have.
-    fn merge_doubtful(&mut self, row: &Row) -> Result<std::result::Result<bool, RefusedRow>> {
-        let may_be_removed = self.may_be_removed(row)?;
-        let merged = self.merge(row)?;
-        if may_be_removed && merged == Ok(true) {
-            self.write_again(row.record, &row.key)?;
+    /// Makes the next step, if there is a session that is not finished.
+    pub(super) fn finish_step(&mut self, parts: &mut Parts<'_>) -> Result<()> {
+        if let State::Finishing(finish) = &mut self.state
+            && finish.step(&mut parts.draft, parts.writes, parts.own)?.is_break()
+        {
+            self.state = State::Idle;
         }
-        Ok(merged)
+        Ok(())
+    }
+
+    /// Stores new writes of another node.
+    pub(super) fn push(&mut self, parts: &mut Parts<'_>, rows: &[Row]) -> Result<PushOutcome> {
+        for row in rows {
+            if parts.writes.covers(row) {
+                continue;
+            }
+
+            let writer = row.timestamp.writer;
+            let is_next = row.sequence == parts.writes.vector().get(writer) + 1;
+            if !is_next || self.is_finishing() || parts.writes.may_be_removed(&parts.draft, row)? {
+                return Ok(PushOutcome::NeedsFetch);
+            }
+
+            match (merge_row(parts, row)?, &mut self.state) {
+                (RowOutcome::Refused(refused), _) => return Ok(PushOutcome::Refused(refused)),
+                (RowOutcome::Stored, State::Receiving(fetch)) => fetch.note_push(row.position()),
+                _ => {}
+            }
+            parts.writes.raise(&mut parts.draft, writer, row.sequence);
+        }
+        Ok(PushOutcome::Stored)
+    }
+}
+
+/// A session whose pages are arriving.
+#[derive(Default)]
+struct Fetch {
+    start: SessionStart,
+    /// The next page starts at this write.
+    next: WritePosition,
+    /// The rows of this node before that position which the sender lacks. Only in a complete session.
+    missing: Vec<WriteRange>,
+    has_refused: bool,
+}
+
+impl Fetch {
+    fn store(&mut self, parts: &mut Parts<'_>, page: &Page) -> Result<Received> {
+        if let Some(start) = &page.start {
+            // At once, so that the writes of this node during the session are later.
+            parts.writes.raise_dropped_until(&mut parts.draft, start.dropped.until);
+            self.start = start.clone();
+        }
+
+        let mut received = Received::default();
+        for row in &page.rows {
+            let outcome =
+                if self.start.is_sender_behind { merge_doubtful(parts, row)? } else { merge_row(parts, row)? };
+            match outcome {
+                RowOutcome::Stored => received.is_new = true,
+                RowOutcome::Skipped => {}
+                RowOutcome::Refused(refused) => received.refused = received.refused.or(Some(refused)),
+            }
+        }
+        self.has_refused |= received.refused.is_some();
+
+        if self.start.is_complete {
+            self.find_missing(parts.draft.rows(), page)?;
+        }
+        Ok(received)
     }
 
     /// Adds the rows of this node that the page should name, but does not.
-    fn find_missing(&self, fetch: &mut Fetch, page: &Page) -> Result<()> {
-        let rows = page.rows.iter().map(|row| (row.timestamp.writer, row.sequence, row.sequence));
+    fn find_missing(&mut self, rows: &dyn Rows, page: &Page) -> Result<()> {
+        let sent = page.rows.iter().map(|row| (row.timestamp.writer, row.sequence, row.sequence));
         let known_ranges = page.known_ranges.iter().map(|range| (range.writer, range.first, range.last));
-        let mut named: Vec<(WriterId, u64, u64)> = rows.chain(known_ranges).collect();
+        let mut named: Vec<(WriterId, u64, u64)> = sent.chain(known_ranges).collect();
         named.sort_unstable();
+
+        // Only the last range that starts at or before a write can contain it.
         let is_named = |(writer, sequence): WritePosition| {
-            let after = named.partition_point(|(of, first, _)| (*of, *first) <= (writer, sequence));
+            let after = named.partition_point(|(named_writer, first, _)| (*named_writer, *first) <= (writer, sequence));
             after.checked_sub(1).is_some_and(|last| named[last].0 == writer && sequence <= named[last].2)
         };
+
+        let start = layout::write_key(self.next.0, self.next.1);
         let end = match page.then {
             Then::Continue((writer, sequence)) => layout::write_key(writer, sequence),
             Then::Adopt(_) => Bytes::copy_from_slice(&layout::write_end()),
         };
-        let start = layout::write_key(fetch.next.0, fetch.next.1);
-        for row in self.draft.scan(Bound::Included(&start), Bound::Excluded(&end), false)? {
+        for row in rows.scan(Bound::Included(&start), Bound::Excluded(&end), false)? {
             let position = layout::split_write_key(&row?.0).ok_or_else(damaged)?;
             if !is_named(position) {
-                WriteRange::extend(&mut fetch.missing, position);
+                WriteRange::extend(&mut self.missing, position);
             }
         }
         Ok(())
     }
 
-    /// Stores a record once more, as a new write of this node. Does nothing if it was removed.
-    pub(super) fn write_again(&mut self, record: RecordId, key: &Bytes) -> Result<()> {
-        let Some(write) = self.current(record, key)? else { return Ok(()) };
-        let content = read_content(&self.draft, record, key, &write)?;
-        if content == Content::Removal {
-            return Ok(());
+    /// Records that a push has stored this write. Later pages are compared with it anyway.
+    fn note_push(&mut self, position: WritePosition) {
+        if self.start.is_complete && position < self.next {
+            WriteRange::extend(&mut self.missing, position);
         }
-        self.repeat((record, key), write.clone(), self.next_time(record, Some(&write)), content)
     }
+}
 
-    /// Replaces the current write to a key by one of this node with the same content.
-    pub(super) fn repeat(
-        &mut self,
-        (record, key): (RecordId, &Bytes),
-        write: CurrentWrite,
-        time: HybridTime,
-        content: Content,
-    ) -> Result<()> {
-        let row = self.next_row(record, key.clone(), time, content)?;
-        let row = Row { field_times: self.times_of(record, &write)?, ..row };
-        // The record does not change, so this also works if this program cannot read it.
-        let effect =
-            Effect { changes: WriteSet::default(), original: write.original, stuck: self.stuck_mark(record, key)? };
-        self.store_own(row, effect)
+/// Stores a row of a node that lacks removals. If the record may have been removed, this node writes it again, so that
+/// it wins over the tombstones that other nodes have.
+fn merge_doubtful(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> {
+    let may_be_removed = parts.writes.may_be_removed(&parts.draft, row)?;
+    let outcome = merge_row(parts, row)?;
+    if may_be_removed && outcome == RowOutcome::Stored {
+        parts.own.write_again(&mut parts.draft, parts.writes, row.record, &row.key)?;
     }
-
-    /// Returns whether this node may have dropped a later tombstone of the same key.
-    pub(super) fn may_be_removed(&self, row: &Row) -> Result<bool> {
-        let is_old = !matches!(row.content, Content::Contribution(_)) && row.timestamp.time <= self.dropped.until;
-        Ok(is_old && self.drops_tombstones(row.record, &row.key)? && self.current(row.record, &row.key)?.is_none())
-    }
+    Ok(outcome)
 }

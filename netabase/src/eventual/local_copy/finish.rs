@@ -17,104 +17,138 @@
 //! - Meanwhile this node receives no writes of others: the lists do not have them.
 //! - A step can be repeated: a record that was removed, or written since, is skipped.
 
-use bytes::Bytes;
+use std::ops::ControlFlow;
 
-use super::fetch_state::Finish;
-use super::stored::damaged;
-use super::{Batch, STEP_BYTES, STEP_ROWS};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::draft::CopyDraft;
+use super::own_writers::OwnWriters;
+use super::received::adopt;
+use super::stored::{STEP_BYTES, STEP_ROWS, damaged};
+use super::writes::{Writes, drops_tombstones, erase_record};
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::message::{WritePosition, WriteRange};
-use crate::eventual::row::{CurrentWrite, DroppedTombstones, Vector};
+use crate::eventual::message::WriteRange;
+use crate::eventual::row::{CurrentWrite, DroppedTombstones, Row, Vector, WritePosition};
 use crate::schema::{RecordId, codec};
-use crate::storage::{Change, Rows};
+use crate::storage::Rows;
 
-impl Batch<'_> {
-    /// Makes the first step after the last page. `missing` are the writes that the sender lacks. Returns whether the end of
-    /// this session changes anything.
-    pub(super) fn begin_finish(
-        &mut self,
-        missing: Vec<WriteRange>,
-        vector: &Vector,
-        dropped: DroppedTombstones,
-    ) -> Result<bool> {
-        let (mut new, mut removed) = (Vec::new(), Vec::new());
+/// The writes that are left to look at, and the vector to adopt afterwards.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Finish {
+    /// Writes of this node which the sender has never received.
+    new: Vec<WriteRange>,
+    /// Writes which the sender has received, but no longer has.
+    removed: Vec<WriteRange>,
+    /// The vector of the sender.
+    vector: Vector,
+    /// The tombstones that the sender has dropped.
+    dropped: DroppedTombstones,
+    /// Whether the copy has a row with this.
+    #[serde(skip)]
+    is_stored: bool,
+}
+
+impl Finish {
+    /// `missing` are the writes that the sender lacks.
+    pub(super) fn new(missing: &[WriteRange], vector: Vector, dropped: DroppedTombstones) -> Self {
+        let mut new = Vec::new();
+        let mut removed = Vec::new();
         for range in missing {
+            // If the sender lacks the writes 3 to 8 and its vector covers 5, then 3 to 5 were removed, and 6 to 8 are new.
             let covered = vector.get(range.writer);
             if range.first <= covered {
-                removed.push(WriteRange { last: range.last.min(covered), ..range });
+                removed.push(WriteRange { last: range.last.min(covered), ..*range });
             }
             if range.last > covered {
-                new.push(WriteRange { first: range.first.max(covered + 1), ..range });
+                new.push(WriteRange { first: range.first.max(covered + 1), ..*range });
             }
         }
-        let is_new = !removed.is_empty() || self.lacks(vector);
-        *self.finish = Some(Finish { new, removed, vector: vector.clone(), dropped, is_stored: false });
-        self.finish_step()?;
-        Ok(is_new)
+        Finish { new, removed, vector, dropped, is_stored: false }
     }
 
-    /// Makes the next step, if there is a session that is not finished.
-    pub(in crate::eventual) fn finish_step(&mut self) -> Result<()> {
-        let Some(mut finish) = self.finish.take() else { return Ok(()) };
-        let (mut rows, mut bytes, mut has_removed) = (0, 0, false);
-        while let Some((position, is_removed)) = finish.pop() {
-            rows += 1;
+    /// Returns what a restarted node must continue with.
+    pub(super) fn load(rows: &dyn Rows) -> Result<Option<Finish>> {
+        let Some(row) = rows.get(&layout::finish_key())? else { return Ok(None) };
+        let finish: Finish = codec::decode(&row).map_err(|_| damaged())?;
+        Ok(Some(Finish { is_stored: true, ..finish }))
+    }
+
+    pub(super) fn has_removals(&self) -> bool {
+        !self.removed.is_empty()
+    }
+
+    /// Makes the next step. Returns `Break` after the last one.
+    pub(super) fn step(
+        &mut self,
+        draft: &mut CopyDraft<'_>,
+        writes: &mut Writes,
+        own: &mut OwnWriters,
+    ) -> Result<ControlFlow<()>> {
+        let mut rows = 0;
+        let mut bytes = 0;
+        let mut has_removed = false;
+        while let Some((position, is_removed)) = self.pop() {
             // A removal is later than what it removes. So if the sender lacks a record that is later than all its dropped
             // tombstones, its disk has lost it. The next audit restores it there.
-            let write = self.write_at(position)?.filter(|(_, _, write)| write.timestamp.time <= finish.dropped.until);
+            let write = write_at(draft, position)?.filter(|(_, _, write)| write.timestamp.time <= self.dropped.until);
             if let Some((record, key, write)) = write {
                 if is_removed {
-                    bytes += self.remove_row(record, &key, &write)?;
+                    bytes += erase_record(draft, record, &key, &write)?;
                     has_removed = true;
                 } else {
-                    self.write_again(record, &key)?;
-                    bytes += self.own_rows.last().map_or(0, |row| row.bytes());
+                    own.write_again(draft, writes, record, &key)?;
+                    bytes += own.last_row().map_or(0, Row::bytes);
                 }
             }
+
+            rows += 1;
             if rows == STEP_ROWS || bytes >= STEP_BYTES {
-                if has_removed && !finish.is_stored {
-                    finish.is_stored = true;
-                    let row = codec::encode(&finish).map_err(|_| damaged())?;
-                    self.set_row(layout::finish_key(), Some(row.into()));
+                if has_removed && !self.is_stored {
+                    self.is_stored = true;
+                    let row = codec::encode(self).map_err(|_| damaged())?;
+                    draft.set_row(layout::finish_key(), Some(row.into()));
                 }
-                *self.finish = Some(finish);
-                return Ok(());
+                return Ok(ControlFlow::Continue(()));
             }
         }
-        self.adopt(&finish.vector);
-        self.raise_dropped(&finish.dropped.writes);
-        if finish.is_stored {
-            self.set_row(layout::finish_key(), None);
+
+        adopt(draft, writes, own, &self.vector);
+        for (writer, sequence) in self.dropped.writes.iter() {
+            writes.raise_dropped(draft, writer, sequence);
         }
-        Ok(())
+        if self.is_stored {
+            draft.set_row(layout::finish_key(), None);
+        }
+        Ok(ControlFlow::Break(()))
     }
 
-    /// Returns the key that this write was the last to change. `None` if there is a later write, and for records whose
-    /// tombstones are never dropped.
-    fn write_at(&self, position: WritePosition) -> Result<Option<(RecordId, Bytes, CurrentWrite)>> {
-        let Some(target) = self.draft.get(&layout::write_key(position.0, position.1))? else { return Ok(None) };
-        let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
-        let write = self.current(record, &key)?;
-        let write = write.filter(|write| (write.timestamp.writer, write.sequence) == position);
-        let write = if self.drops_tombstones(record, &key)? { write } else { None };
-        Ok(write.map(|write| (record, key, write)))
+    /// Removes the next write from the lists. Returns whether its record must be removed.
+    fn pop(&mut self) -> Option<(WritePosition, bool)> {
+        let new = pop(&mut self.new).map(|position| (position, false));
+        new.or_else(|| Some((pop(&mut self.removed)?, true)))
     }
+}
 
-    /// Removes a record without a tombstone. Returns the approximate size of the change.
-    pub(super) fn remove_row(&mut self, record: RecordId, key: &Bytes, write: &CurrentWrite) -> Result<usize> {
-        let mut changes = self.hide(record, key)?;
-        let bytes = changes.change.as_ref().map_or(0, Change::encoded_bytes);
-        if self.can_be_stuck(record) {
-            changes.remove(layout::stuck_key(record, key));
-        }
-        changes.remove(layout::timestamp_key(record, key));
-        changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
-        changes.remove(layout::checksum_key(write.position()));
-        changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
-        self.draft.write(changes);
-        self.is_changed = true;
-        self.count_unread(record, write.original.as_ref(), None)?;
-        Ok(bytes)
+fn pop(ranges: &mut Vec<WriteRange>) -> Option<WritePosition> {
+    let range = ranges.last_mut()?;
+    let position = (range.writer, range.last);
+    if range.first < range.last {
+        range.last -= 1;
+    } else {
+        ranges.pop();
     }
+    Some(position)
+}
+
+/// Returns the key that this write was the last to change. `None` if there is a later write, and for records whose
+/// tombstones are never dropped.
+fn write_at(draft: &CopyDraft<'_>, position: WritePosition) -> Result<Option<(RecordId, Bytes, CurrentWrite)>> {
+    let Some(target) = draft.rows().get(&layout::write_key(position.0, position.1))? else { return Ok(None) };
+    let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
+
+    let write = draft.current(record, &key)?.filter(|write| write.position() == position);
+    let write = if drops_tombstones(draft, record, &key)? { write } else { None };
+    Ok(write.map(|write| (record, key, write)))
 }

@@ -9,14 +9,13 @@
 use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
-use super::Batch;
-use super::join::{Fold, Join};
+use super::draft::CopyDraft;
+use super::join::Fold;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::row::Generation;
-use crate::schema::merge::NewMergedFields;
+use crate::eventual::row::WriterId;
 use crate::schema::{RecordId, codec};
-use crate::storage::{Rows, Store, WriteSet};
+use crate::storage::{Store, WriteSet};
 
 /// A larger fold is not stored. Backups have a limit for each row.
 const FOLD_BYTES_MAX: usize = 16 << 20;
@@ -27,53 +26,52 @@ const FORMAT: u64 = 1;
 /// The name of the meta row with the key of the checksums, and the round of the last batch.
 const META_FOLDS: &str = "folds";
 
-/// The key of the checksums. A copy has none before its first fold.
-#[derive(Clone, Copy)]
-pub(super) struct FoldKey(u64);
-
-impl FoldKey {
-    pub(super) fn load(store: &Store) -> Result<Option<FoldKey>> {
-        let row = store.meta(META_FOLDS)?.and_then(|row| codec::decode::<(u64, u64)>(&row).ok());
-        Ok(row.filter(|(_, round)| *round == store.applied()).map(|(key, _)| FoldKey(key)))
-    }
-
-    fn checksum(self, fold: &[u8]) -> [u8; 8] {
-        SipHasher13::new_with_keys(FORMAT, self.0).hash(fold).to_be_bytes()
-    }
+pub(super) struct Folds {
+    /// The key of the checksums. A copy has none before its first fold.
+    checksum_key: Option<u64>,
+    /// The key that the first fold gets. Each start has another one.
+    new_key: u64,
 }
 
-impl Batch<'_> {
-    /// Stores the folds of the recently changed records that have many writers.
-    pub(in crate::eventual) fn store_folds(&mut self) {
-        let mut changes = WriteSet::default();
-        for (record, key, fold) in self.recent_joins.folds() {
-            let Some(fold) = codec::encode(&fold).ok().filter(|fold| fold.len() <= FOLD_BYTES_MAX) else { continue };
-            let checksum = self.fold_key.get_or_insert(FoldKey(self.writer.0)).checksum(&fold);
-            changes.put(layout::fold_key(record, &key), [&checksum[..], &fold].concat().into());
-        }
-        self.is_changed |= !changes.rows.is_empty();
-        self.draft.write(changes);
+impl Folds {
+    pub(super) fn load(store: &Store, writer: WriterId) -> Result<Self> {
+        let row = store.meta(META_FOLDS)?.and_then(|row| codec::decode::<(u64, u64)>(&row).ok());
+        let checksum_key = row.filter(|(_, round)| *round == store.applied()).map(|(key, _)| key);
+        Ok(Folds { checksum_key, new_key: writer.0 })
     }
 
-    /// Returns the join in the fold of a record, if there is a valid one for this generation.
-    pub(super) fn read_fold(
-        &self,
-        fields: NewMergedFields,
-        record: RecordId,
-        key: &[u8],
-        generation: Generation,
-    ) -> Result<Option<Join>> {
-        let Some(fold_key) = *self.fold_key else { return Ok(None) };
-        let row = self.draft.get(&layout::fold_key(record, key))?.unwrap_or_default();
-        let fold = row.split_first_chunk().filter(|(checksum, fold)| **checksum == fold_key.checksum(fold));
-        let fold = fold.and_then(|(_, fold)| codec::decode::<Fold>(fold).ok());
-        Ok(fold.filter(|fold| fold.generation == generation).and_then(|fold| Join::of_fold(fields, fold)))
+    /// Stores the fold of a record, unless it is too large.
+    pub(super) fn store(&mut self, draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8], fold: &Fold) {
+        let Some(fold) = codec::encode(fold).ok().filter(|fold| fold.len() <= FOLD_BYTES_MAX) else { return };
+
+        let checksum = checksum(*self.checksum_key.get_or_insert(self.new_key), &fold);
+        draft.set_row(layout::fold_key(record, key), Some([&checksum[..], &fold].concat().into()));
+    }
+
+    /// Returns the fold of a record, if there is a valid one.
+    pub(super) fn read(&self, draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Option<Fold>> {
+        let Some(checksum_key) = self.checksum_key else { return Ok(None) };
+
+        let row = draft.rows().get(&layout::fold_key(record, key))?.unwrap_or_default();
+        let valid = row.split_first_chunk().filter(|(stored, fold)| **stored == checksum(checksum_key, fold));
+        Ok(valid.and_then(|(_, fold)| codec::decode(fold).ok()))
+    }
+
+    /// Adds the removal of the fold of a record to the changes that store a contribution to it.
+    pub(super) fn invalidate(&self, record: RecordId, key: &[u8], changes: &mut WriteSet) {
+        if self.checksum_key.is_some() {
+            changes.remove(layout::fold_key(record, key));
+        }
     }
 
     /// Records that this batch has kept the folds valid.
-    pub(super) fn confirm_folds(&mut self) {
-        if let Some(Ok(row)) = self.fold_key.map(|key| codec::encode(&(key.0, self.next_round()))) {
-            self.put_meta(META_FOLDS, Bytes::from(row));
+    pub(super) fn confirm(&self, draft: &mut CopyDraft<'_>) {
+        if let Some(Ok(row)) = self.checksum_key.map(|key| codec::encode(&(key, draft.round()))) {
+            draft.put_meta(META_FOLDS, Bytes::from(row));
         }
     }
+}
+
+fn checksum(key: u64, fold: &[u8]) -> [u8; 8] {
+    SipHasher13::new_with_keys(FORMAT, key).hash(fold).to_be_bytes()
 }

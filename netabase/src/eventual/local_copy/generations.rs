@@ -11,12 +11,15 @@
 
 use bytes::Bytes;
 
-use super::stored::{damaged, stored_contribution};
-use super::{Batch, CopyRole};
+use super::draft::CopyDraft;
+use super::merged::Merges;
+use super::scope_writers::CopyRole;
+use super::stored::{contribution_rows, damaged, stored_contribution};
+use super::writes::Writes;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::KeyRange;
-use crate::eventual::row::{Content, CurrentWrite, Generation, HybridTime, Row};
+use crate::eventual::row::{Content, CurrentWrite, DroppedTombstones, Generation, HybridTime, Row};
 use crate::schema::RecordId;
 use crate::storage::{Rows, WriteSet};
 
@@ -36,88 +39,92 @@ pub(in crate::eventual) fn revived_records(rows: &dyn Rows) -> Result<(Vec<KeyRa
     Ok((ranges, last))
 }
 
-impl Batch<'_> {
-    /// Drops the contributions to the generations before that of the current write to a record.
-    pub(super) fn drop_contributions(&mut self, record: RecordId, key: &Bytes, write: &CurrentWrite) -> Result<()> {
-        let (generation, mut has_dropped) = (write.next_generation(), false);
-        for row in self.contribution_rows(record, key)? {
-            let is_old = matches!(&row.content, Content::Contribution(it) if it.generation < generation);
-            // The next fetch would bring back a contribution that the vector does not cover.
-            if is_old && self.vector.covers(row.timestamp.writer, row.sequence) {
-                self.remove_contribution(&row);
-                has_dropped = true;
-            }
-        }
-        if has_dropped {
-            self.raise_dropped_until(generation.time);
-            if write.generation.is_some() {
-                // A dropped contribution may have replaced one to this generation, which a peer still has.
-                self.ask_for_audits(record, key);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether a row is a contribution that this node or another one may have dropped on purpose, and that
-    /// replaces no earlier one of its writer here.
-    pub(super) fn is_dropped_contribution(&self, row: &Row) -> Result<bool> {
-        let Content::Contribution(contribution) = &row.content else { return Ok(false) };
-        let current = self.current(row.record, &row.key)?.map(|write| write.next_generation());
-        let may_be_dropped = current.is_some_and(|current| self.may_be_dropped(contribution.generation, current));
-        Ok(may_be_dropped && stored_contribution(&self.draft, row.record, &row.key, row.author().0)?.is_none())
-    }
-
-    /// Asks for audits if the later one of a received write and the stored one revives a generation.
-    pub(super) fn note_revival(&mut self, row: &Row, stored: &CurrentWrite) {
-        let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
-        let (revived, replaced) = match &row.content {
-            Content::Contribution(_) => return,
-            content if is_later => (content.generation(), stored.next_generation()),
-            content => (stored.generation, content.generation().unwrap_or(row.timestamp)),
-        };
-        if revived.is_some_and(|revived| self.may_be_dropped(revived, replaced)) {
-            self.ask_for_audits(row.record, &row.key);
+/// Drops the contributions to the generations before that of the current write to a record.
+pub(super) fn drop_contributions(
+    draft: &mut CopyDraft<'_>,
+    writes: &mut Writes,
+    merges: &mut Merges,
+    record: RecordId,
+    key: &Bytes,
+    write: &CurrentWrite,
+) -> Result<()> {
+    let generation = write.next_generation();
+    let mut has_dropped = false;
+    for row in contribution_rows(draft.rows(), record, key)? {
+        let is_old = matches!(&row.content, Content::Contribution(stored) if stored.generation < generation);
+        // The next fetch would bring back a contribution that the vector does not cover.
+        if is_old && writes.covers(&row) {
+            merges.remove_contribution(draft, &row);
+            has_dropped = true;
         }
     }
 
-    /// Returns whether a row that an audit has restored is a contribution to a revived record. The peers that were audited before
-    /// may lack it, so this asks for new audits.
-    pub(super) fn continues_revival(&mut self, row: &Row) -> Result<bool> {
-        let is_contribution = matches!(row.content, Content::Contribution(_));
-        let is_revived = is_contribution && self.draft.get(&layout::revived_key(row.record, &row.key))?.is_some();
-        if is_revived {
-            self.ask_for_audits(row.record, &row.key);
+    if has_dropped {
+        writes.raise_dropped_until(draft, generation.time);
+        if write.generation.is_some() {
+            // A dropped contribution may have replaced one to this generation, which a peer still has.
+            ask_for_audits(draft, writes.scopes().role(), record, key);
         }
-        Ok(is_revived)
     }
+    Ok(())
+}
 
-    fn ask_for_audits(&mut self, record: RecordId, key: &[u8]) {
-        if self.scopes.role() == CopyRole::Device {
-            return;
+/// Returns whether a row is a contribution that this node or another one may have dropped on purpose, and that
+/// replaces no earlier one of its writer here.
+pub(super) fn is_dropped_contribution(draft: &CopyDraft<'_>, dropped: &DroppedTombstones, row: &Row) -> Result<bool> {
+    let Content::Contribution(contribution) = &row.content else { return Ok(false) };
+    let current = draft.current(row.record, &row.key)?.map(|write| write.next_generation());
+    let may_be_dropped = current.is_some_and(|current| may_be_dropped(dropped, contribution.generation, current));
+    Ok(may_be_dropped && stored_contribution(draft.rows(), row.record, &row.key, row.author().0)?.is_none())
+}
+
+/// Asks for audits if the later one of a received write and the stored one revives a generation.
+pub(super) fn note_revival(draft: &mut CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) {
+    let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
+    let (revived, replaced) = match &row.content {
+        Content::Contribution(_) => return,
+        content if is_later => (content.generation(), stored.next_generation()),
+        content => (stored.generation, content.generation().unwrap_or(row.timestamp)),
+    };
+
+    if revived.is_some_and(|revived| may_be_dropped(writes.dropped(), revived, replaced)) {
+        ask_for_audits(draft, writes.scopes().role(), row.record, &row.key);
+    }
+}
+
+/// Returns whether a row that an audit has restored is a contribution to a revived record. The peers that were audited before
+/// may lack it, so this asks for new audits.
+pub(super) fn continues_revival(draft: &mut CopyDraft<'_>, role: CopyRole, row: &Row) -> Result<bool> {
+    let is_contribution = matches!(row.content, Content::Contribution(_));
+    let is_revived = is_contribution && draft.rows().get(&layout::revived_key(row.record, &row.key))?.is_some();
+    if is_revived {
+        ask_for_audits(draft, role, row.record, &row.key);
+    }
+    Ok(is_revived)
+}
+
+fn ask_for_audits(draft: &mut CopyDraft<'_>, role: CopyRole, record: RecordId, key: &[u8]) {
+    if role != CopyRole::Device {
+        draft.set_row(layout::revived_key(record, key), Some(layout::revived_value(draft.now_ms(), draft.round())));
+    }
+}
+
+/// Ends the audits of the records that were revived before this time.
+pub(super) fn drop_revivals(draft: &mut CopyDraft<'_>, before_ms: u64) -> Result<()> {
+    let mut changes = WriteSet::default();
+    for row in draft.rows().scan_prefix(&layout::revived_prefix())? {
+        let (row_key, row) = row?;
+        let (revived_ms, _) = layout::split_revived_value(&row).ok_or_else(damaged)?;
+        if revived_ms < before_ms {
+            changes.remove(row_key);
         }
-        let mut changes = WriteSet::default();
-        changes.put(layout::revived_key(record, key), layout::revived_value(self.now_ms, self.next_round()));
-        self.draft.write(changes);
-        self.is_changed = true;
     }
+    draft.write(changes);
+    Ok(())
+}
 
-    /// Ends the audits of the records that were revived before this time.
-    pub(super) fn drop_revivals(&mut self, before_ms: u64) -> Result<()> {
-        let mut changes = WriteSet::default();
-        for row in self.draft.scan_prefix(&layout::revived_prefix())? {
-            let (row_key, row) = row?;
-            if layout::split_revived_value(&row).ok_or_else(damaged)?.0 < before_ms {
-                changes.remove(row_key);
-            }
-        }
-        self.is_changed |= !changes.rows.is_empty();
-        self.draft.write(changes);
-        Ok(())
-    }
-
-    /// Returns whether a node whose record has the generation `other` may have dropped contributions to `generation`. The removal
-    /// after which it has dropped them may have been replaced since.
-    fn may_be_dropped(&self, generation: Generation, other: Generation) -> bool {
-        generation != other && self.dropped.until > HybridTime::default() && generation.time <= self.dropped.until
-    }
+/// Returns whether a node whose record has the generation `other` may have dropped contributions to `generation`. The removal
+/// after which it has dropped them may have been replaced since.
+fn may_be_dropped(dropped: &DroppedTombstones, generation: Generation, other: Generation) -> bool {
+    generation != other && dropped.until > HybridTime::default() && generation.time <= dropped.until
 }

@@ -8,8 +8,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::stored::contributions_to;
+use crate::error::Result;
 use crate::eventual::row::{Contribution, Generation, WriterId};
+use crate::schema::RecordId;
 use crate::schema::merge::{JoinedFields, NewMergedFields};
+use crate::storage::Rows;
 
 /// The approximate memory of a join, of each of its contributions, and of each byte in one.
 const JOIN_BYTES: usize = 2 << 10;
@@ -42,7 +46,7 @@ pub(super) struct Fold {
 }
 
 impl Join {
-    pub(super) fn new(fields: NewMergedFields, generation: Generation) -> Self {
+    fn new(fields: NewMergedFields, generation: Generation) -> Self {
         Join {
             generation,
             fields: JoinedFields::new(fields),
@@ -84,7 +88,7 @@ impl Join {
     }
 
     /// Returns whether the join needs the folded contributions for its value, or for the next change by this writer.
-    pub(super) fn must_unfold(&self, writer: WriterId) -> bool {
+    fn must_unfold(&self, writer: WriterId) -> bool {
         self.is_folded() && (self.folded.binary_search(&writer.0).is_ok() || self.fields.must_unfold())
     }
 
@@ -118,5 +122,42 @@ impl Join {
 
     pub(super) fn bytes(&self) -> usize {
         JOIN_BYTES + self.contribution_bytes + self.history_bytes
+    }
+
+    /// Joins the stored contributions to a record.
+    pub(super) fn load(
+        rows: &dyn Rows,
+        fields: NewMergedFields,
+        record: RecordId,
+        key: &[u8],
+        generation: Generation,
+    ) -> Result<Join> {
+        let mut join = Join::new(fields, generation);
+        for (writer, sequence, contribution) in contributions_to(rows, record, key)? {
+            join.receive(writer, sequence, &contribution);
+        }
+        Ok(join)
+    }
+
+    /// Changes the contribution of a writer. Reads the folded contributions to the record if that needs them.
+    pub(super) fn change<T>(
+        &mut self,
+        rows: &dyn Rows,
+        record: RecordId,
+        key: &[u8],
+        writer: WriterId,
+        change: impl FnOnce(&mut Join) -> T,
+    ) -> Result<T> {
+        let unfold = |join: &mut Join| -> Result<()> {
+            if join.must_unfold(writer) {
+                join.unfold(&contributions_to(rows, record, key)?);
+            }
+            Ok(())
+        };
+
+        unfold(self)?;
+        let changed = change(self);
+        unfold(self)?;
+        Ok(changed)
     }
 }

@@ -1,98 +1,176 @@
-//! The writes of this node: their numbers, their times, and what they replace.
+//! Checks the puts, updates and removals of an application, and stores them as writes of this node.
 
 use bytes::Bytes;
 
-use super::Batch;
 use super::effect::Effect;
-use super::stored::stored_value;
+use super::fields::times_after;
+use super::join::Join;
+use super::merged::{check_growth, check_size};
+use super::own_writers::next_time;
+use super::parts::Parts;
+use super::rights::User;
+use super::stored::{damaged, stored_value};
+use super::stuck::stuck_mark;
+use super::unread::refuse_unread;
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp};
-use crate::schema::RecordId;
+use crate::eventual::row::{Content, Contribution, CurrentWrite, HybridTime, Row};
+use crate::schema::merge;
+use crate::schema::merge::{NewMergedFields, OwnWrite};
 
-/// A write skips this many times after the one that it replaces, even if its clock is behind. Combinations take them.
-const COMBINATIONS_MAX: u64 = 255;
+/// Applies a write of this node.
+pub(super) fn write(parts: &mut Parts<'_>, user: &User, write: &Write) -> Result<Outcome> {
+    parts.merges.join_replaced(&mut parts.draft, parts.writes, write)?;
 
-impl Batch<'_> {
-    /// Applies a write of this node.
-    pub(in crate::eventual) fn write(&mut self, write: &Write) -> Result<Outcome> {
-        self.join_replaced(write)?;
-        if let (Some(fields), Write::Put { .. } | Write::Insert { .. }) = (self.merged_fields(write.record()), write) {
-            return self.write_merged(fields, write, false);
+    if let Some(fields) = parts.draft.program().merged_fields(write.record())
+        && matches!(write, Write::Put { .. } | Write::Insert { .. })
+    {
+        return write_merged(parts, user, fields, write, false);
+    }
+    if !user.may_write(&parts.draft, write)? {
+        return Ok(Err(Refusal::NotAllowed { record: write.record() }));
+    }
+    write_unmerged(parts, write)
+}
+
+/// Applies a write of this node if the value that it replaces is still `before`.
+pub(super) fn replace(parts: &mut Parts<'_>, user: &User, before: &Bytes, update: &Write) -> Result<Option<Outcome>> {
+    parts.merges.join_replaced(&mut parts.draft, parts.writes, update)?;
+
+    // Without a key, the write is refused below.
+    let program = parts.draft.program();
+    if let Some(key) = program.key_of(update)
+        && stored_value(parts.draft.rows(), update.record(), &key)?.as_ref() != Some(before)
+    {
+        return Ok(None);
+    }
+
+    let outcome = match program.merged_fields(update.record()) {
+        Some(fields) => write_merged(parts, user, fields, update, true)?,
+        None => write(parts, user, update)?,
+    };
+    Ok(Some(outcome))
+}
+
+/// Applies an allowed write that removes a record, or stores one without merged fields.
+pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Outcome> {
+    let Parts { draft, writes, own, .. } = parts;
+    let record = write.record();
+    let replaced = match draft.program().key_of(write) {
+        Some(key) => draft.current(record, &key)?,
+        None => None,
+    };
+    if let Some(refusal) = refuse_unread(draft.program(), record, replaced.as_ref()) {
+        return Ok(Err(refusal));
+    }
+
+    let (changes, outcome) = draft.changes_of(write)?;
+    let is_unread = replaced.as_ref().is_some_and(|write| write.original.is_some());
+    let (key, value) = match (&changes.change, write) {
+        (Some(change), Write::Put { value, .. } | Write::Insert { value, .. }) => (change.key.clone(), Some(value)),
+        (Some(_), Write::Remove { key, .. }) => (key.clone(), None),
+        // This program cannot read the record, but may remove it.
+        (None, Write::Remove { key, .. }) if is_unread && outcome.is_ok() => (key.clone(), None),
+        // Nothing changes if the write was refused, or if there was no record to remove.
+        _ => return Ok(outcome),
+    };
+
+    // A stuck record exists, but the rules have found no record row.
+    let was_stuck = is_unread && stuck_mark(draft, record, &key)?.is_some();
+    if was_stuck && matches!(write, Write::Insert { .. }) {
+        return Ok(Err(Refusal::AlreadyExists { record }));
+    }
+    let outcome = outcome.map(|applied| Applied { existed: applied.existed || was_stuck, ..applied });
+
+    let content = value.cloned().map_or(Content::Removal, Content::Record);
+    let time = next_time(draft, writes, record, replaced.as_ref());
+    let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?;
+    let row = own.next_row(draft, writes, record, key, time, content)?;
+    own.store(draft, writes, Row { field_times, ..row }, Effect::new(changes, value))?;
+    Ok(outcome)
+}
+
+/// Applies a write of this node that stores a record with merged fields. An update does not write plain fields that
+/// it has not changed.
+fn write_merged(
+    parts: &mut Parts<'_>,
+    user: &User,
+    fields: NewMergedFields,
+    write: &Write,
+    is_update: bool,
+) -> Result<Outcome> {
+    let Parts { draft, writes, merges, own } = parts;
+    let record = write.record();
+    let key = draft.program().key_of(write);
+    let before = key.as_ref().map(|key| stored_value(draft.rows(), record, key)).transpose()?.flatten();
+    let Some(key) = key.filter(|_| before.is_none() || matches!(write, Write::Put { .. })) else {
+        if !user.may_write(draft, write)? {
+            return Ok(Err(Refusal::NotAllowed { record }));
         }
-        if !self.may_write(write)? {
-            return Ok(Err(Refusal::NotAllowed { record: write.record() }));
+        // The rules have the reason for the refusal.
+        return Ok(draft.changes_of(write)?.1);
+    };
+
+    // Before the merge, which adds a writer to the scope.
+    if !user.may_write_key(record, &key) {
+        return Ok(Err(Refusal::NotAllowed { record }));
+    }
+    let replaced = draft.current(record, &key)?;
+    if let Some(refusal) = refuse_unread(draft.program(), record, replaced.as_ref()) {
+        return Ok(Err(refusal));
+    }
+    if matches!(write, Write::Insert { .. }) && stuck_mark(draft, record, &key)?.is_some() {
+        return Ok(Err(Refusal::AlreadyExists { record }));
+    }
+
+    // Other nodes get the plain fields in the version in which they were written.
+    let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
+    let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
+
+    // Each refusal below drops the join, since it then has a contribution that is not stored.
+    let mut join = merges.take_join(draft, writes.folds(), fields, record, &key, generation)?;
+    let (writer, sequence) = own.next_position(draft, writes, record, &key)?;
+    let own_write = OwnWrite { writer: writer.0, sequence, is_update };
+    let contribute = |join: &mut Join| join.fields.contribute(write.payload(), own_write);
+    let joined = join.change(draft.rows(), record, &key, writer, contribute)?.and_then(|contribution| {
+        check_size(contribution.as_ref())?;
+        let value = join.fields.value(&plain)?;
+        if contribution.is_some() {
+            check_growth(before.as_ref(), &value)?;
         }
-        self.write_unmerged(write)
-    }
+        Ok((contribution, value))
+    });
+    let (contribution, value) = match joined {
+        Ok(joined) => joined,
+        Err(reason) => return Ok(Err(Refusal::undecodable(record, reason))),
+    };
 
-    /// Applies an allowed write that removes a record, or stores one without merged fields.
-    pub(super) fn write_unmerged(&mut self, write: &Write) -> Result<Outcome> {
-        let replaced = match self.write_rules.key(write) {
-            Some(key) => self.current(write.record(), &key)?,
-            None => None,
-        };
-        if let Some(refusal) = self.refuse_unread(write.record(), replaced.as_ref()) {
-            return Ok(Err(refusal));
-        }
-        let (changes, outcome) = self.write_rules.apply(&self.draft, self.versions, write, self.next_round())?;
-        let is_unread = replaced.as_ref().is_some_and(|write| write.original.is_some());
-        let (key, value) = match (&changes.change, write) {
-            (Some(change), Write::Put { value, .. } | Write::Insert { value, .. }) => (change.key.clone(), Some(value)),
-            (Some(_), Write::Remove { key, .. }) => (key.clone(), None),
-            // This program cannot read the record, but may remove it.
-            (None, Write::Remove { key, .. }) if is_unread && outcome.is_ok() => (key.clone(), None),
-            // Nothing changes if the write was refused, or if there was no record to remove.
-            _ => return Ok(outcome),
-        };
-        let was_stuck = is_unread && self.stuck_mark(write.record(), &key)?.is_some();
-        if was_stuck && matches!(write, Write::Insert { .. }) {
-            return Ok(Err(Refusal::AlreadyExists { record: write.record() }));
-        }
-        let outcome = outcome.map(|applied| Applied { existed: applied.existed || was_stuck, ..applied });
-
-        let content = value.cloned().map_or(Content::Removal, Content::Record);
-        let time = self.next_time(write.record(), replaced.as_ref());
-        let field_times = self.times_after(replaced.as_ref(), changes.change.as_ref(), time)?;
-        let row = Row { field_times, ..self.next_row(write.record(), key, time, content)? };
-        self.store_own(row, Effect::new(changes, value))?;
-        Ok(outcome)
+    if !user.may_change(record, before.as_deref(), Some(&value)) {
+        return Ok(Err(Refusal::NotAllowed { record }));
     }
+    let (changes, outcome) = draft.changes_of(&Write::Put { record, value })?;
+    let Some(after) = changes.change.as_ref().and_then(|change| change.after.as_ref()) else { return Ok(outcome) };
 
-    /// Returns the next write of this node.
-    pub(super) fn next_row(&mut self, record: RecordId, key: Bytes, time: HybridTime, content: Content) -> Result<Row> {
-        let (writer, sequence) = self.next_position(record, &key)?;
-        Ok(Row::new(record, key, Timestamp { time, writer }, sequence, content))
-    }
+    // If the disk has damaged the record, it is written again.
+    let keeps_plain =
+        is_update && replaced.is_some() && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
+    let time = next_time(draft, writes, record, replaced.as_ref());
+    let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
+    let mut effect = Effect::of_plain(changes, &plain);
 
-    /// Stores the next write of this node, with the changes that it causes.
-    pub(super) fn store_own(&mut self, row: Row, effect: Effect) -> Result<()> {
-        let replaced = self.replaced_by(&row)?;
-        self.store(&row, replaced, effect);
-        self.count_own(row.position());
-        self.own_rows.push(row);
-        Ok(())
+    // First the contribution: other nodes then show a new record with its merged fields.
+    if let Some(changes) = contribution {
+        join.note_change(writer, changes.len());
+        let content = Content::Contribution(Contribution { generation, changes });
+        let effect = Effect { changes: std::mem::take(&mut effect.changes), ..Effect::default() };
+        let row = own.next_row(draft, writes, record, key.clone(), HybridTime::default(), content)?;
+        own.store(draft, writes, row, effect)?;
     }
+    merges.put_join(record, &key, join);
 
-    /// Returns the time of a write of this node: that of the clock, but later than the write that it replaces, and than
-    /// all dropped tombstones.
-    pub(super) fn next_time(&self, record: RecordId, replaced: Option<&CurrentWrite>) -> HybridTime {
-        let replaced = replaced.map(|write| write.timestamp.time).unwrap_or_default();
-        let skipped = self.separate_fields(record).map_or(0, |_| COMBINATIONS_MAX);
-        HybridTime(replaced.0.saturating_add(skipped)).max(self.dropped.until).next(self.now_ms)
+    if !keeps_plain {
+        let row = own.next_row(draft, writes, record, key, time, Content::PlainFields { generation, value: plain })?;
+        own.store(draft, writes, Row { field_times, ..row }, effect)?;
     }
-
-    /// Applies a write of this node if the value that it replaces is still `before`.
-    pub(in crate::eventual) fn replace(&mut self, before: &Bytes, write: &Write) -> Result<Option<Outcome>> {
-        self.join_replaced(write)?;
-        // Without a key, the write is refused.
-        let stored =
-            self.write_rules.key(write).map(|key| stored_value(&self.draft, write.record(), &key)).transpose()?;
-        let is_unchanged = stored.is_none_or(|stored| stored.as_ref() == Some(before));
-        let apply = || match self.merged_fields(write.record()) {
-            Some(fields) => self.write_merged(fields, write, true),
-            None => self.write(write),
-        };
-        is_unchanged.then(apply).transpose()
-    }
+    Ok(outcome)
 }

@@ -1,131 +1,171 @@
 //! Stores the writes of other nodes.
 
-use std::ops::Bound;
+use bytes::Bytes;
 
+use super::device::subscription::combines_with;
+use super::draft::CopyDraft;
 use super::effect::Effect;
-use super::stored::damaged;
-use super::{Batch, RefusedRow};
+use super::fields::combination;
+use super::generations::note_revival;
+use super::merged::{Merges, check_size};
+use super::own_writers::OwnWriters;
+use super::parts::Parts;
+use super::program::Program;
+use super::unread::count_unread;
+use super::writes::Writes;
 use crate::error::Result;
-use crate::eventual::layout;
-use crate::eventual::row::{CurrentWrite, Row, Vector, WriterId};
-use crate::storage::Rows as _;
+use crate::eventual::row::{Content, CurrentWrite, Row, Vector};
 
-impl Batch<'_> {
-    /// Stores new writes of another node. Returns `false` if writes are missing before one of them, if its record may have
-    /// been removed, or after a session that is not finished: the node must be asked for a page. The rows before that one
-    /// were stored.
-    pub(in crate::eventual) fn push(&mut self, rows: &[Row]) -> Result<Result<bool, RefusedRow>> {
-        for row in rows {
-            let writer = row.timestamp.writer;
-            if self.vector.covers(writer, row.sequence) {
-                continue;
-            }
-            let is_next = row.sequence == self.vector.get(writer) + 1;
-            if !is_next || self.finish.is_some() || self.may_be_removed(row)? {
-                return Ok(Ok(false));
-            }
-            match self.merge(row)? {
-                Ok(is_stored) => {
-                    if let Some(fetch) = self.fetch.as_mut().filter(|_| is_stored) {
-                        fetch.note_push((writer, row.sequence));
-                    }
-                }
-                Err(refused) => return Ok(Err(refused)),
-            }
-            self.raise(writer, row.sequence);
-        }
-        Ok(Ok(true))
+/// Why a row of another node was refused. Nothing of it was stored.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(in crate::eventual) enum RefusedRow {
+    #[error("an earlier release wrote it more than a minute in the future: compare the clocks, or upgrade that node")]
+    FromFuture,
+    #[error("it takes {bytes} bytes, and {bytes_max} are allowed: raise `Limits::record_bytes_max` on every node")]
+    TooLarge { bytes: usize, bytes_max: usize },
+    #[error("it is invalid: {0}")]
+    Invalid(String),
+}
+
+/// What has happened to a row of another node.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::eventual) enum RowOutcome {
+    /// It was stored as it is, or combined with the write in its place.
+    Stored,
+    /// This node has it already, or a later one in its place.
+    Skipped,
+    Refused(RefusedRow),
+}
+
+/// Stores a row of another node, unless this node has a later one in its place.
+pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> {
+    let Parts { draft, writes, merges, own } = parts;
+    if writes.covers(row) {
+        return Ok(RowOutcome::Skipped);
+    }
+    if own.contains(writes.scopes(), row.timestamp.writer) {
+        return Ok(RowOutcome::Refused(RefusedRow::Invalid("this node has not made this write".to_owned())));
     }
 
-    /// Stores a row of another node, unless this node has a later one in its place. Returns whether it was stored, as it is or
-    /// combined with that one.
-    pub(in crate::eventual) fn merge(&mut self, row: &Row) -> Result<Result<bool, RefusedRow>> {
-        if self.vector.covers(row.timestamp.writer, row.sequence) {
-            return Ok(Ok(false));
-        }
-        if self.is_own(row.timestamp.writer) {
-            return Ok(Err(RefusedRow::Invalid("this node has not made this write".to_owned())));
-        }
-        let replaced = self.replaced_by(row)?;
-        if let Some(stored) = &replaced {
-            self.note_revival(row, stored);
-            if let Some(combination) = self.combination(row, stored)?
-                && self.combines_with(row, stored)?
-            {
-                return Ok(self.store_as_own(combination, Some(stored))?.map(|()| true));
-            }
-        }
-        if replaced.as_ref().is_some_and(|write| write.rank() >= row.rank()) {
-            return Ok(Ok(false));
-        }
-        // The write rows lead to one key each, so the other record would not be sent to other nodes any more.
-        if self.is_taken(row.timestamp.writer, row.sequence)? {
-            return Ok(Err(RefusedRow::Invalid("another write has the same number".to_owned())));
-        }
-        match self.counted_effect(row, replaced.as_ref())? {
-            Ok(effect) => self.store(row, replaced, effect),
-            Err(refused) => return Ok(Err(refused)),
-        }
-        self.move_into_scope(row.record, &row.key, row.position())?;
-        Ok(Ok(true))
-    }
-
-    /// Stores the content of a row at its time as the next write of this node.
-    pub(super) fn store_as_own(&mut self, row: Row, replaced: Option<&CurrentWrite>) -> Result<Result<(), RefusedRow>> {
-        let Row { record, key, timestamp, content, field_times, .. } = row;
-        let row = Row { field_times, ..self.next_row(record, key, timestamp.time, content)? };
-        match self.counted_effect(&row, replaced)? {
-            Ok(effect) => self.store_own(row, effect).map(Ok),
-            Err(refused) => Ok(Err(refused)),
+    let replaced = writes.replaced_by(draft, row)?;
+    if let Some(stored) = &replaced {
+        note_revival(draft, writes, row, stored);
+        if let Some(combination) = combination(draft, writes.dropped(), row, stored)?
+            && combines_with(draft, writes.scopes().role(), row, stored)?
+        {
+            return store_as_own(parts, combination, Some(stored));
         }
     }
+    if replaced.as_ref().is_some_and(|write| write.rank() >= row.rank()) {
+        return Ok(RowOutcome::Skipped);
+    }
 
-    /// Returns what a row changes that is stored next, and counts whether this program can read it.
-    pub(super) fn counted_effect(
-        &mut self,
-        row: &Row,
-        replaced: Option<&CurrentWrite>,
-    ) -> Result<Result<Effect, RefusedRow>> {
-        let effect = self.effect_of(row, replaced.is_none())?;
-        if let Ok(effect) = &effect {
-            self.count_unread(
-                row.record,
-                replaced.and_then(|write| write.original.as_ref()),
-                effect.original.as_ref(),
-            )?;
+    // The write rows lead to one key each, so the other record would not be sent to other nodes any more.
+    if writes.is_taken(draft, row.timestamp.writer, row.sequence)? {
+        return Ok(RowOutcome::Refused(RefusedRow::Invalid("another write has the same number".to_owned())));
+    }
+    if let Err(refused) = check_row_size(draft.program(), row) {
+        return Ok(RowOutcome::Refused(refused));
+    }
+
+    let effect = prepare_row(draft, writes, merges, row, Replaced::of(replaced.as_ref()))?;
+    writes.store(draft, row, replaced, effect);
+    own.move_into_scope(draft, writes, row.record, &row.key, row.position())?;
+    Ok(RowOutcome::Stored)
+}
+
+/// Stores the content of a row at its time as the next write of this node.
+pub(super) fn store_as_own(parts: &mut Parts<'_>, row: Row, replaced: Option<&CurrentWrite>) -> Result<RowOutcome> {
+    let Parts { draft, writes, merges, own } = parts;
+    let Row { record, key, timestamp, content, field_times, .. } = row;
+    let row = Row { field_times, ..own.next_row(draft, writes, record, key, timestamp.time, content)? };
+    if let Err(refused) = check_row_size(draft.program(), &row) {
+        return Ok(RowOutcome::Refused(refused));
+    }
+
+    let effect = prepare_row(draft, writes, merges, &row, Replaced::of(replaced))?;
+    own.store(draft, writes, row, effect)?;
+    Ok(RowOutcome::Stored)
+}
+
+/// Fails if a row of another node is too large.
+pub(super) fn check_row_size(program: &Program, row: &Row) -> Result<(), RefusedRow> {
+    let bytes = row.content.value().map_or(0, Bytes::len).max(row.key.len());
+    let bytes_max = program.record_bytes_max();
+    if bytes > bytes_max {
+        return Err(RefusedRow::TooLarge { bytes, bytes_max });
+    }
+
+    match &row.content {
+        Content::Contribution(contribution) => check_size(Some(&contribution.changes)).map_err(RefusedRow::Invalid),
+        _ => Ok(()),
+    }
+}
+
+/// What a copy has in the place of a received row.
+#[derive(Clone, Copy)]
+pub(super) enum Replaced<'w> {
+    /// No write, and so no record either.
+    Nothing,
+    /// The disk has lost the write, but may still have its record.
+    Lost,
+    Current(&'w CurrentWrite),
+}
+
+impl<'w> Replaced<'w> {
+    pub(super) fn of(write: Option<&'w CurrentWrite>) -> Self {
+        write.map_or(Replaced::Nothing, Replaced::Current)
+    }
+}
+
+/// Returns what a row changes, adds it to the join of its record, and counts whether this program can read it. The row
+/// must have passed [`check_row_size`], and must be stored next.
+pub(super) fn prepare_row(
+    draft: &mut CopyDraft<'_>,
+    writes: &Writes,
+    merges: &mut Merges,
+    row: &Row,
+    replaced: Replaced<'_>,
+) -> Result<Effect> {
+    let is_merged = draft.program().merged_fields(row.record).is_some();
+    if is_merged && matches!(row.content, Content::PlainFields { .. } | Content::Contribution(_)) {
+        merges.join_later(row.record, &row.key);
+    }
+
+    let effect = match &row.content {
+        Content::Contribution(contribution) => {
+            merges.receive_contribution(draft, writes.folds(), row, contribution)?;
+            Effect::default()
         }
-        Ok(effect)
-    }
+        // The record is joined at the end of the batch.
+        Content::PlainFields { value, .. } if is_merged => {
+            Effect { original: Some(value.clone()), ..Effect::default() }
+        }
+        _ if matches!(replaced, Replaced::Nothing) => Effect::of_first(draft, row)?,
+        content => Effect::of_content(draft, row.record, &row.key, content)?,
+    };
 
-    /// Returns whether this copy has a write with this number.
-    fn is_taken(&mut self, writer: WriterId, sequence: u64) -> Result<bool> {
-        let last = match self.last_stored.get(&writer) {
-            Some(last) => *last,
-            None => {
-                let (first, last) = (layout::write_key(writer, 0), layout::write_key(writer, u64::MAX));
-                let mut rows = self.draft.scan(Bound::Included(&first), Bound::Included(&last), true)?;
-                let row = rows.next().transpose()?;
-                let last = row.map(|(key, _)| layout::split_write_key(&key).ok_or_else(damaged)).transpose()?;
-                last.map_or(0, |(_, sequence)| sequence)
-            }
-        };
-        self.last_stored.insert(writer, last.max(sequence));
-        // Most rows are the next ones of their writers, and need no look at the disk.
-        Ok(sequence <= last && self.draft.get(&layout::write_key(writer, sequence))?.is_some())
-    }
+    let before = match replaced {
+        Replaced::Current(write) => write.original.as_ref(),
+        Replaced::Nothing | Replaced::Lost => None,
+    };
+    count_unread(draft, row.record, before, effect.original.as_ref())?;
+    Ok(effect)
+}
 
-    /// Returns whether this vector of another node covers writes that this node lacks.
-    pub(super) fn lacks(&self, vector: &Vector) -> bool {
-        // No other node has writes of this one that it lacks itself.
-        vector.iter().any(|(writer, sequence)| !self.is_own(writer) && !self.vector.covers(writer, sequence))
-    }
+/// Returns whether this vector of another node covers writes that this node lacks.
+pub(super) fn lacks(writes: &Writes, own: &OwnWriters, vector: &Vector) -> bool {
+    // No other node has writes of this one that it lacks itself.
+    vector
+        .iter()
+        .any(|(writer, sequence)| !own.contains(writes.scopes(), writer) && !writes.vector().covers(writer, sequence))
+}
 
-    /// Adopts the vector of another node, after all rows that it covers were merged.
-    pub(super) fn adopt(&mut self, vector: &Vector) {
-        for (writer, sequence) in vector.iter() {
-            if !self.is_own(writer) {
-                self.raise(writer, sequence);
-            }
+/// Adopts the vector of another node, after all rows that it covers were merged.
+pub(super) fn adopt(draft: &mut CopyDraft<'_>, writes: &mut Writes, own: &OwnWriters, vector: &Vector) {
+    for (writer, sequence) in vector.iter() {
+        if !own.contains(writes.scopes(), writer) {
+            writes.raise(draft, writer, sequence);
         }
     }
 }

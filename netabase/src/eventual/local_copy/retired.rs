@@ -1,26 +1,25 @@
 //! Removes the records of a retired type. These are ordinary removals, so they also reach the copies of clients, and no audit
 //! brings a record back.
 
-use super::stored::damaged;
-use super::{Batch, next_rows};
+use super::own_writes::write_unmerged;
+use super::parts::Parts;
+use super::stored::{damaged, next_rows};
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::schema::RecordId;
 use crate::storage::layout as store_layout;
 
-impl Batch<'_> {
-    /// Removes the first records of a type, also stuck ones. Returns whether it has removed any.
-    pub(in crate::eventual) fn remove_first(&mut self, record: RecordId) -> Result<bool> {
-        self.join_changed()?;
-        let (shown, _) = next_rows(&self.draft, &store_layout::record_prefix(record), None)?;
-        let (stuck, _) = next_rows(&self.draft, &layout::stuck_key(record, &[]), None)?;
+/// Removes the first records of a type, also stuck ones. Returns whether it has removed any.
+pub(super) fn remove_first(parts: &mut Parts<'_>, record: RecordId) -> Result<bool> {
+    parts.merges.join_changed(&mut parts.draft, parts.writes)?;
+    let (shown, _) = next_rows(parts.draft.rows(), &store_layout::record_prefix(record), None)?;
+    let (stuck, _) = next_rows(parts.draft.rows(), &layout::stuck_key(record, &[]), None)?;
 
-        let mut has_removed = false;
-        for (row_key, _) in shown.into_iter().chain(stuck) {
-            let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
-            has_removed |= self.write_unmerged(&Write::Remove { record, key })?.is_ok_and(|applied| applied.existed);
-        }
-        Ok(has_removed)
+    let mut has_removed = false;
+    for (row_key, _) in shown.into_iter().chain(stuck) {
+        let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
+        has_removed |= write_unmerged(parts, &Write::Remove { record, key })?.is_ok_and(|applied| applied.existed);
     }
+    Ok(has_removed)
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::Batch;
+use super::draft::CopyDraft;
 use super::stored::stored_value;
 use crate::command::Write;
 use crate::error::Result;
@@ -24,13 +24,19 @@ pub(crate) trait UserRights: Send + Sync {
 /// `None` for a writer that no rules limit.
 pub(crate) type Rights = Option<Arc<dyn UserRights>>;
 
-impl Batch<'_> {
-    /// Makes a change for a user.
-    pub(in crate::eventual) fn with_rights<T>(&mut self, rights: Rights, change: impl FnOnce(&mut Self) -> T) -> T {
-        self.rights = rights;
-        let changed = change(self);
-        self.rights = None;
-        changed
+/// The user for whom a change is made. No rules limit the default one.
+#[derive(Default)]
+pub(super) struct User {
+    rights: Rights,
+}
+
+impl User {
+    pub(super) fn new(rights: Rights) -> Self {
+        User { rights }
+    }
+
+    pub(super) fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
+        self.rights.as_ref().is_none_or(|rights| rights.may_read(record, value))
     }
 
     pub(super) fn may_write_key(&self, record: RecordId, key: &[u8]) -> bool {
@@ -42,13 +48,14 @@ impl Batch<'_> {
     }
 
     /// Returns whether the user may make a write whose value needs no merge.
-    pub(super) fn may_write(&self, write: &Write) -> Result<bool> {
+    pub(super) fn may_write(&self, draft: &CopyDraft<'_>, write: &Write) -> Result<bool> {
         if self.rights.is_none() {
             return Ok(true);
         }
+
         let record = write.record();
-        let Some(key) = self.write_rules.key(write) else { return Ok(false) };
-        let before = stored_value(&self.draft, record, &key)?;
+        let Some(key) = draft.program().key_of(write) else { return Ok(false) };
+        let before = stored_value(draft.rows(), record, &key)?;
         Ok(self.may_write_key(record, &key) && self.may_change(record, before.as_deref(), write.value()))
     }
 }

@@ -6,13 +6,12 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::Batch;
+use super::draft::CopyDraft;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::KeyRange;
 use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::ScopeId;
-use crate::storage::Rows as _;
 
 /// A scope is counted again after the rows since the last count have reached this part of the limit.
 const COUNT_SHARE: u64 = 64;
@@ -37,27 +36,27 @@ impl ScopeSizes {
         size.estimated_bytes += row.bytes() as u64 * if is_whole { 1 } else { 2 };
         size.estimated_bytes = size.estimated_bytes.saturating_sub(if is_whole { replaced_bytes as u64 } else { 0 });
     }
-}
 
-impl Batch<'_> {
     /// Returns whether a scope stores at most this many bytes.
-    pub(super) fn is_scope_within(&mut self, scope: &[u8], bytes_max: u64) -> Result<bool> {
+    pub(super) fn is_within(&mut self, draft: &CopyDraft<'_>, scope: &[u8], bytes_max: u64) -> Result<bool> {
         let id = ScopeId::of(scope);
-        match self.scope_sizes.0.get(&id) {
+        match self.0.get(&id) {
             Some(size) if size.estimated_bytes <= bytes_max => return Ok(true),
             Some(size) if size.stored_bytes <= bytes_max / COUNT_SHARE => return Ok(false),
             _ => {}
         }
+
         let mut counted_bytes = 0;
-        for (record, _) in self.catalog.records().filter(|(_, vtable)| vtable.scope.is_some()) {
+        for (record, _) in draft.program().catalog().records().filter(|(_, vtable)| vtable.scope.is_some()) {
             let range = KeyRange::with_prefix(layout::timestamp_key(record, scope).slice(1..));
             for (start, end) in layout::bounds_in(&range) {
-                for row in self.draft.scan(Bound::Included(&start), Bound::Excluded(&end), false)? {
+                for row in draft.rows().scan(Bound::Included(&start), Bound::Excluded(&end), false)? {
                     counted_bytes += row.map(|(row_key, row)| row_key.len() + row.len())? as u64;
                 }
             }
         }
-        self.scope_sizes.0.insert(id, Size { estimated_bytes: counted_bytes, stored_bytes: 0 });
+
+        self.0.insert(id, Size { estimated_bytes: counted_bytes, stored_bytes: 0 });
         Ok(counted_bytes <= bytes_max)
     }
 }

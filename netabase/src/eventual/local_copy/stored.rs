@@ -7,10 +7,13 @@ use bytes::Bytes;
 use crate::error::{Error, Result};
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
-use crate::eventual::message::WritePosition;
-use crate::eventual::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp, WriterId};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp, WritePosition, WriterId};
 use crate::schema::{RecordId, codec};
 use crate::storage::{Rows, StoreError, layout as store_layout};
+
+/// The maximum number and the maximum size of the rows that one step of a long change reads. The last one may exceed it.
+pub(super) const STEP_ROWS: usize = 1_000;
+pub(super) const STEP_BYTES: usize = 4 << 20;
 
 /// Returns the value of a stored record.
 pub(super) fn stored_value(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
@@ -95,4 +98,52 @@ pub(super) fn writes_from(
         let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
         Ok((layout::split_write_key(&row_key).ok_or_else(damaged)?, record, key))
     }))
+}
+
+/// Returns the contributions to all generations of a record, each with its writer and sequence.
+pub(super) fn contributions_to(
+    rows: &dyn Rows,
+    record: RecordId,
+    key: &[u8],
+) -> Result<Vec<(WriterId, u64, Contribution)>> {
+    let mut contributions = Vec::new();
+    for row in rows.scan_prefix(&layout::contribution_prefix(record, key))? {
+        let (row_key, row) = row?;
+        let contribution = layout::split_contribution_row(&row_key, &row).ok_or_else(damaged)?;
+        // A contribution to an invalid key can begin with the same bytes.
+        if row_key == layout::contribution_key(record, key, contribution.0) {
+            contributions.push(contribution);
+        }
+    }
+    Ok(contributions)
+}
+
+/// Returns the same as rows.
+pub(super) fn contribution_rows(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Vec<Row>> {
+    let row = |(author, sequence, contribution)| {
+        contribution_row(rows, (record, key.clone()), (author, sequence), contribution)
+    };
+    contributions_to(rows, record, key)?.into_iter().map(row).collect()
+}
+
+/// Rows in key order, and the last one of them if there may be more.
+type NextRows = (Vec<(Bytes, Bytes)>, Option<Bytes>);
+
+/// Returns the next rows with this prefix, after the row `after`.
+pub(super) fn next_rows(rows: &dyn Rows, prefix: &[u8], after: Option<&Bytes>) -> Result<NextRows> {
+    let lower = after.map_or(Bound::Included(prefix), |after| Bound::Excluded(&after[..]));
+    let upper = store_layout::successor(prefix);
+
+    let mut next = Vec::new();
+    let mut bytes = 0;
+    for row in rows.scan(lower, upper.as_ref().map(|upper| &upper[..]), false)? {
+        let (row_key, row) = row?;
+        bytes += row.len();
+        next.push((row_key, row));
+        if next.len() == STEP_ROWS || bytes >= STEP_BYTES {
+            let last = next.last().map(|(row_key, _)| row_key.clone());
+            return Ok((next, last));
+        }
+    }
+    Ok((next, None))
 }

@@ -14,18 +14,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::Batch;
+use super::draft::CopyDraft;
+use super::effect::Effect;
+use super::fields::combination;
 use super::join::Join;
 use super::merged::{check_growth, check_size};
+use super::own_writers::next_time;
 use super::pages::{read_content, written_row};
+use super::parts::Parts;
+use super::received::{RowOutcome, store_as_own};
+use super::rights::User;
 use super::scope_pages::scope_vector;
-use super::stored::{contribution_by, stored_contribution, stored_value};
+use super::stored::{contribution_by, contributions_to, stored_contribution, stored_value};
+use super::unread::refuse_unread;
+use super::writes::Writes;
 use crate::cluster::WriteRefusal;
 use crate::command::truncate_reason;
-use crate::error::Result;
-use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp, WriterId};
+use crate::error::{Error, Result};
+use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
-use crate::schema::RecordId;
+use crate::schema::{Catalog, RecordId};
+use crate::storage::Rows;
 
 /// The size of the values that one upload may make the member read and send. The last record may exceed it. A small change to a
 /// large record costs as much as that record.
@@ -45,250 +54,322 @@ struct Accepted {
     contributions: Vec<Row>,
 }
 
-type Checked<T> = Result<Result<T, WriteRefusal>>;
+/// A record as it would be with the accepted rows.
+struct Preview {
+    value: Option<Bytes>,
+    /// Only a record with merged fields has one.
+    join: Option<Join>,
+}
 
-impl Batch<'_> {
-    /// Decides about the first records of an upload, as many as the limit for its work allows.
-    pub(in crate::eventual) fn decide(&mut self, upload: &Upload, rules: &UploadRules) -> Result<Decided> {
-        let scope = ScopeId::of(&upload.scope);
-        let writers: BTreeSet<WriterId> = upload.secrets.iter().map(|secret| secret.writer(scope)).collect();
-        let is_behind = !scope_vector(&self.draft, scope)?.covers_all(&upload.above);
-        let future = HybridTime::of_clock(self.now_ms.saturating_add(AHEAD_MS_MAX));
-        let (mut decisions, mut work_bytes) = (Vec::new(), 0);
-        self.join_changed()?;
-        for rows in &upload.records {
-            if work_bytes >= WORK_BYTES_MAX {
-                break;
-            }
-            if let Err(reason) = self.check_place(rows, &upload.scope, &writers) {
-                // The stored rows may be those of another scope.
-                decisions.push(Some(Decision { refusal: Some(invalid(reason)), slots: vec![Slot::Empty; rows.len()] }));
-                continue;
-            }
-            if rows.iter().any(|row| row.timestamp.time > future) {
-                decisions.push(None);
-                continue;
-            }
-            let before = stored_value(&self.draft, rows[0].record, &rows[0].key)?;
-            work_bytes += before.as_ref().map_or(0, Bytes::len);
-            let removes_nothing = before.is_none() && rows.iter().any(|row| row.content == Content::Removal);
-            let refusal = self.accept(rows, before, &upload.scope, rules)?.err();
-            self.join_changed()?;
-            // This member may lack the write on which these build.
-            if is_behind && (removes_nothing || refusal.is_some() && !rules.is_read_only) {
-                decisions.push(None);
-                continue;
-            }
-            let slots = rows.iter().map(|row| self.slot(row)).collect::<Result<Vec<_>>>()?;
-            work_bytes += slots.iter().map(Slot::bytes).sum::<usize>();
-            decisions.push(Some(Decision { refusal, slots }));
-        }
-        Ok(Decided { decisions, vector: scope_vector(&self.draft, scope)?, now_ms: self.now_ms })
-    }
+/// Why the rows of a record are not stored.
+enum NotStored {
+    Refused(WriteRefusal),
+    /// The copy cannot be read, which ends the batch.
+    Failed(Error),
+}
 
-    /// Fails unless these are writes of the device to one record of the scope, of which none replaces another one.
-    fn check_place(&self, rows: &[Row], scope: &[u8], writers: &BTreeSet<WriterId>) -> Result<(), String> {
-        let first = rows.first().ok_or("it has no rows")?;
-        let vtable = self.catalog.record(first.record).ok_or("the member does not have its record type")?;
-        if vtable.scope_of(&first.key) != Some(scope) {
-            return Err("its record is not in this scope".to_owned());
-        }
-        let mut slots = BTreeSet::new();
-        for row in rows {
-            if !writers.contains(&row.timestamp.writer) || row.author.is_some() || row.sequence == 0 {
-                return Err("it has the name of another writer".to_owned());
-            }
-            let slot = matches!(row.content, Content::Contribution(_)).then_some(row.timestamp.writer);
-            if (row.record, &row.key) != (first.record, &first.key) || !slots.insert(slot) {
-                return Err("its rows do not belong together".to_owned());
-            }
-        }
-        Ok(())
-    }
-
-    /// Stores the rows of one record, which has the value `before`, unless they are refused.
-    fn accept(&mut self, rows: &[Row], before: Option<Bytes>, scope: &[u8], rules: &UploadRules) -> Checked<()> {
-        let (record, key) = (rows[0].record, &rows[0].key);
-        for row in rows {
-            if let Err(reason) = self.check_content(row, rules.record_bytes_max)? {
-                return Ok(Err(invalid(reason)));
-            }
-        }
-        let stored = self.current(record, key)?;
-        if let Some(refusal) = self.refuse_unread(record, stored.as_ref()) {
-            return Ok(Err(invalid(refusal.into_error(self.catalog).to_string())));
-        }
-        let accepted = match self.changing_rows(rows, stored.as_ref())? {
-            Ok(accepted) if accepted.write.is_some() || !accepted.contributions.is_empty() => accepted,
-            unchanged => return Ok(unchanged.map(drop)),
-        };
-        if rules.is_read_only {
-            return Ok(Err(WriteRefusal::ReadOnly));
-        }
-        let (after, join) = match self.value_after(&accepted, (record, key), stored.as_ref(), before.as_ref())? {
-            Ok(joined) => joined,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        if before.is_none() && after.is_none() {
-            return Ok(Ok(()));
-        }
-        if !self.may_write_key(record, key) || !self.may_change(record, before.as_deref(), after.as_deref()) {
-            return Ok(Err(WriteRefusal::NotAllowed));
-        }
-        let added_bytes: u64 = rows.iter().map(|row| row.bytes() as u64).sum();
-        if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.is_some())
-            && (added_bytes > bytes_max || !self.is_scope_within(scope, bytes_max - added_bytes)?)
-        {
-            return Ok(Err(WriteRefusal::ScopeFull { bytes_max }));
-        }
-        if let Some(row) = accepted.write
-            && let Err(refused) = self.store_as_own(row, stored.as_ref())?
-        {
-            return Ok(Err(invalid(refused.to_string())));
-        }
-        accepted.contributions.into_iter().try_for_each(|row| self.relay(row))?;
-        if let Some(join) = join {
-            self.recent_joins.put(record, key, join);
-            self.unjoined.insert((record, key.clone()));
-        }
-        Ok(Ok(()))
-    }
-
-    /// Fails if a row is too large, or if this program would not show its value as a record with its key.
-    fn check_content(&self, row: &Row, bytes_max: usize) -> Result<Result<(), String>> {
-        let bytes = row.content.value().map_or(0, Bytes::len).max(row.key.len());
-        if bytes > bytes_max {
-            return Ok(Err(format!("it takes {bytes} bytes, and {bytes_max} are allowed")));
-        }
-        let is_merged = self.merged_fields(row.record).is_some();
-        let plain = match &row.content {
-            Content::Removal => return Ok(Ok(())),
-            Content::Contribution(contribution) if is_merged => return Ok(check_size(Some(&contribution.changes))),
-            Content::PlainFields { value, .. } if is_merged => value,
-            Content::Record(value) if !is_merged => value,
-            _ => return Ok(Err("its record type has other merged fields on the member".to_owned())),
-        };
-        if self.needs_other_program(row.record, Some(plain)) {
-            return Ok(Err("the member does not read this version of the record: update the nodes first".to_owned()));
-        }
-        let value = self.with_merged_fields(row.record, plain);
-        let effect = self.effect_of_value(&self.draft, (row.record, &row.key), &row.content, value.clone())?;
-        let is_shown = effect.changes.change.is_some_and(|change| change.after.is_some());
-        Ok(match value.zip(self.catalog.record(row.record)).filter(|_| is_shown) {
-            Some((value, vtable)) => vtable.check_computed_keys(&value),
-            None => Err("its value is not a record with its key".to_owned()),
-        })
-    }
-
-    /// Returns the rows that win against the stored ones.
-    fn changing_rows(&self, rows: &[Row], stored: Option<&CurrentWrite>) -> Checked<Accepted> {
-        let sent = rows.iter().find(|row| !matches!(row.content, Content::Contribution(_)));
-        let write = sent.map(|row| self.winning_write(row, stored)).transpose()?.flatten();
-        let generation = write.as_ref().map_or(stored.and_then(|it| it.generation), |row| row.content.generation());
-        let replaced = stored.map(CurrentWrite::next_generation).unwrap_or_default();
-        // The members have dropped the contributions to that generation.
-        if generation.is_some_and(|generation| generation < replaced && replaced.time <= self.dropped.until) {
-            return Ok(Err(WriteRefusal::Removed));
-        }
-        let mut contributions = Vec::new();
-        for row in rows {
-            let Content::Contribution(contribution) = &row.content else { continue };
-            let known = stored_contribution(&self.draft, row.record, &row.key, row.timestamp.writer)?;
-            if known.is_some_and(|(sequence, _)| sequence >= row.sequence) {
-                continue;
-            }
-            if generation == Some(contribution.generation) {
-                contributions.push(row.clone());
-            } else if sent.is_none_or(|sent| sent.content.generation() == Some(contribution.generation)) {
-                // Otherwise the device has removed the record itself, after this change.
-                return Ok(Err(WriteRefusal::Removed));
-            }
-        }
-        Ok(Ok(Accepted { write, contributions }))
-    }
-
-    /// Returns the write that replaces the stored one: this row at its time, or their combination. `None` if that one stays.
-    fn winning_write(&self, row: &Row, stored: Option<&CurrentWrite>) -> Result<Option<Row>> {
-        let mut row = row.clone();
-        if row.timestamp.time == HybridTime::default() || self.may_be_removed(&row)? {
-            let content = stored.map(|stored| read_content(&self.draft, row.record, &row.key, stored)).transpose()?;
-            // The answer to an earlier upload may have been lost.
-            if content.as_ref() == Some(&row.content) {
-                return Ok(None);
-            }
-            row.timestamp.time = self.next_time(row.record, stored);
-        }
-        // At the same time, the stored write wins.
-        row.timestamp = Timestamp { writer: WriterId(0), ..row.timestamp };
-        let fields = self.separate_fields(row.record).filter(|_| row.content != Content::Removal);
-        row.field_times =
-            row.field_times.zip(fields).map(|(times, fields)| times.within(fields.names, row.timestamp.time));
-        let Some(stored) = stored else { return Ok(Some(row)) };
-        let is_later = row.timestamp.time > stored.timestamp.time;
-        Ok(self.combination(&row, stored)?.or(is_later.then_some(row)))
-    }
-
-    /// Returns the value that the record would have, and its join if it has merged fields.
-    fn value_after(
-        &mut self,
-        accepted: &Accepted,
-        (record, key): (RecordId, &Bytes),
-        stored: Option<&CurrentWrite>,
-        before: Option<&Bytes>,
-    ) -> Checked<(Option<Bytes>, Option<Join>)> {
-        let content = match (&accepted.write, stored) {
-            (Some(row), _) => row.content.clone(),
-            (None, Some(stored)) => read_content(&self.draft, record, key, stored)?,
-            (None, None) => Content::Removal,
-        };
-        let (Content::PlainFields { generation, value }, Some(fields)) = (&content, self.merged_fields(record)) else {
-            let is_valid = accepted.contributions.is_empty();
-            return Ok(if is_valid { Ok((content.value().cloned(), None)) } else { Err(WriteRefusal::Removed) });
-        };
-        let mut join = self.take_join(fields, record, key, *generation)?;
-        for row in &accepted.contributions {
-            let (Content::Contribution(contribution), (writer, sequence)) = (&row.content, row.position()) else {
-                continue;
-            };
-            if !self
-                .change_join(&mut join, (record, key), writer, |join| join.receive(writer, sequence, contribution))?
-            {
-                return Ok(Err(invalid("its changes to the merged fields cannot be read".to_owned())));
-            }
-        }
-        if self.refers_ahead(&mut join, &accepted.contributions)? {
-            return Ok(Err(invalid("it builds on changes to the merged fields that the member lacks".to_owned())));
-        }
-        let after = join.fields.value(value).and_then(|after| check_growth(before, &after).map(|()| after));
-        Ok(after.map(|after| (Some(after), Some(join))).map_err(invalid))
-    }
-
-    /// Returns whether one of these new contributions to a join would change what another user writes later.
-    fn refers_ahead(&self, join: &mut Join, contributions: &[Row]) -> Result<bool> {
-        let Some(Row { record, key, .. }) = contributions.first() else { return Ok(false) };
-        if join.is_folded() {
-            join.unfold(&self.contributions(*record, key)?);
-        }
-        let new: BTreeMap<WriterId, u64> = contributions.iter().map(Row::position).collect();
-        let stored = |writer| Some(stored_contribution(&self.draft, *record, key, writer).ok()??.0);
-        let last = |writer| new.get(&WriterId(writer)).copied().or_else(|| stored(WriterId(writer))).unwrap_or(0);
-        Ok(new.keys().any(|writer| join.fields.refers_ahead(writer.0, &last)))
-    }
-
-    /// Returns what this member has in the place of an uploaded row.
-    fn slot(&self, sent: &Row) -> Result<Slot> {
-        let stored = match sent.content {
-            Content::Contribution(_) => contribution_by(&self.draft, sent.record, &sent.key, sent.timestamp.writer)?,
-            _ => written_row(&self.draft, sent.record, &sent.key)?,
-        };
-        Ok(match stored {
-            Some(stored) if stored == sent.accepted_as(stored.position()) => Slot::Sent(stored.position()),
-            Some(stored) => Slot::Other(stored),
-            None => Slot::Empty,
-        })
+impl From<WriteRefusal> for NotStored {
+    fn from(refusal: WriteRefusal) -> Self {
+        NotStored::Refused(refusal)
     }
 }
 
-fn invalid(reason: String) -> WriteRefusal {
-    WriteRefusal::Invalid { reason: truncate_reason(reason) }
+impl From<Error> for NotStored {
+    fn from(error: Error) -> Self {
+        NotStored::Failed(error)
+    }
+}
+
+/// Decides about the first records of an upload, as many as the limit for its work allows.
+pub(super) fn decide(parts: &mut Parts<'_>, user: &User, upload: &Upload, rules: &UploadRules) -> Result<Decided> {
+    let scope = ScopeId::of(&upload.scope);
+    let writers: BTreeSet<WriterId> = upload.secrets.iter().map(|secret| secret.writer(scope)).collect();
+    let is_behind = !scope_vector(parts.draft.rows(), scope)?.covers_all(&upload.above);
+    let now_ms = parts.draft.now_ms();
+    let future = HybridTime::of_clock(now_ms.saturating_add(AHEAD_MS_MAX));
+    parts.merges.join_changed(&mut parts.draft, parts.writes)?;
+
+    let mut decisions = Vec::new();
+    let mut work_bytes = 0;
+    for rows in &upload.records {
+        if work_bytes >= WORK_BYTES_MAX {
+            break;
+        }
+        if let Err(refusal) = check_place(parts.draft.program().catalog(), rows, &upload.scope, &writers) {
+            // The stored rows may be those of another scope.
+            decisions.push(Some(Decision { refusal: Some(refusal), slots: vec![Slot::Empty; rows.len()] }));
+            continue;
+        }
+        if rows.iter().any(|row| row.timestamp.time > future) {
+            decisions.push(None);
+            continue;
+        }
+
+        let before = stored_value(parts.draft.rows(), rows[0].record, &rows[0].key)?;
+        work_bytes += before.as_ref().map_or(0, Bytes::len);
+        let removes_nothing = before.is_none() && rows.iter().any(|row| row.content == Content::Removal);
+        let refusal = match accept(parts, user, rows, before, &upload.scope, rules) {
+            Ok(()) => None,
+            Err(NotStored::Refused(refusal)) => Some(refusal),
+            Err(NotStored::Failed(error)) => return Err(error),
+        };
+        parts.merges.join_changed(&mut parts.draft, parts.writes)?;
+
+        // This member may lack the write on which these build.
+        if is_behind && (removes_nothing || refusal.is_some() && !rules.is_read_only) {
+            decisions.push(None);
+            continue;
+        }
+
+        let slots = rows.iter().map(|row| slot(parts.draft.rows(), row)).collect::<Result<Vec<_>>>()?;
+        work_bytes += slots.iter().map(Slot::bytes).sum::<usize>();
+        decisions.push(Some(Decision { refusal, slots }));
+    }
+    Ok(Decided { decisions, vector: scope_vector(parts.draft.rows(), scope)?, now_ms })
+}
+
+/// Fails unless these are writes of the device to one record of the scope, of which none replaces another one.
+fn check_place(
+    catalog: &Catalog,
+    rows: &[Row],
+    scope: &[u8],
+    writers: &BTreeSet<WriterId>,
+) -> Result<(), WriteRefusal> {
+    let first = rows.first().ok_or_else(|| invalid("it has no rows"))?;
+    let vtable = catalog.record(first.record).ok_or_else(|| invalid("the member does not have its record type"))?;
+    if vtable.scope_of(&first.key) != Some(scope) {
+        return Err(invalid("its record is not in this scope"));
+    }
+
+    let mut slots = BTreeSet::new();
+    for row in rows {
+        if !writers.contains(&row.timestamp.writer) || row.author.is_some() || row.sequence == 0 {
+            return Err(invalid("it has the name of another writer"));
+        }
+        let slot = matches!(row.content, Content::Contribution(_)).then_some(row.timestamp.writer);
+        if (row.record, &row.key) != (first.record, &first.key) || !slots.insert(slot) {
+            return Err(invalid("its rows do not belong together"));
+        }
+    }
+    Ok(())
+}
+
+/// Stores the rows of one record, which has the value `before`, unless they are refused.
+fn accept(
+    parts: &mut Parts<'_>,
+    user: &User,
+    rows: &[Row],
+    before: Option<Bytes>,
+    scope: &[u8],
+    rules: &UploadRules,
+) -> Result<(), NotStored> {
+    let Row { record, ref key, .. } = rows[0];
+    let program = parts.draft.program();
+    for row in rows {
+        check_content(&parts.draft, row, rules.record_bytes_max)?;
+    }
+    let stored = parts.draft.current(record, key)?;
+    if let Some(refusal) = refuse_unread(program, record, stored.as_ref()) {
+        return Err(invalid(refusal.into_error(program.catalog())).into());
+    }
+
+    let accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref())?;
+    if accepted.write.is_none() && accepted.contributions.is_empty() {
+        return Ok(());
+    }
+    if rules.is_read_only {
+        return Err(WriteRefusal::ReadOnly.into());
+    }
+
+    let after = preview(parts, &accepted, record, key, stored.as_ref(), before.as_ref())?;
+    if before.is_none() && after.value.is_none() {
+        return Ok(());
+    }
+    if !user.may_write_key(record, key) || !user.may_change(record, before.as_deref(), after.value.as_deref()) {
+        return Err(WriteRefusal::NotAllowed.into());
+    }
+
+    if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some()) {
+        let added_bytes: u64 = rows.iter().map(|row| row.bytes() as u64).sum();
+        let scopes = parts.writes.scopes_mut();
+        if added_bytes > bytes_max || !scopes.is_within(&parts.draft, scope, bytes_max - added_bytes)? {
+            return Err(WriteRefusal::ScopeFull { bytes_max }.into());
+        }
+    }
+
+    if let Some(row) = accepted.write
+        && let RowOutcome::Refused(refused) = store_as_own(parts, row, stored.as_ref())?
+    {
+        return Err(invalid(refused).into());
+    }
+    for row in accepted.contributions {
+        parts.own.relay(&mut parts.draft, parts.writes, row)?;
+    }
+    if let Some(join) = after.join {
+        parts.merges.put_join(record, key, join);
+        parts.merges.join_later(record, key);
+    }
+    Ok(())
+}
+
+/// Fails if a row is too large, or if this program would not show its value as a record with its key.
+fn check_content(draft: &CopyDraft<'_>, row: &Row, bytes_max: usize) -> Result<(), NotStored> {
+    let bytes = row.content.value().map_or(0, Bytes::len).max(row.key.len());
+    if bytes > bytes_max {
+        return Err(invalid(format!("it takes {bytes} bytes, and {bytes_max} are allowed")).into());
+    }
+
+    let program = draft.program();
+    let is_merged = program.merged_fields(row.record).is_some();
+    let plain = match &row.content {
+        Content::Removal => return Ok(()),
+        Content::Contribution(contribution) if is_merged => {
+            return Ok(check_size(Some(&contribution.changes)).map_err(invalid)?);
+        }
+        Content::PlainFields { value, .. } if is_merged => value,
+        Content::Record(value) if !is_merged => value,
+        _ => return Err(invalid("its record type has other merged fields on the member").into()),
+    };
+    if program.needs_other_program(row.record, Some(plain)) {
+        return Err(invalid("the member does not read this version of the record: update the nodes first").into());
+    }
+
+    let value = program.with_merged_fields(row.record, plain);
+    let effect = Effect::of_value(draft, draft.rows(), row.record, &row.key, &row.content, value.clone())?;
+    match value.zip(program.catalog().record(row.record)).filter(|_| effect.shows_record()) {
+        Some((value, vtable)) => Ok(vtable.check_computed_keys(&value).map_err(invalid)?),
+        None => Err(invalid("its value is not a record with its key").into()),
+    }
+}
+
+/// Returns the rows that win against the stored ones.
+fn changing_rows(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    rows: &[Row],
+    stored: Option<&CurrentWrite>,
+) -> Result<Accepted, NotStored> {
+    let sent = rows.iter().find(|row| !matches!(row.content, Content::Contribution(_)));
+    let write = sent.map(|row| winning_write(draft, writes, row, stored)).transpose()?.flatten();
+
+    let generation = write.as_ref().map_or(stored.and_then(|stored| stored.generation), |row| row.content.generation());
+    let replaced = stored.map(CurrentWrite::next_generation).unwrap_or_default();
+    // The members have dropped the contributions to that generation.
+    if generation.is_some_and(|generation| generation < replaced && replaced.time <= writes.dropped().until) {
+        return Err(WriteRefusal::Removed.into());
+    }
+
+    let mut contributions = Vec::new();
+    for row in rows {
+        let Content::Contribution(contribution) = &row.content else { continue };
+        let known = stored_contribution(draft.rows(), row.record, &row.key, row.timestamp.writer)?;
+        if known.is_some_and(|(sequence, _)| sequence >= row.sequence) {
+            continue;
+        }
+
+        if generation == Some(contribution.generation) {
+            contributions.push(row.clone());
+        } else if sent.is_none_or(|sent| sent.content.generation() == Some(contribution.generation)) {
+            // Otherwise the device has removed the record itself, after this change.
+            return Err(WriteRefusal::Removed.into());
+        }
+    }
+    Ok(Accepted { write, contributions })
+}
+
+/// Returns the write that replaces the stored one: this row at its time, or their combination. `None` if that one stays.
+fn winning_write(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    row: &Row,
+    stored: Option<&CurrentWrite>,
+) -> Result<Option<Row>> {
+    let mut row = row.clone();
+    if row.timestamp.time == HybridTime::default() || writes.may_be_removed(draft, &row)? {
+        let content = stored.map(|stored| read_content(draft.rows(), row.record, &row.key, stored)).transpose()?;
+        // The answer to an earlier upload may have been lost.
+        if content.as_ref() == Some(&row.content) {
+            return Ok(None);
+        }
+        row.timestamp.time = next_time(draft, writes, row.record, stored);
+    }
+
+    // At the same time, the stored write wins.
+    row.timestamp.writer = WriterId(0);
+    let fields = draft.program().separate_fields(row.record).filter(|_| row.content != Content::Removal);
+    row.field_times = row.field_times.zip(fields).map(|(times, fields)| times.within(fields.names, row.timestamp.time));
+
+    let Some(stored) = stored else { return Ok(Some(row)) };
+    let is_later = row.timestamp.time > stored.timestamp.time;
+    Ok(combination(draft, writes.dropped(), &row, stored)?.or(is_later.then_some(row)))
+}
+
+/// Joins the accepted rows with the stored ones, in memory.
+fn preview(
+    parts: &mut Parts<'_>,
+    accepted: &Accepted,
+    record: RecordId,
+    key: &Bytes,
+    stored: Option<&CurrentWrite>,
+    before: Option<&Bytes>,
+) -> Result<Preview, NotStored> {
+    let Parts { draft, writes, merges, .. } = parts;
+    let content = match (&accepted.write, stored) {
+        (Some(row), _) => row.content.clone(),
+        (None, Some(stored)) => read_content(draft.rows(), record, key, stored)?,
+        (None, None) => Content::Removal,
+    };
+    let fields = draft.program().merged_fields(record);
+    let (Content::PlainFields { generation, value }, Some(fields)) = (&content, fields) else {
+        if !accepted.contributions.is_empty() {
+            return Err(WriteRefusal::Removed.into());
+        }
+        return Ok(Preview { value: content.value().cloned(), join: None });
+    };
+
+    let mut join = merges.take_join(draft, writes.folds(), fields, record, key, *generation)?;
+    for row in &accepted.contributions {
+        let Content::Contribution(contribution) = &row.content else { continue };
+        let (writer, sequence) = row.position();
+        if !join.change(draft.rows(), record, key, writer, |join| join.receive(writer, sequence, contribution))? {
+            return Err(invalid("its changes to the merged fields cannot be read").into());
+        }
+    }
+    if refers_ahead(draft.rows(), &mut join, &accepted.contributions)? {
+        return Err(invalid("it builds on changes to the merged fields that the member lacks").into());
+    }
+
+    let after = join.fields.value(value).map_err(invalid)?;
+    check_growth(before, &after).map_err(invalid)?;
+    Ok(Preview { value: Some(after), join: Some(join) })
+}
+
+/// Returns whether one of these new contributions to a join would change what another user writes later.
+fn refers_ahead(rows: &dyn Rows, join: &mut Join, contributions: &[Row]) -> Result<bool> {
+    let Some(Row { record, key, .. }) = contributions.first() else { return Ok(false) };
+    if join.is_folded() {
+        join.unfold(&contributions_to(rows, *record, key)?);
+    }
+
+    let new: BTreeMap<WriterId, u64> = contributions.iter().map(Row::position).collect();
+    let stored = |writer| Some(stored_contribution(rows, *record, key, writer).ok()??.0);
+    let last = |writer| new.get(&WriterId(writer)).copied().or_else(|| stored(WriterId(writer))).unwrap_or(0);
+    Ok(new.keys().any(|writer| join.fields.refers_ahead(writer.0, &last)))
+}
+
+/// Returns what this member has in the place of an uploaded row.
+fn slot(rows: &dyn Rows, sent: &Row) -> Result<Slot> {
+    let stored = match sent.content {
+        Content::Contribution(_) => contribution_by(rows, sent.record, &sent.key, sent.timestamp.writer)?,
+        _ => written_row(rows, sent.record, &sent.key)?,
+    };
+    Ok(match stored {
+        Some(stored) if stored == sent.accepted_as(stored.position()) => Slot::Sent(stored.position()),
+        Some(stored) => Slot::Other(stored),
+        None => Slot::Empty,
+    })
+}
+
+fn invalid(reason: impl ToString) -> WriteRefusal {
+    WriteRefusal::Invalid { reason: truncate_reason(reason.to_string()) }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::message::{Answer, Known, Request, Standing};
 use super::{Decision, ScopeId, Slot, Upload, WriterSecret};
 use crate::cluster::client_message::{self, Hello, ServerError, Welcome};
-use crate::eventual::local_copy::{CopyRole, LocalCopy};
+use crate::eventual::local_copy::{CopyRole, LocalCopy, RowOutcome};
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, Vector, WriterId};
 use crate::network::{Channel, Network, NetworkEvent};
 use crate::schema::merge::{self, JoinedFields, OwnWrite};
@@ -285,7 +285,7 @@ fn a_member_that_repeats_a_write_for_its_scope_does_not_beat_the_next_one() -> R
             let timestamp = Timestamp { time: HybridTime(first.0 + sequence), writer };
             let row =
                 Row::new(RecordId::named(Tally::NAME), written.key().to_bytes().into(), timestamp, sequence, content);
-            assert_eq!(batch.merge(&row)?, Ok(true));
+            assert_eq!(batch.merge(&row)?, RowOutcome::Stored);
         }
         let repeated = batch.install()?.pop().expect("the member has repeated the writes");
         assert!(repeated.timestamp.writer > writer && repeated.timestamp.time.0 == first.0 + 20, "{repeated:?}");

@@ -10,7 +10,7 @@ use super::merged::{new_post, shown};
 use super::{Node, RECORD_BYTES_MAX, Tag, fetch, open, put, remove};
 use crate::command::Write;
 use crate::error::Result;
-use crate::eventual::local_copy::{LocalCopy, load_unread};
+use crate::eventual::local_copy::{LocalCopy, PushOutcome, load_unread};
 use crate::eventual::row::Row;
 use crate::machine::RoundSource;
 use crate::schema::{Catalog, Record, RecordId};
@@ -61,7 +61,7 @@ fn a_restored_copy_has_all_rows_and_continues_the_exchange() -> Result<()> {
     nodes[0].drop_tombstones()?;
     nodes[0].write(&remove(2))?;
     nodes[0].put(&new_post("post", 3))?;
-    assert_eq!(nodes[0].receive(&write_tag()?)?, Ok(true));
+    assert_eq!(nodes[0].receive(&write_tag()?)?, PushOutcome::Stored);
     let spaces: BTreeSet<u8> = nodes[0].rows().keys().map(|key| key[0]).collect();
     // Records, indexes, changes, versions, and all rows of `layout`.
     assert_eq!(Vec::from_iter(spaces), [1, 2, 5, 7, 9, 0x0a, 0x0b, 0x0c, 0x0d, 0x0e, 0x10, 0x1b]);

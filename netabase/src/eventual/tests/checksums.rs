@@ -51,9 +51,9 @@ fn a_lost_record_is_not_sent_as_a_removal() -> Result<()> {
 #[test]
 fn a_join_does_not_hide_damaged_plain_fields() -> Result<()> {
     let [mut node, mut other] = [0, 0].map(Node::new);
-    other.receive(&node.put(&new_post("text", 1))?)?.expect("valid rows");
+    other.receive_valid(&node.put(&new_post("text", 1))?)?;
     flip(&mut node, RECORDS, |value| value.windows(4).position(|bytes| bytes == b"text").expect("the text"))?;
-    node.receive(&other.update(|post| post.likes.add(1))?)?.expect("valid rows");
+    node.receive_valid(&other.update(|post| post.likes.add(1))?)?;
     assert!(is_refused(&node));
     Ok(())
 }

@@ -3,6 +3,7 @@
 use super::merged::{self, exchange, new_post, shown};
 use super::{Node, Note, put, remove};
 use crate::error::Result;
+use crate::eventual::local_copy::PushOutcome;
 use crate::eventual::message::{Page, SessionStart};
 use crate::eventual::row::{DroppedTombstones, HybridTime, Row, Timestamp};
 
@@ -72,7 +73,7 @@ fn a_write_fails_if_there_is_no_later_time() -> Result<()> {
     let row = Node::new(0).write(&put(1, "last"))?.remove(0);
     let last = Row { timestamp: Timestamp { time: HybridTime::MAX, ..row.timestamp }, ..row };
     let mut node = Node::new(0);
-    assert_eq!(node.receive(&[last])?, Ok(true));
+    assert_eq!(node.receive(&[last])?, PushOutcome::Stored);
     for write in [put(1, "lost"), remove(1)] {
         assert!(node.apply(|batch| batch.write(&write))?.0.is_err());
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Node, fetch};
 use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
-use crate::eventual::local_copy::{RefusedRow, page};
+use crate::eventual::local_copy::{PushOutcome, RefusedRow, page};
 use crate::eventual::row::{Content, Contribution, Row, Timestamp, Vector, WriterId};
 use crate::schema::merge::{self, JoinedFields, OwnWrite};
 use crate::schema::{Catalog, Counter, Key, Record, RecordId, Set};
@@ -153,7 +153,7 @@ fn contributions_do_not_outlive_a_removed_record() -> Result<()> {
     assert_eq!((nodes[0].shown(), nodes[1].shown()), (shown("again", 1), shown("again", 1)));
     let mut third = Node::new(0);
     third.fetch(&nodes[0], usize::MAX)?;
-    third.receive(&late)?.expect("the row is valid");
+    third.receive_valid(&late)?;
     assert_eq!(third.shown(), shown("again", 1));
     Ok(())
 }
@@ -175,12 +175,12 @@ fn a_contribution_may_arrive_before_its_record() -> Result<()> {
     let (mut one, mut other) = (Node::new(0), Node::new(0));
     let rows = one.put(&new_post("first", 5))?;
     let [contribution, _] = &rows[..] else { panic!("{rows:?}") };
-    assert_eq!(other.receive(std::slice::from_ref(contribution))?, Ok(true));
+    assert_eq!(other.receive(std::slice::from_ref(contribution))?, PushOutcome::Stored);
     assert_eq!(other.post(), None);
     let mut third = Node::new(0);
     third.fetch(&other, usize::MAX)?;
     for node in [&mut other, &mut third] {
-        assert_eq!(node.receive(&rows)?, Ok(true));
+        assert_eq!(node.receive(&rows)?, PushOutcome::Stored);
         assert_eq!(node.shown(), shown("first", 5));
     }
     Ok(())
@@ -208,7 +208,7 @@ fn invalid_contributions_are_passed_on_but_do_not_count() -> Result<()> {
         let timestamp = Timestamp { writer: WriterId(writer), ..Timestamp::default() };
         let content = Content::Contribution(Contribution { generation: *generation, changes });
         let row = Row { timestamp, sequence: 1, content, ..contribution.clone() };
-        assert_eq!(one.receive(std::slice::from_ref(&row))?, Ok(true));
+        assert_eq!(one.receive(std::slice::from_ref(&row))?, PushOutcome::Stored);
     }
     one.update(|post| post.likes.add(1))?;
     other.fetch(&one, usize::MAX)?;
@@ -233,7 +233,7 @@ fn rows_for_other_merged_fields_are_passed_on_and_can_be_replaced() -> Result<()
         Row { record: note, sequence: 1, ..plain.clone() },
     ] {
         let mut nodes = [0, 0].map(Node::new);
-        assert_eq!(nodes[0].receive(std::slice::from_ref(&wrong))?, Ok(true));
+        assert_eq!(nodes[0].receive(std::slice::from_ref(&wrong))?, PushOutcome::Stored);
         exchange(&mut nodes)?;
         assert_eq!(all_rows(&nodes[1])?, [wrong]);
         assert_eq!((nodes[1].post(), nodes[1].notes()), (None, vec![]));
@@ -274,7 +274,7 @@ fn a_contribution_that_is_too_large_is_refused() -> Result<()> {
     let content = Content::Contribution(Contribution { changes, ..valid.clone() });
     for record in [record(), RecordId::named("unknown")] {
         let refused = Node::new(0).receive(&[Row { record, content: content.clone(), ..rows[0].clone() }])?;
-        assert!(matches!(refused, Err(RefusedRow::Invalid(_))), "{refused:?}");
+        assert!(matches!(refused, PushOutcome::Refused(RefusedRow::Invalid(_))), "{refused:?}");
     }
     Ok(())
 }
@@ -327,7 +327,7 @@ fn run(seed: u64) -> Result<()> {
             10 if !pushes.is_empty() => drop(pushes.swap_remove(random.index(pushes.len()))),
             11..14 if !pushes.is_empty() => {
                 let (to, rows) = pushes.swap_remove(random.index(pushes.len()));
-                nodes[to].receive(&rows)?.expect("the rows are valid");
+                nodes[to].receive_valid(&rows)?;
             }
             _ => fetch(&mut nodes, (index + 1 + random.index(2)) % 3, index, random.index(6))?,
         }
@@ -379,7 +379,7 @@ fn a_record_is_joined_once_per_batch() -> Result<()> {
     assert_eq!(rows.len(), WRITERS + 1, "a contribution of each writer, and the plain fields");
     // The record exists before most contributions arrive.
     rows.sort_by_key(|row| row.timestamp.writer != first);
-    other.receive(&rows)?.expect("the rows are valid");
+    other.receive_valid(&rows)?;
     assert_eq!(other.shown(), shown("first", WRITERS as i64));
     let view = other.copy.durable_view();
     let Changes::Page { changes, .. } = view.changes(ChangePosition::start_of(1), usize::MAX)? else {

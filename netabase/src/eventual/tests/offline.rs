@@ -164,7 +164,7 @@ fn run(seed: u64) -> Result<()> {
             14 => node.drop_tombstones()?,
             15..18 if !pushes.is_empty() => {
                 let (to, rows) = pushes.swap_remove(random.index(pushes.len()));
-                nodes[to].receive(&rows)?.expect("the rows are valid");
+                nodes[to].receive_valid(&rows)?;
             }
             18 if random.index(3) == 0 => {
                 let [auditor, other] = nodes.get_disjoint_mut([device, other]).expect("two nodes");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Node, Note, RECORD_BYTES_MAX, catalog, fetch, open, put, remove};
 use crate::command::Write;
 use crate::error::Result;
-use crate::eventual::local_copy::{LocalCopy, load_vector, lose_records, page};
+use crate::eventual::local_copy::{LocalCopy, PushOutcome, load_vector, lose_records, page};
 use crate::eventual::message::WriteRange;
 use crate::eventual::row::WriterId;
 use crate::storage::{Engine, MemoryEngine};
@@ -138,9 +138,9 @@ fn a_push_brings_no_record_back_after_its_tombstone_was_dropped() -> Result<()> 
     let late = nodes[2].write(&put(1, "late"))?;
     fetch(&mut nodes, 2, 1, usize::MAX)?;
     let removal = nodes[1].write(&remove(1))?;
-    assert_eq!(nodes[0].receive(&removal)?, Ok(true));
+    assert_eq!(nodes[0].receive(&removal)?, PushOutcome::Stored);
     nodes[0].drop_tombstones()?;
-    assert_eq!(nodes[0].receive(&late)?, Ok(false), "the node must fetch");
+    assert_eq!(nodes[0].receive(&late)?, PushOutcome::NeedsFetch, "the node must fetch");
     assert_eq!(nodes[0].texts(), texts(&[(2, "first"), (3, "first"), (4, "first")]));
     Ok(())
 }
@@ -210,7 +210,7 @@ fn a_late_push_during_a_session_brings_no_record_back() -> Result<()> {
     nodes[0].drop_tombstones()?;
     let [one, _, third] = &mut nodes;
     third.fetch_and(one, usize::MAX, |third, _| {
-        assert_eq!(third.receive(&late)?, Ok(true));
+        assert_eq!(third.receive(&late)?, PushOutcome::Stored);
         Ok(())
     })?;
     assert_eq!(third.texts(), texts(&[(2, "first"), (3, "first")]));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Node, Note, RECORD_BYTES_MAX, catalog, fetch, merged, put, record, remove};
 use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
-use crate::eventual::local_copy::{LocalCopy, RefusedRow, load_unread, page};
+use crate::eventual::local_copy::{LocalCopy, PushOutcome, RefusedRow, load_unread, page};
 use crate::eventual::row::{Content, Row, Vector, WriterId};
 use crate::eventual::{layout, stuck_records};
 use crate::machine::verify;
@@ -136,7 +136,7 @@ fn an_old_program_passes_on_what_it_cannot_read() -> Result<()> {
     for program in [Program::Other, Program::V1] {
         let mut nodes = [Node::of(Program::V2)?, Node::of(program)?, Node::of(Program::V2)?];
         let rows = nodes[0].write(&put_v2(1, "one")?)?;
-        assert_eq!(nodes[1].receive(&rows)?, Ok(true));
+        assert_eq!(nodes[1].receive(&rows)?, PushOutcome::Stored);
         nodes[0].write(&put_v2(2, "two")?)?;
         nodes[0].write(&put_v2(3, "removed")?)?;
         nodes[0].write(&remove(3))?;
@@ -168,7 +168,7 @@ fn an_old_record_stays_readable_for_old_programs() -> Result<()> {
     assert_same_content(&nodes);
     // Members of a cluster write the version that all members can read.
     let rows = nodes[1].write(&put(2, "also old"))?;
-    assert_eq!(nodes[2].receive(&rows)?, Ok(true));
+    assert_eq!(nodes[2].receive(&rows)?, PushOutcome::Stored);
     assert_eq!((nodes[1].notes_v2()?.len(), nodes[2].notes().len()), (2, 2));
     Ok(())
 }
@@ -246,7 +246,10 @@ fn large_records_are_refused_also_if_they_cannot_be_read() -> Result<()> {
     let large_key = Row { key: vec![9; RECORD_BYTES_MAX + 1].into(), ..row.clone() };
     for large in [large, large_key] {
         let refused = Node::of(Program::V1)?.receive(&[large])?;
-        assert_eq!(refused, Err(RefusedRow::TooLarge { bytes: RECORD_BYTES_MAX + 1, bytes_max: RECORD_BYTES_MAX }));
+        assert_eq!(
+            refused,
+            PushOutcome::Refused(RefusedRow::TooLarge { bytes: RECORD_BYTES_MAX + 1, bytes_max: RECORD_BYTES_MAX })
+        );
     }
     Ok(())
 }
@@ -258,7 +261,7 @@ fn a_damaged_value_is_passed_on_but_can_be_replaced() -> Result<()> {
     let other_key = Row { key: 2_u64.to_bytes().into(), ..valid.clone() };
     for damaged in [Row { content: Content::Record(vec![2, 255].into()), ..valid.clone() }, other_key] {
         let mut nodes = [Node::of(Program::V2)?, Node::of(Program::V2)?];
-        assert_eq!(nodes[0].receive(std::slice::from_ref(&damaged))?, Ok(true));
+        assert_eq!(nodes[0].receive(std::slice::from_ref(&damaged))?, PushOutcome::Stored);
         sync(&mut nodes)?;
         assert_eq!((nodes[1].notes_v2()?, nodes[1].all_rows()?), (vec![], vec![damaged.clone()]));
         let write = if damaged.key == valid.key { put_v2(1, "replaced")? } else { remove(2) };
@@ -333,7 +336,7 @@ fn run(seed: u64) -> Result<()> {
             }
             5..8 if !pushes.is_empty() => {
                 let (to, rows) = pushes.swap_remove(random.index(pushes.len()));
-                nodes[to].receive(&rows)?.expect("the rows are valid");
+                nodes[to].receive_valid(&rows)?;
             }
             8 => {
                 programs[node] = [Program::Other, Program::V1, Program::V2][random.index(3)];
@@ -394,7 +397,7 @@ fn interrupt_conversions(to: Program) -> Result<()> {
         let program = [Program::Other, Program::V1, Program::V2][changes as usize % 3];
         let mut node = open(&disk, program)?;
         verify(&node.copy.durable_view(), &program.catalog()?)?;
-        assert_eq!(node.receive(&other.write(&remove(0))?)?, Ok(true));
+        assert_eq!(node.receive(&other.write(&remove(0))?)?, PushOutcome::Stored);
         drop(node);
         let node = open(&disk, Program::V2)?;
         assert_eq!(node.ids_by_bytes(3)?, [1, 2, 3], "after {changes} changes of the start with {to:?}");

@@ -4,12 +4,13 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::Subscription;
+use super::subscription::Subscription;
 use super::unsent::unsent_rows;
 use crate::cluster::WriteRefusal;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::local_copy::Batch;
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
 use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::Refused;
@@ -26,39 +27,45 @@ pub(in crate::eventual) fn refused_after(rows: &dyn Rows, id: u64) -> Result<imp
     Ok(rows.scan(Bound::Excluded(&after), Bound::Included(&last), false)?.map(decode))
 }
 
-impl Batch<'_> {
-    /// Keeps a record as it is now for the app, before its unsent writes are undone. Returns the size of its value.
-    pub(super) fn hand_over(&mut self, record: RecordId, key: &Bytes, reason: WriteRefusal) -> Result<usize> {
-        self.join_changed()?;
-        let (first, last) = (layout::refused_key(self.next_round() * IDS_PER_ROUND), layout::refused_key(u64::MAX));
-        let last = self.draft.scan(Bound::Included(&first), Bound::Included(&last), true)?.next().transpose()?;
-        let id = last.and_then(|(row_key, _)| layout::split_number_value(&row_key[1..]));
-        let id = id.map_or(self.next_round() * IDS_PER_ROUND, |last| last + 1);
-        let value = stored_value(&self.draft, record, key)?;
-        let row = codec::encode(&Refused { id, record, key: key.clone(), value, reason }).map_err(|_| damaged())?;
-        let bytes = row.len();
-        self.set_row(layout::refused_key(id), Some(row.into()));
-        Ok(bytes)
-    }
+/// Keeps a record as it is now for the app, before its unsent writes are undone. Returns the size of its value.
+pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, reason: WriteRefusal) -> Result<usize> {
+    let Parts { draft, writes, merges, .. } = parts;
+    merges.join_changed(draft, writes)?;
 
-    /// Hands the unsent contributions to a record to the app if this row, which is stored next, ends their generation. Afterwards
-    /// they could not be shown. They stay unsent: the answer of a member restores the contributions that they have replaced.
-    pub(super) fn hand_over_if_hidden(&mut self, subscription: &mut Subscription, row: &Row) -> Result<()> {
-        let shown = self.current(row.record, &row.key)?.and_then(|write| write.generation);
-        let Some(ended) = shown.filter(|it| row.author.is_none() && Some(*it) != row.content.generation()) else {
-            return Ok(());
-        };
-        let mut unsent =
-            unsent_rows(&self.draft, row.record, &row.key, &subscription.writers_of(&subscription.secrets))?;
-        unsent.retain(|unsent| matches!(&unsent.content, Content::Contribution(it) if it.generation == ended));
-        if unsent.iter().any(|unsent| !subscription.handed_over.contains(&unsent.position())) {
-            subscription.handed_over.extend(unsent.iter().map(Row::position));
-            self.hand_over(row.record, &row.key, WriteRefusal::Removed)?;
-        }
-        Ok(())
-    }
+    let id = next_id(draft)?;
+    let value = stored_value(draft.rows(), record, key)?;
+    let row = codec::encode(&Refused { id, record, key: key.clone(), value, reason }).map_err(|_| damaged())?;
+    let bytes = row.len();
+    draft.set_row(layout::refused_key(id), Some(row.into()));
+    Ok(bytes)
+}
 
-    pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {
-        self.set_row(layout::refused_key(id), None);
+fn next_id(draft: &CopyDraft<'_>) -> Result<u64> {
+    let first_id = draft.round() * IDS_PER_ROUND;
+    let start = layout::refused_key(first_id);
+    let end = layout::refused_key(u64::MAX);
+
+    let last = draft.rows().scan(Bound::Included(&start), Bound::Included(&end), true)?.next().transpose()?;
+    let last_id = last.and_then(|(row_key, _)| layout::split_number_value(&row_key[1..]));
+    Ok(last_id.map_or(first_id, |last_id| last_id + 1))
+}
+
+/// Hands the unsent contributions to a record to the app if this row, which is stored next, ends their generation. Afterwards
+/// they could not be shown. They stay unsent: the answer of a member restores the contributions that they have replaced.
+pub(super) fn hand_over_if_hidden(parts: &mut Parts<'_>, subscription: &mut Subscription, row: &Row) -> Result<()> {
+    let shown = parts.draft.current(row.record, &row.key)?.and_then(|write| write.generation);
+    let Some(ended) = shown.filter(|_| row.author.is_none() && shown != row.content.generation()) else {
+        return Ok(());
+    };
+
+    let own = subscription.writers_of(&subscription.secrets);
+    let mut unsent = unsent_rows(parts.draft.rows(), row.record, &row.key, &own)?;
+    unsent
+        .retain(|row| matches!(&row.content, Content::Contribution(contribution) if contribution.generation == ended));
+
+    if unsent.iter().any(|unsent| !subscription.handed_over.contains(&unsent.position())) {
+        subscription.handed_over.extend(unsent.iter().map(Row::position));
+        hand_over(parts, row.record, &row.key, WriteRefusal::Removed)?;
     }
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! The scopes to which a device subscribes.
+//! The stored row of a scope to which a device subscribes.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::layout;
+use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::scope_pages::sequences;
+use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::{StoredWrite, damaged, writes_from};
-use crate::eventual::local_copy::{Batch, CopyRole};
 use crate::eventual::row::{CurrentWrite, Row, Vector, WritePosition, WriterId};
 use crate::eventual::scopes::{ScopeId, WriterSecret};
 use crate::schema::codec;
@@ -77,98 +78,73 @@ impl Subscription {
         let writes = self.writers_of(&self.secrets).into_iter().map(|writer| writes_from(rows, (writer, 0)));
         Ok(writes.collect::<Result<Vec<_>>>()?.into_iter().flatten())
     }
-}
 
-impl Batch<'_> {
-    pub(super) fn subscription(&self, scope: ScopeId) -> Result<Option<Subscription>> {
-        Subscription::load(&self.draft, scope)
-    }
-
-    /// Stores a changed subscription. One that the app has ended is cleared when it has no unsent writes, and then removed.
-    pub(super) fn store_subscription(&mut self, mut subscription: Subscription) -> Result<()> {
-        let is_over = subscription.is_leaving && subscription.unsent(&self.draft)?.next().is_none();
-        if is_over {
-            self.begin_clearing(&mut subscription);
-        }
-        let is_kept = !is_over || subscription.is_clearing();
-        if !is_kept || self.subscription(subscription.id())?.as_ref() != Some(&subscription) {
-            let row = is_kept.then(|| codec::encode(&subscription).map_err(|_| damaged())).transpose()?;
-            self.set_row(layout::subscription_key(subscription.id()), row.map(Bytes::from));
+    /// Writes the row, if it has changed.
+    pub(super) fn save(&self, draft: &mut CopyDraft<'_>) -> Result<()> {
+        if Subscription::load(draft.rows(), self.id())?.as_ref() != Some(self) {
+            let row = codec::encode(self).map_err(|_| damaged())?;
+            draft.set_row(layout::subscription_key(self.id()), Some(row.into()));
         }
         Ok(())
     }
+}
 
-    /// Returns `false` if the scope is new, and the device has `scopes_max` others.
-    pub(in crate::eventual) fn subscribe(&mut self, scope: Bytes, scopes_max: usize) -> Result<bool> {
-        let known = self.subscription(ScopeId::of(&scope))?;
-        if known.is_none() && self.draft.scan_prefix(&layout::subscription_prefix())?.count() >= scopes_max {
-            return Ok(false);
-        }
-        self.store_subscription(Subscription { scope, is_leaving: false, ..known.unwrap_or_default() }).map(|()| true)
-    }
+/// Returns the error of a write that this copy cannot make, because it is a device without the scope.
+pub(in crate::eventual::local_copy) fn scope_error(
+    draft: &CopyDraft<'_>,
+    role: CopyRole,
+    write: &Write,
+) -> Result<Option<Error>> {
+    let program = draft.program();
+    let key = (role == CopyRole::Device).then(|| program.key_of(write)).flatten();
+    let Some(scope) = key.and_then(|key| program.scope_of(write.record(), &key)) else { return Ok(None) };
 
-    pub(in crate::eventual) fn unsubscribe(&mut self, scope: ScopeId) -> Result<()> {
-        let Some(known) = self.subscription(scope)? else { return Ok(()) };
-        self.store_subscription(Subscription { is_leaving: true, ..known })?;
-        self.clear_step()
-    }
+    let name = program.catalog().record(write.record()).map_or("?", |vtable| vtable.name);
+    Ok(match Subscription::load(draft.rows(), scope)?.filter(|subscription| !subscription.is_leaving) {
+        Some(subscription) if subscription.is_denied => Some(Error::NotAuthorized {
+            reason: format!("the rules of the cluster deny this user the scope of this `{name}`"),
+        }),
+        Some(_) => None,
+        None => Some(Error::InvalidCall {
+            call: "write",
+            reason: format!("this device does not store the scope of this `{name}`: call `subscribe` first"),
+        }),
+    })
+}
 
-    /// Records that the members deny a scope, or allow it again.
-    pub(in crate::eventual) fn set_denied(&mut self, scope: ScopeId, is_denied: bool) -> Result<()> {
-        let Some(mut subscription) = self.subscription(scope)? else { return Ok(()) };
-        if is_denied {
-            self.begin_clearing(&mut subscription);
-        }
-        self.store_subscription(Subscription { is_denied, ..subscription })?;
-        self.clear_step()
-    }
-
-    /// Returns the error of a write that this copy cannot make, because it is a device without the scope.
-    pub(in crate::eventual) fn scope_error(&self, write: &Write) -> Result<Option<Error>> {
-        let key = (self.scopes.role() == CopyRole::Device).then(|| self.write_rules.key(write)).flatten();
-        let Some(scope) = key.and_then(|key| self.scope_of(write.record(), &key)) else { return Ok(None) };
-        let name = self.catalog.record(write.record()).map_or("?", |vtable| vtable.name);
-        Ok(match self.subscription(scope)?.filter(|subscription| !subscription.is_leaving) {
-            Some(subscription) if subscription.is_denied => Some(Error::NotAuthorized {
-                reason: format!("the rules of the cluster deny this user the scope of this `{name}`"),
-            }),
-            Some(_) => None,
-            None => Some(Error::InvalidCall {
-                call: "write",
-                reason: format!("this device does not store the scope of this `{name}`: call `subscribe` first"),
-            }),
-        })
-    }
-
-    /// Records a new writer of this device, and discards those without unsent writes.
-    pub(in crate::eventual::local_copy) fn add_secret(&mut self, scope: ScopeId, secret: WriterSecret) -> Result<()> {
-        let mut subscription = self.subscription(scope)?.ok_or_else(damaged)?;
-        for earlier in std::mem::take(&mut subscription.secrets) {
-            if writes_from(&self.draft, (earlier.writer(scope), 0))?.next().is_some() {
-                subscription.secrets.push(earlier);
-            }
-        }
-        let writers = subscription.writers_of(&subscription.secrets);
-        subscription.handed_over.retain(|(writer, _)| writers.contains(writer));
-        subscription.secrets.push(secret);
-        self.store_subscription(subscription)
-    }
-
-    /// Returns whether this copy may combine a received write with the stored one. A device does so only for an unsent one:
-    /// the members combine the others.
-    pub(in crate::eventual::local_copy) fn combines_with(&self, row: &Row, stored: &CurrentWrite) -> Result<bool> {
-        if self.scopes.role() != CopyRole::Device {
-            return Ok(true);
-        }
-        let subscription = self.scope_of(row.record, &row.key).map(|scope| self.subscription(scope)).transpose()?;
-        Ok(subscription.flatten().is_some_and(|it| it.writers_of(&it.secrets).contains(&stored.timestamp.writer)))
-    }
-
-    /// Lowers the sequence of a writer, so that the members send its later rows again.
-    pub(super) fn lower(&mut self, writer: WriterId, sequence: u64) {
-        if sequence < self.vector.get(writer) {
-            self.vector.set(writer, sequence);
-            self.set_row(layout::vector_key(writer), (sequence > 0).then(|| layout::vector_value(sequence)));
+/// Records a new writer of this device, and discards those without unsent writes.
+pub(in crate::eventual::local_copy) fn add_secret(
+    draft: &mut CopyDraft<'_>,
+    scope: ScopeId,
+    secret: WriterSecret,
+) -> Result<()> {
+    let mut subscription = Subscription::load(draft.rows(), scope)?.ok_or_else(damaged)?;
+    for earlier in std::mem::take(&mut subscription.secrets) {
+        if writes_from(draft.rows(), (earlier.writer(scope), 0))?.next().is_some() {
+            subscription.secrets.push(earlier);
         }
     }
+    let writers = subscription.writers_of(&subscription.secrets);
+    subscription.handed_over.retain(|(writer, _)| writers.contains(writer));
+
+    // A device makes no write to a scope that it is leaving, so this change cannot end the subscription.
+    subscription.secrets.push(secret);
+    subscription.save(draft)
+}
+
+/// Returns whether this copy may combine a received write with the stored one. A device does so only for an unsent one:
+/// the members combine the others.
+pub(in crate::eventual::local_copy) fn combines_with(
+    draft: &CopyDraft<'_>,
+    role: CopyRole,
+    row: &Row,
+    stored: &CurrentWrite,
+) -> Result<bool> {
+    if role != CopyRole::Device {
+        return Ok(true);
+    }
+
+    let Some(scope) = draft.program().scope_of(row.record, &row.key) else { return Ok(false) };
+    let Some(subscription) = Subscription::load(draft.rows(), scope)? else { return Ok(false) };
+    Ok(subscription.writers_of(&subscription.secrets).contains(&stored.timestamp.writer))
 }

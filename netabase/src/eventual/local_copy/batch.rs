@@ -1,0 +1,230 @@
+//! All changes that the rest of `eventual` can make to a copy. Each method passes its call to the part or the function
+//! that implements and documents it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::device::decisions::settle;
+use super::device::download::{compare_names, receive_scope};
+use super::device::subscriber::Subscriber;
+use super::device::subscription::scope_error;
+use super::draft::CopyDraft;
+use super::fetch::{Fetching, PushOutcome, Received};
+use super::generations::drop_revivals;
+use super::own_writes;
+use super::parts::Parts;
+use super::received::RefusedRow;
+use super::removal::remove_selected;
+use super::repair::repair;
+use super::requests::{drop_requests, earlier_result, store_request};
+use super::rights::{Rights, User};
+use super::tombstones::{drop_tombstones, tombstones_kept};
+use super::uploads::{UploadRules, decide};
+use super::writes::Writes;
+use crate::command::{Applied, Outcome, RequestId, Write};
+use crate::error::{Error, Result};
+use crate::eventual::layout;
+use crate::eventual::message::Page;
+use crate::eventual::row::{Row, Vector, WritePosition};
+use crate::eventual::scopes::{Decided, ScopeId, ScopeNames, ScopePage, Upload};
+use crate::schema::{Plan, RecordVtable};
+
+/// Changes that become visible and durable together.
+pub(in crate::eventual) struct Batch<'c> {
+    parts: Parts<'c>,
+    fetching: &'c mut Fetching,
+    subscriber: &'c mut Subscriber,
+    user: User,
+}
+
+impl<'c> Batch<'c> {
+    pub(super) fn new(parts: Parts<'c>, fetching: &'c mut Fetching, subscriber: &'c mut Subscriber) -> Self {
+        parts.writes.on_new_batch();
+        Batch { parts, fetching, subscriber, user: User::default() }
+    }
+
+    /// Publishes the changes to readers, if there are any, and returns the writes of this node.
+    pub(in crate::eventual) fn install(self) -> Result<Vec<Row>> {
+        let Parts { mut draft, writes, merges, own } = self.parts;
+        merges.join_changed(&mut draft, writes)?;
+
+        if draft.is_changed() {
+            writes.folds().confirm(&mut draft);
+            draft.install()?;
+        }
+        Ok(own.take_rows())
+    }
+
+    // The writes of applications.
+
+    /// Makes a change for a user.
+    pub(in crate::eventual) fn with_rights<T>(&mut self, rights: Rights, change: impl FnOnce(&mut Self) -> T) -> T {
+        self.user = User::new(rights);
+        let changed = change(self);
+        self.user = User::default();
+        changed
+    }
+
+    /// Makes a write, unless this request was made before. Then returns the outcome of that time.
+    pub(in crate::eventual) fn once(
+        &mut self,
+        request: RequestId,
+        write: impl FnOnce(&mut Self) -> Result<Option<Outcome>>,
+    ) -> Result<Option<Outcome>> {
+        if let Some(applied) = earlier_result(&self.parts.draft, request)? {
+            return Ok(Some(Ok(applied)));
+        }
+
+        let outcome = write(self)?;
+        if let Some(Ok(applied)) = outcome {
+            store_request(&mut self.parts.draft, request, applied);
+        }
+        Ok(outcome)
+    }
+
+    pub(in crate::eventual) fn write(&mut self, write: &Write) -> Result<Outcome> {
+        own_writes::write(&mut self.parts, &self.user, write)
+    }
+
+    pub(in crate::eventual) fn replace(&mut self, before: &Bytes, write: &Write) -> Result<Option<Outcome>> {
+        own_writes::replace(&mut self.parts, &self.user, before, write)
+    }
+
+    pub(in crate::eventual) fn remove_selected(
+        &mut self,
+        plan: &Plan,
+        vtable: &RecordVtable,
+        keys: Vec<Bytes>,
+    ) -> Result<Result<Applied>> {
+        remove_selected(&mut self.parts, &self.user, plan, vtable, keys)
+    }
+
+    pub(in crate::eventual) fn decide(&mut self, upload: &Upload, rules: &UploadRules) -> Result<Decided> {
+        decide(&mut self.parts, &self.user, upload, rules)
+    }
+
+    // The writes of other nodes.
+
+    pub(in crate::eventual) fn push(&mut self, rows: &[Row]) -> Result<PushOutcome> {
+        self.fetching.push(&mut self.parts, rows)
+    }
+
+    pub(in crate::eventual) fn begin_fetch(&mut self) -> Option<(Vector, Vector)> {
+        self.fetching.begin(self.parts.writes)
+    }
+
+    pub(in crate::eventual) fn receive(&mut self, page: &Page) -> Result<Received> {
+        self.fetching.receive(&mut self.parts, page)
+    }
+
+    pub(in crate::eventual) fn end_fetch(&mut self) {
+        self.fetching.end();
+    }
+
+    pub(in crate::eventual) fn finish_step(&mut self) -> Result<()> {
+        self.fetching.finish_step(&mut self.parts)
+    }
+
+    pub(in crate::eventual) fn repair(&mut self, rows: &[Row], theirs: &Vector) -> Result<Option<u64>> {
+        repair(&mut self.parts, self.fetching, rows, theirs)
+    }
+
+    #[cfg(test)]
+    pub(in crate::eventual) fn merge(&mut self, row: &Row) -> Result<super::received::RowOutcome> {
+        super::received::merge_row(&mut self.parts, row)
+    }
+
+    // The scopes of a device.
+
+    pub(in crate::eventual) fn scope_error(&self, write: &Write) -> Result<Option<Error>> {
+        scope_error(&self.parts.draft, self.parts.writes.scopes().role(), write)
+    }
+
+    pub(in crate::eventual) fn subscribe(&mut self, scope: Bytes, scopes_max: usize) -> Result<bool> {
+        self.subscriber.subscribe(&mut self.parts, scope, scopes_max)
+    }
+
+    pub(in crate::eventual) fn unsubscribe(&mut self, scope: ScopeId) -> Result<()> {
+        self.subscriber.unsubscribe(&mut self.parts, scope)
+    }
+
+    pub(in crate::eventual) fn set_denied(&mut self, scope: ScopeId, is_denied: bool) -> Result<()> {
+        self.subscriber.set_denied(&mut self.parts, scope, is_denied)
+    }
+
+    pub(in crate::eventual) fn clear_step(&mut self) -> Result<()> {
+        self.subscriber.clear_step(&mut self.parts)
+    }
+
+    pub(in crate::eventual) fn receive_scope(
+        &mut self,
+        scope: ScopeId,
+        above: &Vector,
+        page: ScopePage,
+    ) -> Result<Result<(), RefusedRow>> {
+        receive_scope(&mut self.parts, self.subscriber, scope, above, page)
+    }
+
+    pub(in crate::eventual) fn compare_names(
+        &mut self,
+        scope: ScopeId,
+        from: WritePosition,
+        names: &ScopeNames,
+    ) -> Result<Option<WritePosition>> {
+        compare_names(&mut self.parts, self.subscriber, scope, from, names)
+    }
+
+    pub(in crate::eventual) fn settle(&mut self, upload: &Upload, decided: Decided) -> Result<()> {
+        settle(&mut self.parts, self.subscriber, upload, decided)
+    }
+
+    pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {
+        self.parts.draft.set_row(layout::refused_key(id), None);
+    }
+
+    // Maintenance.
+
+    pub(in crate::eventual) fn put_meta(&mut self, name: &str, value: Bytes) {
+        self.parts.draft.put_meta(name, value);
+    }
+
+    pub(in crate::eventual) fn store_folds(&mut self) {
+        self.parts.merges.store_folds(&mut self.parts.draft, self.parts.writes.folds_mut());
+    }
+
+    /// Drops the old tombstones among the next rows, and after them the old requests. Returns the row after which the next
+    /// call must start, or `None` if there are no more.
+    pub(in crate::eventual) fn drop_old(&mut self, start: Option<Bytes>) -> Result<Option<Bytes>> {
+        let draft = &mut self.parts.draft;
+        let requests = layout::request_prefix();
+        if let Some(start) = start.as_ref().filter(|start| start.starts_with(&requests)) {
+            return drop_requests(draft, start);
+        }
+
+        if start.is_none() {
+            let kept_ms = u64::try_from(tombstones_kept().as_millis()).unwrap_or(u64::MAX);
+            drop_revivals(draft, draft.now_ms().saturating_sub(kept_ms))?;
+        }
+        let next = self.drop_tombstones(start, tombstones_kept())?;
+        Ok(next.or_else(|| Some(Bytes::copy_from_slice(&requests))))
+    }
+
+    pub(in crate::eventual) fn drop_tombstones(
+        &mut self,
+        start: Option<Bytes>,
+        retention: Duration,
+    ) -> Result<Option<Bytes>> {
+        drop_tombstones(&mut self.parts, start, retention)
+    }
+
+    #[cfg(feature = "paxos")]
+    pub(in crate::eventual) fn remove_first(&mut self, record: crate::schema::RecordId) -> Result<bool> {
+        super::retired::remove_first(&mut self.parts, record)
+    }
+
+    /// Makes a step of a conversion, which changes how stored writes are shown.
+    pub(super) fn convert<T>(&mut self, step: impl FnOnce(&mut CopyDraft<'_>, &mut Writes) -> T) -> T {
+        step(&mut self.parts.draft, self.parts.writes)
+    }
+}

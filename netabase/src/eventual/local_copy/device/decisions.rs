@@ -1,0 +1,98 @@
+//! Replaces the uploaded writes of a device by the rows that the member has afterwards.
+
+use std::collections::BTreeSet;
+
+use super::refused::{hand_over, hand_over_if_hidden};
+use super::subscriber::{Subscriber, erase_write};
+use super::subscription::Subscription;
+use super::unsent::unsent_rows;
+use crate::error::Result;
+use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::received::{Replaced, check_row_size, prepare_row};
+use crate::eventual::row::Row;
+use crate::eventual::scopes::{Decided, Decision, ScopeId, Slot, Upload};
+
+/// Applies the decisions of a member about an upload.
+pub(in crate::eventual::local_copy) fn settle(
+    parts: &mut Parts<'_>,
+    subscriber: &mut Subscriber,
+    upload: &Upload,
+    decided: Decided,
+) -> Result<()> {
+    let scope = ScopeId::of(&upload.scope);
+    let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(()) };
+    let own = subscription.writers_of(&subscription.secrets);
+
+    let mut accepted = BTreeSet::new();
+    for (sent, decision) in upload.records.iter().zip(decided.decisions) {
+        let Some(Decision { refusal, slots }) = decision.filter(|decision| decision.slots.len() == sent.len()) else {
+            continue;
+        };
+        let Row { record, ref key, .. } = sent[0];
+        let unsent = unsent_rows(parts.draft.rows(), record, key, &own)?;
+
+        let is_refused = refusal.is_some();
+        if let Some(reason) = refusal {
+            // A later write contains the refused one. The member decides about both with the next upload.
+            if !unsent.iter().map(Row::position).eq(sent.iter().map(Row::position)) {
+                continue;
+            }
+            if unsent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
+                hand_over(parts, record, key, reason)?;
+            }
+            // Another member may have accepted the contribution, so its writer must make no other one in its place.
+            parts.own.retire(scope);
+        }
+
+        for (row, slot) in sent.iter().zip(slots) {
+            let is_unsent = unsent.iter().any(|unsent| unsent.position() == row.position());
+            let replacement = match slot {
+                Slot::Sent(position) => {
+                    accepted.insert(position);
+                    Some(row.accepted_as(position))
+                }
+                _ if !is_unsent => continue,
+                other => {
+                    // The unsent row may have replaced one that this member lacks.
+                    for writer in &subscription.writers {
+                        parts.writes.lower(&mut parts.draft, *writer, decided.vector.get(*writer));
+                    }
+                    if let Slot::Other(row) = other { Some(row) } else { None }
+                }
+            };
+
+            if let Some((writer, sequence)) = replacement.as_ref().map(Row::position) {
+                subscription.writers.insert(writer);
+                subscription.settled.raise(writer, sequence);
+            }
+            if is_unsent {
+                subscription.handed_over.remove(&row.position());
+                if let Some(replacement) = replacement.as_ref().filter(|_| !is_refused) {
+                    hand_over_if_hidden(parts, &mut subscription, replacement)?;
+                }
+                replace_unsent(parts, row, replacement)?;
+            }
+        }
+    }
+
+    // This saves their download. The first write of a writer is its declaration, which a device does not need.
+    for (writer, sequence) in accepted {
+        if sequence == parts.writes.vector().get(writer).max(1) + 1 {
+            parts.writes.raise(&mut parts.draft, writer, sequence);
+        }
+    }
+    subscriber.store(parts, subscription)
+}
+
+fn replace_unsent(parts: &mut Parts<'_>, unsent: &Row, replacement: Option<Row>) -> Result<()> {
+    let Parts { draft, writes, merges, .. } = parts;
+    let Some(row) = replacement.filter(|row| check_row_size(draft.program(), row).is_ok()) else {
+        return erase_write(draft, merges, unsent.position(), unsent.record, &unsent.key).map(drop);
+    };
+
+    let replaced = writes.replaced_by(draft, unsent)?;
+    let mut effect = prepare_row(draft, writes, merges, &row, Replaced::of(replaced.as_ref()))?;
+    effect.skip_if_unchanged();
+    writes.store(draft, &row, replaced, effect);
+    Ok(())
+}
