@@ -70,7 +70,7 @@ impl HybridTime {
 
 /// The removal after which a record was created again, or the default if there was none. Only contributions that were
 /// made for the same generation count, so a removed record does not pass its counters on to the next one.
-pub(super) type Generation = Timestamp;
+pub type Generation = Timestamp;
 
 /// A write, as nodes exchange it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
