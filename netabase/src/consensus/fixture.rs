@@ -48,6 +48,6 @@ pub(super) fn voters(count: usize) -> (Voters, Vec<PeerId>) {
 }
 
 pub(super) fn open_log(disk: &ForgetfulDisk) -> Log {
-    Log::open_or_create(crate::testing::open_log(&disk).expect("the database is valid"), OWNER)
+    Log::open_or_create(crate::testing::open_log(disk).expect("the database is valid"), OWNER)
         .expect("the log belongs to this owner")
 }

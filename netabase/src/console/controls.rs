@@ -78,7 +78,6 @@ impl Controls<'_> {
         html! {
             @match of.kind() {
                 _ if self.inputs.has(Slot::Json, path) => (self.json(of, path)),
-                _ => (self.json(of, path)),
                 ValueType::Bool => {
                     input.switch id=(id) type="checkbox" name=(name) value="true" checked[text == Some("true")] aria-label=(label);
                 }
@@ -115,6 +114,7 @@ impl Controls<'_> {
                         }
                     }
                 }
+                _ => (self.json(of, path)),
             }
         }
     }

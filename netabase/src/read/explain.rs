@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Bound;
 
 use crate::error::counted;
-use crate::schema::{Bounds, Condition, KeyForm, Plan, QueryInternal as _, RecordVtable, shown, successor};
+use crate::schema::{Bounds, Condition, KeyForm, Plan, RecordVtable, shown, successor};
 
 /// Which rows a query reads. Returned by [`Netabase::explain`](crate::Netabase::explain) and
 /// [`Store::explain`](crate::store::Store::explain).
@@ -122,6 +122,7 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     use super::*;
+    use crate::schema::QueryInternal as _;
     use crate::schema::{Key, Query, Record, leading, starts_with};
     use crate::{IntoSelection, NetabaseSchema};
 

@@ -49,7 +49,6 @@ struct Files {
     fuse: Option<Fuse>,
     /// How many markers were refused for lack of space. `None` if there is space.
     markers_refused: Option<u64>,
-    compaction: CompactLimits,
 }
 
 const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
@@ -72,7 +71,6 @@ impl Disks {
         into.log = files.log.as_ref().map(ForgetfulDisk::copy);
         into.left = files.left.iter().map(|(name, disk)| (name.clone(), disk.copy())).collect();
         into.folder = Folder::new(copied);
-        into.compaction = files.compaction;
         drop(into);
         copy
     }
@@ -89,7 +87,6 @@ impl Disks {
             folder,
             fuse: None,
             markers_refused: None,
-            compaction: CompactLimits::default(),
         };
         Disks(Arc::new(Mutex::new(files)))
     }
@@ -140,12 +137,6 @@ impl Disks {
     #[cfg(test)]
     pub(crate) fn markers_refused(&self) -> u64 {
         self.files().markers_refused.unwrap_or(0)
-    }
-
-    /// Returns the copy of the store that a compaction is writing. `None` if no compaction is running.
-    #[cfg_attr(not(test), expect(dead_code, reason = "tests of this crate use it"))]
-    pub(crate) fn copy(&self) -> Option<ForgetfulDisk> {
-        self.files().folder.names.get(STORE_COMPACT).cloned()
     }
 
     /// Lets this many more changes succeed on all of these disks. The next power cut removes the fuse.
@@ -233,10 +224,10 @@ impl MountedDisks {
 
     /// Opens a redb file. Compaction replaces it by a copy, which has the other name until then.
     fn open_redb_file(&self, file: &'static str, copy: &'static str) -> Result<Arc<CompactingEngine>, StoreError> {
-        let (disk, limits) = (self.open_or_create(file)?, self.powered()?.compaction);
+        let disk = self.open_or_create(file)?;
         let files = DiskSite { file, copy, disks: self.disks.clone(), cuts: self.cuts };
         let disk = OverflowFile::new(disk, Arc::clone(&self.disk_full_policy));
-        Ok(CompactingEngine::new(Arc::new(RedbEngine::open_backend(disk)?), Box::new(files), limits))
+        Ok(CompactingEngine::new(Arc::new(RedbEngine::open_backend(disk)?), Box::new(files), CompactLimits::default()))
     }
 
     pub(crate) fn open_redb(&self) -> Result<Arc<CompactingEngine>, StoreError> {

@@ -7,7 +7,6 @@
 
 use crate::clock;
 use crate::error::{Error, Result};
-use crate::network::NetworkKeyInternal as _;
 use crate::schema::{Catalog, Fingerprint, RecordVtable};
 
 /// Returns the name of a record among those of its publisher.
@@ -50,6 +49,7 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     use super::*;
+    use crate::network::NetworkKeyInternal as _;
     use crate::network::{NetworkKey, Publisher, SignedValue, ValueKey};
     use crate::schema::{Key, Record};
 

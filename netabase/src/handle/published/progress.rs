@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::error::{Error, Result};
 use crate::event::Hub;
-use crate::network::{DhtHandle, DiscoveryInternal as _};
+use crate::network::DhtHandle;
 use crate::tasks::time::timeout;
 
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -123,6 +123,7 @@ fn applied(hub: &Hub) -> u64 {
 mod tests {
     use super::*;
     use crate::network::Discovery;
+    use crate::network::DiscoveryInternal as _;
 
     /// Regression: the start of the repeated walk made the records count as published.
     #[test]

@@ -38,7 +38,7 @@ pub enum RequestError {
     Refused(String),
 }
 
-pub type RequestResult = Result<Bytes, RequestError>;
+pub(crate) type RequestResult = Result<Bytes, RequestError>;
 
 /// Carries requests to peers. No method may block.
 pub trait Transport: Send + Sync {

@@ -140,7 +140,7 @@ impl PeerLimits {
 }
 
 /// The peers that may connect, with the addresses at which to dial them.
-pub type AllowedPeers = Vec<(PeerId, Vec<Multiaddr>)>;
+pub(crate) type AllowedPeers = Vec<(PeerId, Vec<Multiaddr>)>;
 
 /// The allowed peers that are not nodes, with what they may do.
 pub type RestrictedPeers = HashMap<PeerId, Access>;

@@ -52,7 +52,7 @@ pub struct PassingMessage<'a> {
 
 /// Decides for each message whether it is delivered. It runs while the fabric is locked, so it must not call the
 /// fabric.
-pub type Filter = Box<dyn FnMut(&PassingMessage<'_>) -> bool + Send>;
+pub(crate) type Filter = Box<dyn FnMut(&PassingMessage<'_>) -> bool + Send>;
 
 /// An in-memory network. Clones are handles to the same network.
 #[derive(Clone)]

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use self::serializer::Outliner;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outline {
+pub(crate) enum Outline {
     Bool(bool),
     I8(i8),
     I16(i16),
@@ -43,7 +43,7 @@ pub enum Outline {
 pub(super) type WrittenField = (&'static str, Option<Outline>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WrittenVariant {
+pub(crate) struct WrittenVariant {
     /// The name of the enum.
     pub(super) owner: &'static str,
     pub(super) name: &'static str,

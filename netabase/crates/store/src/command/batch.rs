@@ -93,6 +93,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
+    #[expect(clippy::new_without_default, reason = "one constructor is enough")]
     pub fn new() -> Self {
         let mut body = BytesMut::new();
         body.put_u8(VERSION);

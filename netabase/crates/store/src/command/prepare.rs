@@ -45,7 +45,7 @@ pub enum PrepareStep {
 }
 
 /// A key that a record will have in an index with a new constraint.
-pub type Claim = (IndexId, Bytes);
+pub(crate) type Claim = (IndexId, Bytes);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckedRecord {

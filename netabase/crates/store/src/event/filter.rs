@@ -9,14 +9,14 @@ use crate::storage::Change;
 
 /// Decides which changes a watcher gets.
 #[derive(Clone, Debug)]
-pub struct Filter {
+pub(crate) struct Filter {
     pub(super) record: RecordId,
     pub(super) selector: Selector,
 }
 
 impl Filter {
     /// Creates the filter of a plan. Order, limit and start position of the plan do not matter for changes.
-    pub fn new(plan: &Plan, vtable: RecordVtable, active: Option<u8>) -> Result<Filter> {
+    pub(crate) fn new(plan: &Plan, vtable: RecordVtable, active: Option<u8>) -> Result<Filter> {
         Ok(Filter {
             record: plan.record,
             selector: Selector::with_active(&Plan { reverse: false, ..plan.clone() }, &vtable, active)?,

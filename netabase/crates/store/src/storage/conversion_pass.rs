@@ -12,7 +12,7 @@ use crate::schema::codec::{self, CodecError};
 
 /// One pass over the rows of a record type, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConversionPass {
+pub(crate) struct ConversionPass {
     /// The key of the last row that was tried. `None` at the start.
     pub after: Option<Bytes>,
     /// The number of rows in this pass that could not be converted.
@@ -29,7 +29,7 @@ pub struct ConversionPass {
 
 /// What a pass stores from protocol level 2 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProposedPass {
+pub(crate) struct ProposedPass {
     pub(crate) first_stuck: Option<StuckRow>,
 }
 
@@ -42,14 +42,14 @@ pub(crate) struct StuckRow {
 }
 
 impl ConversionPass {
-    pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, CodecError> {
         match &self.proposed {
             None => codec::encode(self),
             Some(proposed) => codec::encode(&(self, proposed)),
         }
     }
 
-    pub fn decode(bytes: &[u8]) -> Option<ConversionPass> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<ConversionPass> {
         codec::decode(bytes).ok().or_else(|| {
             let (pass, proposed) = codec::decode(bytes).ok()?;
             Some(ConversionPass { proposed: Some(proposed), ..pass })

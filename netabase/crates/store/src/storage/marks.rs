@@ -54,7 +54,7 @@ impl Mark {
 }
 
 /// The marked records that one step handles, from the last one to the first. Some may have lost their mark since.
-pub type MarkBatch = Vec<(RecordId, Bytes)>;
+pub(crate) type MarkBatch = Vec<(RecordId, Bytes)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RemovalPhase {
@@ -144,14 +144,14 @@ fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T, Error> {
 
 /// Tells the doomed records of one source of rows from the others.
 #[derive(Clone, Copy, Debug)]
-pub struct Doomed {
+pub(crate) struct Doomed {
     is_sweeping: bool,
 }
 
 impl Doomed {
     pub(super) const NONE: Doomed = Doomed { is_sweeping: false };
 
-    pub fn of(rows: &(impl Rows + ?Sized)) -> Result<Doomed, Error> {
+    pub(crate) fn of(rows: &(impl Rows + ?Sized)) -> Result<Doomed, Error> {
         let phase = PendingRemoval::load(rows)?.map(|pending| pending.phase);
         Ok(Doomed { is_sweeping: phase == Some(RemovalPhase::Sweeping) })
     }
@@ -160,7 +160,7 @@ impl Doomed {
         self.is_sweeping
     }
 
-    pub fn contains(self, rows: &(impl Rows + ?Sized), record: RecordId, key: &[u8]) -> Result<bool, Error> {
+    pub(crate) fn contains(self, rows: &(impl Rows + ?Sized), record: RecordId, key: &[u8]) -> Result<bool, Error> {
         Ok(self.is_sweeping && Mark::Remove.is_on(rows, record, key)?)
     }
 }

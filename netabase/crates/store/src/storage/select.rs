@@ -382,7 +382,7 @@ impl<R: Rows + ?Sized> Iterator for Select<'_, R> {
 }
 
 /// The bounds of a scan.
-pub type RowBounds = (Bound<Bytes>, Bound<Bytes>);
+pub(crate) type RowBounds = (Bound<Bytes>, Bound<Bytes>);
 
 fn record_bounds(plan: &Plan) -> RowBounds {
     let prefix = layout::record_prefix(plan.record);

@@ -26,6 +26,8 @@ use crate::storage::{Engine, View, Views};
 use crate::tasks::{self, Thread};
 use crate::timing::Histogram;
 
+const LOG_TARGET: &str = "netabase::eventual::committer";
+
 /// The maximum number of own batches that wait for the exchange. If there are more, the other nodes fetch them.
 const UNSENT_MAX: usize = 256;
 

@@ -17,7 +17,7 @@ impl FieldId {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct FieldTimes {
+pub struct FieldTimes {
     /// The time of all other fields, also of those that this program lacks.
     rest: HybridTime,
     changed: SortedMap<FieldId, HybridTime>,

@@ -89,7 +89,7 @@ pub(super) use self::received::RowOutcome;
 pub use self::removal::REMOVAL_KEYS_MAX;
 pub use self::rights::{Rights, UserRights};
 pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
-pub use self::scope_writers::CopyRole;
+pub(crate) use self::scope_writers::CopyRole;
 use self::stuck::{META_MARKED, can_be_stuck, log_stuck};
 pub use self::stuck::{check_not_stuck, stuck_records};
 #[cfg(any(test, feature = "testing"))]

@@ -54,6 +54,7 @@ impl ScopeId {
 pub struct WriterSecret([u8; 16]);
 
 impl WriterSecret {
+    #[expect(clippy::new_without_default, reason = "each secret is random")]
     pub fn new() -> Self {
         WriterSecret(entropy::bytes())
     }

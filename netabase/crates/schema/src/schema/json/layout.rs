@@ -10,7 +10,7 @@ pub(super) const DEPTH_MAX: u32 = 128;
 pub(super) const SAFE_INTEGER_MAX: u128 = (1 << 53) - 1;
 
 /// How a struct or a variant with these fields appears in JSON.
-pub enum Layout {
+pub(crate) enum Layout {
     /// A single unnamed field: its value.
     Inner,
     Array,
@@ -18,7 +18,7 @@ pub enum Layout {
 }
 
 impl Layout {
-    pub fn of(fields: &[Field]) -> Layout {
+    pub(crate) fn of(fields: &[Field]) -> Layout {
         let is_unnamed = fields.iter().enumerate().all(|(position, field)| field.name == position.to_string());
         match fields {
             [] => Layout::Object,

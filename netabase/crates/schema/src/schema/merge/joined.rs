@@ -23,7 +23,7 @@ pub struct OwnWrite {
 }
 
 /// Returns the sequence of the contribution of a writer, or 0 if it has none.
-pub type LastSequence<'l> = &'l dyn Fn(u64) -> u64;
+pub(crate) type LastSequence<'l> = &'l dyn Fn(u64) -> u64;
 
 /// The contributions to one field of the type `F`.
 #[doc(hidden)]

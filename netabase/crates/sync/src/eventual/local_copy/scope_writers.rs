@@ -23,7 +23,7 @@ use crate::storage::{Change, Rows};
 
 /// What a copy does for scopes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum CopyRole {
+pub(crate) enum CopyRole {
     /// It has all records: a node of a private network, or a client without scopes.
     #[default]
     Peer,

@@ -221,4 +221,4 @@ pub(super) struct Found {
 }
 
 /// Members with their addresses in the main network.
-pub type Providers = BTreeMap<PeerId, Vec<Multiaddr>>;
+pub(crate) type Providers = BTreeMap<PeerId, Vec<Multiaddr>>;
