@@ -18,11 +18,12 @@ use crate::cluster::client_message::{
 use crate::command::{Action, COMMANDS_MAX, Command, SessionId, Transaction, Write};
 use crate::event::Start;
 use crate::handle::ClientRules;
-use crate::network::{Channel, Network, NetworkEvent, RequestError};
+use crate::network::{Channel, Identity, Network, NetworkEvent, RequestError};
 use crate::schema::{After, Catalog, IndexId, Plan, RecordId, Schema, Summary, codec};
 use crate::storage::ChangePosition;
 use crate::testing::Cluster;
 use crate::testing::fixture::Item;
+use crate::testing::waiting::simulated;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -35,7 +36,7 @@ struct Peer {
 
 impl Peer {
     async fn join<S: Schema>(cluster: &Cluster<S>, role: Option<Role>) -> Self {
-        let peer = PeerId::random();
+        let peer = Identity::generate().peer_id();
         if let Some(role) = role {
             cluster.admit(peer, role).await.expect("there is a leader");
         }
@@ -93,356 +94,382 @@ async fn assert_works_after(cluster: &Cluster<Item>, id: u64, what: &str) {
     client.shutdown().await.expect("it stops");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_clients_get_answers() {
-    let cluster = Cluster::<Item>::start(1).await.unwrap();
-    let stranger = Peer::join(&cluster, None).await;
-    for request in [Request::Confirm, read(all()), Request::Submit { commands: Vec::new() }] {
-        assert!(stranger.is_refused(codec::encode(&request).unwrap()).await, "{request:?}");
-    }
-    assert_works_after(&cluster, 1, "a stranger").await;
-    cluster.shutdown().await.unwrap();
+#[test]
+fn only_clients_get_answers() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(1).await.unwrap();
+        let stranger = Peer::join(&cluster, None).await;
+        for request in [Request::Confirm, read(all()), Request::Submit { commands: Vec::new() }] {
+            assert!(stranger.is_refused(codec::encode(&request).unwrap()).await, "{request:?}");
+        }
+        assert_works_after(&cluster, 1, "a stranger").await;
+        cluster.shutdown().await.unwrap();
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_cluster_or_schema_is_reported() {
-    let cluster = Cluster::<Item>::start(1).await.unwrap();
-    let peer = Peer::join(&cluster, Some(Role::Client)).await;
-    let ours = Catalog::of::<Item>().unwrap().summary();
-    let cluster_id = crate::network::ClusterId([9; 16]);
-    let hello = |cluster, schema| Request::Hello(Hello { cluster, schema, token: String::new() });
-    let told = peer.ask::<Welcome>(hello(cluster_id, ours.clone())).await;
-    let Err(ServerError::OtherCluster { cluster: member }) = told else { panic!("{told:?}") };
-    assert!(peer.ask::<Welcome>(hello(member, ours)).await.is_ok());
-    assert!(peer.ask::<Welcome>(hello(member, Summary::default())).await.is_ok(), "an empty schema has no differences");
-    for schema in [("item", 1, "other"), ("item", 2, "later"), ("else", 1, "")] {
-        let told = peer.ask::<Welcome>(hello(member, Summary::from_versions(&[schema]))).await;
-        assert!(matches!(told, Err(ServerError::SchemaMismatch { .. })), "{told:?}");
-    }
-    cluster.shutdown().await.unwrap();
+#[test]
+fn a_wrong_cluster_or_schema_is_reported() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(1).await.unwrap();
+        let peer = Peer::join(&cluster, Some(Role::Client)).await;
+        let ours = Catalog::of::<Item>().unwrap().summary();
+        let cluster_id = crate::network::ClusterId([9; 16]);
+        let hello = |cluster, schema| Request::Hello(Hello { cluster, schema, token: String::new() });
+        let told = peer.ask::<Welcome>(hello(cluster_id, ours.clone())).await;
+        let Err(ServerError::OtherCluster { cluster: member }) = told else { panic!("{told:?}") };
+        assert!(peer.ask::<Welcome>(hello(member, ours)).await.is_ok());
+        assert!(
+            peer.ask::<Welcome>(hello(member, Summary::default())).await.is_ok(),
+            "an empty schema has no differences"
+        );
+        for schema in [("item", 1, "other"), ("item", 2, "later"), ("else", 1, "")] {
+            let told = peer.ask::<Welcome>(hello(member, Summary::from_versions(&[schema]))).await;
+            assert!(matches!(told, Err(ServerError::SchemaMismatch { .. })), "{told:?}");
+        }
+        cluster.shutdown().await.unwrap();
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn invalid_requests_are_refused() {
-    let cluster = Cluster::<Item>::start(1).await.unwrap();
-    cluster.node(0).put_records((0..100).map(item)).await.unwrap();
-    let peer = Peer::join(&cluster, Some(Role::Client)).await;
-    let whole = codec::encode(&read(all())).unwrap();
-    for garbage in [&[][..], &[0xff; 40], &[7; 4_000], &whole[..whole.len() - 1], &[&whole[..], &[0]].concat()] {
-        assert!(peer.is_refused(garbage.to_vec()).await, "{} bytes", garbage.len());
-    }
-    let malformed = |answer: Result<Page, ServerError>| matches!(answer, Err(ServerError::Malformed { .. }));
-    assert!(malformed(peer.ask(read(Plan { record: RecordId(1), ..all() })).await));
-    assert!(malformed(peer.ask(read(Plan { index: Some(IndexId(1)), ..all() })).await));
-    // Reversed bounds and positions that do not exist are no errors.
-    let name = Some(IndexId::named("name"));
-    for index in [None, name] {
-        for reverse in [false, true] {
-            for (lower, upper) in [(vec![0xff; 9], vec![0]), (vec![5], vec![5]), (Vec::new(), Vec::new())] {
-                for after in [None, Some(After::Row { index_key: vec![0xff; 70], key: vec![1] })] {
-                    let bounds = (Bound::Excluded(lower.clone()), Bound::Excluded(upper.clone()));
-                    let plan = Plan { index, lower: bounds.0, upper: bounds.1, reverse, after, ..all() };
-                    peer.ask::<Page>(read(plan.clone())).await.unwrap();
-                    let start = Start::At(ChangePosition { round: u64::MAX, position: u32::MAX });
-                    let watch = Request::Watch { seen: 0, plan: plan.clone(), log: None, start, wait_ms: 0 };
-                    assert!(peer.ask::<Watched>(watch).await.unwrap().events.is_empty());
-                    let start = Start::Rest { base: 1, last: Some((vec![0xff; 3], Bytes::from_static(b"\xff"))) };
-                    let watch = Request::Watch { seen: 0, plan, log: None, start, wait_ms: 0 };
-                    peer.ask::<Watched>(watch).await.unwrap();
+#[test]
+fn invalid_requests_are_refused() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(1).await.unwrap();
+        cluster.node(0).put_records((0..100).map(item)).await.unwrap();
+        let peer = Peer::join(&cluster, Some(Role::Client)).await;
+        let whole = codec::encode(&read(all())).unwrap();
+        for garbage in [&[][..], &[0xff; 40], &[7; 4_000], &whole[..whole.len() - 1], &[&whole[..], &[0]].concat()] {
+            assert!(peer.is_refused(garbage.to_vec()).await, "{} bytes", garbage.len());
+        }
+        let malformed = |answer: Result<Page, ServerError>| matches!(answer, Err(ServerError::Malformed { .. }));
+        assert!(malformed(peer.ask(read(Plan { record: RecordId(1), ..all() })).await));
+        assert!(malformed(peer.ask(read(Plan { index: Some(IndexId(1)), ..all() })).await));
+        // Reversed bounds and positions that do not exist are no errors.
+        let name = Some(IndexId::named("name"));
+        for index in [None, name] {
+            for reverse in [false, true] {
+                for (lower, upper) in [(vec![0xff; 9], vec![0]), (vec![5], vec![5]), (Vec::new(), Vec::new())] {
+                    for after in [None, Some(After::Row { index_key: vec![0xff; 70], key: vec![1] })] {
+                        let bounds = (Bound::Excluded(lower.clone()), Bound::Excluded(upper.clone()));
+                        let plan = Plan { index, lower: bounds.0, upper: bounds.1, reverse, after, ..all() };
+                        peer.ask::<Page>(read(plan.clone())).await.unwrap();
+                        let start = Start::At(ChangePosition { round: u64::MAX, position: u32::MAX });
+                        let watch = Request::Watch { seen: 0, plan: plan.clone(), log: None, start, wait_ms: 0 };
+                        assert!(peer.ask::<Watched>(watch).await.unwrap().events.is_empty());
+                        let start = Start::Rest { base: 1, last: Some((vec![0xff; 3], Bytes::from_static(b"\xff"))) };
+                        let watch = Request::Watch { seen: 0, plan, log: None, start, wait_ms: 0 };
+                        peer.ask::<Watched>(watch).await.unwrap();
+                    }
                 }
             }
         }
-    }
-    let huge = vec![0xee; 1 << 20];
-    let plan = Plan { lower: Bound::Included(huge.clone()), upper: Bound::Included(huge), limit: Some(0), ..all() };
-    assert_eq!(peer.ask::<Page>(read(plan)).await.unwrap().values.len(), 0);
-    let lookup = |record| Request::Read {
-        seen: 0,
-        linearizable: false,
-        view: None,
-        read: Read::Get { record, keys: vec![Bytes::new(); 100_000] },
-    };
-    let unknown = peer.ask::<Values>(lookup(RecordId(3))).await;
-    assert!(matches!(unknown, Err(ServerError::Malformed { .. })), "{unknown:?}");
-    let lookup = peer.ask::<Values>(lookup(RecordId::named("item"))).await.unwrap();
-    assert!(lookup.values.iter().all(Option::is_none));
-    // A round that is never reached.
-    let behind = peer
-        .ask::<Page>(Request::Read {
-            seen: u64::MAX,
-            linearizable: false,
-            view: None,
-            read: Read::Page { plan: all() },
-        })
-        .await;
-    assert_eq!(behind, Err(ServerError::Behind));
-    assert_works_after(&cluster, 1_000, "nonsense").await;
-    cluster.shutdown().await.unwrap();
-}
-
-/// The rules allow this client nothing, not even to log in.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_without_rights_reads_and_writes_nothing() {
-    let rules = ClientRules::<Item, ()>::new(|_| None).allow_reads(|(), _: &Item| true);
-    let cluster = Cluster::<Item>::start(1).client_rules(rules).await.unwrap();
-    let node = cluster.node(0);
-    node.put_records((0..10).map(item)).await.unwrap();
-    let peer = Peer::join(&cluster, Some(Role::Client)).await;
-    let before = node.state_hash().await.unwrap();
-    let session = SessionId { round: 1, position: 0 };
-    let (item, key) = (RecordId::named("item"), Bytes::from_static(&[0; 8]));
-    let current = Start::Current;
-    let requests = [
-        read(all()),
-        Request::Read {
+        let huge = vec![0xee; 1 << 20];
+        let plan = Plan { lower: Bound::Included(huge.clone()), upper: Bound::Included(huge), limit: Some(0), ..all() };
+        assert_eq!(peer.ask::<Page>(read(plan)).await.unwrap().values.len(), 0);
+        let lookup = |record| Request::Read {
             seen: 0,
             linearizable: false,
             view: None,
-            read: Read::Get { record: item, keys: vec![key.clone()] },
-        },
-        Request::Read { seen: 0, linearizable: false, view: None, read: Read::Count { plan: all() } },
-        Request::Read { seen: 0, linearizable: false, view: None, read: Read::Hash },
-        Request::Confirm,
-        Request::Submit { commands: vec![execute(session, 1)] },
-        Request::Watch { seen: 0, plan: all(), log: None, start: current, wait_ms: 0 },
-        step(1, true, 0, Vec::new(), Step::Get { record: item, key }),
-        step(2, true, 0, Vec::new(), Step::Page { plan: all() }),
-    ];
-    for request in requests {
-        // No answer has any content.
-        let told = peer.ask::<()>(request.clone()).await;
-        assert!(matches!(told, Err(ServerError::Elsewhere { .. })), "{request:?}: {told:?}");
-    }
-    assert_eq!(node.state_hash().await.unwrap(), before);
-    cluster.shutdown().await.unwrap();
+            read: Read::Get { record, keys: vec![Bytes::new(); 100_000] },
+        };
+        let unknown = peer.ask::<Values>(lookup(RecordId(3))).await;
+        assert!(matches!(unknown, Err(ServerError::Malformed { .. })), "{unknown:?}");
+        let lookup = peer.ask::<Values>(lookup(RecordId::named("item"))).await.unwrap();
+        assert!(lookup.values.iter().all(Option::is_none));
+        // A round that is never reached.
+        let behind = peer
+            .ask::<Page>(Request::Read {
+                seen: u64::MAX,
+                linearizable: false,
+                view: None,
+                read: Read::Page { plan: all() },
+            })
+            .await;
+        assert_eq!(behind, Err(ServerError::Behind));
+        assert_works_after(&cluster, 1_000, "nonsense").await;
+        cluster.shutdown().await.unwrap();
+    });
+}
+
+/// The rules allow this client nothing, not even to log in.
+#[test]
+fn a_client_without_rights_reads_and_writes_nothing() {
+    simulated(async || {
+        let rules = ClientRules::<Item, ()>::new(|_| None).allow_reads(|(), _: &Item| true);
+        let cluster = Cluster::<Item>::start(1).client_rules(rules).await.unwrap();
+        let node = cluster.node(0);
+        node.put_records((0..10).map(item)).await.unwrap();
+        let peer = Peer::join(&cluster, Some(Role::Client)).await;
+        let before = node.state_hash().await.unwrap();
+        let session = SessionId { round: 1, position: 0 };
+        let (item, key) = (RecordId::named("item"), Bytes::from_static(&[0; 8]));
+        let current = Start::Current;
+        let requests = [
+            read(all()),
+            Request::Read {
+                seen: 0,
+                linearizable: false,
+                view: None,
+                read: Read::Get { record: item, keys: vec![key.clone()] },
+            },
+            Request::Read { seen: 0, linearizable: false, view: None, read: Read::Count { plan: all() } },
+            Request::Read { seen: 0, linearizable: false, view: None, read: Read::Hash },
+            Request::Confirm,
+            Request::Submit { commands: vec![execute(session, 1)] },
+            Request::Watch { seen: 0, plan: all(), log: None, start: current, wait_ms: 0 },
+            step(1, true, 0, Vec::new(), Step::Get { record: item, key }),
+            step(2, true, 0, Vec::new(), Step::Page { plan: all() }),
+        ];
+        for request in requests {
+            // No answer has any content.
+            let told = peer.ask::<()>(request.clone()).await;
+            assert!(matches!(told, Err(ServerError::Elsewhere { .. })), "{request:?}: {told:?}");
+        }
+        assert_eq!(node.state_hash().await.unwrap(), before);
+        cluster.shutdown().await.unwrap();
+    });
 }
 
 /// The position at which a client continues must not contain the key of a record that it may not read.
-#[tokio::test(flavor = "multi_thread")]
-async fn no_answer_contains_the_key_of_a_hidden_record() {
-    let rules = ClientRules::<Item, ()>::new(|_| Some(())).allow_reads(|(), item: &Item| item.id.is_multiple_of(4));
-    let cluster = Cluster::<Item>::start(1).client_rules(rules).await.unwrap();
-    let long = |id| Item { id, name: "n".repeat(3_000) };
-    cluster.node(0).put_records((0..2_000).map(long)).await.unwrap();
-    let peer = Peer::join(&cluster, Some(Role::Client)).await;
-    let schema = Catalog::of::<Item>().unwrap().summary();
-    let hello = |cluster| Request::Hello(Hello { cluster, schema: schema.clone(), token: String::new() });
-    let Err(ServerError::OtherCluster { cluster: id }) =
-        peer.ask::<Welcome>(hello(crate::network::ClusterId([9; 16]))).await
-    else {
-        panic!("it is another cluster")
-    };
-    peer.ask::<Welcome>(hello(id)).await.unwrap();
-    let is_readable = |key: &[u8]| key.last().unwrap().is_multiple_of(4);
+#[test]
+fn no_answer_contains_the_key_of_a_hidden_record() {
+    simulated(async || {
+        let rules = ClientRules::<Item, ()>::new(|_| Some(())).allow_reads(|(), item: &Item| item.id.is_multiple_of(4));
+        let cluster = Cluster::<Item>::start(1).client_rules(rules).await.unwrap();
+        let long = |id| Item { id, name: "n".repeat(3_000) };
+        cluster.node(0).put_records((0..2_000).map(long)).await.unwrap();
+        let peer = Peer::join(&cluster, Some(Role::Client)).await;
+        let schema = Catalog::of::<Item>().unwrap().summary();
+        let hello = |cluster| Request::Hello(Hello { cluster, schema: schema.clone(), token: String::new() });
+        let Err(ServerError::OtherCluster { cluster: id }) =
+            peer.ask::<Welcome>(hello(crate::network::ClusterId([9; 16]))).await
+        else {
+            panic!("it is another cluster")
+        };
+        peer.ask::<Welcome>(hello(id)).await.unwrap();
+        let is_readable = |key: &[u8]| key.last().unwrap().is_multiple_of(4);
 
-    let first = Page { applied: 0, values: Vec::new(), next: None };
-    let (mut pages, mut in_transaction) = (vec![first.clone()], vec![first]);
-    for (paged, pages) in [&mut pages, &mut in_transaction].into_iter().enumerate() {
-        while pages.len() == 1 || pages.last().unwrap().next.is_some() {
-            let plan = Plan { after: pages.last().unwrap().next.clone(), ..all() };
-            pages.push(if paged == 0 {
-                peer.ask(read(plan)).await.unwrap()
-            } else {
-                let new = pages.len() == 1;
-                peer.ask::<StepResult<Page>>(step(1, new, 0, Vec::new(), Step::Page { plan })).await.unwrap().result
-            });
+        let first = Page { applied: 0, values: Vec::new(), next: None };
+        let (mut pages, mut in_transaction) = (vec![first.clone()], vec![first]);
+        for (paged, pages) in [&mut pages, &mut in_transaction].into_iter().enumerate() {
+            while pages.len() == 1 || pages.last().unwrap().next.is_some() {
+                let plan = Plan { after: pages.last().unwrap().next.clone(), ..all() };
+                pages.push(if paged == 0 {
+                    peer.ask(read(plan)).await.unwrap()
+                } else {
+                    let new = pages.len() == 1;
+                    peer.ask::<StepResult<Page>>(step(1, new, 0, Vec::new(), Step::Page { plan })).await.unwrap().result
+                });
+            }
+            assert!(pages.len() > 2 && pages.iter().map(|page| page.values.len()).sum::<usize>() == 500);
+            let mut positions = pages.iter().filter_map(|page| page.next.as_ref());
+            assert!(positions.all(|next| matches!(next, After::Key(key) if is_readable(key))));
         }
-        assert!(pages.len() > 2 && pages.iter().map(|page| page.values.len()).sum::<usize>() == 500);
-        let mut positions = pages.iter().filter_map(|page| page.next.as_ref());
-        assert!(positions.all(|next| matches!(next, After::Key(key) if is_readable(key))));
-    }
 
-    let (mut start, mut changes) = (Start::Current, 0);
-    while changes < 500 {
-        let watch = Request::Watch { seen: 0, plan: all(), log: None, start, wait_ms: 0 };
-        let watched = peer.ask::<Watched>(watch).await.unwrap();
-        changes += watched.events.len();
-        assert!(watched.events.iter().all(|change| is_readable(&change.key)));
-        if let Start::Rest { last: Some((_, key)), .. } = &watched.next {
-            assert!(is_readable(key));
+        let (mut start, mut changes) = (Start::Current, 0);
+        while changes < 500 {
+            let watch = Request::Watch { seen: 0, plan: all(), log: None, start, wait_ms: 0 };
+            let watched = peer.ask::<Watched>(watch).await.unwrap();
+            changes += watched.events.len();
+            assert!(watched.events.iter().all(|change| is_readable(&change.key)));
+            if let Start::Rest { last: Some((_, key)), .. } = &watched.next {
+                assert!(is_readable(key));
+            }
+            start = watched.next;
         }
-        start = watched.next;
-    }
-    cluster.shutdown().await.unwrap();
+        cluster.shutdown().await.unwrap();
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn leases_are_limited_and_private_to_their_client() {
-    let cluster = Cluster::<Item>::start(1).await.unwrap();
-    cluster.node(0).put_records((0..100).map(item)).await.unwrap();
-    let (greedy, other) =
-        (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Client)).await);
-    let key = || Step::Get { record: RecordId::named("item"), key: Bytes::from_static(&[0; 8]) };
-    let mut begun = 0;
-    for id in 0..10_000 {
-        match greedy.ask::<StepResult<Option<Bytes>>>(step(id, true, 0, Vec::new(), key())).await {
-            Ok(_) => begun += 1,
-            Err(ServerError::Overloaded { limit }) => assert_eq!(limit, LEASES_MAX as u64),
-            Err(error) => panic!("{error:?}"),
+#[test]
+fn leases_are_limited_and_private_to_their_client() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(1).await.unwrap();
+        cluster.node(0).put_records((0..100).map(item)).await.unwrap();
+        let (greedy, other) =
+            (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Client)).await);
+        let key = || Step::Get { record: RecordId::named("item"), key: Bytes::from_static(&[0; 8]) };
+        let mut begun = 0;
+        for id in 0..10_000 {
+            match greedy.ask::<StepResult<Option<Bytes>>>(step(id, true, 0, Vec::new(), key())).await {
+                Ok(_) => begun += 1,
+                Err(ServerError::Overloaded { limit }) => assert_eq!(limit, LEASES_MAX as u64),
+                Err(error) => panic!("{error:?}"),
+            }
         }
-    }
-    // More than the limit, since some leases have expired in the meantime.
-    assert!(begun >= LEASES_MAX, "{begun}");
-    let unknown = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 0, Vec::new(), key())).await;
-    assert_eq!(unknown, Err(ServerError::NoLease), "the lease of another client");
-    assert!(other.ask::<StepResult<Option<Bytes>>>(step(0, true, 0, Vec::new(), key())).await.is_ok(), "there is room");
-    let missing = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 7, Vec::new(), key())).await;
-    assert!(matches!(missing, Err(ServerError::Malformed { .. })), "{missing:?}");
-    let moment = Request::Read {
-        seen: 0,
-        linearizable: false,
-        view: Some(LeaseRef { id: 0, new: false }),
-        read: Read::Page { plan: all() },
-    };
-    assert!(
-        matches!(other.ask::<Page>(moment).await, Err(ServerError::Malformed { .. })),
-        "the lease belongs to a transaction"
-    );
-    other.ask::<()>(Request::Release { leases: (0..10_000).collect() }).await.unwrap();
-    let released = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 0, Vec::new(), key())).await;
-    assert_eq!(released, Err(ServerError::NoLease));
-    assert_works_after(&cluster, 1_000, "10,000 transactions begun").await;
-    cluster.shutdown().await.unwrap();
+        // More than the limit, since some leases have expired in the meantime.
+        assert!(begun >= LEASES_MAX, "{begun}");
+        let unknown = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 0, Vec::new(), key())).await;
+        assert_eq!(unknown, Err(ServerError::NoLease), "the lease of another client");
+        assert!(
+            other.ask::<StepResult<Option<Bytes>>>(step(0, true, 0, Vec::new(), key())).await.is_ok(),
+            "there is room"
+        );
+        let missing = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 7, Vec::new(), key())).await;
+        assert!(matches!(missing, Err(ServerError::Malformed { .. })), "{missing:?}");
+        let moment = Request::Read {
+            seen: 0,
+            linearizable: false,
+            view: Some(LeaseRef { id: 0, new: false }),
+            read: Read::Page { plan: all() },
+        };
+        assert!(
+            matches!(other.ask::<Page>(moment).await, Err(ServerError::Malformed { .. })),
+            "the lease belongs to a transaction"
+        );
+        other.ask::<()>(Request::Release { leases: (0..10_000).collect() }).await.unwrap();
+        let released = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 0, Vec::new(), key())).await;
+        assert_eq!(released, Err(ServerError::NoLease));
+        assert_works_after(&cluster, 1_000, "10,000 transactions begun").await;
+        cluster.shutdown().await.unwrap();
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_too_large_for_an_entry_is_refused() {
-    let cluster = Cluster::<Item>::start(1).await.unwrap();
-    let peer = Peer::join(&cluster, Some(Role::Client)).await;
-    let key = |n: u32| {
-        let mut key = vec![0; 100_000];
-        key[..4].copy_from_slice(&n.to_be_bytes());
-        Step::Get { record: RecordId::named("item"), key: key.into() }
-    };
-    let mut refused = None;
-    for n in 0..100 {
-        if let Err(error) = peer.ask::<StepResult<Option<Bytes>>>(step(1, n == 0, 0, Vec::new(), key(n))).await {
-            refused = Some((n, error));
-            break;
+#[test]
+fn a_transaction_too_large_for_an_entry_is_refused() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(1).await.unwrap();
+        let peer = Peer::join(&cluster, Some(Role::Client)).await;
+        let key = |n: u32| {
+            let mut key = vec![0; 100_000];
+            key[..4].copy_from_slice(&n.to_be_bytes());
+            Step::Get { record: RecordId::named("item"), key: key.into() }
+        };
+        let mut refused = None;
+        for n in 0..100 {
+            if let Err(error) = peer.ask::<StepResult<Option<Bytes>>>(step(1, n == 0, 0, Vec::new(), key(n))).await {
+                refused = Some((n, error));
+                break;
+            }
         }
-    }
-    let Some((n, ServerError::TransactionTooLarge { .. })) = refused else { panic!("{refused:?}") };
-    assert!(n > 5, "{n}");
-    // A step that arrives twice is executed once.
-    let insert = vec![Write::Insert { record: RecordId::named("item"), value: value(1) }];
-    for new in [true, false, false] {
-        let told = peer.ask::<StepResult<Bytes>>(step(2, new, 0, insert.clone(), Step::Conclude)).await;
-        match told {
-            Ok(StepResult { refusals, .. }) => assert_eq!((refusals, new), (vec![None], true)),
-            Err(error) => assert_eq!((error, new), (ServerError::NoLease, false)),
+        let Some((n, ServerError::TransactionTooLarge { .. })) = refused else { panic!("{refused:?}") };
+        assert!(n > 5, "{n}");
+        // A step that arrives twice is executed once.
+        let insert = vec![Write::Insert { record: RecordId::named("item"), value: value(1) }];
+        for new in [true, false, false] {
+            let told = peer.ask::<StepResult<Bytes>>(step(2, new, 0, insert.clone(), Step::Conclude)).await;
+            match told {
+                Ok(StepResult { refusals, .. }) => assert_eq!((refusals, new), (vec![None], true)),
+                Err(error) => assert_eq!((error, new), (ServerError::NoLease, false)),
+            }
         }
-    }
-    for new in [true, false] {
-        let told = peer.ask::<StepResult<Page>>(step(3, new, 0, insert.clone(), Step::Page { plan: all() })).await;
-        let StepResult { refusals, result, .. } = told.unwrap();
-        assert_eq!((refusals, result.values), (vec![None], vec![value(1)]), "new: {new}");
-    }
-    cluster.shutdown().await.unwrap();
+        for new in [true, false] {
+            let told = peer.ask::<StepResult<Page>>(step(3, new, 0, insert.clone(), Step::Page { plan: all() })).await;
+            let StepResult { refusals, result, .. } = told.unwrap();
+            assert_eq!((refusals, result.values), (vec![None], vec![value(1)]), "new: {new}");
+        }
+        cluster.shutdown().await.unwrap();
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_commands_that_a_client_may_send_are_accepted() {
-    let cluster = Cluster::<Item>::start(3).await.unwrap();
-    let (writer, reader) =
-        (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Reader)).await);
-    let open = Command::Open { nonce: [7; 16] }.encode().as_bytes().clone();
-    let opened: Submitted = writer.ask(Request::Submit { commands: vec![open.clone()] }).await.unwrap();
-    let [CommandStatus::Opened(session)] = opened.settled[..] else { panic!("{opened:?}") };
-    let forbidden = reader.ask::<Submitted>(Request::Submit { commands: vec![execute(session, 1)] }).await;
-    assert!(matches!(forbidden, Err(ServerError::NotAuthorized { .. })), "{forbidden:?}");
-    let close = Command::Close { session }.encode().as_bytes().clone();
-    let oversized = Write::Put { record: RecordId::named("item"), value: vec![0; 2 << 20].into() };
-    let oversized = Command::Execute { session, number: 1, floor: 0, action: oversized.into() }.encode();
-    // Only members may say what has expired and which version is written.
-    let said = |action| Command::Execute { session, number: 1, floor: 0, action }.encode().as_bytes().clone();
-    let late = said(Action::Expire { now_ms: u64::MAX });
-    let upgrade = said(Action::Upgrade(RecordId::named("item")));
-    let upgrade_late = said(Action::UpgradeAt { record: RecordId::named("item"), now_ms: u64::MAX });
-    let malformed = Bytes::from_static(b"\xff");
-    for bytes in [close, late, upgrade, upgrade_late, malformed, Bytes::new(), oversized.as_bytes().clone()] {
-        // The valid command in the same request is not accepted either.
-        let refused = writer.ask::<Submitted>(Request::Submit { commands: vec![execute(session, 1), bytes] }).await;
-        assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{refused:?}");
-    }
-    let too_many = Request::Submit { commands: vec![open; COMMANDS_IN_PROGRESS_MAX + 1] };
-    assert_eq!(
-        writer.ask::<Submitted>(too_many).await,
-        Err(ServerError::Overloaded { limit: COMMANDS_IN_PROGRESS_MAX as u64 }),
-        "of {COMMANDS_MAX} in an entry"
-    );
-    // Copies of a command are applied once, and each copy gets the outcome.
-    let done: Submitted = writer.ask(Request::Submit { commands: vec![execute(session, 1); 50] }).await.unwrap();
-    let first = done.settled[0].clone();
-    assert!(
-        matches!(first, CommandStatus::Done(Ok(_))) && done.settled.iter().all(|settled| *settled == first),
-        "{done:?}"
-    );
-    let none = SessionId { round: 1 << 40, position: 0 };
-    let gone: Submitted = writer.ask(Request::Submit { commands: vec![execute(none, 1)] }).await.unwrap();
-    assert_eq!(gone.settled, [CommandStatus::SessionGone]);
-    let read: Confirmed = reader.ask(Request::Confirm).await.unwrap();
-    assert!(read.applied >= gone.applied);
-    assert_works_after(&cluster, 1_000, "commands that are not a client's").await;
-    cluster.shutdown().await.unwrap();
+#[test]
+fn only_commands_that_a_client_may_send_are_accepted() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(3).await.unwrap();
+        let (writer, reader) =
+            (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Reader)).await);
+        let open = Command::Open { nonce: [7; 16] }.encode().as_bytes().clone();
+        let opened: Submitted = writer.ask(Request::Submit { commands: vec![open.clone()] }).await.unwrap();
+        let [CommandStatus::Opened(session)] = opened.settled[..] else { panic!("{opened:?}") };
+        let forbidden = reader.ask::<Submitted>(Request::Submit { commands: vec![execute(session, 1)] }).await;
+        assert!(matches!(forbidden, Err(ServerError::NotAuthorized { .. })), "{forbidden:?}");
+        let close = Command::Close { session }.encode().as_bytes().clone();
+        let oversized = Write::Put { record: RecordId::named("item"), value: vec![0; 2 << 20].into() };
+        let oversized = Command::Execute { session, number: 1, floor: 0, action: oversized.into() }.encode();
+        // Only members may say what has expired and which version is written.
+        let said = |action| Command::Execute { session, number: 1, floor: 0, action }.encode().as_bytes().clone();
+        let late = said(Action::Expire { now_ms: u64::MAX });
+        let upgrade = said(Action::Upgrade(RecordId::named("item")));
+        let upgrade_late = said(Action::UpgradeAt { record: RecordId::named("item"), now_ms: u64::MAX });
+        let malformed = Bytes::from_static(b"\xff");
+        for bytes in [close, late, upgrade, upgrade_late, malformed, Bytes::new(), oversized.as_bytes().clone()] {
+            // The valid command in the same request is not accepted either.
+            let refused = writer.ask::<Submitted>(Request::Submit { commands: vec![execute(session, 1), bytes] }).await;
+            assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{refused:?}");
+        }
+        let too_many = Request::Submit { commands: vec![open; COMMANDS_IN_PROGRESS_MAX + 1] };
+        assert_eq!(
+            writer.ask::<Submitted>(too_many).await,
+            Err(ServerError::Overloaded { limit: COMMANDS_IN_PROGRESS_MAX as u64 }),
+            "of {COMMANDS_MAX} in an entry"
+        );
+        // Copies of a command are applied once, and each copy gets the outcome.
+        let done: Submitted = writer.ask(Request::Submit { commands: vec![execute(session, 1); 50] }).await.unwrap();
+        let first = done.settled[0].clone();
+        assert!(
+            matches!(first, CommandStatus::Done(Ok(_))) && done.settled.iter().all(|settled| *settled == first),
+            "{done:?}"
+        );
+        let none = SessionId { round: 1 << 40, position: 0 };
+        let gone: Submitted = writer.ask(Request::Submit { commands: vec![execute(none, 1)] }).await.unwrap();
+        assert_eq!(gone.settled, [CommandStatus::SessionGone]);
+        let read: Confirmed = reader.ask(Request::Confirm).await.unwrap();
+        assert!(read.applied >= gone.applied);
+        assert_works_after(&cluster, 1_000, "commands that are not a client's").await;
+        cluster.shutdown().await.unwrap();
+    });
 }
 
 /// A client has a limited number of waiting requests, and the others are served in parallel.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_with_too_many_requests_does_not_delay_others() {
-    let cluster = Cluster::<Item>::start(1).await.unwrap();
-    let peer = Peer::join(&cluster, Some(Role::Reader)).await;
-    let now: Watched =
-        peer.ask(Request::Watch { seen: 0, plan: all(), log: None, start: Start::Now, wait_ms: 0 }).await.unwrap();
-    let watch = Request::Watch { seen: 0, plan: all(), log: None, start: now.next, wait_ms: u32::MAX };
-    let watch: Bytes = codec::encode(&watch).unwrap().into();
-    let mut waiting: Vec<_> = (0..REQUESTS_MAX).map(|_| Box::pin(peer.send(watch.clone()))).collect();
-    // The refusal shows that all requests before it have arrived.
-    assert!(peer.is_refused(watch.clone()).await);
-    assert_works_after(&cluster, 1, "a client that waits").await;
-    // All waiting requests get the change.
-    for waiting in &mut waiting {
-        let answer = waiting.await.expect("a client is answered");
-        let watched: Result<Watched, ServerError> = codec::decode(&answer).unwrap();
-        assert_eq!(watched.unwrap().events.len(), 1);
-    }
-    cluster.shutdown().await.unwrap();
+#[test]
+fn a_client_with_too_many_requests_does_not_delay_others() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(1).await.unwrap();
+        let peer = Peer::join(&cluster, Some(Role::Reader)).await;
+        let now: Watched =
+            peer.ask(Request::Watch { seen: 0, plan: all(), log: None, start: Start::Now, wait_ms: 0 }).await.unwrap();
+        let watch = Request::Watch { seen: 0, plan: all(), log: None, start: now.next, wait_ms: u32::MAX };
+        let watch: Bytes = codec::encode(&watch).unwrap().into();
+        let mut waiting: Vec<_> = (0..REQUESTS_MAX).map(|_| Box::pin(peer.send(watch.clone()))).collect();
+        // The refusal shows that all requests before it have arrived.
+        assert!(peer.is_refused(watch.clone()).await);
+        assert_works_after(&cluster, 1, "a client that waits").await;
+        // All waiting requests get the change.
+        for waiting in &mut waiting {
+            let answer = waiting.await.expect("a client is answered");
+            let watched: Result<Watched, ServerError> = codec::decode(&answer).unwrap();
+            assert_eq!(watched.unwrap().events.len(), 1);
+        }
+        cluster.shutdown().await.unwrap();
+    });
 }
 
 /// Otherwise the start of a watch that rarely matches would fall out of the changes that are kept.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_advances_even_if_nothing_matches() {
-    let cluster = Cluster::<Item>::start(1).await.unwrap();
-    let peer = Peer::join(&cluster, Some(Role::Reader)).await;
-    let plan = Plan { lower: Bound::Included(vec![0xff; 8]), ..all() };
-    let watch = |start, wait_ms| Request::Watch { seen: 0, plan: plan.clone(), log: None, start, wait_ms };
-    let begun: Watched = peer.ask(watch(Start::Now, 0)).await.unwrap();
-    let round = cluster.node(0).put_records((0..100).map(item)).await.unwrap().round().unwrap();
-    let mut next = begun.next;
-    let mut asked = 0;
-    while !matches!(next, Start::At(place) if place.round > round) {
-        asked += 1;
-        assert!(asked < 50, "it stays at {next:?}");
-        let watched: Watched = peer.ask(watch(next, 100)).await.unwrap();
-        assert_eq!((watched.events.len(), watched.lagged), (0, None));
-        next = watched.next;
-    }
-    // Another watcher continues where the previous one ended, and repeats nothing.
-    let all = |start| Request::Watch { seen: 0, plan: all(), log: None, start, wait_ms: 0 };
-    let (mut told, mut next) = (0, Start::Current);
-    while told < 100 {
-        let watched: Watched = peer.ask(all(next)).await.unwrap();
-        told += watched.events.len();
-        next = match &watched.events[..] {
-            // Take one record per request, as if the answer had held no more.
-            [first, ..] if told < 100 => {
-                told -= watched.events.len() - 1;
-                Start::Rest { base: first.place.round, last: Some((Vec::new(), first.key.clone())) }
-            }
-            _ => watched.next,
-        };
-    }
-    assert_eq!(told, 100);
-    let over: Watched = peer.ask(all(next)).await.unwrap();
-    assert_eq!(over.events, []);
-    cluster.shutdown().await.unwrap();
+#[test]
+fn a_watch_advances_even_if_nothing_matches() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(1).await.unwrap();
+        let peer = Peer::join(&cluster, Some(Role::Reader)).await;
+        let plan = Plan { lower: Bound::Included(vec![0xff; 8]), ..all() };
+        let watch = |start, wait_ms| Request::Watch { seen: 0, plan: plan.clone(), log: None, start, wait_ms };
+        let begun: Watched = peer.ask(watch(Start::Now, 0)).await.unwrap();
+        let round = cluster.node(0).put_records((0..100).map(item)).await.unwrap().round().unwrap();
+        let mut next = begun.next;
+        let mut asked = 0;
+        while !matches!(next, Start::At(place) if place.round > round) {
+            asked += 1;
+            assert!(asked < 50, "it stays at {next:?}");
+            let watched: Watched = peer.ask(watch(next, 100)).await.unwrap();
+            assert_eq!((watched.events.len(), watched.lagged), (0, None));
+            next = watched.next;
+        }
+        // Another watcher continues where the previous one ended, and repeats nothing.
+        let all = |start| Request::Watch { seen: 0, plan: all(), log: None, start, wait_ms: 0 };
+        let (mut told, mut next) = (0, Start::Current);
+        while told < 100 {
+            let watched: Watched = peer.ask(all(next)).await.unwrap();
+            told += watched.events.len();
+            next = match &watched.events[..] {
+                // Take one record per request, as if the answer had held no more.
+                [first, ..] if told < 100 => {
+                    told -= watched.events.len() - 1;
+                    Start::Rest { base: first.place.round, last: Some((Vec::new(), first.key.clone())) }
+                }
+                _ => watched.next,
+            };
+        }
+        assert_eq!(told, 100);
+        let over: Watched = peer.ask(all(next)).await.unwrap();
+        assert_eq!(over.events, []);
+        cluster.shutdown().await.unwrap();
+    });
 }

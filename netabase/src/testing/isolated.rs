@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::own_process::in_own_process;
+use super::waiting::simulated;
 
 static PANICS: AtomicUsize = AtomicUsize::new(0);
 
@@ -10,6 +11,13 @@ static PANICS: AtomicUsize = AtomicUsize::new(0);
 pub(crate) fn isolated<F: Future<Output = ()>>(test: impl FnOnce() -> F) {
     if in_own_process() {
         run(test());
+    }
+}
+
+/// The same on virtual time. There, a panic of a node fails the test at once.
+pub(crate) fn isolated_simulation(test: impl AsyncFn()) {
+    if in_own_process() {
+        simulated(test);
     }
 }
 

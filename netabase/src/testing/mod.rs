@@ -45,6 +45,8 @@ mod simulation;
 mod slow_link;
 #[cfg(feature = "paxos")]
 mod volume;
+#[cfg(all(test, feature = "paxos"))]
+pub(crate) mod waiting;
 
 #[cfg(feature = "paxos")]
 pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};

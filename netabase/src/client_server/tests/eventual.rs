@@ -45,47 +45,50 @@ async fn write(
     peer.ask(Request::Write { id, replaces, write }).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_valid_writes_are_made() {
-    let cluster = Cluster::<Site>::start(1).await.unwrap();
-    let (writer, reader) =
-        (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Reader)).await);
-    let refused = write(&reader, numbered(1), None, put("by a reader")).await;
-    assert!(matches!(refused, Err(ServerError::NotAuthorized { .. })), "{refused:?}");
+#[test]
+fn only_valid_writes_are_made() {
+    simulated(async || {
+        let cluster = Cluster::<Site>::start(1).await.unwrap();
+        let (writer, reader) =
+            (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Reader)).await);
+        let refused = write(&reader, numbered(1), None, put("by a reader")).await;
+        assert!(matches!(refused, Err(ServerError::NotAuthorized { .. })), "{refused:?}");
 
-    let item = RecordId::of_member::<Site, Item>();
-    let remove = Write::Remove { record: PAGE(), key: Bytes::from_static(&[0; 8]) };
-    let unknown_slot = WriteId { slot: u8::MAX, ..numbered(1) };
-    for (id, replaces, malformed) in [
-        (numbered(1), None, Write::Put { record: item, value: value(1) }),
-        (numbered(1), None, Write::Remove { record: RecordId(1), key: Bytes::new() }),
-        (numbered(1), None, put(&"x".repeat(2 << 20))),
-        (numbered(1), None, Write::Remove { record: PAGE(), key: vec![0; 2 << 20].into() }),
-        (numbered(1), Some([0; 32]), remove.clone()),
-        (unknown_slot, None, put("in an unknown slot")),
-    ] {
-        let refused = write(&writer, id, replaces, malformed.clone()).await;
-        assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{malformed:?}: {refused:?}");
-    }
-    for (number, bytes) in (1..).zip([&b""[..], b"\x01", &[0xff; 100], &[1; 1_000]]) {
-        let undecodable = Write::Insert { record: PAGE(), value: Bytes::copy_from_slice(bytes) };
-        let refused = write(&writer, numbered(number), None, undecodable).await;
-        assert!(matches!(refused, Ok(Some(Err(_)))), "{bytes:?}: {refused:?}");
-    }
-    // Such a record in the log would belong to no copy.
-    let open = Command::Open { nonce: [7; 16] }.encode().as_bytes().clone();
-    let opened: Submitted = writer.ask(Request::Submit { commands: vec![open] }).await.unwrap();
-    let [CommandStatus::Opened(session)] = opened.settled[..] else { panic!("{opened:?}") };
-    let transaction = Transaction { writes: vec![put("in a transaction")], ..Transaction::default() };
-    for action in [Action::Write(put("in the log")), Action::Transact(transaction.into())] {
-        let command = Command::Execute { session, number: 1, floor: 0, action }.encode().as_bytes().clone();
-        let refused = writer.ask::<Submitted>(Request::Submit { commands: vec![command] }).await;
-        assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{refused:?}");
-    }
-    assert_eq!(cluster.node(0).count(Page::all()).await.unwrap(), 0);
-    cluster.shutdown().await.unwrap();
+        let item = RecordId::of_member::<Site, Item>();
+        let remove = Write::Remove { record: PAGE(), key: Bytes::from_static(&[0; 8]) };
+        let unknown_slot = WriteId { slot: u8::MAX, ..numbered(1) };
+        for (id, replaces, malformed) in [
+            (numbered(1), None, Write::Put { record: item, value: value(1) }),
+            (numbered(1), None, Write::Remove { record: RecordId(1), key: Bytes::new() }),
+            (numbered(1), None, put(&"x".repeat(2 << 20))),
+            (numbered(1), None, Write::Remove { record: PAGE(), key: vec![0; 2 << 20].into() }),
+            (numbered(1), Some([0; 32]), remove.clone()),
+            (unknown_slot, None, put("in an unknown slot")),
+        ] {
+            let refused = write(&writer, id, replaces, malformed.clone()).await;
+            assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{malformed:?}: {refused:?}");
+        }
+        for (number, bytes) in (1..).zip([&b""[..], b"\x01", &[0xff; 100], &[1; 1_000]]) {
+            let undecodable = Write::Insert { record: PAGE(), value: Bytes::copy_from_slice(bytes) };
+            let refused = write(&writer, numbered(number), None, undecodable).await;
+            assert!(matches!(refused, Ok(Some(Err(_)))), "{bytes:?}: {refused:?}");
+        }
+        // Such a record in the log would belong to no copy.
+        let open = Command::Open { nonce: [7; 16] }.encode().as_bytes().clone();
+        let opened: Submitted = writer.ask(Request::Submit { commands: vec![open] }).await.unwrap();
+        let [CommandStatus::Opened(session)] = opened.settled[..] else { panic!("{opened:?}") };
+        let transaction = Transaction { writes: vec![put("in a transaction")], ..Transaction::default() };
+        for action in [Action::Write(put("in the log")), Action::Transact(transaction.into())] {
+            let command = Command::Execute { session, number: 1, floor: 0, action }.encode().as_bytes().clone();
+            let refused = writer.ask::<Submitted>(Request::Submit { commands: vec![command] }).await;
+            assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{refused:?}");
+        }
+        assert_eq!(cluster.node(0).count(Page::all()).await.unwrap(), 0);
+        cluster.shutdown().await.unwrap();
+    });
 }
 
+/// This needs a runtime that starts its tasks in order: a repetition that overtakes the first copy gets `OutcomeUnknown`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_arrives_several_times_is_made_once() {
     let cluster = Cluster::<Site>::start(1).await.unwrap();

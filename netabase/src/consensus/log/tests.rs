@@ -10,6 +10,7 @@ use crate::consensus::id::Incarnation;
 use crate::network::ClusterId;
 use crate::schema::codec;
 use crate::storage::{StoreError, open_database};
+use crate::testing::waiting::until;
 use crate::testing::{ForgetfulDisk, Unsynced};
 
 const BYTES: usize = 1 << 20;
@@ -17,15 +18,6 @@ const BYTES: usize = 1 << 20;
 /// Waits until the writer is blocked in a sync. Later requests then wait for the next commit.
 pub(super) async fn until_held(disk: &ForgetfulDisk) {
     until(|| disk.syncs_held() > 0).await;
-}
-
-pub(super) async fn until(condition: impl Fn() -> bool) {
-    let waiting = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), waiting).await.expect("the condition becomes true in time");
 }
 
 fn accepted_rows(log: &Log) -> Vec<Accepted> {

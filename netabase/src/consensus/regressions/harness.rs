@@ -18,21 +18,20 @@ use tokio::time::Instant;
 use super::scripted_peer::ScriptedPeer;
 use crate::command::{Command, Entry, SessionId, Write};
 use crate::consensus::fixture::batch;
-use crate::consensus::genesis::{Admission, Founder, Genesis};
-use crate::consensus::id::{Epoch, Incarnation, Round, Voters};
+use crate::consensus::id::{Incarnation, Round, Voters};
 use crate::consensus::leadership::Timing;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::Greeting;
 use crate::consensus::replica::Replica;
+use crate::consensus::tests::founders::Founders;
 use crate::handle::Netabase;
-use crate::network::Identity;
-use crate::node::{BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, StoredMetadata, Tuning};
-use crate::schema::{Catalog, RecordId};
+use crate::node::{Node, NodeParts, Tuning};
+use crate::schema::RecordId;
 use crate::simulated::Host;
 use crate::testing::fixture::Item;
+use crate::testing::waiting::{DEADLINE, until};
 use crate::testing::{Cluster, Disks, Fabric, ForgetfulDisk, Unsynced};
 
-pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 /// The incarnation of a directory that has replaced the one of a voter.
 pub(super) const OTHER: Incarnation = Incarnation([77; 16]);
 
@@ -64,40 +63,26 @@ pub(super) struct Harness {
     pub(super) position: usize,
     pub(super) tuning: Tuning,
     pub(super) machine: Host,
-    identities: Vec<Identity>,
-    genesis: Genesis,
+    founders: Founders,
     disks: Disks,
     node: Option<Arc<Node>>,
-    catalog: Catalog,
 }
 
 impl Harness {
     /// Starts the node at this position among `voters` voters. The other voters are scripted peers, which have greeted
     /// the node.
     pub(super) async fn start(voters: usize, position: usize, tuning: Tuning) -> (Harness, Vec<ScriptedPeer>) {
-        let mut identities: Vec<Identity> = (0..voters).map(|_| Identity::generate()).collect();
-        let list = Voters::new(identities.iter().map(Identity::peer_id).collect());
-        identities.sort_by_key(|identity| list.position(&identity.peer_id()));
         let disks = Disks::new();
-        let founder = |(at, identity): (usize, &Identity)| {
-            if at == position {
-                return StoredMetadata::founder(&disks.mount(), identity).unwrap();
-            }
-            Founder { peer: identity.peer_id(), incarnation: ScriptedPeer::incarnation(at) }
-        };
-        let catalog = Catalog::of::<Item>().unwrap();
-        let genesis = Genesis::new(identities.iter().enumerate().map(founder).collect(), &catalog);
+        let founders = Founders::new(voters, |at| (at == position).then(|| Arc::new(disks.mount()) as _));
         let mut harness = Harness {
             fabric: Fabric::new(0),
-            voters: list,
+            voters: founders.voters(),
             position,
             tuning,
             machine: Host::default(),
-            identities,
-            genesis,
+            founders,
             disks,
             node: None,
-            catalog,
         };
         let peers: Vec<ScriptedPeer> =
             (0..voters).filter(|&other| other != position).map(|other| ScriptedPeer::join(&harness, other)).collect();
@@ -106,12 +91,12 @@ impl Harness {
     }
 
     pub(super) fn me(&self) -> PeerId {
-        self.identities[self.position].peer_id()
+        self.founders.peer(self.position)
     }
 
     /// Returns the voter at this position.
     pub(super) fn peer(&self, position: usize) -> PeerId {
-        self.identities[position].peer_id()
+        self.founders.peer(position)
     }
 
     pub(super) fn node(&self) -> &Arc<Node> {
@@ -163,18 +148,9 @@ impl Harness {
     }
 
     pub(super) async fn restart(&mut self, peers: &[ScriptedPeer]) {
-        let is_new = NodeMetadata::read(&self.disks.mount()).unwrap().is_none();
-        let admission = Admission { genesis: self.genesis.clone(), peers: Vec::new(), applied: 0 };
-        let founders = self.voters.iter().map(|peer| (*peer, Vec::new())).collect();
-        let (identity, volume) = (self.identities[self.position].clone(), Arc::new(self.disks.mount()));
-        let node_parts = NodeParts {
-            bootstrap_options: BootstrapOptions {
-                admission: Some(admission).filter(|_| is_new),
-                ..BootstrapOptions::founded(founders)
-            },
-            tuning: self.tuning,
-            ..self.fabric.node_parts(self.catalog.clone(), identity, volume)
-        };
+        let volume = Arc::new(self.disks.mount());
+        let node_parts =
+            NodeParts { tuning: self.tuning, ..self.founders.node_parts(self.position, &self.fabric, volume) };
         self.node = Some(self.machine.clone().run(Node::start(node_parts)).await.expect("the node starts"));
         for scripted_peer in peers {
             scripted_peer.greet().await;
@@ -183,18 +159,7 @@ impl Harness {
 
     /// Returns the greeting that a voter with this incarnation sends.
     pub(super) fn greeting(&self, incarnation: Incarnation) -> Greeting {
-        Greeting {
-            cluster: self.genesis.cluster,
-            epoch: Epoch(0),
-            incarnation,
-            start: 7,
-            schema: self.catalog.summary(),
-            record_bytes_max: Limits::default().record_bytes() as u64,
-            counted: 0,
-            remembered: None,
-            seen: None,
-            applied: 0,
-        }
+        self.founders.greeting(incarnation)
     }
 
     pub(super) async fn until(&self, condition: impl Fn(&Node) -> bool) {
@@ -218,29 +183,18 @@ impl Harness {
 
 /// Agrees to every request of the node until the condition holds.
 pub(super) async fn agree_until(peers: &mut [ScriptedPeer], condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "the condition did not hold in time");
+    until(|| {
+        if condition() {
+            return true;
+        }
         for scripted_peer in &mut *peers {
             while let Ok(asked) = scripted_peer.asked.try_recv() {
                 asked.agree();
             }
         }
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-}
-
-/// Polls until the condition holds.
-pub(super) async fn until(condition: impl Fn() -> bool) {
-    until_within(DEADLINE, condition).await;
-}
-
-pub(super) async fn until_within(time: Duration, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + time;
-    while !condition() {
-        assert!(Instant::now() < deadline, "the condition did not hold in time");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+        false
+    })
+    .await;
 }
 
 /// Retries a write until it succeeds: the cluster may have to elect a leader first.
@@ -248,6 +202,7 @@ pub(super) async fn put_until_acknowledged(cluster: &Cluster<Item>, position: us
     let deadline = Instant::now() + DEADLINE;
     while let Err(error) = cluster.node(position).put_record(item(id)).await {
         assert!(Instant::now() < deadline, "no write succeeded in time: {error}");
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::harness::{item, until};
+use super::harness::item;
 use crate::Error;
 use crate::cluster::Event;
 use crate::node::Tuning;
@@ -10,6 +10,7 @@ use crate::schema::{Record, RecordId};
 use crate::storage::{Engine, RedbEngine, layout};
 use crate::testing::Cluster;
 use crate::testing::fixture::Item;
+use crate::testing::waiting::{simulated, until};
 
 const CHECKPOINT_ROUNDS: u64 = 16;
 
@@ -104,26 +105,28 @@ async fn a_node_contradicted_by_a_majority_is_quarantined_until_rebuilt() {
     cluster.converged().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_contradicted_by_a_majority_is_quarantined() {
-    let mut cluster = cluster(3).await;
-    damage(&mut cluster, 0).await;
-    loop {
-        let leader = cluster.leader().await.unwrap();
-        if leader == 0 {
-            break;
+#[test]
+fn a_leader_contradicted_by_a_majority_is_quarantined() {
+    simulated(async || {
+        let mut cluster = cluster(3).await;
+        damage(&mut cluster, 0).await;
+        loop {
+            let leader = cluster.leader().await.unwrap();
+            if leader == 0 {
+                break;
+            }
+            cluster.stop(leader).await.unwrap();
+            cluster.leader().await.unwrap();
+            cluster.restart(leader).await.unwrap();
         }
-        cluster.stop(leader).await.unwrap();
-        cluster.leader().await.unwrap();
-        cluster.restart(leader).await.unwrap();
-    }
-    write_until_tolerant(&cluster, 1, || is_quarantined(&cluster, 0)).await;
-    let _ = cluster.stop(0).await;
-    let leader = cluster.leader().await.unwrap();
-    assert_ne!(leader, 0);
-    cluster.node(leader).put_record(item(9)).await.unwrap();
-    cluster.rebuild(0).await.unwrap();
-    cluster.converged().await.unwrap();
+        write_until_tolerant(&cluster, 1, || is_quarantined(&cluster, 0)).await;
+        let _ = cluster.stop(0).await;
+        let leader = cluster.leader().await.unwrap();
+        assert_ne!(leader, 0);
+        cluster.node(leader).put_record(item(9)).await.unwrap();
+        cluster.rebuild(0).await.unwrap();
+        cluster.converged().await.unwrap();
+    });
 }
 
 /// As `write_until`, but ignores errors: while the leader changes, the outcome of a write may be unknown.
@@ -138,39 +141,43 @@ async fn write_until_tolerant(cluster: &Cluster<Item>, at: usize, holds: impl Fn
     until(holds).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn two_differing_voters_report_it_and_keep_running() {
-    let mut cluster = cluster(2).await;
-    damage(&mut cluster, 1).await;
-    let leader = cluster.leader().await.unwrap();
-    let mut events = cluster.node(1 - leader).events();
-    let differs = |node: usize| cluster.local_status(node).differs.is_some();
-    write_until(&cluster, leader, || differs(0) && differs(1)).await;
-    while !matches!(events.next().await.expect("the node is running"), Event::StatesDiffer { .. }) {}
-    for node in 0..2 {
-        assert!(cluster.running(node).failure().is_none(), "without a majority, neither is quarantined");
-        assert!(cluster.node(node).status().await.unwrap().differs.is_some());
-        cluster.node(node).get_record::<Item>(2_u64).await.unwrap();
-    }
-    // The operator decides which of the two is rebuilt.
-    cluster.stop(1).await.unwrap();
-    cluster.rebuild(1).await.unwrap();
-    let leader = cluster.leader().await.unwrap();
-    let agree = |node: usize| cluster.local_status(node).differs.is_none();
-    write_until(&cluster, leader, || agree(0) && agree(1)).await;
-    cluster.converged().await.unwrap();
+#[test]
+fn two_differing_voters_report_it_and_keep_running() {
+    simulated(async || {
+        let mut cluster = cluster(2).await;
+        damage(&mut cluster, 1).await;
+        let leader = cluster.leader().await.unwrap();
+        let mut events = cluster.node(1 - leader).events();
+        let differs = |node: usize| cluster.local_status(node).differs.is_some();
+        write_until(&cluster, leader, || differs(0) && differs(1)).await;
+        while !matches!(events.next().await.expect("the node is running"), Event::StatesDiffer { .. }) {}
+        for node in 0..2 {
+            assert!(cluster.running(node).failure().is_none(), "without a majority, neither is quarantined");
+            assert!(cluster.node(node).status().await.unwrap().differs.is_some());
+            cluster.node(node).get_record::<Item>(2_u64).await.unwrap();
+        }
+        // The operator decides which of the two is rebuilt.
+        cluster.stop(1).await.unwrap();
+        cluster.rebuild(1).await.unwrap();
+        let leader = cluster.leader().await.unwrap();
+        let agree = |node: usize| cluster.local_status(node).differs.is_none();
+        write_until(&cluster, leader, || agree(0) && agree(1)).await;
+        cluster.converged().await.unwrap();
+    });
 }
 
 /// A node whose records no other node holds keeps them. A new directory has none to lose, so it may start with
 /// `rebuild`.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_single_node_with_records_refuses_to_rebuild() {
-    let mut cluster = cluster(1).await;
-    cluster.stop(0).await.unwrap();
-    assert!(matches!(cluster.rebuild(0).await, Err(Error::Configuration { option: "rebuild", .. })));
-    cluster.restart(0).await.unwrap();
-    assert_eq!(cluster.node(0).get_record::<Item>(1_u64).await.unwrap(), Some(item(1)));
-    cluster.stop(0).await.unwrap();
-    cluster.lose_directory(0);
-    cluster.rebuild(0).await.unwrap();
+#[test]
+fn a_single_node_with_records_refuses_to_rebuild() {
+    simulated(async || {
+        let mut cluster = cluster(1).await;
+        cluster.stop(0).await.unwrap();
+        assert!(matches!(cluster.rebuild(0).await, Err(Error::Configuration { option: "rebuild", .. })));
+        cluster.restart(0).await.unwrap();
+        assert_eq!(cluster.node(0).get_record::<Item>(1_u64).await.unwrap(), Some(item(1)));
+        cluster.stop(0).await.unwrap();
+        cluster.lose_directory(0);
+        cluster.rebuild(0).await.unwrap();
+    });
 }

@@ -7,6 +7,7 @@ use super::scripted_peer::ScriptedPeer;
 use crate::consensus::message::PaxosAnswer;
 use crate::testing::Unsynced;
 use crate::testing::fixture::Item;
+use crate::testing::waiting::{Pending, simulated};
 
 /// Both peers have promised, but the sync of the candidate's own promise is synced_by_all_round: it must not propose yet.
 #[tokio::test(flavor = "multi_thread")]
@@ -31,13 +32,13 @@ async fn d2_a_campaign_is_not_won_before_the_candidate_s_own_promise_is_durable(
 async fn d2_a_put_is_not_done_before_the_leader_s_own_acceptance_is_durable() {
     let (harness, mut peers) = Harness::start(3, 0, eager()).await;
     harness.elect(&mut peers).await;
-    let first = tokio::spawn(harness.handle().put_record(item(1)));
+    let first = Pending::spawn(harness.handle().put_record(item(1)));
     agree_until(&mut peers, || first.is_finished()).await;
-    first.await.unwrap().unwrap();
+    first.await.unwrap();
     let applied = harness.applied();
 
     harness.log_disk().hold_syncs(true);
-    let put = tokio::spawn(harness.handle().put_record(item(2)));
+    let put = Pending::spawn(harness.handle().put_record(item(2)));
     for scripted_peer in &mut peers {
         scripted_peer.next_proposal_above(applied).await.answer(PaxosAnswer::Accepted);
     }
@@ -48,7 +49,7 @@ async fn d2_a_put_is_not_done_before_the_leader_s_own_acceptance_is_durable() {
     assert_eq!(harness.handle().get_record::<Item>(2_u64).await.unwrap(), None);
     harness.log_disk().hold_syncs(false);
     agree_until(&mut peers, || put.is_finished()).await;
-    put.await.unwrap().unwrap();
+    put.await.unwrap();
     assert_eq!(harness.handle().get_record::<Item>(2_u64).await.unwrap(), Some(item(2)));
 }
 
@@ -78,37 +79,41 @@ async fn d3_a_single_node_shows_no_write_before_it_is_durable() {
 }
 
 /// Loss 3, as it was found: a power cut of a single node lost writes that it had acknowledged.
-#[tokio::test(flavor = "multi_thread")]
-async fn loss_3_a_single_node_keeps_acknowledged_writes_after_a_power_cut() {
-    let (mut harness, _) = Harness::start(1, 0, eager()).await;
-    for cut in 0..5 {
-        for step in 0..20 {
-            harness.handle().put_record(item(cut * 20 + step)).await.unwrap();
+#[test]
+fn loss_3_a_single_node_keeps_acknowledged_writes_after_a_power_cut() {
+    simulated(async || {
+        let (mut harness, _) = Harness::start(1, 0, eager()).await;
+        for cut in 0..5 {
+            for step in 0..20 {
+                harness.handle().put_record(item(cut * 20 + step)).await.unwrap();
+            }
+            harness.crash(Unsynced::Torn { seed: cut }).await;
+            harness.restart(&[]).await;
+            for id in 0..(cut + 1) * 20 {
+                assert_eq!(harness.handle().get_record::<Item>(id).await.unwrap(), Some(item(id)), "after cut {cut}");
+            }
         }
-        harness.crash(Unsynced::Torn { seed: cut }).await;
-        harness.restart(&[]).await;
-        for id in 0..(cut + 1) * 20 {
-            assert_eq!(harness.handle().get_record::<Item>(id).await.unwrap(), Some(item(id)), "after cut {cut}");
-        }
-    }
+    });
 }
 
 /// A leader acknowledges a write only after a majority has accepted it and it is applied.
-#[tokio::test(flavor = "multi_thread")]
-async fn d11_nothing_is_acknowledged_before_it_is_applied() {
-    let (harness, mut peers) = Harness::start(3, 2, eager()).await;
-    harness.elect(&mut peers).await;
-    let applied = harness.applied();
-    let put = tokio::spawn(harness.handle().put_record(item(1)));
-    let kept = (peers[0].next_proposal_above(applied).await, peers[1].next_proposal_above(applied).await);
-    peers[0].probe().await;
-    assert!(!put.is_finished());
-    assert_eq!(harness.applied(), applied);
-    kept.0.agree();
-    agree_until(&mut peers, || put.is_finished()).await;
-    let receipt = put.await.unwrap().unwrap();
-    assert!(receipt.round().is_some_and(|round| round <= harness.applied()));
-    kept.1.agree();
+#[test]
+fn d11_nothing_is_acknowledged_before_it_is_applied() {
+    simulated(async || {
+        let (harness, mut peers) = Harness::start(3, 2, eager()).await;
+        harness.elect(&mut peers).await;
+        let applied = harness.applied();
+        let put = Pending::spawn(harness.handle().put_record(item(1)));
+        let kept = (peers[0].next_proposal_above(applied).await, peers[1].next_proposal_above(applied).await);
+        peers[0].probe().await;
+        assert!(!put.is_finished());
+        assert_eq!(harness.applied(), applied);
+        kept.0.agree();
+        agree_until(&mut peers, || put.is_finished()).await;
+        let receipt = put.await.unwrap();
+        assert!(receipt.round().is_some_and(|round| round <= harness.applied()));
+        kept.1.agree();
+    });
 }
 
 /// A leader whose sync never returns must not look alive, or no other node would replace it (D13).
@@ -118,7 +123,7 @@ async fn d13_a_leader_with_a_stuck_disk_stops_its_heartbeats() {
     harness.elect(&mut peers).await;
     peers.iter().for_each(|scripted_peer| scripted_peer.script().agrees = false);
     harness.log_disk().hold_syncs(true);
-    let put = tokio::spawn(harness.handle().put_record(item(1)));
+    let put = Pending::spawn(harness.handle().put_record(item(1)));
     agree_until(&mut peers, || !harness.node().local_status().leads).await;
     let beats = peers[0].script().beats.len();
     peers[0].probe().await;

@@ -2,7 +2,7 @@
 //!
 //! Each test fails when its rule is removed from the code (`tests/sabotage`). Most of them run one real node among
 //! voters whose messages the test writes itself ([`scripted_peer`]), so a test controls the order of promises, syncs
-//! and answers.
+//! and answers. They run on virtual time, except those that hold a sync and a few that also check real threads.
 //!
 //! The lost writes ("losses") came from paxakos used without Netabase's rules:
 //!

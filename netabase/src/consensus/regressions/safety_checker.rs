@@ -19,7 +19,7 @@ use libp2p::PeerId;
 use tokio::time::{Instant, sleep};
 
 use self::messages::{EpochChecker, SendersLog};
-use super::harness::{DEADLINE, Harness, OTHER, item};
+use super::harness::{Harness, OTHER, item};
 use super::scripted_peer::ScriptedPeer;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
@@ -28,6 +28,7 @@ use crate::handle::Netabase;
 use crate::network::Channel;
 use crate::node::Node;
 use crate::testing::fixture::Item;
+use crate::testing::waiting::DEADLINE;
 use crate::testing::{Fabric, ForgetfulDisk, PassingMessage, Random, Unsynced, spawn};
 
 /// Sees all messages of a network, and the outcomes of the writes that it starts.

@@ -7,9 +7,10 @@ use super::{BLOCK_BYTES, RING_BYTES};
 use crate::command::Entry;
 use crate::consensus::fixture::{OWNER, accepted, entry_of, open_log};
 use crate::consensus::id::{Epoch, Round};
-use crate::consensus::log::tests::{until, until_held};
+use crate::consensus::log::tests::until_held;
 use crate::consensus::log::{Accepted, Log, Mirror};
 use crate::error::Error;
+use crate::testing::waiting::until;
 use crate::testing::{ForgetfulDisk, Fuse, Random, Unsynced};
 
 const BALLOT: u64 = 3;

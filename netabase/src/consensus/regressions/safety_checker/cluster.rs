@@ -7,10 +7,10 @@ use tokio::time::sleep;
 
 use super::Observer;
 use super::messages::EpochChecker;
-use crate::consensus::regressions::harness::until;
 use crate::error::Result;
 use crate::node::Tuning;
 use crate::testing::fixture::Item;
+use crate::testing::waiting::until;
 use crate::testing::{Cluster, Random, Simulation, spawn};
 
 #[test]

@@ -14,9 +14,10 @@ use crate::consensus::id::{Ballot, Round};
 use crate::consensus::log::{LastSeen, Mirror};
 use crate::consensus::message::{AcceptedRow, HeartbeatRequest, PaxosAnswer, PaxosRequest};
 use crate::consensus::regressions::far_behind::{cluster_of, offer_snapshot, snapshot};
-use crate::consensus::regressions::harness::{DEADLINE, Harness, OTHER, passive, until, until_within};
+use crate::consensus::regressions::harness::{Harness, OTHER, passive};
 use crate::consensus::regressions::scripted_peer::{PendingAnswer, ScriptedPeer};
 use crate::error::Result;
+use crate::testing::waiting::{DEADLINE, until, until_within};
 use crate::testing::{Random, Simulation, Unsynced, fault, note, spawn};
 
 /// The body of each entry repeats this. It is no batch, so the node has no effect.
@@ -220,7 +221,7 @@ impl FollowerRun {
         }
         let pending = self.propose(self.next_round(), self.ballot);
         owner.script().greeting = greeting;
-        drop(spawn(async { assert!(pending.answer().await.is_err(), "D9, D14: the node answers another process") }));
+        drop(spawn(async { assert!(pending.await.is_err(), "D9, D14: the node answers another process") }));
     }
 
     fn repair(&self) {
@@ -273,7 +274,7 @@ impl FollowerRun {
         self.ballot = self.ballot_from(self.ballot + 1);
         let (rounds, began) = (self.next_round()..self.next_round() + WINDOW as u64, Instant::now());
         for pending in rounds.map(|round| self.propose(round, self.ballot)).collect::<Vec<_>>() {
-            assert_eq!(pending.answer().await, Ok(PaxosAnswer::Accepted));
+            assert_eq!(pending.await, Ok(PaxosAnswer::Accepted));
         }
         assert!(began.elapsed() < 4 * COMMIT, "D4: a window of proposals took {:?}", began.elapsed());
         self.repair();
@@ -296,7 +297,7 @@ impl FollowerRun {
             }
             VoteLoss::FailedSync(error) => {
                 self.harness.log_disk().fail_syncs_with(Some(error));
-                let answer = self.propose(self.next_round(), ballot).answer().await;
+                let answer = self.propose(self.next_round(), ballot).await;
                 assert!(answer.is_err(), "D13: the node votes although its sync has failed");
                 self.harness.log_disk().fail_syncs(false);
                 until(|| self.harness.node().failure().is_some()).await;
@@ -314,7 +315,7 @@ impl FollowerRun {
         self.peers[0].script().greeting = greeting;
         self.harness.crash(Unsynced::Lost).await;
         self.restart().await;
-        assert!(self.propose(self.next_round(), ballot).answer().await.is_err(), "the node votes again");
+        assert!(self.propose(self.next_round(), ballot).await.is_err(), "the node votes again");
     }
 
     fn change_entries_on_disk(&self) {

@@ -12,7 +12,8 @@ use crate::consensus::fixture::{entry, row};
 use crate::consensus::id::{Ballot, Round};
 use crate::consensus::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
 use crate::consensus::regressions::harness::{Harness, OTHER, eager, item};
-use crate::consensus::regressions::scripted_peer::{PendingRequest, ScriptedPeer};
+use crate::consensus::regressions::scripted_peer::ScriptedPeer;
+use crate::consensus::tests::fake_voter::PendingRequest;
 use crate::error::Result;
 use crate::testing::{Random, Simulation, fault};
 

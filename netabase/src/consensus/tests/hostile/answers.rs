@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
-use super::cluster::{AttackedCluster, until};
-use super::voter::{FounderCredentials, HostileAnswer, NodeRequest};
+use super::cluster::AttackedCluster;
+use super::voter::FounderCredentials;
 use crate::command::{Entry, EntryId};
 use crate::consensus::id::Incarnation;
 use crate::consensus::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
-use crate::testing::isolated::isolated;
+use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest};
+use crate::testing::isolated::isolated_simulation;
+use crate::testing::waiting::until_some;
 
 fn entry(n: u64, bytes: usize) -> Entry {
     let mut id = [5; 24];
@@ -100,7 +102,7 @@ async fn assert_election_despite(
     });
     cluster.voter.depose(cluster.applied().await + 1).await;
     cluster.assert_works_after(what).await;
-    let heard = until(async || (asked.load(Ordering::Relaxed) > 0).then_some(())).await;
+    let heard = until_some(async || (asked.load(Ordering::Relaxed) > 0).then_some(())).await;
     assert!(heard.is_some(), "{what}: no node sent such a request");
     cluster.assert_works_after(what).await;
     cluster.voter.answer_honestly();
@@ -108,7 +110,7 @@ async fn assert_election_despite(
 
 #[test]
 fn lies_to_a_prepare_do_not_decide_an_election() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, lie) in LIES {
             assert_election_despite(
@@ -131,7 +133,7 @@ fn lies_to_a_prepare_do_not_decide_an_election() {
 
 #[test]
 fn lies_to_a_proposal_do_not_delay_a_write() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, lie) in LIES {
             assert_election_despite(&mut cluster, &format!("to a proposal: {what}"), |credentials, request| {
@@ -148,7 +150,7 @@ fn lies_to_a_proposal_do_not_delay_a_write() {
 
 #[test]
 fn lies_to_a_commit_have_no_effect() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, lie) in LIES {
             assert_election_despite(
@@ -173,7 +175,7 @@ fn lies_to_a_commit_have_no_effect() {
 /// without this voter.
 #[test]
 fn votes_from_another_incarnation_do_not_count() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         cluster.voter.answer_with(|credentials, asked| {
             let NodeRequest::Paxos(request) = asked else { return None };
@@ -197,7 +199,7 @@ fn votes_from_another_incarnation_do_not_count() {
 /// other in its promise.
 #[test]
 fn contradicting_promises_do_not_stop_a_candidate() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for _ in 0..3 {
             let first = cluster.settled_round().await + 1;

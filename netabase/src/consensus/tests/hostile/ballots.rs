@@ -6,7 +6,7 @@ use super::cluster::AttackedCluster;
 use crate::command::{Entry, EntryId};
 use crate::consensus::guard::BALLOT_JUMP_MAX;
 use crate::consensus::message::PaxosRequest;
-use crate::testing::isolated::isolated;
+use crate::testing::isolated::isolated_simulation;
 
 fn junk() -> Entry {
     Entry { id: EntryId::from_bytes([9; 24]), body: Bytes::from_static(b"\x01") }
@@ -23,7 +23,7 @@ fn all_requests(round: u64, ballot: u64) -> [(&'static str, PaxosRequest); 4] {
 
 #[test]
 fn invalid_ballots_are_not_answered() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         let credentials = std::sync::Arc::clone(&cluster.voter.credentials);
         for (whose, ballot) in [
@@ -54,7 +54,7 @@ fn invalid_ballots_are_not_answered() {
 /// two could never elect each other again.
 #[test]
 fn ballots_sent_to_one_node_do_not_block_elections() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for place in [0, 1, 0] {
             let mut ballot = cluster.voter.credentials.seen();
@@ -71,7 +71,7 @@ fn ballots_sent_to_one_node_do_not_block_elections() {
 
 #[test]
 fn valid_ballots_cost_only_an_election() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for ahead in [1, 16, 17, 64] {
             cluster.voter.depose(cluster.applied().await + ahead).await;

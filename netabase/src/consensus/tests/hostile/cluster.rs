@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
-use tokio::task::JoinHandle;
+use tempfile::TempDir;
+use tokio::time::Instant;
 
-use super::voter::{NodeRequest, Voter};
+use super::voter::{HOSTILE, HostileVoter};
 use crate::cluster::{NetworkSource, TemporaryNetworks};
-use crate::consensus::genesis::{Admission, Founder, Genesis};
-use crate::consensus::id::Incarnation;
+use crate::consensus::tests::fake_voter::NodeRequest;
+use crate::consensus::tests::founders::Founders;
 use crate::directory::Directory;
-use crate::network::{Identity, NetworkLimits, Sockets};
-use crate::node::{BootstrapOptions, Limits, Node, NodeParts, StoredMetadata, Tuning};
-use crate::schema::Catalog;
-use crate::storage::{CACHE_BYTES, StoreKind};
+use crate::network::{self, NetworkConfig, NetworkLimits, Sockets};
+use crate::node::{BootstrapOptions, Node, NodeParts, Tuning, Volume};
+use crate::storage::CACHE_BYTES;
 use crate::testing::fixture::Item;
 use crate::testing::isolated::{panics, resident_bytes};
+use crate::testing::waiting::{DEADLINE, Pending, until_some};
+use crate::testing::{Disks, Fabric};
 use crate::{Netabase, Receipt, Role};
 
-/// How long a test waits for a leader, or for any other condition, before it fails.
-const DEADLINE: Duration = Duration::from_secs(15);
 /// How long a write may take once there is a leader.
 const WRITE_MAX: Duration = Duration::from_secs(2);
 const GROWTH_BYTES_MAX: usize = 50 << 20;
@@ -31,57 +31,80 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct AttackedCluster {
     pub(super) nodes: [Netabase<Item>; 2],
-    pub(super) voter: Voter,
-    _directories: [tempfile::TempDir; 2],
+    pub(super) voter: HostileVoter,
+    _directories: Vec<TempDir>,
     next: u64,
     resident: usize,
 }
 
 impl AttackedCluster {
-    /// Starts two nodes, which elect a leader, and the hostile voter, which greets both.
+    /// Starts two nodes, which elect a leader, and the hostile voter, which greets both. Their network and disks are in memory.
     pub(super) async fn start() -> AttackedCluster {
-        let identities = [(); 3].map(|()| Identity::generate());
-        let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let catalog = Catalog::of::<Item>().unwrap();
-        let founder = |(place, identity): (usize, &Identity)| match directories.get(place) {
-            Some(directory) => {
-                StoredMetadata::founder(&Directory::open(directory.path(), CACHE_BYTES).unwrap(), identity).unwrap()
-            }
-            None => Founder { peer: identity.peer_id(), incarnation: Incarnation::new(identity) },
-        };
-        let genesis = Genesis::new(identities.iter().enumerate().map(founder).collect(), &catalog);
-        // Each node gets the addresses of those that started before it, and dials them.
-        let mut known: Vec<(PeerId, Vec<Multiaddr>)> = identities.iter().map(|id| (id.peer_id(), Vec::new())).collect();
+        let volumes = [(); 2].map(|()| Arc::new(Disks::new().mount()) as Arc<dyn Volume>);
+        let founders = Founders::new(3, |position| volumes.get(position).cloned());
+        let fabric = Fabric::new(0);
+
         let mut nodes = Vec::new();
-        for (place, directory) in directories.iter().enumerate() {
-            let admission = Admission { genesis: genesis.clone(), peers: Vec::new(), applied: 0 };
-            let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/tcp/0/ws", "/ip4/127.0.0.1/udp/0/quic-v1"]
-                .map(|address| address.parse().unwrap());
+        for (position, volume) in volumes.into_iter().enumerate() {
+            nodes.push(start_node(founders.node_parts(position, &fabric, volume)).await);
+        }
+
+        let (network, events) = fabric.join(founders.peer(HOSTILE));
+        let voter = HostileVoter::start(&founders, network, events).await;
+        AttackedCluster::warm_up(nodes, voter, Vec::new()).await
+    }
+
+    /// The same with sockets on loopback, and with real directories.
+    pub(super) async fn over_sockets() -> AttackedCluster {
+        let directories = [(); 2].map(|()| TempDir::new().unwrap());
+        let open =
+            |directory: &TempDir| Arc::new(Directory::open(directory.path(), CACHE_BYTES).unwrap()) as Arc<dyn Volume>;
+        let founders = Founders::new(3, |position| directories.get(position).map(open));
+        let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/tcp/0/ws", "/ip4/127.0.0.1/udp/0/quic-v1"]
+            .map(|address| address.parse().unwrap());
+
+        // Each node gets the addresses of those that started before it, and dials them.
+        let mut known: Vec<(PeerId, Vec<Multiaddr>)> =
+            (0..3).map(|position| (founders.peer(position), Vec::new())).collect();
+        let mut nodes = Vec::new();
+        for (position, directory) in directories.iter().enumerate() {
+            let in_memory = founders.node_parts(position, &Fabric::new(0), open(directory));
             let node_parts = NodeParts {
-                catalog: catalog.clone(),
-                identity: identities[place].clone(),
                 bootstrap_options: BootstrapOptions {
-                    admission: Some(admission),
+                    admission: in_memory.bootstrap_options.admission,
                     ..BootstrapOptions::founded(known.clone())
                 },
-                rebuild: None,
-                volume: Arc::new(Directory::open(directory.path(), CACHE_BYTES).unwrap()),
                 network_source: NetworkSource::Sockets { listen: listen.to_vec(), sockets: Sockets::System },
                 temporary_networks: TemporaryNetworks::Libp2p(Sockets::System),
-                announced: Vec::new(),
-                store: StoreKind::Redb,
-                limits: Limits::default(),
-                network_limits: NetworkLimits::default(),
-                tuning: Tuning::default().request_timeout(Duration::from_secs(10)),
-                client_rules: None,
+                ..in_memory
             };
-            let node = Netabase::<Item>::of(Node::start(node_parts).await.unwrap());
-            known[place].1 = node.status().await.unwrap().listen_addresses;
+            let node = start_node(node_parts).await;
+            known[position].1 = node.status().await.unwrap().listen_addresses;
             nodes.push(node);
         }
-        let nodes: [Netabase<Item>; 2] = nodes.try_into().unwrap();
-        let honest = [0, 1].map(|place| known[place].clone());
-        let voter = Voter::start(&identities[2], &genesis, honest).await;
+
+        let config = NetworkConfig {
+            keypair: founders.identity(HOSTILE).keypair().clone(),
+            listen: Vec::new(),
+            peers: known[..HOSTILE].to_vec(),
+            key: None,
+            // The voter's own limits must not stop it from sending large messages.
+            limits: NetworkLimits {
+                heartbeat_bytes_max: 1 << 20,
+                forward_bytes_max: 64 << 20,
+                ..NetworkLimits::default()
+            },
+            sockets: Sockets::System,
+        };
+        let (network, events, driver) = network::start(config).await.unwrap();
+        drop(crate::tasks::spawn(driver));
+        let voter = HostileVoter::start(&founders, network, events).await;
+        AttackedCluster::warm_up(nodes, voter, directories.into()).await
+    }
+
+    /// Writes a few times before it measures the memory that later checks compare with.
+    async fn warm_up(nodes: Vec<Netabase<Item>>, voter: HostileVoter, directories: Vec<TempDir>) -> AttackedCluster {
+        let nodes = nodes.try_into().unwrap();
         let mut cluster = AttackedCluster { nodes, voter, _directories: directories, next: 0, resident: 0 };
         for _ in 0..20 {
             cluster.assert_works_after("the start").await;
@@ -105,7 +128,7 @@ impl AttackedCluster {
 
     /// Returns the applied round of both nodes once it is the same. No writes may be open.
     pub(super) async fn settled_round(&self) -> u64 {
-        let same = until(async || {
+        let same = until_some(async || {
             let [one, other] = [self.nodes[0].status().await.unwrap(), self.nodes[1].status().await.unwrap()];
             (one.applied_round == other.applied_round).then_some(one.applied_round)
         });
@@ -141,7 +164,7 @@ impl AttackedCluster {
 
     /// Returns the index of the node that both nodes follow.
     pub(super) async fn leader(&self) -> usize {
-        until(async || self.leader_now().await).await.expect("the honest nodes did not agree on a leader")
+        until_some(async || self.leader_now().await).await.expect("the honest nodes did not agree on a leader")
     }
 
     async fn leader_now(&self) -> Option<usize> {
@@ -181,10 +204,10 @@ impl AttackedCluster {
     }
 
     /// Starts a write at each node without waiting for it.
-    pub(super) fn writes_under_way(&mut self) -> Vec<JoinHandle<crate::Result<Receipt>>> {
+    pub(super) fn writes_under_way(&mut self) -> Vec<Pending<crate::Result<Receipt>>> {
         let mut write = |node: &Netabase<Item>| {
             self.next += 1;
-            tokio::spawn(node.put_record(Item { id: self.next, name: "under way".into() }))
+            Pending::spawn(node.put_record(Item { id: self.next, name: "under way".into() }))
         };
         self.nodes.iter().map(&mut write).collect()
     }
@@ -207,7 +230,7 @@ impl AttackedCluster {
     /// Checks that both nodes hold the same state, and stops them.
     pub(super) async fn end(mut self) {
         self.assert_works_after("everything").await;
-        let same = until(async || {
+        let same = until_some(async || {
             let [one, other] = [self.nodes[0].state_hash().await.unwrap(), self.nodes[1].state_hash().await.unwrap()];
             assert!(one.round != other.round || one == other, "the states of the nodes differ: {one} and {other}");
             (one.round == other.round).then_some(())
@@ -220,15 +243,7 @@ impl AttackedCluster {
     }
 }
 
-/// Polls until `look` returns a value. `None` if the deadline passes first.
-pub(super) async fn until<T>(mut look: impl AsyncFnMut() -> Option<T>) -> Option<T> {
-    let started = Instant::now();
-    let mut again = tokio::time::interval(POLL_INTERVAL);
-    while started.elapsed() < DEADLINE {
-        if let Some(seen) = look().await {
-            return Some(seen);
-        }
-        again.tick().await;
-    }
-    None
+async fn start_node(node_parts: NodeParts) -> Netabase<Item> {
+    let tuning = Tuning::default().request_timeout(Duration::from_secs(10));
+    Netabase::of(Node::start(NodeParts { tuning, ..node_parts }).await.unwrap())
 }

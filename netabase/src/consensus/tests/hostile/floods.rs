@@ -4,17 +4,17 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 
 use super::cluster::AttackedCluster;
-use super::voter::{HostileAnswer, NodeRequest, decode_body};
 use crate::command::{COMMANDS_MAX, Command, SessionId, Write, entry_bytes_max};
 use crate::consensus::message::{AcceptedRow, ForwardAnswer, ForwardRequest, SyncAnswer, SyncRequest};
+use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest, decode_body};
 use crate::network::Channel;
 use crate::schema::RecordId;
-use crate::testing::isolated::isolated;
+use crate::testing::isolated::{isolated, isolated_simulation};
 
 #[test]
 fn undecodable_bytes_are_refused_on_every_channel() {
     isolated(async || {
-        let mut cluster = AttackedCluster::start().await;
+        let mut cluster = AttackedCluster::over_sockets().await;
         let mut pattern = 1_u32;
         let noise: Vec<u8> = std::iter::repeat_with(|| {
             pattern = pattern.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -47,7 +47,7 @@ fn put(session: SessionId, value_bytes: usize) -> Bytes {
 
 #[test]
 fn invalid_forwarded_commands_are_refused() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         let session = SessionId { round: u64::MAX, position: u32::MAX };
         let fits = entry_bytes_max(1 << 20);
@@ -89,7 +89,7 @@ fn exactly(session: SessionId, bytes: usize) -> Bytes {
 #[test]
 fn a_flood_of_forwarded_commands_does_not_stop_writes() {
     isolated(async || {
-        let mut cluster = AttackedCluster::start().await;
+        let mut cluster = AttackedCluster::over_sockets().await;
         let commands = vec![put(SessionId { round: 1, position: 0 }, 10); COMMANDS_MAX];
         let payload = cluster.voter.credentials.wrap(ForwardRequest::Commands(commands)).encode().unwrap();
         let leader = cluster.peers()[cluster.leader().await];
@@ -102,7 +102,7 @@ fn a_flood_of_forwarded_commands_does_not_stop_writes() {
 
 #[test]
 fn impossible_catch_up_requests_and_answers_do_no_harm() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for (from, bytes_max) in [(0, 0), (0, u64::MAX), (u64::MAX, u64::MAX), (u64::MAX / 2, 1), (1, u64::MAX), (1, 0)]
         {
@@ -135,11 +135,7 @@ fn impossible_catch_up_requests_and_answers_do_no_harm() {
             });
             let mut claim = cluster.voter.credentials.greeting();
             claim.applied = 1 << 40;
-            let claim =
-                crate::consensus::message::HeartbeatMessage::<crate::consensus::message::HeartbeatRequest>::Greeting(
-                    Box::new(claim),
-                );
-            cluster.voter.ask_both(Channel::Heartbeat, super::voter::encoded(&claim)).await;
+            cluster.voter.greet_both(claim).await;
             cluster.assert_works_after("a greeting that claims missing rounds").await;
             cluster.voter.depose(cluster.applied().await + 1).await;
             cluster.assert_works_after(&format!("pages of {what}")).await;

@@ -1,12 +1,12 @@
 //! Greetings of nodes that do not belong to the cluster, or that contain impossible numbers.
 
 use super::cluster::AttackedCluster;
-use super::voter::{FounderCredentials, HostileAnswer, NodeRequest, encoded};
+use super::voter::FounderCredentials;
 use crate::consensus::id::{Epoch, Incarnation};
-use crate::consensus::message::{Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest};
-use crate::network::Channel;
+use crate::consensus::message::Greeting;
+use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest, encoded_greeting};
 use crate::schema::Summary;
-use crate::testing::isolated::isolated;
+use crate::testing::isolated::isolated_simulation;
 
 type Change = fn(&mut Greeting);
 
@@ -31,28 +31,19 @@ fn greeting(credentials: &FounderCredentials, change: Change) -> Greeting {
 
 #[test]
 fn invalid_greetings_change_nothing() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, change) in CHANGES {
-            let said = Box::new(greeting(&cluster.voter.credentials, *change));
-            cluster
-                .voter
-                .ask_both(Channel::Heartbeat, encoded(&HeartbeatMessage::<HeartbeatRequest>::Greeting(said)))
-                .await;
+            cluster.voter.greet_both(greeting(&cluster.voter.credentials, *change)).await;
             cluster.assert_works_after(&format!("a greeting of {what}")).await;
             cluster.voter.answer_with(|credentials, asked| {
                 let NodeRequest::Greeting = asked else { return None };
-                let said = Box::new(greeting(credentials, *change));
-                Some(HostileAnswer::Payload(encoded(&HeartbeatMessage::<HeartbeatAnswer>::Greeting(said))))
+                Some(HostileAnswer::Payload(encoded_greeting(greeting(credentials, *change))))
             });
             cluster.voter.campaign(cluster.applied().await + 1).await;
             cluster.assert_works_after(&format!("greetings answered with {what}")).await;
             cluster.voter.answer_honestly();
-            let proper = Box::new(cluster.voter.credentials.greeting());
-            cluster
-                .voter
-                .ask_both(Channel::Heartbeat, encoded(&HeartbeatMessage::<HeartbeatRequest>::Greeting(proper)))
-                .await;
+            cluster.voter.greet_both(cluster.voter.credentials.greeting()).await;
         }
         cluster.end().await;
     });
@@ -61,30 +52,18 @@ fn invalid_greetings_change_nothing() {
 /// A node ignores even a voter until that voter has greeted it.
 #[test]
 fn a_voter_is_ignored_until_it_has_greeted() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
-        let said = Box::new(greeting(&cluster.voter.credentials, |greeting| greeting.cluster.0[0] ^= 1));
+        let foreign = greeting(&cluster.voter.credentials, |greeting| greeting.cluster.0[0] ^= 1);
         cluster.voter.answer_with(|_, asked| matches!(asked, NodeRequest::Greeting).then_some(HostileAnswer::NoAnswer));
-        cluster
-            .voter
-            .ask_both(Channel::Heartbeat, encoded(&HeartbeatMessage::<HeartbeatRequest>::Greeting(said)))
-            .await;
+        cluster.voter.greet_both(foreign.clone()).await;
         for (what, channel, bytes) in super::strangers::inputs(&cluster.voter.credentials, cluster.applied().await + 1)
         {
             let answers = cluster.voter.ask_both(channel, bytes).await;
             let greeted = what == "a greeting";
             assert!(greeted || answers == [None, None], "{what} was answered before a greeting");
             if greeted {
-                cluster
-                    .voter
-                    .ask_both(
-                        Channel::Heartbeat,
-                        encoded(&HeartbeatMessage::<HeartbeatRequest>::Greeting(Box::new(greeting(
-                            &cluster.voter.credentials,
-                            |greeting| greeting.cluster.0[0] ^= 1,
-                        )))),
-                    )
-                    .await;
+                cluster.voter.greet_both(foreign.clone()).await;
             }
         }
         cluster.assert_works_after("everything at once, without a greeting").await;

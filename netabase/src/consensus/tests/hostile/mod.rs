@@ -1,4 +1,6 @@
-//! Two honest nodes against a hostile third voter, or against strangers, over real sockets.
+//! Two honest nodes against a hostile third voter, or against strangers.
+//!
+//! Tests of frames, floods and strangers use real sockets. The others run on virtual time.
 //!
 //! After each hostile input the tests check the honest nodes: they have a leader, both accept a write in time, neither
 //! has panicked or lost its vote, and their memory has not grown. At the end, both hold the same state.

@@ -5,17 +5,18 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt};
 
 use super::cluster::AttackedCluster;
-use super::voter::{FounderCredentials, HostileAnswer, NodeRequest};
+use super::voter::FounderCredentials;
 use crate::consensus::guard::BALLOT_JUMP_MAX;
 use crate::consensus::message::{ForwardAnswer, HeartbeatAnswer, HeartbeatRequest};
+use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest};
 use crate::network::Channel;
-use crate::testing::isolated::isolated;
+use crate::testing::isolated::{isolated, isolated_simulation};
 
 const ABSURD: [u64; 4] = [10_000_000, u64::MAX / 2 - 1, u64::MAX - 1, u64::MAX];
 
 #[test]
 fn heartbeats_with_impossible_numbers_change_nothing() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for number in ABSURD {
             for ballot in [
@@ -48,7 +49,7 @@ fn heartbeats_with_impossible_numbers_change_nothing() {
 /// the true leader again.
 #[test]
 fn a_false_leader_with_one_heartbeat_is_forgotten() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         // It claims to have a leader, so it does not support new campaigns.
         cluster.voter.answer_with(|credentials, asked| match asked {
@@ -78,7 +79,7 @@ fn a_false_leader_with_one_heartbeat_is_forgotten() {
 /// Once it stops, the nodes follow the true leader again.
 #[test]
 fn a_false_leader_is_forgotten_when_it_stops() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         type Answer = fn(&FounderCredentials) -> HostileAnswer;
         let answers: [(&str, Answer); 5] = [
@@ -114,7 +115,7 @@ fn a_false_leader_is_forgotten_when_it_stops() {
             }
             cluster.assert_works_after(&format!("a false leader that {what}")).await;
             for write in writes {
-                write.await.unwrap().expect("a write that the false leader dropped is sent again");
+                write.await.expect("a write that the false leader dropped is sent again");
             }
         }
         cluster.end().await;
@@ -123,7 +124,7 @@ fn a_false_leader_is_forgotten_when_it_stops() {
 
 #[test]
 fn answers_with_impossible_numbers_change_nothing() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for number in ABSURD {
             for promised in [number, 0, 1] {
@@ -158,7 +159,7 @@ fn answers_with_impossible_numbers_change_nothing() {
 /// sometimes, but not after every heartbeat.
 #[test]
 fn a_voter_that_always_objects_rarely_deposes_the_leader() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         cluster.voter.answer_with(|credentials, asked| match asked {
             NodeRequest::HeartbeatMessage(HeartbeatRequest::Heartbeat { ballot, .. }) => {
@@ -189,7 +190,7 @@ fn a_voter_that_always_objects_rarely_deposes_the_leader() {
 
 #[test]
 fn answers_of_the_wrong_kind_are_ignored() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         cluster.voter.answer_with(|credentials, asked| match asked {
             NodeRequest::HeartbeatMessage(HeartbeatRequest::Heartbeat { .. }) => {
@@ -221,7 +222,7 @@ fn answers_of_the_wrong_kind_are_ignored() {
 #[test]
 fn a_flood_of_pre_vote_requests_does_not_stop_writes() {
     isolated(async || {
-        let mut cluster = AttackedCluster::start().await;
+        let mut cluster = AttackedCluster::over_sockets().await;
         let question = cluster.voter.credentials.pulse(HeartbeatRequest::PreVote);
         for peer in cluster.peers() {
             let asked = stream::iter(0..20_000).map(|_| cluster.voter.ask(peer, Channel::Heartbeat, question.clone()));

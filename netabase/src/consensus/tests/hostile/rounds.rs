@@ -6,8 +6,9 @@ use super::cluster::AttackedCluster;
 use crate::command::{Entry, EntryId};
 use crate::consensus::guard::ROUNDS_AHEAD;
 use crate::consensus::message::{PaxosAnswer, PaxosRequest};
+use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest};
 use crate::network::Channel;
-use crate::testing::isolated::isolated;
+use crate::testing::isolated::{isolated, isolated_simulation};
 
 fn entry(n: u64, body: Vec<u8>) -> Entry {
     let mut id = [7; 24];
@@ -17,7 +18,7 @@ fn entry(n: u64, body: Vec<u8>) -> Entry {
 
 #[test]
 fn messages_for_far_rounds_are_discarded() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         let body = vec![1; 200 << 10];
         for far in [ROUNDS_AHEAD + 100, 10_000_000, u64::MAX / 2, u64::MAX - 1_000_000] {
@@ -37,9 +38,9 @@ fn messages_for_far_rounds_are_discarded() {
             cluster.assert_works_after(&format!("rounds {far} ahead")).await;
             // A new leader first asks its peers for rows that are said to be decided. The hostile voter never answers
             // that.
-            cluster.voter.answer_with(|_, asked| {
-                matches!(asked, super::voter::NodeRequest::Sync(_)).then_some(super::voter::HostileAnswer::NoAnswer)
-            });
+            cluster
+                .voter
+                .answer_with(|_, asked| matches!(asked, NodeRequest::Sync(_)).then_some(HostileAnswer::NoAnswer));
             cluster.voter.depose(cluster.applied().await + 1).await;
             cluster.assert_works_after(&format!("an election after rounds {far} ahead")).await;
             cluster.voter.answer_honestly();
@@ -64,7 +65,7 @@ fn messages_for_far_rounds_are_discarded() {
 /// An elected voter may propose entries for a limited number of rounds only. The next leader closes these rounds.
 #[test]
 fn open_rounds_are_closed_by_the_next_leader() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for (what, body) in [
             ("an undecodable batch", b"\xffnonsense".to_vec()),
@@ -92,7 +93,7 @@ fn open_rounds_are_closed_by_the_next_leader() {
 #[test]
 fn oversized_entries_and_unknown_commits_are_refused() {
     isolated(async || {
-        let mut cluster = AttackedCluster::start().await;
+        let mut cluster = AttackedCluster::over_sockets().await;
         let first = cluster.applied().await + 1;
         cluster.voter.depose(first).await;
         let ballot = cluster.voter.credentials.seen();
@@ -120,7 +121,7 @@ fn oversized_entries_and_unknown_commits_are_refused() {
 /// them.
 #[test]
 fn a_false_commit_is_applied_without_harm() {
-    isolated(async || {
+    isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         for body in [b"\xffnonsense".to_vec(), Vec::new(), b"\x01".to_vec()] {
             // No round may be open here: the honest nodes could choose another entry for it, and their states would

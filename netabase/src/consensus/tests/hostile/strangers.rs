@@ -4,11 +4,12 @@ use bytes::Bytes;
 use libp2p::Multiaddr;
 
 use super::cluster::AttackedCluster;
-use super::voter::{FounderCredentials, encoded};
+use super::voter::FounderCredentials;
 use crate::command::{BatchBuilder, Command, Entry, EntryId};
 use crate::consensus::message::{
-    AcceptedRow, ForwardRequest, HeartbeatMessage, HeartbeatRequest, PaxosAnswer, PaxosRequest, SyncRequest,
+    AcceptedRow, ForwardRequest, HeartbeatRequest, PaxosAnswer, PaxosRequest, SyncRequest,
 };
+use crate::consensus::tests::fake_voter::encoded_greeting;
 use crate::network::{self, Channel, Identity, NetworkConfig, NetworkEvent, NetworkLimits, Sockets};
 use crate::testing::isolated::isolated;
 
@@ -24,13 +25,7 @@ pub(super) fn inputs(credentials: &FounderCredentials, round: u64) -> Vec<(&'sta
     let row = AcceptedRow { round, ballot, entry: entry.clone() };
     let open = Command::Open { nonce: [8; 16] }.encode().as_bytes().clone();
     [
-        (
-            "a greeting",
-            (
-                Channel::Heartbeat,
-                encoded(&HeartbeatMessage::<HeartbeatRequest>::Greeting(Box::new(credentials.greeting()))),
-            ),
-        ),
+        ("a greeting", (Channel::Heartbeat, encoded_greeting(credentials.greeting()))),
         ("a prepare", paxos(PaxosRequest::Prepare { round, ballot })),
         (
             "a prepare under the greatest ballot",
@@ -115,7 +110,7 @@ async fn strangers_over(cluster: &mut AttackedCluster, protocols: &str) {
 #[test]
 fn strangers_over_tcp_are_refused() {
     isolated(async || {
-        let mut cluster = AttackedCluster::start().await;
+        let mut cluster = AttackedCluster::over_sockets().await;
         strangers_over(&mut cluster, "ip4/tcp").await;
         cluster.end().await;
     });
@@ -124,7 +119,7 @@ fn strangers_over_tcp_are_refused() {
 #[test]
 fn strangers_over_websocket_are_refused() {
     isolated(async || {
-        let mut cluster = AttackedCluster::start().await;
+        let mut cluster = AttackedCluster::over_sockets().await;
         strangers_over(&mut cluster, "ip4/tcp/ws").await;
         cluster.end().await;
     });
@@ -133,7 +128,7 @@ fn strangers_over_websocket_are_refused() {
 #[test]
 fn strangers_over_quic_are_refused() {
     isolated(async || {
-        let mut cluster = AttackedCluster::start().await;
+        let mut cluster = AttackedCluster::over_sockets().await;
         strangers_over(&mut cluster, "ip4/udp/quic-v1").await;
         cluster.end().await;
     });
