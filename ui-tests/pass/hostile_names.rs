@@ -1,5 +1,5 @@
 //! A crate with the same names as items that generated code uses.
-#![allow(non_camel_case_types, dead_code)]
+#![allow(non_camel_case_types, dead_code, unused_imports)]
 
 use netabase::NetabaseSchema;
 

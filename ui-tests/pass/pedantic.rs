@@ -1,4 +1,4 @@
-//! A crate that denies or forbids as many lints as possible.
+//! A crate that denies or forbids as many lints as possible. `src/main.rs` adds those that need the root of the crate.
 #![forbid(unsafe_code)]
 #![deny(
     warnings,
@@ -11,7 +11,6 @@
     unused_qualifications,
     unused_results,
     rust_2018_idioms,
-    future_incompatible,
     nonstandard_style,
     let_underscore_drop
 )]

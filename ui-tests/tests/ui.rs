@@ -17,9 +17,8 @@ const TOOLCHAIN: &str = "1.95.0";
 
 #[test]
 fn accepted_code_compiles() {
-    let cases = trybuild::TestCases::new();
-    cases.pass("pass/*.rs");
-    cases.pass("pass/*/*.rs");
+    let output = Command::new(env!("CARGO_BIN_EXE_netabase-accepted-code")).output().expect("Cargo has built it");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
