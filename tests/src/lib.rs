@@ -12,6 +12,7 @@ mod note;
 mod processes;
 pub mod random_schema;
 pub mod tracker;
+mod waiting;
 pub mod words;
 
 pub use error::TestError;
@@ -21,6 +22,7 @@ use netabase::testing::{Cluster, Simulation};
 use netabase::{Netabase, Schema};
 pub use note::{Note, NoteV2, StoredNote};
 pub use processes::{Processes, Program, VERSION, cpu_time_of_this_thread};
+pub use waiting::{DEADLINE, next_change, wait_until, write_until_accepted};
 
 /// The kind of handle that a test uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,32 +91,4 @@ macro_rules! test_in_simulation {
 /// Returns the simulation of a test that does not search for faults. Its seed is 0, unless `NETABASE_SEED` chooses others.
 pub fn one_seed() -> Simulation {
     if std::env::var_os("NETABASE_SEED").is_some() { Simulation::seeds(1) } else { Simulation::of_seed(0) }
-}
-
-/// Writes the note with this id. Retries for ten seconds while there is no quorum.
-///
-/// # Errors
-/// Any other error, or [`netabase::Error::NoQuorum`] after ten seconds.
-pub async fn write_until_accepted(db: &netabase::Netabase<Note>, id: u64) -> netabase::Result<()> {
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(10);
-    loop {
-        match db.put_record(Note::of(id)).await {
-            Err(netabase::Error::NoQuorum) if tokio::time::Instant::now() < deadline => {
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-            }
-            other => return other.map(|_| ()),
-        }
-    }
-}
-
-/// Checks the condition repeatedly until it holds.
-///
-/// # Panics
-/// If it does not hold within 20 seconds.
-pub async fn wait_until<F: Future<Output = bool>>(condition: impl Fn() -> F) {
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(20);
-    while !condition().await {
-        assert!(tokio::time::Instant::now() < deadline, "the condition did not hold in time");
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    }
 }

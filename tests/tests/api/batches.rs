@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use netabase::Record as _;
 use netabase::testing::Cluster;
-use netabase_tests::Note;
+use netabase_tests::{Note, test_in_simulation};
+
+test_in_simulation!(a_batch_reads_only_8_mib_ahead, a_dropped_batch_sends_no_further_records);
 
 /// This runtime has one thread, so no write starts before the call waits for the first time.
-#[tokio::test]
 async fn a_batch_reads_only_8_mib_ahead() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(1).await?;
     let (db, taken) = (cluster.node(0), Arc::new(AtomicU64::new(0)));
@@ -29,7 +30,6 @@ async fn a_batch_reads_only_8_mib_ahead() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test]
 async fn a_dropped_batch_sends_no_further_records() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(1).await?;
     let db = cluster.node(0);

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use netabase::testing::{Cluster, spawn};
-use netabase::{Change, Changes, Cursor, Error, Netabase, Record, Role, Tuning};
-use netabase_tests::{Note, test_in_simulation, write_until_accepted};
+use netabase::testing::{Cluster, limit_batches, spawn};
+use netabase::{Change, Cursor, Error, Netabase, Record, Role, Tuning};
+use netabase_tests::{Note, next_change, test_in_simulation, write_until_accepted};
 
 test_in_simulation!(
     a_client_survives_a_crash_of_each_member,
@@ -25,16 +25,12 @@ test_in_simulation!(
     a_member_without_a_leader_reports_no_quorum,
     a_client_reports_no_quorum_and_continues_when_there_is_one,
     a_thousand_callers_share_one_client,
-    a_page_token_works_on_other_handles_after_its_record_was_removed
+    a_page_token_works_on_other_handles_after_its_record_was_removed,
+    results_of_several_answers_are_from_one_state
 );
 
 fn note(id: u64, text: impl Into<String>) -> Note {
     Note { id, writer: format!("writer {}", id % 3), text: text.into() }
-}
-
-async fn next(changes: &mut Changes<Note>) -> netabase::Result<Change<Note>> {
-    let change = tokio::time::timeout(Duration::from_secs(30), changes.next()).await;
-    change.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)?
 }
 
 /// The cursor of a change, its key, and the records before and after it.
@@ -60,7 +56,7 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
     let watching = spawn(async move {
         let mut all = Vec::new();
         while all.last().is_none_or(|(_, id, ..): &SeenChange| *id != LAST) {
-            all.push(seen(next(&mut changes).await?));
+            all.push(seen(next_change(&mut changes).await?));
         }
         Ok::<_, Error>(all)
     });
@@ -117,7 +113,7 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
         let mut whole = cluster.node(index).watch(Note::all()).from_round(1).await?;
         let mut all = Vec::new();
         while all.last().is_none_or(|(_, id, ..): &SeenChange| *id != LAST) {
-            all.push(seen(next(&mut whole).await?));
+            all.push(seen(next_change(&mut whole).await?));
         }
         assert_eq!(watched, all, "node {index}");
     }
@@ -135,11 +131,13 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn results_of_several_answers_are_from_one_state() -> netabase::Result<()> {
+    limit_batches(20);
     let mut cluster = Cluster::<Note>::start(3).await?;
+    // Without a delay, a read would take no time, and no write could commit between two of its answers.
+    cluster.delay_messages(Duration::from_millis(1)..Duration::from_millis(3));
     let client = cluster.client().await?;
-    let notes = 3_000;
+    let notes = 120;
     let all = |version: u64| (0..notes).map(move |id| note(id, format!("{version:>1000}"))).collect::<Vec<_>>();
     client.put_records(all(0)).await?;
     let writing = {
@@ -193,7 +191,7 @@ async fn results_of_several_answers_are_from_one_state() -> netabase::Result<()>
         cluster.restart(index).await?;
     }
     assert_eq!(reading.await.expect("the read does not panic")?, (notes, notes));
-    assert_eq!(client.count(Note::by_writer("writer 0")).await?, 1_000);
+    assert_eq!(client.count(Note::by_writer("writer 0")).await?, notes / 3);
     let explain = client.explain(Note::by_writer("writer 0").limit(10)).await?;
     assert_eq!((explain.rows, explain.lookups), (10, 10));
     cluster.shutdown().await
@@ -209,7 +207,7 @@ async fn a_reader_cannot_write() -> netabase::Result<()> {
     assert_eq!(reader.status().await?.role, Role::Reader);
     assert!(reader.linearizable().get_record::<Note>(1).await?.is_some());
     let mut changes = reader.watch(Note::all()).from_round(round).await?;
-    assert_eq!(next(&mut changes).await?.key().0, 1);
+    assert_eq!(next_change(&mut changes).await?.key().0, 1);
     let refused = [
         reader.put_record(note(2, "two")).await.map(drop),
         reader.put_records([note(2, "two")]).await.map(drop),
@@ -374,7 +372,7 @@ async fn a_thousand_callers_share_one_client() -> netabase::Result<()> {
     assert!(matches!(refused, Error::Overloaded { limit } if limit == watches.len()), "{refused}");
     client.put_record(note(7, "sent to all watchers")).await?;
     for watch in &mut watches {
-        assert_eq!(next(watch).await?.key().0, 7);
+        assert_eq!(next_change(watch).await?.key().0, 7);
     }
     cluster.shutdown().await
 }

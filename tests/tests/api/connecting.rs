@@ -100,7 +100,8 @@ async fn a_client_switches_to_a_member_that_its_invite_does_not_name() -> netaba
     let directory = TempDir::new().expect("a temporary directory can be created");
     let a = found_cluster(&directory.path().join("a")).await?;
     // The invite contains the address of one member only.
-    let app = Netabase::<Note>::connect(a.invite(Role::Client).await?).await?;
+    let members_file = directory.path().join("members");
+    let app = Netabase::<Note>::connect(a.invite(Role::Client).await?.with_members_file(&members_file)).await?;
     app.put_record(note(1)).await?;
     let mut nodes = vec![a];
     for name in ["b", "c"] {
@@ -109,17 +110,10 @@ async fn a_client_switches_to_a_member_that_its_invite_does_not_name() -> netaba
         nodes.push(start.join(invite).await?);
     }
     let mut changes = app.watch(Note::all()).from_round(1).await?;
-    // Wait until the client's member reports the others, so that the client can store their addresses.
-    let all_members_known = async {
-        while app.status().await?.voters().count() < 3 {
-            tokio::task::yield_now().await;
-        }
-        Ok::<_, Error>(())
-    };
-    tokio::time::timeout(Duration::from_secs(20), all_members_known)
-        .await
-        .expect("the member reports the others in time")?;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    wait_until(async || app.status().await.is_ok_and(|status| status.voters().count() == 3)).await;
+    // The file shows when the client has received the addresses of the others.
+    let names_all = |members: String| nodes.iter().all(|node| members.contains(&node.peer_id().to_string()));
+    wait_until(async || std::fs::read_to_string(&members_file).is_ok_and(names_all)).await;
     nodes.remove(0).shutdown().await?;
     app.put_record(note(2)).await?;
     assert_eq!(app.query(Note::all()).await?, [note(1), note(2)]);

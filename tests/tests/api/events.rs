@@ -4,9 +4,14 @@ use std::time::Duration;
 
 use netabase::testing::Cluster;
 use netabase::{Error, Event, Events, Identity, Netabase, PeerId};
-use netabase_tests::Note;
+use netabase_tests::{DEADLINE, Note, test_in_simulation};
 
-const DEADLINE: Duration = Duration::from_secs(30);
+test_in_simulation!(
+    the_leader_reports_the_progress_of_all_members,
+    a_lagging_node_reports_when_it_falls_behind_and_catches_up,
+    a_failed_node_reports_the_reason_last,
+    the_status_lists_learners_and_can_be_serialised
+);
 
 /// Reads events until one matches, and returns all events that were read.
 async fn read_until(events: &mut Events, wanted: impl Fn(&Event) -> bool) -> Vec<Event> {
@@ -74,7 +79,6 @@ async fn connections_and_leader_changes_are_reported() -> netabase::Result<()> {
 }
 
 /// The leader can change at any time, and a former leader reports nothing. So the test looks for the leader before each status.
-#[tokio::test(flavor = "multi_thread")]
 async fn the_leader_reports_the_progress_of_all_members() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     cluster.node(0).put_record(Note::of(1)).await?;
@@ -104,7 +108,6 @@ async fn the_leader_reports_the_progress_of_all_members() -> netabase::Result<()
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_lagging_node_reports_when_it_falls_behind_and_catches_up() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     let leader = cluster.leader().await?;
@@ -124,7 +127,6 @@ async fn a_lagging_node_reports_when_it_falls_behind_and_catches_up() -> netabas
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_failed_node_reports_the_reason_last() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     let failing = (cluster.leader().await? + 1) % 3;
@@ -159,7 +161,6 @@ async fn strangers_are_counted() -> netabase::Result<()> {
     db.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn the_status_lists_learners_and_can_be_serialised() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(1).await?;
     let learner = cluster.join(0, "learner".parse()?).await?;

@@ -1,9 +1,19 @@
 //! Eventually consistent records: written without a majority, and exchanged between the members.
 
-use netabase::testing::{Cluster, Random, Unsynced};
+use netabase::testing::{Cluster, Random, Unsynced, spawn};
 use netabase::{Change, Counter, Error, Event, Netabase, NetabaseSchema, Record, Role, Set, Text};
-use netabase_tests::{Note, wait_until};
+use netabase_tests::{Note, test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
+
+test_in_simulation!(
+    members_write_without_a_majority_and_agree_afterwards,
+    a_write_survives_a_power_cut_of_the_only_node_that_has_it,
+    a_new_disk_and_a_new_member_get_all_records,
+    a_watch_starts_with_the_existing_records,
+    concurrent_changes_to_merged_fields_all_count,
+    two_nodes_edit_one_text_without_a_connection,
+    an_audit_restores_lost_records
+);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
@@ -92,7 +102,6 @@ async fn a_write_reaches_all_members() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn members_write_without_a_majority_and_agree_afterwards() -> netabase::Result<()> {
     let mut cluster = Cluster::<Office>::start(3).await?;
     cluster.node(0).put_records((0..100).map(|id| draft(id, "before"))).await?;
@@ -112,7 +121,6 @@ async fn members_write_without_a_majority_and_agree_afterwards() -> netabase::Re
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_write_survives_a_power_cut_of_the_only_node_that_has_it() -> netabase::Result<()> {
     let mut cluster = Cluster::<Office>::start(3).await?;
     cluster.partition([&[0], &[1, 2]]);
@@ -127,7 +135,6 @@ async fn a_write_survives_a_power_cut_of_the_only_node_that_has_it() -> netabase
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_new_disk_and_a_new_member_get_all_records() -> netabase::Result<()> {
     let mut cluster = Cluster::<Office>::start(3).await?;
     cluster.node(0).put_records((0..2_000).map(|id| draft(id, "kept"))).await?;
@@ -145,7 +152,6 @@ async fn a_new_disk_and_a_new_member_get_all_records() -> netabase::Result<()> {
 }
 
 /// Regression: the watch skipped the records that were there before it.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_starts_with_the_existing_records() -> netabase::Result<()> {
     let cluster = Cluster::<Office>::start(2).await?;
     cluster.node(0).put_records((0..600).map(|id| draft(id, "existing"))).await?;
@@ -203,7 +209,6 @@ async fn concurrent_updates_on_a_node_are_not_lost() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn concurrent_changes_to_merged_fields_all_count() -> netabase::Result<()> {
     let mut cluster = Cluster::<Office>::start(2).await?;
     let post = Post { id: 7, text: "first".to_owned(), likes: Counter::default(), tags: Set::default() };
@@ -232,7 +237,6 @@ async fn concurrent_changes_to_merged_fields_all_count() -> netabase::Result<()>
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_edit_one_text_without_a_connection() -> netabase::Result<()> {
     async fn body(cluster: &Cluster<Office>, node: usize) -> Option<String> {
         let letter = cluster.node(node).get_record::<Letter>(7).await.ok().flatten();
@@ -317,7 +321,6 @@ async fn a_backup_with_damaged_records_is_refused() -> netabase::Result<()> {
 }
 
 /// The vectors of all nodes are equal, so the usual exchange does not find the difference.
-#[tokio::test(flavor = "multi_thread")]
 async fn an_audit_restores_lost_records() -> netabase::Result<()> {
     let mut cluster = Cluster::<Office>::start(3).await?;
     let post = Post { id: 7, text: "first".to_owned(), likes: Counter::default(), tags: Set::default() };
@@ -355,7 +358,7 @@ async fn an_audit_restores_lost_records() -> netabase::Result<()> {
     // A node serves one audit at a time, so the others wait, or skip it on a slow machine.
     let audits = [0, 1, 2].map(|node| {
         let db = cluster.node(node);
-        tokio::spawn(async move { db.audit().await })
+        spawn(async move { db.audit().await })
     });
     for audit in audits {
         let audit = audit.await.expect("the task does not panic")?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use netabase::testing::{Cluster, spawn};
 use netabase::{Error, Event, Netabase, Record as _};
-use netabase_tests::{Note, test_in_simulation};
+use netabase_tests::{DEADLINE, Note, test_in_simulation};
 use tokio::time::Instant;
 
 test_in_simulation!(
@@ -18,7 +18,6 @@ test_in_simulation!(
 const WRITERS: u64 = 8;
 /// Less than the time after which the other nodes would detect a lost leader.
 const HANDOVER_MAX: Duration = Duration::from_millis(100);
-const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Repeatedly appends a character to its note. Returns the id, the number of successful updates, and the longest one.
 async fn count_up(db: Netabase<Note>, id: u64, stop: Arc<AtomicBool>, done: Arc<AtomicU64>) -> (u64, u64, Duration) {

@@ -8,8 +8,10 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::Cluster;
 use netabase::{Event, NetworkKey, Schema};
-use netabase_tests::wait_until;
+use netabase_tests::{test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
+
+test_in_simulation!(nodes_with_different_consistencies_refuse_each_other);
 
 const LOOPBACK: &str = "/ip4/127.0.0.1/tcp/0";
 
@@ -139,7 +141,6 @@ async fn a_client_with_another_consistency_is_refused_also_without_a_connection(
     check_client::<AllEventual, Agreed>().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn nodes_with_different_consistencies_refuse_each_other() -> netabase::Result<()> {
     #[derive(Clone, Debug, PartialEq, NetabaseSchema)]
     enum Mixed {

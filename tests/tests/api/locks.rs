@@ -7,13 +7,12 @@ use netabase::coordination::Lock;
 use netabase::prelude::*;
 use netabase::testing::{Cluster, spawn};
 use netabase::{Result, Tuning};
-use netabase_tests::{HandleKind, Note, Random, test_in_simulation, wait_until};
+use netabase_tests::{DEADLINE, HandleKind, Note, Random, test_in_simulation, wait_until};
 use tokio::time::{sleep, timeout};
 
 test_in_simulation!(waiters_get_the_lock_in_their_order, lock_waits_through_an_outage);
 
 const HOUR: Duration = Duration::from_secs(3_600);
-const DEADLINE: Duration = Duration::from_secs(30);
 
 #[derive(NetabaseSchema)]
 enum Jobs {

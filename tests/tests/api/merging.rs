@@ -5,9 +5,11 @@ use std::path::Path;
 use netabase::prelude::*;
 use netabase::testing::{Cluster, SlowLink, in_own_process, skew_clock};
 use netabase::{Counter, NetworkKey, Schema, Start, Text};
-use netabase_tests::wait_until;
+use netabase_tests::{test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+
+test_in_simulation!(a_text_that_was_read_earlier_changes_only_what_it_had);
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -66,7 +68,6 @@ async fn a_rename_remains_when_another_device_ticks_the_task() -> Result {
 
 /// Regression: the node compared strings to find what had changed since a text was read. It dropped an equal insertion, and
 /// removed characters that another person had just typed.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_text_that_was_read_earlier_changes_only_what_it_had() -> Result {
     let cluster = Cluster::<Note>::start(2).await?;
     let (node, other_node, client) = (cluster.node(0), cluster.node(1), cluster.client().await?);

@@ -3,8 +3,8 @@
 mod indexes;
 mod keys;
 mod live;
-mod random_schemas;
 mod references;
+mod select;
 mod sqlite;
 
 use netabase::testing::Cluster;

@@ -4,7 +4,10 @@ use netabase::testing::Cluster;
 use netabase::{Error, Role};
 use netabase_tests::{Note, test_in_simulation};
 
-test_in_simulation!(a_recovery_is_refused_while_voters_answer_that_have_just_joined);
+test_in_simulation!(
+    a_recovery_is_refused_while_voters_answer_that_have_just_joined,
+    the_old_and_the_recovered_cluster_stay_separate
+);
 
 fn note(id: u64) -> Note {
     Note { id, writer: "one".into(), text: format!("text {id}") }
@@ -64,7 +67,6 @@ async fn a_survivor_recovers_alone_and_other_nodes_join_it() -> netabase::Result
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn the_old_and_the_recovered_cluster_stay_separate() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     cluster.node(0).put_record(note(0)).await?;

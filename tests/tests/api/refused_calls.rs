@@ -11,12 +11,23 @@ use std::time::Duration;
 use netabase::coordination::{Lock, Sequence};
 use netabase::testing::{Cluster, in_own_process, skew_clock};
 use netabase::{Changes, ClientRules, Error, JsonQuery, Netabase, NetabaseSchema, Record, Result, Role, Tuning, Tx};
-use netabase_tests::{HandleKind, Note, NoteV2, test_with_node_and_client, wait_until};
+use netabase_tests::{HandleKind, Note, NoteV2, test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
-test_with_node_and_client!(a_shutdown_interrupts_a_transaction, every_call_in_a_slow_transaction_names_the_time_limit);
+test_in_simulation!(
+    node and client:
+    a_shutdown_interrupts_a_transaction,
+    every_call_in_a_slow_transaction_names_the_time_limit
+);
+
+test_in_simulation!(
+    every_call_of_a_client_names_its_refused_token,
+    every_call_of_a_client_names_its_old_schema,
+    every_call_of_a_node_names_why_it_has_stopped,
+    a_transaction_names_the_limit_of_its_member
+);
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const ABOVE_THE_TIME_LIMIT: Duration = Duration::from_millis(5_200);
@@ -150,7 +161,6 @@ async fn every_call_of_a_client_names_why_its_access_has_ended() -> Result<()> {
 }
 
 /// These calls wait for their timeout, because the application may be renewing the token.
-#[tokio::test(flavor = "multi_thread")]
 async fn every_call_of_a_client_names_its_refused_token() -> Result<()> {
     let is_valid = Arc::new(AtomicBool::new(true));
     let log_in = Arc::clone(&is_valid);
@@ -171,7 +181,6 @@ async fn every_call_of_a_client_names_its_refused_token() -> Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn every_call_of_a_client_names_its_old_schema() -> Result<()> {
     let mut cluster = Cluster::<App>::start(1).tuning(patient()).await?;
     cluster.node(0).put_record(Note::of(1)).await?;
@@ -186,7 +195,6 @@ async fn every_call_of_a_client_names_its_old_schema() -> Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn every_call_of_a_node_names_why_it_has_stopped() -> Result<()> {
     let mut cluster = Cluster::<App>::start(1).await?;
     cluster.node(0).put_record(Note::of(1)).await?;
@@ -224,27 +232,30 @@ async fn every_call_in_a_slow_transaction_names_the_time_limit(handle_kind: Hand
     };
     let check = |call| Cause::TimeLimit.check(call, db.transaction(move |tx| slow(tx, call)));
     let once = db.request_id([1; 16]);
-    // A node can commit after a closure that has blocked its thread, since it still has the view.
-    let blocking = async {
-        if handle_kind == HandleKind::Client {
-            let block = |note: &mut Note| {
-                let sleep = || tokio::runtime::Handle::current().block_on(tokio::time::sleep(ABOVE_THE_TIME_LIMIT));
-                tokio::task::block_in_place(sleep);
-                note.text.clear();
-            };
-            assert!(db.put_record(Note::of(9)).await.is_ok());
-            let update = tokio::spawn(db.update_record::<Note>(9, block));
-            Cause::TimeLimit.check("a closure that blocks", async { update.await.expect("it does not panic") }).await;
-        }
-    };
     tokio::join!(
         check("get_record"),
         check("query"),
         check("next_ids"),
         check("put_record"),
         Cause::TimeLimit.check("a transaction with a request id", once.transaction(|tx| slow(tx, "put_record"))),
-        blocking,
     );
+    cluster.shutdown().await
+}
+
+/// A node can commit after such a closure, since it still has the view. Only real time passes while a thread is blocked.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closure_that_blocks_on_a_client_names_the_time_limit() -> Result<()> {
+    let cluster = Cluster::<App>::start(1).await?;
+    let db = cluster.client().await?;
+    db.put_record(Note::of(9)).await?;
+
+    let block = |note: &mut Note| {
+        let sleep = || tokio::runtime::Handle::current().block_on(tokio::time::sleep(ABOVE_THE_TIME_LIMIT));
+        tokio::task::block_in_place(sleep);
+        note.text.clear();
+    };
+    let update = tokio::spawn(db.update_record::<Note>(9, block));
+    Cause::TimeLimit.check("a closure that blocks", async { update.await.expect("it does not panic") }).await;
     cluster.shutdown().await
 }
 
@@ -264,7 +275,6 @@ async fn a_shutdown_interrupts_a_transaction(handle_kind: HandleKind) -> Result<
 }
 
 /// Regression test: a member without room for another transaction caused conflicts, so the call blamed other writers.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_names_the_limit_of_its_member() -> Result<()> {
     let cluster = Cluster::<App>::start(1).await?;
     let db = cluster.client().await?;
@@ -280,6 +290,7 @@ async fn a_transaction_names_the_limit_of_its_member() -> Result<()> {
         Ok(())
     });
     tokio::select! {
+        biased;
         _ = outer => panic!("64 transactions never end"),
         refused = tokio::time::timeout(Duration::from_secs(30), errors.recv()) => {
             assert!(matches!(refused, Ok(Some(Err(Error::Overloaded { limit: 64 })))), "{refused:?}");

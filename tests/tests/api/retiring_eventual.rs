@@ -5,8 +5,13 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
 use netabase::{Counter, NetworkKey, Result, Schema};
-use netabase_tests::wait_until;
+use netabase_tests::{test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
+
+test_in_simulation!(
+    the_records_go_after_the_last_node_has_retired_their_type,
+    a_node_without_a_majority_removes_nothing
+);
 
 /// A node checks every second whether it must remove records.
 const SEVERAL_CHECKS: Duration = Duration::from_secs(3);
@@ -64,7 +69,6 @@ async fn wait_until_retired(db: &Netabase<Retiring>) {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn the_records_go_after_the_last_node_has_retired_their_type() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::<Both>::start(3).await?;
@@ -104,7 +108,6 @@ async fn the_records_go_after_the_last_node_has_retired_their_type() -> Result<(
 }
 
 /// The log of this node has neither a version of the type, nor a node that uses it.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_majority_removes_nothing() -> Result<()> {
     let mut cluster = Cluster::<Task>::start(3).await?;
     for host in 0..3 {

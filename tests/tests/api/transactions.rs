@@ -1,13 +1,15 @@
 //! Transactions, calls with a request id, and `update_record` through the handle, including the errors of invalid
 //! calls.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use netabase::testing::Cluster;
+use futures::FutureExt as _;
+use netabase::testing::{Cluster, spawn};
 use netabase::{Error, Netabase, NetabaseSchema, Query, Record as _, Tx};
-use netabase_tests::{HandleKind, test_with_node_and_client};
+use netabase_tests::{HandleKind, test_in_simulation};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
@@ -49,7 +51,8 @@ fn account(id: u64, balance: i64) -> Account {
     }
 }
 
-test_with_node_and_client!(
+test_in_simulation!(
+    node and client:
     a_transaction_reads_and_commits_its_own_writes,
     an_aborted_transaction_has_no_effect,
     a_read_only_transaction_needs_no_round,
@@ -57,7 +60,13 @@ test_with_node_and_client!(
     a_refused_write_returns_its_error_in_the_closure,
     invalid_calls_return_errors,
     a_transaction_that_reads_too_long_runs_again,
-    a_failed_batch_reports_the_position_and_the_stored_records,
+    a_failed_batch_reports_the_position_and_the_stored_records
+);
+
+test_in_simulation!(
+    a_request_id_is_applied_once_on_all_nodes_and_after_a_restart,
+    a_repeated_purchase_returns_the_first_outcome,
+    an_update_at_a_lagging_node_finds_the_record
 );
 
 async fn start_one() -> netabase::Result<Cluster<Bank>> {
@@ -125,7 +134,7 @@ async fn an_aborted_transaction_has_no_effect(handle_kind: HandleKind) -> netaba
     );
     // A panic in the closure reaches the caller and has no other effect.
     let panicking = db.clone();
-    let panicked = tokio::spawn(async move {
+    let panicked = AssertUnwindSafe(async move {
         panicking
             .transaction(async |tx| {
                 tx.put_record(account(5, 5))?;
@@ -136,7 +145,7 @@ async fn an_aborted_transaction_has_no_effect(handle_kind: HandleKind) -> netaba
             })
             .await
     });
-    assert!(panicked.await.expect_err("the closure panicked").is_panic());
+    assert!(panicked.catch_unwind().await.is_err(), "the closure panics");
     assert_eq!(db.query(Account::all()).await?, before.0);
     if handle_kind == HandleKind::Node {
         assert_eq!(db.state_hash().await?.hash, before.1);
@@ -386,7 +395,6 @@ async fn a_failed_batch_reports_the_position_and_the_stored_records(handle_kind:
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_request_id_is_applied_once_on_all_nodes_and_after_a_restart() -> netabase::Result<()> {
     let mut cluster = Cluster::<Bank>::start(3).await?;
     cluster.node(0).put_record(account(1, 0)).await?;
@@ -433,7 +441,6 @@ async fn a_request_id_is_applied_once_on_all_nodes_and_after_a_restart() -> neta
 }
 
 /// The last item is sold, but the answer is lost. The repeated call must return the purchase, not "sold out".
-#[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_purchase_returns_the_first_outcome() -> netabase::Result<()> {
     let cluster = Cluster::<Bank>::start(3).await?;
     cluster.node(0).put_record(account(1, 1)).await?;
@@ -461,7 +468,7 @@ async fn a_repeated_purchase_returns_the_first_outcome() -> netabase::Result<()>
     cluster.node(2).update_record::<Account>(1, |stock| stock.balance = 1).await?;
     let dbs = [cluster.node(0), client.clone(), cluster.node(1), client, cluster.node(2)];
     let mut bought = Vec::new();
-    for purchase in dbs.map(|db| tokio::spawn(buy(db, 3))) {
+    for purchase in dbs.map(|db| spawn(buy(db, 3))) {
         bought.push(purchase.await.expect("no task panics")?);
     }
     assert!(bought.iter().all(|(receipt, order)| *receipt == bought[0].0 && order == "order 3"), "{bought:?}");
@@ -475,7 +482,6 @@ async fn a_repeated_purchase_returns_the_first_outcome() -> netabase::Result<()>
 }
 
 /// An update must not skip a record only because this node has not received it yet.
-#[tokio::test(flavor = "multi_thread")]
 async fn an_update_at_a_lagging_node_finds_the_record() -> netabase::Result<()> {
     let mut cluster = Cluster::<Bank>::start(3).await?;
     let leader = cluster.leader().await?;

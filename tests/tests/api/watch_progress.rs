@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use netabase::testing::Cluster;
 use netabase::{Changes, Error, Record as _};
-use netabase_tests::{HandleKind, Note, test_with_node_and_client};
+use netabase_tests::{HandleKind, Note, test_in_simulation};
 use tokio::time::timeout;
 
-test_with_node_and_client!(
+test_in_simulation!(
+    node and client:
     the_cursor_of_a_quiet_watch_advances,
     the_cursor_of_a_watch_never_passes_an_unread_change,
     the_current_records_have_an_end,

@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use netabase::testing::Cluster;
+use netabase::testing::{Cluster, spawn};
 use netabase::{Change, Changes, Cursor, Error, Netabase, Record};
-use netabase_tests::{HandleKind, Note, Random, test_with_node_and_client};
+use netabase_tests::{HandleKind, Note, Random, next_change, test_in_simulation};
 use tokio::sync::Mutex;
 
-test_with_node_and_client!(
+test_in_simulation!(
+    node and client:
     a_watch_returns_current_records_and_then_changes,
     a_watch_returns_each_write_of_a_transaction
 );
+
+test_in_simulation!(discarded_changes_are_reported, invalid_watches_are_refused_and_future_rounds_are_allowed);
 
 /// Returns a note of this writer. `version` distinguishes writes with the same id.
 fn note(id: u64, writer: u64, version: u64) -> Note {
@@ -32,11 +35,6 @@ fn seen(change: Change<Note>) -> SeenChange {
     }
 }
 
-async fn next(changes: &mut Changes<Note>) -> netabase::Result<Change<Note>> {
-    let change = tokio::time::timeout(Duration::from_secs(30), changes.next()).await;
-    change.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)?
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resumed_watch_returns_every_change_once_and_in_order() -> netabase::Result<()> {
     const RESTARTS: u64 = 100;
@@ -44,7 +42,7 @@ async fn a_resumed_watch_returns_every_change_once_and_in_order() -> netabase::R
     let cluster = Arc::new(Mutex::new(Cluster::<Note>::start(3).await?));
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> =
-        (0..3_u64).map(|writer| tokio::spawn(write(Arc::clone(&cluster), writer, seed, Arc::clone(&stop)))).collect();
+        (0..3_u64).map(|writer| spawn(write(Arc::clone(&cluster), writer, seed, Arc::clone(&stop)))).collect();
     let (mut restarts, mut watched) = (0, Vec::new());
     let mut cursor = None;
     while restarts < RESTARTS {
@@ -85,12 +83,12 @@ async fn a_resumed_watch_returns_every_change_once_and_in_order() -> netabase::R
             cluster.node(place).watch(Note::all()).after(cursor.expect("the watch returned a change")).await?;
         let mut resumed = watched.clone();
         while resumed.last().is_none_or(|(_, id, _, _)| *id != u64::MAX) {
-            resumed.push(seen(next(&mut rest).await?));
+            resumed.push(seen(next_change(&mut rest).await?));
         }
         let mut whole = cluster.node(place).watch(Note::all()).from_round(1).await?;
         let mut all = Vec::new();
         while all.last().is_none_or(|(_, id, _, _): &SeenChange| *id != u64::MAX) {
-            all.push(seen(next(&mut whole).await?));
+            all.push(seen(next_change(&mut whole).await?));
         }
         assert_eq!(resumed, all, "seed {seed}, node {place}");
         assert!(all.windows(2).all(|pair| pair[0].0 < pair[1].0), "the changes are not in order");
@@ -150,7 +148,7 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
     let stop = Arc::new(AtomicBool::new(false));
     let writing = {
         let (db, stop) = (db.clone(), Arc::clone(&stop));
-        tokio::spawn(async move {
+        spawn(async move {
             let mut random = Random::new(1);
             let mut version = 0;
             while !stop.load(Ordering::Relaxed) {
@@ -174,10 +172,10 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
         watchers.push((
             query(),
             by_index,
-            tokio::spawn(async move {
+            spawn(async move {
                 let mut state: BTreeMap<u64, Note> = BTreeMap::new();
                 loop {
-                    match next(&mut changes).await? {
+                    match next_change(&mut changes).await? {
                         Change::Put { record, previous, .. } => {
                             // The text of the last write, which every watcher receives.
                             let over = record.text == "over";
@@ -212,7 +210,6 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn discarded_changes_are_reported() -> netabase::Result<()> {
     let mut cluster = Cluster::<Note>::start(1).await?;
     let db = cluster.node(0);
@@ -228,9 +225,9 @@ async fn discarded_changes_are_reported() -> netabase::Result<()> {
     assert!(oldest > first);
     let lagged = slow.next().await.expect("the watch continues");
     assert!(matches!(lagged, Err(Error::Lagged { missed }) if missed == oldest - first), "{lagged:?}");
-    let again = seen(next(&mut slow).await?);
+    let again = seen(next_change(&mut slow).await?);
     let mut from_oldest = db.watch(Note::all()).from_round(oldest).await?;
-    assert_eq!(seen(next(&mut from_oldest).await?), again);
+    assert_eq!(seen(next_change(&mut from_oldest).await?), again);
     // The oldest available round is the same after a crash.
     drop((slow, from_oldest, db));
     cluster.crash(0).await;
@@ -238,11 +235,10 @@ async fn discarded_changes_are_reported() -> netabase::Result<()> {
     let refused = cluster.node(0).watch(Note::all()).from_round(first).await.map(drop);
     assert!(matches!(refused, Err(Error::Compacted { oldest: now }) if now == oldest), "{refused:?}");
     let mut resumed = cluster.node(0).watch(Note::all()).from_round(oldest).await?;
-    assert_eq!(seen(next(&mut resumed).await?), again);
+    assert_eq!(seen(next_change(&mut resumed).await?), again);
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn invalid_watches_are_refused_and_future_rounds_are_allowed() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(3).await?;
     let db = cluster.node(0);
@@ -259,7 +255,7 @@ async fn invalid_watches_are_refused_and_future_rounds_are_allowed() -> netabase
     // A watch can start at a future round, on a node that may not have applied the last write yet.
     let mut later = cluster.node(1).watch(Note::all()).from_round(round + 1).await?;
     let second = db.put_record(note(15, 1, 2)).await?.round();
-    let change = next(&mut later).await?;
+    let change = next_change(&mut later).await?;
     assert_eq!((Some(change.cursor().round()), change.key().0), (second, 15));
     let Change::Put { round, record, previous, .. } = change else { panic!("the change is a put") };
     assert_eq!((round, record, previous), (second, note(15, 1, 2), Some(note(15, 1, 1))));
@@ -293,14 +289,14 @@ async fn a_watch_returns_each_write_of_a_transaction(handle_kind: HandleKind) ->
     .await?;
     let mut cursors = Vec::new();
     for expected in [3, 2, 1] {
-        let change = next(&mut changes).await?;
+        let change = next_change(&mut changes).await?;
         assert_eq!(change.key().0, expected);
         cursors.push(change.cursor());
     }
     assert!(cursors.iter().all(|place| place.round() == cursors[0].round()) && cursors.is_sorted());
     // A watch can resume between two writes of one transaction.
     let mut resumed = db.watch(Note::all()).after(cursors[0]).await?;
-    assert_eq!(next(&mut resumed).await?.key().0, 2);
+    assert_eq!(next_change(&mut resumed).await?.key().0, 2);
     cluster.shutdown().await
 }
 
@@ -312,9 +308,9 @@ async fn a_thousand_watchers_each_receive_their_changes() -> netabase::Result<()
     let mut watchers = Vec::new();
     for writer in 0..1_000_u64 {
         let mut changes = db.watch(Note::by_writer(format!("writer {writer}"))).await?;
-        watchers.push(tokio::spawn(async move {
-            let first = next(&mut changes).await?.key().0;
-            let second = next(&mut changes).await?.key().0;
+        watchers.push(spawn(async move {
+            let first = next_change(&mut changes).await?.key().0;
+            let second = next_change(&mut changes).await?.key().0;
             Ok::<_, Error>((first, second))
         }));
     }

@@ -9,9 +9,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use netabase::{Error, Event, Events, Netabase};
-use netabase_tests::{Note, Processes, TestError};
-
-const DEADLINE: Duration = Duration::from_secs(30);
+use netabase_tests::{DEADLINE, Note, Processes, TestError};
 
 /// A file system in memory with a fixed size.
 struct Mounted(tempfile::TempDir);

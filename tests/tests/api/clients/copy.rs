@@ -2,9 +2,17 @@
 
 use netabase::testing::Cluster;
 use netabase::{ClientRules, Counter, Error, Netabase, NetabaseSchema, Record};
-use netabase_tests::{Note, wait_until};
+use netabase_tests::{Note, test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
+
+test_in_simulation!(
+    a_write_replaces_what_was_read_whatever_the_clocks_say,
+    a_clock_that_is_ahead_wins_over_a_later_concurrent_write,
+    a_change_reaches_a_client_with_a_copy_through_its_watch,
+    a_cluster_with_rules_refuses_copies,
+    a_removed_client_gets_and_changes_nothing_more
+);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
@@ -45,7 +53,6 @@ async fn same_records(cluster: &Cluster<Board>, client: &Netabase<Board>) {
 }
 
 /// Regression: the client refused the records of a member with a clock that was ahead, or its edits of them were ignored.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_write_replaces_what_was_read_whatever_the_clocks_say() -> netabase::Result<()> {
     const DECADE_S: i64 = 10 * 365 * 86_400;
     let (cluster, directory) = (Cluster::<Board>::start(3).await?, directory());
@@ -63,7 +70,6 @@ async fn a_write_replaces_what_was_read_whatever_the_clocks_say() -> netabase::R
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_is_ahead_wins_over_a_later_concurrent_write() -> netabase::Result<()> {
     let mut cluster = Cluster::<Board>::start(2).await?;
     cluster.skew_clock_of(0, 86_400);
@@ -112,7 +118,6 @@ async fn a_client_works_offline_and_exchanges_its_writes_later() -> netabase::Re
     client.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_change_reaches_a_client_with_a_copy_through_its_watch() -> netabase::Result<()> {
     let (cluster, directories) = (Cluster::<Board>::start(3).await?, [directory(), directory()]);
     let writer = cluster.client_with_copy(directories[0].path()).await?;
@@ -128,7 +133,6 @@ async fn a_change_reaches_a_client_with_a_copy_through_its_watch() -> netabase::
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_rules_refuses_copies() -> netabase::Result<()> {
     let rules = ClientRules::new(|_: &str| Some(())).allow_reads(|(), _: &Card| true);
     let cluster = Cluster::<Board>::start(1).client_rules(rules).await?;
@@ -137,7 +141,6 @@ async fn a_cluster_with_rules_refuses_copies() -> netabase::Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_removed_client_gets_and_changes_nothing_more() -> netabase::Result<()> {
     let (cluster, directory) = (Cluster::<Board>::start(1).await?, directory());
     let client = cluster.client_with_copy(directory.path()).await?;

@@ -2,12 +2,20 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use netabase::testing::Cluster;
-use netabase::{Change, Changes, Counter, Error, Netabase, NetabaseSchema, Record, Tuning};
-use netabase_tests::{Note, wait_until};
+use netabase::testing::{Cluster, spawn};
+use netabase::{Change, Counter, Error, Netabase, NetabaseSchema, Record, Tuning};
+use netabase_tests::{Note, next_change, test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+test_in_simulation!(
+    a_watch_reports_a_change_of_the_member,
+    each_addition_counts_once_when_members_crash,
+    each_addition_counts_once_when_messages_are_lost,
+    a_client_works_at_a_member_without_a_majority
+);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
@@ -36,11 +44,6 @@ enum Site {
 
 fn draft(id: u64) -> Draft {
     Draft { id, author: format!("author {}", id % 3) }
-}
-
-async fn next(changes: &mut Changes<Draft>) -> netabase::Result<Change<Draft>> {
-    let change = tokio::time::timeout(Duration::from_secs(30), changes.next()).await;
-    change.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)?
 }
 
 /// Waits until all running nodes have the same eventually consistent records.
@@ -98,7 +101,6 @@ async fn a_client_uses_both_kinds_of_records() -> netabase::Result<()> {
 }
 
 /// Each member numbers these changes by itself, so a watch cannot continue exactly where it was at another member.
-#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_reports_a_change_of_the_member() -> netabase::Result<()> {
     let mut cluster = Cluster::<Site>::start(3).await?;
     let db = cluster.client().await?;
@@ -109,21 +111,21 @@ async fn a_watch_reports_a_change_of_the_member() -> netabase::Result<()> {
     }
     let mut cursors = Vec::new();
     for id in 0..5 {
-        let change = next(&mut changes).await?;
+        let change = next_change(&mut changes).await?;
         assert!(matches!(&change, Change::Put { round: None, record, previous: None, .. } if *record == draft(id)));
         cursors.push(change.cursor());
     }
     let mut resumed = db.watch(Draft::all()).after(cursors[3]).await?;
-    assert_eq!(next(&mut resumed).await?.key().0, 4);
+    assert_eq!(next_change(&mut resumed).await?.key().0, 4);
 
     same_records(&cluster).await;
     let used = member_in_use(&mut cluster, &db).await?;
     same_records(&cluster).await;
     cluster.crash(used).await;
-    let lagged = next(&mut changes).await.expect_err("the other member has other positions");
+    let lagged = next_change(&mut changes).await.expect_err("the other member has other positions");
     assert!(matches!(lagged, Error::Lagged { missed: 0 }), "{lagged}");
     db.put_record(draft(5)).await?;
-    let change = next(&mut changes).await?;
+    let change = next_change(&mut changes).await?;
     assert_eq!(change.key().0, 5, "the watch continues with the newest changes");
     let refused = db.watch(Draft::all()).after(cursors[3]).await.map(drop);
     assert!(matches!(refused, Err(Error::InvalidCall { call: "after", .. })), "{refused:?}");
@@ -167,7 +169,7 @@ impl Additions {
             match db.update_record::<Page>(7, |page| page.visits.add(1)).await {
                 Ok(updated) => _ = self.acknowledged.fetch_add(updated.is_some().into(), Ordering::Relaxed),
                 Err(error) if error.may_have_happened() => _ = self.unknown.fetch_add(1, Ordering::Relaxed),
-                Err(Error::NoQuorum | Error::Network { .. }) => {}
+                Err(Error::NoQuorum | Error::Network { .. }) => sleep(Duration::from_millis(5)).await,
                 Err(error) => return Err(error),
             }
         }
@@ -194,7 +196,7 @@ async fn check_additions(
     let callers: Vec<_> = (0..4)
         .map(|_| {
             let (additions, db) = (Arc::clone(&additions), db.clone());
-            tokio::spawn(async move { additions.run(db).await })
+            spawn(async move { additions.run(db).await })
         })
         .collect();
     faults(&mut cluster, &additions).await?;
@@ -218,7 +220,6 @@ async fn check_additions(
     Ok(unknown)
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn each_addition_counts_once_when_members_crash() -> netabase::Result<()> {
     let crashes = async |cluster: &mut Cluster<Site>, additions: &Additions| {
         for node in [0, 1, 2, 0, 1, 2] {
@@ -234,7 +235,6 @@ async fn each_addition_counts_once_when_members_crash() -> netabase::Result<()> 
 }
 
 /// The member recognises a write that it has received before.
-#[tokio::test(flavor = "multi_thread")]
 async fn each_addition_counts_once_when_messages_are_lost() -> netabase::Result<()> {
     let losses = async |cluster: &mut Cluster<Site>, additions: &Additions| {
         cluster.refuse_in_partitions(true);
@@ -255,7 +255,6 @@ async fn each_addition_counts_once_when_messages_are_lost() -> netabase::Result<
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_client_works_at_a_member_without_a_majority() -> netabase::Result<()> {
     let tuning = Tuning::default().request_timeout(Duration::from_secs(2));
     let mut cluster = Cluster::<Site>::start(3).tuning(tuning).await?;
@@ -270,7 +269,8 @@ async fn a_client_works_at_a_member_without_a_majority() -> netabase::Result<()>
         id += 1;
         db.insert_record(draft(id)).await?;
         assert_eq!(db.get_record::<Draft>(id).await?, Some(draft(id)));
-        assert_eq!(next(&mut changes).await?.key().0, id, "the client has changed its member");
+        assert_eq!(next_change(&mut changes).await?.key().0, id, "the client has changed its member");
+        sleep(Duration::from_millis(20)).await;
     }
     for _ in 0..3 {
         let refused = db.put_record(Note::of(1)).await.expect_err("there is no majority");
@@ -278,7 +278,7 @@ async fn a_client_works_at_a_member_without_a_majority() -> netabase::Result<()>
     }
     db.insert_record(draft(0)).await.expect_err("it exists at the same member");
     db.insert_record(draft(id + 1)).await?;
-    assert_eq!(next(&mut changes).await?.key().0, id + 1, "a refused write has changed the member");
+    assert_eq!(next_change(&mut changes).await?.key().0, id + 1, "a refused write has changed the member");
     cluster.heal();
     cluster.leader().await?;
     same_records(&cluster).await;

@@ -6,8 +6,14 @@ use std::time::Duration;
 
 use netabase::testing::Cluster;
 use netabase::{Change, ClientRules, Error, Netabase, NetabaseSchema, Record, Role};
-use netabase_tests::wait_until;
+use netabase_tests::{test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
+
+test_in_simulation!(
+    reads_return_only_what_the_rules_allow,
+    writes_happen_only_if_the_rules_allow_them,
+    a_client_needs_a_valid_token
+);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 struct Task {
@@ -76,7 +82,6 @@ fn is_denied<T: std::fmt::Debug>(result: netabase::Result<T>) -> bool {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn reads_return_only_what_the_rules_allow() -> netabase::Result<()> {
     let cluster = Cluster::<Office>::start(1).client_rules(own_records()).await?;
     let node = cluster.node(0);
@@ -114,7 +119,6 @@ async fn reads_return_only_what_the_rules_allow() -> netabase::Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn writes_happen_only_if_the_rules_allow_them() -> netabase::Result<()> {
     let cluster = Cluster::<Office>::start(3).client_rules(own_records()).await?;
     let node = cluster.node(0);
@@ -181,7 +185,6 @@ async fn a_write_depends_on_the_record_that_the_rule_has_seen() -> netabase::Res
     cluster.shutdown().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_client_needs_a_valid_token() -> netabase::Result<()> {
     let valid = Arc::new(Mutex::new("first".to_owned()));
     let expected = Arc::clone(&valid);

@@ -7,6 +7,7 @@ use netabase_tests::{HandleKind, Random};
 use rusqlite::{Connection, params};
 use serde_json::json;
 
+use super::select::select;
 use super::{ids, tracker};
 
 const ISSUES: u64 = 40;
@@ -114,15 +115,6 @@ fn with_conditions(random: &mut Random) -> Selection {
         all.sql = format!("SELECT * FROM ({}) WHERE id {not} IN (SELECT id FROM ({}))", all.sql, other.sql);
     }
     all
-}
-
-pub(super) fn select(sqlite: &Connection, sql: &str) -> Vec<u64> {
-    let mut statement = sqlite.prepare(sql).unwrap_or_else(|error| panic!("{error}"));
-    statement
-        .query_map([], |row| row.get::<_, i64>(0))
-        .expect("valid SQL")
-        .map(|id| id.expect("an id") as u64)
-        .collect()
 }
 
 async fn compare_query(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut Random) -> Result<usize> {

@@ -1,17 +1,15 @@
 //! Checks the state of the cluster after all faults are repaired.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use netabase::testing::Cluster;
 use netabase::testing::linearize;
 use netabase::{Change, Error, Netabase, Receipt, Record as _};
+use netabase_tests::DEADLINE;
 use tokio::time::Instant;
 
 use super::load::{Cell, Done, SwarmSchema, Tally, Tick, TickResult};
 
-/// The longest time until a write or a change succeeds.
-const DEADLINE: Duration = Duration::from_secs(30);
 /// The key of the last record of the test.
 const MARKER: u64 = u64::MAX;
 

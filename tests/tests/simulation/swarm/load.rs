@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use netabase::testing::linearize::{Call, Op, Outcome, Registers};
 use netabase::testing::{Cluster, Random, spawn};
 use netabase::{Error, Netabase, NetabaseSchema, Tx};
+use netabase_tests::DEADLINE;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -20,8 +21,6 @@ const TALLIES: u64 = 3;
 const EMAILS: u64 = 6;
 /// The number of calls between two faults.
 const CALLS_BETWEEN: usize = 40;
-/// The longest time that these calls may take.
-const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A register.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]

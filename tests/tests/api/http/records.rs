@@ -5,20 +5,23 @@ use netabase::http::Api;
 use netabase::testing::Cluster;
 use netabase::{Error, Result};
 use netabase_tests::tracker::{Issue, Project};
-use netabase_tests::{HandleKind, test_with_node_and_client};
+use netabase_tests::{HandleKind, test_in_simulation};
 use serde_json::{Value, json};
 
-use crate::user::HttpUser;
-use crate::{Records, issue, new_issue};
+use super::user::HttpUser;
+use super::{Records, issue, new_issue};
 
-test_with_node_and_client!(
+test_in_simulation!(
+    node and client:
     records_are_written_queried_and_removed,
     a_write_needs_its_condition,
     a_transaction_writes_all_or_nothing,
     a_repetition_writes_nothing,
     eventual_records_are_written_alone,
-    bad_requests_get_a_short_problem,
+    bad_requests_get_a_short_problem
 );
+
+test_in_simulation!(a_node_without_a_majority_says_what_may_have_happened);
 
 /// Returns a cluster with the project 1.
 async fn started(kind: HandleKind) -> Result<(Cluster<Records>, HttpUser)> {
@@ -187,7 +190,6 @@ async fn nothing_is_open_by_default() -> Result<()> {
     cluster.shutdown().await
 }
 
-#[tokio::test]
 async fn a_node_without_a_majority_says_what_may_have_happened() -> Result<()> {
     let mut cluster = Cluster::<Records>::start(3).await?;
     let leader = cluster.leader().await?;

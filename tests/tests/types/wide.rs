@@ -7,7 +7,10 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Random};
 use netabase::{Key, RecordOf, Schema};
+use netabase_tests::test_in_simulation;
 use serde::{Deserialize, Serialize};
+
+test_in_simulation!(a_cluster_works_with_a_hundred_record_types);
 
 /// Defines these record types and a schema that contains them all.
 macro_rules! hundred {
@@ -270,7 +273,6 @@ fn a_generic_record_works_with_each_type_argument() {
     store.verify().expect("the indexes match their records");
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_works_with_a_hundred_record_types() -> netabase::Result<()> {
     let cluster = Cluster::<Hundred>::start(3).await?;
     cluster.node(0).put_record(R00::create(1, 5)).await?;

@@ -1,11 +1,18 @@
 //! Structs as programs have them: each one is stored and read right, or refused with a remedy.
+//!
+//! These tests declare hundreds of record types. They have their own executable, so that an edit of `api` does not compile them.
 
 mod changes;
 mod hidden;
 mod hints;
+mod key_types;
 mod matrix;
 mod pairs;
+mod random_schemas;
+#[path = "../api/modelling/select.rs"]
+mod select;
 mod untraced;
+mod wide;
 
 use std::path::PathBuf;
 

@@ -10,7 +10,7 @@ use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::sqlite::select;
+use super::select::select;
 
 include!(concat!(env!("OUT_DIR"), "/random_schemas.rs"));
 

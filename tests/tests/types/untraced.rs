@@ -3,10 +3,12 @@
 use netabase::prelude::*;
 use netabase::testing::Cluster;
 use netabase::{Counter, JsonQuery, Result, Set};
-use netabase_tests::wait_until;
+use netabase_tests::{test_in_simulation, wait_until};
 use serde_json::json;
 
 use super::{StoreFile, assert_refused, plain, records};
+
+test_in_simulation!(nodes_agree_on_a_variant_that_only_one_of_them_knows);
 
 const LOOPBACK: &str = "/ip4/127.0.0.1/tcp/0";
 const LONG: std::time::Duration = std::time::Duration::from_secs(600);
@@ -69,7 +71,6 @@ fn a_record_is_indexed_by_the_value_that_is_read() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn nodes_agree_on_a_variant_that_only_one_of_them_knows() -> Result<()> {
     let mut cluster = Cluster::<Order<Payment>>::start(3).await?;
     cluster.change_schema::<Order<MorePayments>>()?;

@@ -2,11 +2,14 @@
 
 use netabase::Result;
 use netabase::testing::Cluster;
+use netabase_tests::test_in_simulation;
 use netabase_tests::tracker::Project;
 use serde_json::json;
 
-use crate::Records;
-use crate::user::HttpUser;
+use super::Records;
+use super::user::HttpUser;
+
+test_in_simulation!(closed_watches_make_room_for_new_ones);
 
 #[tokio::test]
 async fn a_watch_continues_at_another_node_after_the_leader_has_died() -> Result<()> {
@@ -48,7 +51,6 @@ async fn a_watch_continues_at_another_node_after_the_leader_has_died() -> Result
     cluster.shutdown().await
 }
 
-#[tokio::test]
 async fn closed_watches_make_room_for_new_ones() -> Result<()> {
     let cluster = Cluster::<Records>::start(1).await?;
     let (user, mut open) = (HttpUser::of(&cluster.node(0))?, Vec::new());

@@ -35,13 +35,13 @@ macro_rules! cells {
         $name:ident [$($first:ident)?] [$($next:ident)?] $(#[$attribute:meta])* { $($fields:tt)* }
         $({ $($value:tt)* })+ => $expected:expr;
     )*) => {
-        crate::types::records! { $(
+        crate::records! { $(
             $(#[netabase($first)])? $(#[$attribute])*
             struct $name { #[netabase(key)] id: u64, $($fields)* }
         )* }
 
         mod next {
-            crate::types::records! { $(
+            crate::records! { $(
                 #[netabase(version = 2, from = super::$name $(, $next)?)]
                 pub(super) struct $name { #[netabase(key)] pub(super) id: u64, pub(super) inner: super::$name }
             )* }
@@ -60,7 +60,7 @@ macro_rules! cells {
 
         #[tokio::test(flavor = "multi_thread")]
         async fn $test() -> netabase::Result<()> {
-            use crate::types::matrix::{Cell, Expected::*, upgrade};
+            use crate::matrix::{Cell, Expected::*, upgrade};
             let cells: Vec<Box<dyn Cell<Cells, next::Cells>>> = vec![$({
                 let mut values = vec![$($name { id: 0, $($value)* }),+];
                 values.iter_mut().zip(1..).for_each(|(value, id)| value.id = id);

@@ -7,11 +7,14 @@ use netabase::http::Api;
 use netabase::testing::Cluster;
 use netabase::{ClientRules, Result};
 use netabase_tests::boards::{self, Boards, Grant};
+use netabase_tests::test_in_simulation;
 use netabase_tests::tracker::{Issue, Project, User};
 use serde_json::{Value, json};
 
-use crate::user::HttpUser;
-use crate::{Note, Records, issue, new_issue};
+use super::user::HttpUser;
+use super::{Note, Records, issue, new_issue};
+
+test_in_simulation!(a_user_reaches_only_own_scopes);
 
 /// Returns the user with all rights, and a switch that ends all logins. The issues 1 and 3 belong to project 1, and 2 to project 2.
 async fn started() -> Result<(Cluster<Records>, HttpUser, Arc<AtomicBool>)> {
@@ -120,7 +123,6 @@ async fn a_watch_shows_only_own_records_and_ends_with_the_login() -> Result<()> 
     cluster.shutdown().await
 }
 
-#[tokio::test]
 async fn a_user_reaches_only_own_scopes() -> Result<()> {
     let cluster = Cluster::<Boards>::start(1).client_rules(boards::rules()).await?;
     let db = cluster.node(0);

@@ -12,7 +12,7 @@ use netabase::{Netabase, Result};
 use serde_json::Value;
 use tower::ServiceExt;
 
-use crate::Records;
+use super::Records;
 
 pub(crate) const TOKEN: &str = "the-token-of-this-test";
 const DEADLINE: Duration = Duration::from_secs(60);

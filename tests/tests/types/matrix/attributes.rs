@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::cells;
-use crate::types::{Sku, plain, sku};
+use crate::{Sku, plain, sku};
 
 plain! {
     #[serde(rename = "Other", rename_all = "kebab-case", rename_all_fields = "camelCase", expecting = "a step")]
