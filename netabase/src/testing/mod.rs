@@ -34,6 +34,8 @@ pub mod linearize;
 mod simulation;
 mod slow_link;
 mod volume;
+#[cfg(all(test, feature = "paxos"))]
+pub(crate) mod waiting;
 
 pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};
 #[doc(hidden)]
