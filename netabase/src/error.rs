@@ -268,7 +268,7 @@ pub enum Error {
     /// They can still be read, stored again and removed by their keys.
     #[error(
         "the upgrade of `{record}` cannot finish, because {records} of the records cannot be converted: {reason}. \
-         A cluster then continues by itself, and a `Store` when you open it again"
+         A cluster then continues by itself, a trial when you finish it, and a `Store` when you open it again"
     )]
     ConversionStuck {
         /// The stored name of the record type.

@@ -23,7 +23,7 @@ pub(super) fn decode(record: &Record) -> TokenStream {
             // at the derive.
             match #previous(__bytes) {
                 #private::Ok(__before) => {
-                    #private::Ok(#made_from(__before))
+                    #made_from(__before, <Self as #private::Record>::NAME)
                 }
                 #private::Err(__error) => #private::Err(__error),
             }

@@ -46,7 +46,7 @@ impl Shared {
 
         let mut translated = None;
         if let Some((ours, stored)) = self.newer_than_stored(plan) {
-            // A large removal cannot select among the records itself. So it asks whether the member has restarted with a newer program.
+            // A large removal has limits if it selects among the records itself. So it asks whether the member has restarted with a newer program.
             if matches!(request, Request::MarkRemoval { .. }) {
                 lock(&self.older_members.versions).remove(&plan.record);
             }

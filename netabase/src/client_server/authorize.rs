@@ -31,10 +31,18 @@ impl ClientRequestHandler {
             Action::Numbers(command) => self.refuse_number(access, command.record, Level::THIRD),
             Action::Transact(transaction) => transaction.reads.iter().find_map(|read| match read {
                 Read::NextNumber { record, .. } => self.refuse_number(access, *record, Level::THIRD),
+                // It can hold the writes of others. After an upgrade, the next run no longer needs it.
+                Read::WholeType { record, .. } => (!self.is_upgrading(*record)).then_some(Refusal::Conflict),
                 _ => None,
             }),
             _ => None,
         }
+    }
+
+    fn is_upgrading(&self, record: RecordId) -> bool {
+        let versions = self.parts.replica.versions();
+        let known = versions.get(record).zip(self.parts.catalog.record(record));
+        versions.level() >= Level::THIRD && known.is_some_and(|(stored, newest)| stored.floor < newest.version)
     }
 
     fn refuse_number(&self, access: &Access, record: RecordId, level: Level) -> Option<Refusal> {

@@ -12,12 +12,14 @@ use crate::storage::Ticket;
 pub(crate) enum Roots {
     Key(RecordId, Bytes),
     Query(Plan),
+    /// Those of these records that exist. A client has selected them, because its member lacks the version of its query.
+    Selected(RecordId, Vec<Bytes>),
 }
 
 impl Roots {
     pub(crate) fn record(&self) -> RecordId {
         match self {
-            Roots::Key(record, _) => *record,
+            Roots::Key(record, _) | Roots::Selected(record, _) => *record,
             Roots::Query(plan) => plan.record,
         }
     }

@@ -37,6 +37,8 @@ pub(crate) const OUTSTANDING_MAX: usize = 1_024;
 /// The pause before a command is sent again while a large removal locks its records. It doubles up to the maximum.
 const LOCKED_PAUSE: Duration = Duration::from_millis(10);
 const LOCKED_PAUSE_MAX: Duration = Duration::from_millis(320);
+/// A hold ends after a number of rounds, and in an idle cluster only these retries make rounds. So this pause does not grow.
+const HELD_PAUSE: Duration = Duration::from_millis(5);
 
 /// The node's session and its commands without an outcome.
 pub(crate) struct Submitter {
@@ -158,6 +160,10 @@ impl Submitter {
                 Err(Refusal::Locked) => {
                     time::sleep(pause).await;
                     pause = LOCKED_PAUSE_MAX.min(pause * 2);
+                    continue;
+                }
+                Err(Refusal::Held) => {
+                    time::sleep(HELD_PAUSE).await;
                     continue;
                 }
                 Err(refusal) => refusal,

@@ -247,6 +247,11 @@ mod tests {
         let seen = (any::<u64>(), any::<[u8; 16]>()).prop_map(|(rows, hash)| Digest { rows, hash });
         let read = prop_oneof![
             (record.clone(), any::<u64>()).prop_map(|(record, number)| Read::NextNumber { record, number }),
+            (record.clone(), any::<u64>(), any::<u8>()).prop_map(|(record, round, hold_rounds)| Read::WholeType {
+                record,
+                round,
+                hold_rounds
+            }),
             (record.clone(), payload, any::<u64>(), any::<bool>()).prop_map(|(record, key, round, hidden)| {
                 if hidden { Read::Hidden { record, key, round } } else { Read::Record { record, key, round } }
             }),

@@ -77,6 +77,8 @@ pub(crate) enum Refusal {
     CascadeTooLarge { record: RecordId, index: IndexId },
     /// A large removal has marked a record of this write. The submitter sends it again. From protocol level 3 on.
     Locked,
+    /// A transaction needs some rounds without writes to this record type. The submitter sends it again. From protocol level 3 on.
+    Held,
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -144,7 +146,7 @@ impl Refusal {
                 Error::UpgradePending { record: name(record), active: Some(active) }
             }
             Refusal::Undecodable { record, reason } => Error::Codec { record: name(record), reason },
-            Refusal::Conflict | Refusal::Locked => Error::Conflict,
+            Refusal::Conflict | Refusal::Locked | Refusal::Held => Error::Conflict,
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
@@ -162,7 +164,7 @@ impl Refusal {
             {
                 Refusal::undecodable(record, self.into_error(catalog).to_string())
             }
-            Refusal::Locked if level < Level::THIRD => Refusal::Conflict,
+            Refusal::Locked | Refusal::Held if level < Level::THIRD => Refusal::Conflict,
             _ => self,
         }
     }

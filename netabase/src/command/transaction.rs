@@ -68,6 +68,13 @@ pub(crate) enum Read {
         record: RecordId,
         number: u64,
     },
+    /// No record of this type was written after `round`. A conflict may hold other writes to the type for `hold_rounds`, so that the
+    /// next run can commit. From protocol level 3 on.
+    WholeType {
+        record: RecordId,
+        round: u64,
+        hold_rounds: u8,
+    },
 }
 
 /// The rows of a record type, or of one of its indexes, between two bounds.
@@ -97,6 +104,7 @@ const READ_RANGE: u8 = 2;
 const READ_HIDDEN: u8 = 3;
 const READ_RANGE_AT: u8 = 4;
 const READ_NEXT_NUMBER: u8 = 5;
+const READ_WHOLE_TYPE: u8 = 6;
 
 /// The most bytes of a transaction in a command, in addition to keys and values: the header, one read and one write.
 pub(super) const TRANSACTION_OVERHEAD_BYTES: usize = 21 + 4 + (1 + 4 + 4 + 8) + 4 + (1 + 4 + 4);
@@ -106,11 +114,20 @@ impl Transaction {
     pub(crate) fn only_read(&self) -> Option<super::RecordKey> {
         let mut keys = self.reads.iter().map(|read| match read {
             Read::Record { record, key, .. } | Read::Hidden { record, key, .. } => Some((*record, key)),
-            Read::Range(_) | Read::NextNumber { .. } => None,
+            Read::Range(_) | Read::NextNumber { .. } | Read::WholeType { .. } => None,
         });
         // The rules for clients add the same read again.
         let (record, key) = keys.next()??;
         keys.all(|other| other == Some((record, key))).then(|| (record, key.clone()))
+    }
+
+    /// Sets the `hold_rounds` of each [`Read::WholeType`].
+    pub(crate) fn set_hold_rounds(&mut self, rounds: u8) {
+        for read in &mut self.reads {
+            if let Read::WholeType { hold_rounds, .. } = read {
+                *hold_rounds = rounds;
+            }
+        }
     }
 
     /// Returns an upper bound of the encoded size, which is nearly exact.
@@ -122,6 +139,7 @@ impl Transaction {
         let read = |read: &Read| match read {
             Read::Record { key, .. } | Read::Hidden { key, .. } => 1 + 4 + 4 + key.len() + 8,
             Read::NextNumber { .. } => 1 + 4 + 8,
+            Read::WholeType { .. } => 1 + 4 + 8 + 1,
             Read::Range(range) => 1 + 4 + 5 + bound(&range.lower) + bound(&range.upper) + 8 + 8 + 16,
         };
         let reads: usize = self.reads.iter().map(read).sum();
@@ -150,6 +168,12 @@ impl Transaction {
                     out.put_u32(record.0);
                     put_bytes(out, key);
                     out.put_u64(*round);
+                }
+                Read::WholeType { record, round, hold_rounds } => {
+                    out.put_u8(READ_WHOLE_TYPE);
+                    out.put_u32(record.0);
+                    out.put_u64(*round);
+                    out.put_u8(*hold_rounds);
                 }
                 Read::NextNumber { record, number } => {
                     out.put_u8(READ_NEXT_NUMBER);
@@ -216,6 +240,11 @@ impl Transaction {
                     Read::Record { record, key, round: u64::from_be_bytes(take(bytes)?) }
                 }
                 READ_NEXT_NUMBER => Read::NextNumber { record, number: u64::from_be_bytes(take(bytes)?) },
+                READ_WHOLE_TYPE => {
+                    let round = u64::from_be_bytes(take(bytes)?);
+                    let [hold_rounds] = take(bytes)?;
+                    Read::WholeType { record, round, hold_rounds }
+                }
                 READ_HIDDEN => {
                     let key = take_bytes(bytes)?;
                     Read::Hidden { record, key, round: u64::from_be_bytes(take(bytes)?) }

@@ -11,6 +11,7 @@ mod query;
 mod scopes;
 mod write;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -120,6 +121,7 @@ struct RecordType<'s> {
     id: RecordId,
     vtable: &'static RecordVtable,
     descriptor: &'s RecordDescriptor,
+    shown: ShownVersion,
 }
 
 /// Returns TypeScript types for the records of a schema, as [`JsonRecords`] returns them. Needs the cargo feature `json`.
@@ -203,7 +205,7 @@ impl JsonRecords {
     pub async fn get_record(&self, record_type: &str, key: &Value) -> Result<Option<Value>> {
         let record_type = self.record_type(record_type)?;
         let value = self.stored(record_type, record_type.key(key)?).await?;
-        Ok(value.map(|value| record_type.descriptor.to_json(&value)))
+        Ok(value.map(|value| record_type.to_json(&value)))
     }
 
     /// Returns the records with these keys, all of one moment, as [`Netabase::get_records`] does.
@@ -217,7 +219,7 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let keys = keys.iter().map(|key| record_type.key(key)).collect::<Result<_>>()?;
         let values = self.source(record_type).get_all(record_type.stored_type(), keys).await?;
-        Ok(values.into_iter().map(|value| Some(record_type.descriptor.to_json(&value?))).collect())
+        Ok(values.into_iter().map(|value| Some(record_type.to_json(&value?))).collect())
     }
 
     /// Returns the records that a query selects, as [`Netabase::query`] does.
@@ -231,7 +233,7 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let plan = query.plan(record_type, self.read_version(record_type)?)?;
         let values = self.source(record_type).query(plan, record_type.vtable).await?;
-        Ok(values.into_iter().map(|value| record_type.descriptor.to_json(&value)).collect())
+        Ok(values.into_iter().map(|value| record_type.to_json(&value)).collect())
     }
 
     /// Returns the first record that a query selects, as [`Netabase::first`] does.
@@ -276,10 +278,17 @@ impl JsonRecords {
     fn record_type(&self, name: &str) -> Result<RecordType<'_>> {
         let (id, descriptors) = (RecordId::named(name), self.catalog.descriptor().records());
         let found = descriptors.iter().find(|descriptor| descriptor.name == name).zip(self.catalog.record(id));
-        found.map(|(descriptor, vtable)| RecordType { id, vtable, descriptor }).ok_or_else(|| {
-            let names: Vec<&str> = descriptors.iter().map(|descriptor| descriptor.name.as_str()).collect();
-            invalid(format!("the schema has no record type `{name}`: it has {}", names.join(", ")))
-        })
+        found
+            .map(|(descriptor, vtable)| RecordType { id, vtable, descriptor, shown: self.shown_version(id, vtable) })
+            .ok_or_else(|| {
+                let names: Vec<&str> = descriptors.iter().map(|descriptor| descriptor.name.as_str()).collect();
+                invalid(format!("the schema has no record type `{name}`: it has {}", names.join(", ")))
+            })
+    }
+
+    fn shown_version(&self, record: RecordId, newest: &'static RecordVtable) -> ShownVersion {
+        // If the node has stopped, the read itself fails.
+        ShownVersion(newest.before.and_then(|_| newest.at(self.backend.active(record).ok()??)))
     }
 
     /// Returns the version in which records of this type are written.
@@ -305,7 +314,24 @@ impl JsonRecords {
     }
 }
 
+/// The version in which records are written, if some may be stored in an earlier one. A caller that writes such a record back
+/// would otherwise store its old values, such as seconds, with their new meaning, such as milliseconds.
+#[derive(Clone, Copy, Debug)]
+struct ShownVersion(Option<&'static RecordVtable>);
+
+impl ShownVersion {
+    /// Leaves the value as it is if it cannot be converted, so that the caller can still see and correct it.
+    fn convert(self, value: &[u8]) -> Cow<'_, [u8]> {
+        let later = self.0.filter(|shown| value.first() < Some(&shown.version));
+        later.and_then(|shown| (shown.convert)(value).ok()).map_or(Cow::Borrowed(value), Cow::Owned)
+    }
+}
+
 impl<'s> RecordType<'s> {
+    fn to_json(self, value: &[u8]) -> Value {
+        self.descriptor.to_json(&self.shown.convert(value))
+    }
+
     fn newest(&self) -> Result<&'s VersionDescriptor> {
         self.descriptor.versions.last().ok_or_else(|| invalid("the schema is empty".to_owned()))
     }

@@ -19,7 +19,7 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Ends a [trial](crate::Tuning::upgrade_trial), and returns when the new schema is in use. The old program cannot return
-    /// after that. It is safe to repeat the call.
+    /// after that. If a `ttl` may have changed, this also waits for the conversion of those records. It is safe to repeat the call.
     ///
     /// # Errors
     /// As for [`check_upgrade`](Self::check_upgrade). After [`Error::NoQuorum`] or [`Error::Timeout`], the upgrade may still finish.

@@ -12,7 +12,7 @@ use super::sessions::LogPosition;
 use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
-use super::{level, numbers, prepare, read_set, removal};
+use super::{level, numbers, prepare, quiet, read_set, removal};
 use crate::Error;
 use crate::command::{Action, Applied, MembershipChange, NumbersCommand, Outcome, Read, Refusal, Transaction, Write};
 use crate::level::Level;
@@ -33,6 +33,15 @@ pub(super) struct MutableState<'m, 'd> {
 
 impl MutableState<'_, '_> {
     pub(super) fn execute(&mut self, action: &Action, log_position: LogPosition) -> Result<Outcome, Error> {
+        if quiet::is_held(self.versions, action, log_position.round) {
+            return Ok(Err(Refusal::Held));
+        }
+        let outcome = self.perform(action, log_position)?;
+        quiet::follow(self.versions, self.draft, action, log_position.round);
+        Ok(outcome)
+    }
+
+    fn perform(&mut self, action: &Action, log_position: LogPosition) -> Result<Outcome, Error> {
         let round = log_position.round;
         match action {
             Action::Write(write) => return self.write(write, round, &mut CascadeBudget::per_command()),
@@ -125,12 +134,14 @@ impl MutableState<'_, '_> {
             return Ok(known.outcome);
         }
         if let Some(&Read::NextNumber { record, number }) = transaction.reads.first() {
-            let taken = self.execute(&Action::TakeNumber(record), log_position)?;
+            let taken = self.perform(&Action::TakeNumber(record), log_position)?;
             if !taken.as_ref().is_ok_and(|taken| taken.number == Some(number)) {
                 return Ok(taken);
             }
         }
-        if !read_set::are_unchanged(self.draft, &transaction.reads, |record| self.write_rules.vtable(record))? {
+        if !quiet::check(self.versions, self.draft, transaction, log_position.round)
+            || !read_set::are_unchanged(self.draft, &transaction.reads, |record| self.write_rules.vtable(record))?
+        {
             return Ok(Err(Refusal::Conflict));
         }
         self.draft.begin();

@@ -33,6 +33,8 @@ mod machine;
 #[cfg(feature = "client")]
 mod open_transaction;
 #[cfg(feature = "client")]
+mod quiet;
+#[cfg(feature = "client")]
 mod read_set;
 #[cfg(feature = "client")]
 mod removal;

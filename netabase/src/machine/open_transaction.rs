@@ -215,12 +215,14 @@ impl OpenTransaction {
     }
 
     /// Returns everything that was read.
-    pub(crate) fn into_reads(self) -> Vec<Read> {
-        self.read_set.into_reads().into_iter().chain(self.concealed.into_reads()).collect()
+    pub(crate) fn into_reads(mut self) -> Vec<Read> {
+        let concealed = std::mem::take(&mut self.concealed);
+        self.into_visible_reads().into_iter().chain(concealed.into_reads()).collect()
     }
 
     /// Returns the reads that a client may see.
-    pub(crate) fn into_visible_reads(self) -> Vec<Read> {
+    pub(crate) fn into_visible_reads(mut self) -> Vec<Read> {
+        self.read_set.check_own_keys(&self.branch);
         self.read_set.into_reads()
     }
 

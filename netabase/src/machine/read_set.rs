@@ -7,7 +7,8 @@
 //! - A record that had expired when it was read, and was therefore not returned, counts like a removed one. Its removal
 //!   causes no conflict.
 //! - The transaction's own writes are not noted.
-//! - Ranges are those of stored rows, also during an upgrade: an old program checks them, too, and cannot convert a record.
+//! - Ranges are those of stored rows, also during an upgrade: an old program checks them, too, and cannot convert a record. If an
+//!   index has other keys than its stored rows, the whole record type counts (`machine::quiet`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 
 use crate::Error;
 use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, Refusal, Write};
+use crate::level::Level;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
 use crate::storage::{Doomed, MixedIndex, Row, Rows, RowsExt, TransactionView, as_slice, layout};
 
@@ -24,6 +26,10 @@ use crate::storage::{Doomed, MixedIndex, Row, Rows, RowsExt, TransactionView, as
 pub(crate) struct ReadSet {
     records: BTreeMap<(RecordId, Bytes), SeenRecord>,
     ranges: Vec<RangeRead>,
+    /// The round of the view, for each type of which every write is a conflict.
+    whole_types: BTreeMap<RecordId, u64>,
+    /// One query for each index whose keys were equal to the stored ones so far, although a `From` may change them.
+    unproven: Vec<(Plan, RecordVtable)>,
     budget: RowBudget,
 }
 
@@ -56,7 +62,13 @@ pub(crate) enum Extent<'a> {
 
 impl Default for ReadSet {
     fn default() -> Self {
-        ReadSet { records: BTreeMap::new(), ranges: Vec::new(), budget: RowBudget::ALL }
+        ReadSet {
+            records: BTreeMap::new(),
+            ranges: Vec::new(),
+            whole_types: BTreeMap::new(),
+            unproven: Vec::new(),
+            budget: RowBudget::ALL,
+        }
     }
 }
 
@@ -119,7 +131,17 @@ impl ReadSet {
         let hidden_by_ms = branch.read_at_ms().filter(|_| vtable.expires()).unwrap_or(0);
         let read = Range { record: plan.record, index: plan.index, lower, upper, hides: Some((hidden_by_ms, vtable)) };
         match MixedIndex::of(branch, plan, vtable)? {
-            Some(index) => self.add_mixed_range(branch, &index, read)?,
+            Some(index) if index.has_other_keys() && has_quiet_periods(branch)? => {
+                self.whole_types.insert(plan.record, branch.below().applied());
+            }
+            Some(index) => {
+                self.add_mixed_range(branch, &index, read)?;
+                let is_known =
+                    self.unproven.iter().any(|(known, _)| known.record == plan.record && known.index == plan.index);
+                if index.may_have_other_keys() && plan.version.is_some() && !is_known && has_quiet_periods(branch)? {
+                    self.unproven.push((plan.clone(), *vtable));
+                }
+            }
             None => self.add_range(branch, read)?,
         }
         Ok((values, last.filter(|_| is_full && !is_over)))
@@ -154,12 +176,24 @@ impl ReadSet {
         }
     }
 
+    /// Notes the whole type, if the transaction has written the first record with other keys in an index that it has queried. A
+    /// concurrent transaction may do the same, and neither would find the other's record among the stored rows of its range.
+    pub(super) fn check_own_keys(&mut self, branch: &TransactionView) {
+        for (plan, vtable) in &self.unproven {
+            if !matches!(MixedIndex::of(branch, plan, vtable), Ok(Some(index)) if !index.has_other_keys()) {
+                self.whole_types.insert(plan.record, branch.below().applied());
+            }
+        }
+    }
+
     /// Returns everything that was read.
     pub(crate) fn into_reads(self) -> Vec<Read> {
         let records = self.records.into_iter().map(|((record, key), SeenRecord { round, hidden })| {
             if hidden { Read::Hidden { record, key, round } } else { Read::Record { record, key, round } }
         });
-        records.chain(self.ranges.into_iter().map(Read::Range)).collect()
+        let whole_types =
+            self.whole_types.into_iter().map(|(record, round)| Read::WholeType { record, round, hold_rounds: 0 });
+        records.chain(self.ranges.into_iter().map(Read::Range)).chain(whole_types).collect()
     }
 
     /// Notes the record under `key`. With `None` as `vtable`, an expired record counts as visible, because a refusal or
@@ -230,6 +264,10 @@ impl ReadSet {
     }
 }
 
+fn has_quiet_periods(rows: &dyn Rows) -> Result<bool, Error> {
+    Ok(rows.versions_of(RecordId::LEVEL)?.is_some_and(|(_, level)| Level::new(level) >= Level::THIRD))
+}
+
 /// Replaces the usual advice for a transaction that has read all records instead of an index.
 pub(crate) fn explain_changed_index(error: Error) -> Error {
     let Error::TransactionTooLarge { .. } = error else { return error };
@@ -261,7 +299,8 @@ pub(crate) fn are_unchanged<'g>(
     let mut budget = RowBudget::ALL;
     for read in reads {
         let same = match read {
-            Read::NextNumber { .. } => true,
+            // `apply` checks these itself, since that changes the state.
+            Read::NextNumber { .. } | Read::WholeType { .. } => true,
             Read::Record { record, key, round } => last_write(rows, *record, key)? == *round,
             Read::Hidden { record, key, round } => [0, *round].contains(&last_write(rows, *record, key)?),
             Read::Range(RangeRead { record, index, lower, upper, hidden_by_ms, seen }) => {

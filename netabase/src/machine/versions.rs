@@ -25,6 +25,28 @@ use crate::storage::{ConversionPass, Preparation, Rows, StoreError, UpgradePhase
 pub(crate) struct Versions {
     of: SortedMap<RecordId, StoredVersions>,
     preparation: Option<Arc<Preparation>>,
+    quiet_periods: SortedMap<RecordId, QuietPeriod>,
+}
+
+/// The rounds in which no record of a type was written (`machine::quiet`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct QuietPeriod {
+    pub(super) since_round: u64,
+    pub(super) holds_until_round: u64,
+}
+
+impl QuietPeriod {
+    fn encode(self) -> Bytes {
+        [self.since_round, self.holds_until_round].map(u64::to_be_bytes).concat().into()
+    }
+
+    fn decode(row: &[u8]) -> Option<QuietPeriod> {
+        let (since, until) = row.split_first_chunk()?;
+        Some(QuietPeriod {
+            since_round: u64::from_be_bytes(*since),
+            holds_until_round: u64::from_be_bytes(until.try_into().ok()?),
+        })
+    }
 }
 
 /// The versions of one record type.
@@ -104,7 +126,7 @@ impl Versions {
     pub(crate) fn founded(records: &SortedMap<RecordId, u8>) -> Versions {
         Versions {
             of: records.iter().map(|(&record, &version)| (record, StoredVersions::new(version))).collect(),
-            preparation: None,
+            ..Versions::default()
         }
     }
 
@@ -115,7 +137,10 @@ impl Versions {
             let floor = vtable.versions().map(|vtable| vtable.version).min().unwrap_or(vtable.version);
             StoredVersions { floor, ..StoredVersions::new(vtable.version) }
         };
-        Versions { of: catalog.records().map(|(record, vtable)| (record, stored(vtable))).collect(), preparation: None }
+        Versions {
+            of: catalog.records().map(|(record, vtable)| (record, stored(vtable))).collect(),
+            ..Versions::default()
+        }
     }
 
     /// Returns the value of the row for a record type whose records have versions from `floor` to `active`.
@@ -127,10 +152,15 @@ impl Versions {
     pub(crate) fn load(rows: &dyn Rows) -> Result<Versions, Error> {
         let mut of = SortedMap::new();
         let mut preparation = None;
+        let mut quiet_periods = SortedMap::new();
         for row in rows.scan_prefix(&layout::version_prefix())? {
             let (key, row) = row?;
             if key == layout::preparation_key() {
                 preparation = Some(Arc::new(Preparation::decode(&row)?));
+                continue;
+            }
+            if let Some((record, period)) = layout::split_quiet_key(&key).zip(QuietPeriod::decode(&row)) {
+                quiet_periods.insert(record, period);
                 continue;
             }
             let record = layout::split_version_key(&key);
@@ -140,7 +170,7 @@ impl Versions {
             };
             of.insert(record, stored);
         }
-        let mut versions = Versions { of, preparation };
+        let mut versions = Versions { of, preparation, quiet_periods };
         versions.copy_claimed();
         Ok(versions)
     }
@@ -158,6 +188,27 @@ impl Versions {
         }
         self.preparation = preparation.map(Arc::new);
         self.copy_claimed();
+        rows
+    }
+
+    pub(super) fn quiet_period(&self, record: RecordId) -> Option<QuietPeriod> {
+        self.quiet_periods.get(&record).copied()
+    }
+
+    pub(super) fn quiet_periods(&self) -> impl Iterator<Item = (RecordId, QuietPeriod)> {
+        self.quiet_periods.iter().map(|(record, period)| (*record, *period))
+    }
+
+    /// Sets or ends a quiet period, and returns the change of its row.
+    pub(super) fn set_quiet_period(&mut self, record: RecordId, period: Option<QuietPeriod>) -> WriteSet {
+        let mut rows = WriteSet::default();
+        if let Some(period) = period {
+            self.quiet_periods.insert(record, period);
+            rows.put(layout::quiet_key(record), period.encode());
+        } else {
+            self.quiet_periods.remove(&record);
+            rows.remove(layout::quiet_key(record));
+        }
         rows
     }
 

@@ -316,6 +316,23 @@ impl WriteRules {
         )
     }
 
+    /// Describes a record whose new reference leads to this missing record.
+    pub(super) fn orphan(
+        &self,
+        record: RecordId,
+        key: &[u8],
+        index: &str,
+        (target, missing): (RecordId, &[u8]),
+    ) -> String {
+        let key = self.show_key(record, key);
+        let missing = self.show_key(target, missing);
+        let target = self.vtable(target).map_or("?", |vtable| vtable.name);
+        format!(
+            "the record with the key {key} cannot be converted (its `{index}` refers to a record that does not exist): change \
+             it, remove it, or store a `{target}` with the key {missing}"
+        )
+    }
+
     /// Describes two records with the same value in a new unique index.
     pub(super) fn duplicate(&self, record: RecordId, keys: [&[u8]; 2], index: &str) -> String {
         let [first, second] = keys.map(|key| self.show_key(record, key));

@@ -8,6 +8,7 @@ use crate::command::{Action, PrepareCommand, PrepareStep};
 use crate::consensus::member_id;
 use crate::error::{Error, Result};
 use crate::machine::upgrade_plan;
+use crate::schema::IndexId;
 use crate::tasks::time;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -28,7 +29,23 @@ impl Node {
 
         self.wait_for_upgrade(finishes).await?;
         // That wait also ends if a node returns to the old program.
-        self.check_all_programs_are_new()
+        self.check_all_programs_are_new()?;
+
+        while finishes && self.has_records_with_old_ttl()? {
+            time::sleep(POLL_INTERVAL).await;
+            self.confirm_reads().await?;
+        }
+        Ok(())
+    }
+
+    /// A record expires by the version in which it is stored. So a changed `ttl` is in use only after the conversion.
+    fn has_records_with_old_ttl(&self) -> Result<bool> {
+        let versions = self.replica()?.versions();
+        Ok(self.catalog.records().filter(|(_, newest)| newest.expires()).any(|(record, newest)| {
+            let converting = versions.get(record).filter(|stored| stored.is_converting() && stored.stuck().is_none());
+            let oldest = converting.and_then(|stored| newest.at(stored.floor));
+            oldest.is_some_and(|oldest| newest.same_index_in(IndexId::expiry(), oldest).is_none())
+        }))
     }
 
     fn check_all_programs_are_new(&self) -> Result<()> {

@@ -1,8 +1,10 @@
 //! The requirements on two versions of a record type. Each has its own trait, so that each mistake gives exactly one error,
 //! with its own message.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use super::record::Record;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Requires `From<Before>`, to read records that were stored in the previous version.
 #[diagnostic::on_unimplemented(
@@ -12,13 +14,17 @@ use crate::error::Result;
 )]
 pub trait UpgradeFrom<Before>: Sized {
     #[doc(hidden)]
-    fn __made_from(before: Before) -> Self;
+    fn __made_from(before: Before, record: &str) -> Result<Self>;
 }
 
 #[diagnostic::do_not_recommend]
 impl<Before, T: From<Before>> UpgradeFrom<Before> for T {
-    fn __made_from(before: Before) -> Self {
-        before.into()
+    fn __made_from(before: Before, record: &str) -> Result<Self> {
+        // The message of the panic may quote the record, and this error can reach users who may not read that.
+        catch_unwind(AssertUnwindSafe(|| before.into())).map_err(|_| Error::Codec {
+            record: record.to_owned(),
+            reason: "the `From` to a later version panicked, and printed its message to standard error".to_owned(),
+        })
     }
 }
 

@@ -145,7 +145,7 @@ fn memory(key: &[u8], row_keys: &[Bytes]) -> usize {
     row_keys.iter().map(Bytes::len).chain([key.len()]).map(|bytes| bytes + ROW_OVERHEAD_BYTES).sum()
 }
 
-fn written_keys(pending: &Pending, record: RecordId) -> impl Iterator<Item = Bytes> {
+pub(super) fn written_keys(pending: &Pending, record: RecordId) -> impl Iterator<Item = Bytes> {
     let prefix = layout::record_prefix(record);
     let (lower, upper) = layout::prefix_range(&prefix);
     pending.range::<[u8], _>((lower, as_slice(&upper))).filter_map(|(row_key, _)| layout::split_record_key(row_key))

@@ -7,12 +7,14 @@ use bytes::Bytes;
 
 use super::change::Change;
 use super::changes::{ChangeTable, Mark, RoundChanges};
+use super::corrections::written_keys;
 use super::layout;
 use super::numbers::{RemovedNumbers, raise_counter};
 use super::scan::Scan;
 use super::sum::Sum;
 use super::view::{OverlayKey, Pending, Rows, View, Views};
 use crate::Error;
+use crate::schema::RecordId;
 
 /// Approximate memory of a row in an overlay, in addition to its bytes: two handles and a share of a tree node.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 128;
@@ -153,6 +155,11 @@ impl<'s> Draft<'s> {
             let before = self.pending.insert(key.clone(), row);
             undo.rows.push((key, before));
         }
+    }
+
+    /// Returns whether this round may have changed a record of this type. The decision of a large removal hides records of any type.
+    pub(crate) fn has_changed(&self, record: RecordId) -> bool {
+        written_keys(&self.pending, record).next().is_some() || self.pending.contains_key(layout::REMOVAL_KEY)
     }
 
     /// Begins a transaction: everything written from now on can be rolled back.

@@ -9,6 +9,7 @@
 //! floor    [0x05]                                               -> [oldest round BE8][bytes written before it BE8]
 //! roster   [0x06]                                               -> codec(Roster)
 //! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
+//! quiet    [0x07][RecordId BE4][0]                              -> [first round BE8][last round that holds writes BE8]
 //! upgrade  [0x07]                                               -> [0]codec(Preparation)
 //! clock    [0x08]                                               -> [milliseconds since 1970 BE8][ExpiryBacklog, if there is one]
 //! number   [0x08][RecordId BE4]                                 -> [the last generated key BE8]
@@ -199,6 +200,15 @@ pub(crate) fn version_prefix() -> [u8; 1] {
 /// The key of the state of a schema upgrade. In a cluster, from protocol level 3 on.
 pub(crate) fn preparation_key() -> Bytes {
     Bytes::from_static(&[SPACE_VERSION])
+}
+
+/// The key of the quiet period of a record type (`machine::quiet`). From protocol level 3 on.
+pub(crate) fn quiet_key(record: RecordId) -> Bytes {
+    joined(&version_key(record), &[&[0]])
+}
+
+pub(crate) fn split_quiet_key(row_key: &[u8]) -> Option<RecordId> {
+    split_version_key(row_key.strip_suffix(&[0])?)
 }
 
 /// The kinds of rows that the check of an upgrade keeps for a record type (`machine::claims`).

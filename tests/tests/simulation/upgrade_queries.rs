@@ -2,6 +2,8 @@
 
 mod cases;
 mod rollout;
+mod transactions;
+mod trial;
 
 use std::time::Duration;
 

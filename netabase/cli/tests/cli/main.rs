@@ -9,6 +9,7 @@ mod manage;
 mod modelling;
 mod records;
 mod released;
+mod upgrades;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,7 @@
 //! Checks a large removal in one view, and compares its cascade with the marks. It keeps the keys in memory, but no values.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use crate::client_server::access::Access;
@@ -117,6 +119,17 @@ impl Check {
         let may_remove = |value: Option<&[u8]>| self.access.ask_write_rule(None, record, value, None);
         let plan = match &self.roots {
             Roots::Query(plan) => plan,
+            Roots::Selected(_, selected) => {
+                let mut keys = Vec::new();
+                for key in BTreeSet::from_iter(selected) {
+                    match view.record(record, newest, key)?.filter(|(_, value)| self.access.may_read(record, value)) {
+                        Some((_, value)) if may_remove(Some(&value)) => keys.push(key.clone()),
+                        Some(_) => return Ok(None),
+                        None => {}
+                    }
+                }
+                return Ok(Some(keys));
+            }
             Roots::Key(_, key) => {
                 let value = view.record(record, newest, key)?.map(|(_, value)| value);
                 return Ok(may_remove(value.as_deref()).then(|| vec![key.clone()]));

@@ -22,6 +22,9 @@ pub struct JsonType {
     pub name: String,
     /// The version in which the records are written.
     pub version: u8,
+    /// The version that waits for the other nodes, for the check of the records, or for the end of a trial.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending_version: Option<u8>,
     /// Whether it has `consistency = "eventual"`.
     pub eventual: bool,
     /// The names of all fields in JSON, in their order. Empty if the record is no object.
@@ -56,7 +59,7 @@ pub struct JsonIndex {
 pub struct JsonEntry {
     /// The key.
     pub key: Value,
-    /// The version of the record type in which it is stored.
+    /// The version of the record type that `record` has.
     pub version: u8,
     /// The record.
     pub record: Value,
@@ -102,9 +105,12 @@ impl JsonRecords {
             unique: index.unique,
             references: index.target().map(str::to_owned),
         };
+        let newest = record_type.newest()?.version;
+        let is_pending = !self.written_version(record_type).is_ok_and(|written| written.version == newest);
         Ok(JsonType {
             name: record_type.descriptor.name.clone(),
             version: version.version,
+            pending_version: is_pending.then_some(newest),
             eventual: record_type.vtable.eventual,
             fields: version.field_names(),
             key: version.key_fields.clone(),
@@ -269,6 +275,7 @@ impl RecordType<'_> {
             after = rows.last().map(|(position, _)| position.clone());
         }
         let records = rows.iter().map(|(After::Key(key) | After::Row { key, .. }, value)| {
+            let value = &self.shown.convert(value);
             let version = value.first().copied().unwrap_or(0);
             Ok(JsonEntry { key: self.key_to_json(key)?, version, record: self.descriptor.to_json(value) })
         });

@@ -70,7 +70,7 @@ impl Caller {
         let record_type = self.records.record_type(record_type)?;
         let value = self.records.stored(record_type, record_type.key(key)?).await?;
         let value = value.filter(|value| self.access.may_read(record_type.id, value));
-        Ok(value.map(|value| (record_type.descriptor.to_json(&value), Tag::of(&value))))
+        Ok(value.map(|value| (record_type.to_json(&value), Tag::of(&value))))
     }
 
     pub(crate) async fn page(
@@ -170,7 +170,7 @@ impl CallerChanges {
             tokio::task::coop::consume_budget().await;
             match self.changes.source.next_current().await? {
                 Some(value) if !caller.access.may_read(self.record, &value) => {}
-                value => return Ok(value.map(|value| self.changes.descriptor.to_json(&value))),
+                value => return Ok(value.map(|value| self.changes.to_json(&value))),
             }
         }
     }

@@ -9,7 +9,7 @@ use futures::Stream;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use super::{JsonQuery, JsonRecords};
+use super::{JsonQuery, JsonRecords, ShownVersion};
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
 use crate::handle::change::Cursor;
@@ -107,14 +107,20 @@ impl JsonRecords {
             (Some(cursor), _) => Start::At(cursor.position().next()),
         };
         let source = self.source(record_type).watch(record_type.vtable).start(plan, start, after).await?;
-        Ok(JsonChanges { source, descriptor: record_type.descriptor.clone(), key: version.key.clone() })
+        Ok(JsonChanges {
+            source,
+            descriptor: record_type.descriptor.clone(),
+            version: record_type.shown,
+            key: version.key.clone(),
+        })
     }
 }
 
 /// A running watch. Dropping it ends the watch. Returned by [`JsonRecords::watch`].
 pub struct JsonChanges {
     pub(super) source: Source,
-    pub(super) descriptor: RecordDescriptor,
+    descriptor: RecordDescriptor,
+    version: ShownVersion,
     key: KeyForm,
 }
 
@@ -139,7 +145,7 @@ impl JsonChanges {
     /// # Errors
     /// Those of [`Changes::next_current`](crate::Changes::next_current).
     pub async fn next_current(&mut self) -> Result<Option<Value>> {
-        Ok(self.source.next_current().await?.map(|value| self.descriptor.to_json(&value)))
+        Ok(self.source.next_current().await?.map(|value| self.to_json(&value)))
     }
 
     /// Returns a cursor after everything that this watch has returned, as [`Changes::cursor`](crate::Changes::cursor) does.
@@ -148,12 +154,16 @@ impl JsonChanges {
         self.source.cursor()
     }
 
+    pub(super) fn to_json(&self, value: &[u8]) -> Value {
+        self.descriptor.to_json(&self.version.convert(value))
+    }
+
     /// Converts the last event of the source, with the stored values for which `is_shown` holds.
     pub(super) fn shown(&self, event: &Event, is_shown: impl Fn(&[u8]) -> bool) -> Result<JsonChange> {
         let change = &event.change;
         let key = key_to_json(&self.key, &change.key)
             .map_err(|error| Error::Codec { record: self.descriptor.name.clone(), reason: error.to_string() })?;
-        let to_json = |value: &[u8]| is_shown(value).then(|| self.descriptor.to_json(value));
+        let to_json = |value: &[u8]| is_shown(value).then(|| self.to_json(value));
         let record = change.after.as_deref().and_then(to_json);
         let previous = change.before.as_ref().and_then(|(_, value)| to_json(value));
         Ok(JsonChange { key, record, previous, cursor: Cursor::new(self.source.log(), event.place) })

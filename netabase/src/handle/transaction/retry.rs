@@ -32,6 +32,8 @@ const RENEWALS_MAX: u32 = 8;
 /// a random part of it.
 const PAUSE: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(64);
+/// For how many rounds the first conflict holds other writes, if a run depends on a whole record type. It doubles with each conflict.
+const HOLD_ROUNDS: u8 = 8;
 /// The pause before the closure runs again if an expired record prevents one of its writes.
 const EXPIRY_REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
@@ -108,6 +110,7 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
             }
 
             transaction.name = request.map(|request| request.returning(run.stored_result()));
+            transaction.set_hold_rounds(HOLD_ROUNDS.saturating_mul(2_u8.saturating_pow(conflicts)));
             check_size(origin, transaction.bytes())?;
             if contended.is_none() {
                 contended = transaction.only_read();

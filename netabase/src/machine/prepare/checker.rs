@@ -151,12 +151,8 @@ impl Step<'_> {
                     self.violation(key, Some(layout::record_key(record, &holder)), reason)
                 }
                 Clash::Orphan(target) => {
-                    let reason = format!("its `{name}` refers to a record that does not exist");
-                    self.violation(
-                        key,
-                        Some(layout::record_key(target, index_key)),
-                        self.rules.unconvertible(record, key, reason),
-                    )
+                    let reason = self.rules.orphan(record, key, name, (target, index_key));
+                    self.violation(key, Some(layout::record_key(target, index_key)), reason)
                 }
             };
         }

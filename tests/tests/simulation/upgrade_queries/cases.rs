@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Converted, Old, Renamed, event, soon, upgrade};
 
 /// Returns a cluster with this many events, and its only node with the new program.
-async fn one_upgraded<T: Schema>(events: u64) -> Result<(Cluster<Old>, Netabase<T>)> {
+pub(super) async fn one_upgraded<T: Schema>(events: u64) -> Result<(Cluster<Old>, Netabase<T>)> {
     let mut cluster = Cluster::<Old>::start(3).await?;
     cluster.node(0).put_records((0..events).map(event)).await?;
     cluster.converged().await?;
@@ -27,6 +27,29 @@ fn a_large_removal_uses_the_new_unit() {
         assert_eq!(db.remove_records(Converted::by_at(..1_000)).await?, 0);
         assert_eq!(db.remove_records(Converted::by_at(..6_000)).await?, 350);
         assert_eq!(db.count(Converted::by_at(..)).await?, 280);
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn a_new_client_makes_a_large_removal_at_an_old_node() {
+    Simulation::seeds(8).run(async |_| {
+        let cluster = Cluster::<Old>::start(3).await?;
+        cluster.node(0).put_records((0..600).map(|id| Old { at: 1, ..event(id) })).await?;
+        let client = cluster.client_with::<Converted>().await?;
+
+        // Each record either leaves the query in time and stays, or is removed first.
+        let refresh = async {
+            let mut refreshed = 0;
+            while refreshed < 200 && cluster.node(0).update_record::<Old>(refreshed, |it| it.at = 9).await?.is_some() {
+                refreshed += 1;
+            }
+            Ok(refreshed)
+        };
+        let (removed, refreshed) = tokio::try_join!(client.remove_records(Converted::by_at(..6_000)), refresh)?;
+        assert_eq!(removed + refreshed, 600);
+        assert_eq!(client.linearizable().count(Converted::all()).await?, refreshed);
+        client.shutdown().await?;
         cluster.shutdown().await
     });
 }
@@ -204,6 +227,9 @@ fn only_a_query_that_reaches_an_unconvertible_record_fails() -> Result<()> {
     let store = Store::<Faulty>::open(&path, StoreKind::Redb)?;
     assert_eq!(store.count(Faulty::by_room(12))?, 2);
     assert!(matches!(store.remove_records(Faulty::by_room(..10)), Err(Error::Codec { .. })));
+    for error in [store.get_record::<Faulty>(1).err(), store.query(Faulty::all()).err()] {
+        assert!(matches!(&error, Some(Error::Codec { reason, .. }) if reason.contains("`From`")), "{error:?}");
+    }
     store.remove_record::<Faulty>(1)?;
     assert_eq!(store.count(Faulty::by_room(..))?, 7);
     Ok(())

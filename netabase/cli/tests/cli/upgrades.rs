@@ -1,0 +1,75 @@
+//! Checks and finishes the trial of a new program.
+
+use std::path::Path;
+
+use netabase::prelude::*;
+use netabase::{Error, Tuning};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{Cli, Result, start};
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "user")]
+struct OldUser {
+    #[netabase(key)]
+    id: u64,
+    email: String,
+    boss: Option<u64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+struct User {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(unique(since = 2))]
+    email: String,
+    #[netabase(references(User, since = 2))]
+    boss: Option<u64>,
+}
+
+async fn trial(dir: &Path, users: &[(u64, &str, Option<u64>)]) -> Result<Netabase<User>> {
+    let old = start::<OldUser>(dir).await?;
+    for &(id, email, boss) in users {
+        old.put_record(OldUser { id, email: email.into(), boss }).await?;
+    }
+    old.shutdown().await?;
+    Ok(start(dir).tuning(Tuning::default().upgrade_trial(true)).await?)
+}
+
+#[tokio::test]
+async fn a_trial_finishes_after_its_records_are_corrected() -> Result {
+    let dir = tempfile::tempdir()?;
+    let db = trial(dir.path(), &[(1, "ada", None), (2, "ada", None), (3, "eve", Some(9))]).await?;
+    let cli = Cli::of(&db, Role::Admin).await?;
+    cli.fails("check-upgrade", 1, "the keys 1 and 2 have the same value in the unique index `email`").await?;
+    cli.fails("finish-upgrade", 1, "a trial when you finish it").await?;
+    cli.text(r#"put user {"id":2,"email":"bob","boss":null}"#).await?;
+    cli.fails("check-upgrade", 1, "store a `user` with the key 9").await?;
+    cli.text(r#"put user {"id":9,"email":"joe","boss":null}"#).await?;
+
+    assert_eq!(cli.json("check-upgrade").await?, [json!({"checked": true})]);
+    assert!(cli.text("status").await?.contains("1, 2 is pending"));
+    assert_eq!(cli.text("finish-upgrade").await?, "The new schema is in use.");
+    assert_eq!(cli.json("finish-upgrade").await?, [json!({"finished": true})]);
+    assert!(!cli.text("status").await?.contains("pending"));
+
+    db.shutdown().await?;
+    assert!(matches!(start::<OldUser>(dir.path()).await, Err(Error::SchemaMismatch { .. })));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_old_program_returns_after_a_check_and_a_refused_finish() -> Result {
+    let dir = tempfile::tempdir()?;
+    let db = trial(dir.path(), &[(1, "ada", None)]).await?;
+    assert_eq!(Cli::of(&db, Role::Admin).await?.text("check-upgrade").await?, "No record prevents the upgrade.");
+    for command in ["check-upgrade", "finish-upgrade"] {
+        Cli::of(&db, Role::Client).await?.fails(command, 1, "admin").await?;
+    }
+    db.shutdown().await?;
+
+    let old = start::<OldUser>(dir.path()).await?;
+    assert_eq!(old.count(OldUser::all()).await?, 1);
+    Ok(old.shutdown().await?)
+}

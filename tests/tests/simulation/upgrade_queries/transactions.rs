@@ -1,0 +1,102 @@
+//! Transactions that query an index whose keys an upgrade changes.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use netabase::Result;
+use netabase::prelude::*;
+use netabase::testing::{Cluster, Simulation};
+
+use super::cases::one_upgraded;
+use super::{Converted, Old, event, upgrade};
+
+/// Stores an event, unless its time is taken. Returns whether it did.
+async fn book(db: &Netabase<Converted>, id: u64, at: u64) -> Result<bool> {
+    let booking = db.transaction(async |tx| {
+        let is_free = tx.count(Converted::by_at(at)).await? == 0;
+        if is_free {
+            tx.put_record(Converted { at, ..event(id).into() })?;
+        }
+        Ok(is_free)
+    });
+    Ok(booking.await?.1)
+}
+
+async fn book_concurrently(db: &Netabase<Converted>, at: u64) -> Result<()> {
+    let booked = try_join_all((0..4).map(|rival| book(db, at + rival, at))).await?;
+    assert_eq!(booked.into_iter().filter(|is_booked| *is_booked).count(), 1);
+    Ok(())
+}
+
+/// Regression: the commit read all records of the type again, and so failed above 10,000.
+#[test]
+fn the_number_of_records_is_no_limit() {
+    Simulation::of_seed(1).run(async |_| {
+        let (cluster, db) = one_upgraded::<Converted>(10_001).await?;
+        book_concurrently(&db, 50_000).await?;
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: each write to the type was a conflict, so the transaction never committed.
+#[test]
+fn transactions_and_steady_writes_take_turns() {
+    Simulation::seeds(4).run(async |_| {
+        let (cluster, db) = one_upgraded::<Converted>(9).await?;
+        let writes = AtomicU64::new(0);
+        let write_steadily = async |id| -> Result<()> {
+            loop {
+                cluster.node(id as usize % 3).put_record(event(id)).await?;
+                writes.fetch_add(1, Ordering::Relaxed);
+            }
+        };
+        let bookings = async {
+            for second in 50..60 {
+                book_concurrently(&db, second * 1_000).await?;
+            }
+            Result::<()>::Ok(())
+        };
+        tokio::select! {
+            biased;
+            failed = try_join_all([1, 2, 4, 5, 7, 8].map(write_steadily)) => drop(failed?),
+            booked = bookings => booked?,
+        }
+        assert!(writes.into_inner() >= 20);
+        cluster.converged().await?;
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn writes_continue_if_the_next_run_commits_nothing() {
+    Simulation::seeds(2).run(async |_| {
+        let (mut cluster, db) = one_upgraded::<Converted>(9).await?;
+        let runs = AtomicU64::new(0);
+        let transaction = db.transaction(async |tx| {
+            if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+                tx.remove_records(Converted::by_at(..)).await?;
+            }
+            Ok(())
+        });
+        transaction.await?;
+
+        // A restarted node must hold the same writes as the others.
+        let db = upgrade::<_, Converted>(&mut cluster, 0).await?;
+        tokio::time::timeout(Duration::from_secs(5), db.remove_record::<Converted>(0)).await.expect("the hold ends")?;
+        cluster.converged().await?;
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: while all stored keys were equal in both versions, each transaction checked only its range of stored rows.
+#[test]
+fn the_first_records_with_other_keys_conflict() {
+    Simulation::seeds(2).run(async |_| {
+        let mut cluster = Cluster::<Old>::start(3).await?;
+        cluster.node(0).put_record(Old { at: 0, ..event(0) }).await?;
+        let db = upgrade(&mut cluster, 0).await?;
+        book_concurrently(&db, 50_000).await?;
+        cluster.shutdown().await
+    });
+}
