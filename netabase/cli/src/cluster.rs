@@ -36,7 +36,11 @@ impl Session<'_> {
                 let indexes: Vec<_> = known.indexes.iter().map(index_text).collect();
                 vec![
                     known.name.clone(),
-                    known.version.to_string(),
+                    match known.pending_version {
+                        Some(pending) if pending == known.version => format!("{pending} is pending"),
+                        Some(pending) => format!("{}, {pending} is pending", known.version),
+                        None => known.version.to_string(),
+                    },
                     consistency.into(),
                     known.key.join(", "),
                     indexes.join(", "),
