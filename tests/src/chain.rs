@@ -111,6 +111,7 @@ pub enum Call {
     RemoveAll(By),
     Query(By),
     QueryInTransaction(By),
+    RemoveInTransaction(By),
     /// Reads the result backwards, in small pages.
     Pages(By),
     Count(By),

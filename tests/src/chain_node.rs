@@ -112,6 +112,8 @@ async fn load(app: &dyn App, first: u64, filled: u64, seed: u64, mut stopped: on
 
         expect(app, Call::PutAll(vec![User::of(id), User::of(id + 1)]), Reply::Done).await?;
         expect(app, Call::RemoveAll(By::Seen(id + 1..id + 2)), Reply::Count(1)).await?;
+        expect(app, Call::Put(User::of(id + 1)), Reply::Done).await?;
+        expect(app, Call::RemoveInTransaction(By::Seen(id + 1..id + 2)), Reply::Count(1)).await?;
         expect(app, Call::QueryInTransaction(By::Login(id..id + 2)), Reply::Users(vec![User::of(id)])).await?;
         println!("ack {id}");
 

@@ -296,11 +296,12 @@ impl Processes {
     /// The error that the node reports, or a timeout.
     pub fn receive(&mut self, node: usize, word: &str) -> Result<String, TestError> {
         let running = self.test_nodes[node].running.as_mut().ok_or_else(|| failed("the node is not running"))?;
-        let deadline = Instant::now() + if word == "started" { START_TIMEOUT } else { ANSWER_TIMEOUT };
+        let mut deadline = Instant::now() + if word == "started" { START_TIMEOUT } else { ANSWER_TIMEOUT };
         loop {
             match running.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) => match words::split(&line) {
                     (heard, rest) if heard == word => return Ok(rest.to_owned()),
+                    ("progress", _) => deadline = Instant::now() + ANSWER_TIMEOUT,
                     ("failed", why) => return Err(failed(format!("node {node} failed: {why}"))),
                     _ => {}
                 },

@@ -4,7 +4,7 @@
 //! Netabase and of the test harness. It supports a part of the lines in `words`, and `level`.
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use netabase::{Counter, Invite, Netabase, NetabaseSchema, NetworkKey, Result, Role, Schema, Set, Text};
 use netabase_tests::{Note, apply_environment, words};
@@ -14,6 +14,8 @@ use tokio::task::JoinHandle;
 
 /// The pause after each write, which bounds the load.
 const PAUSE: Duration = Duration::from_millis(10);
+/// How often a long `check` prints `progress`, which makes the test wait longer.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
@@ -134,8 +136,13 @@ async fn serve<S: Records>(db: Netabase<S>) -> Result<()> {
             }
             ("check", file) => {
                 let mut missing = 0;
+                let mut reported_at = Instant::now();
                 for id in std::fs::read_to_string(file).unwrap_or_default().lines().filter_map(|id| id.parse().ok()) {
                     missing += usize::from(!S::has(&db, id).await?);
+                    if reported_at.elapsed() >= PROGRESS_INTERVAL {
+                        println!("progress {id}");
+                        reported_at = Instant::now();
+                    }
                 }
                 println!("missing {missing}");
             }

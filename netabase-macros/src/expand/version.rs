@@ -11,10 +11,12 @@ use crate::model::{Consistency, Key, Previous, Record};
 pub(super) fn decode(record: &Record) -> TokenStream {
     let private = record.runtime.private();
     let (number, own) = (record.version.number, value::decode(record));
-    let Some(Previous { path, .. }) = &record.version.previous else { return own };
+    let Some(Previous { path, is_generated, .. }) = &record.version.previous else { return own };
     let here = record.runtime.private_at(place(path));
     let previous = quote_spanned!(place(path)=> <#path as #here::Record>::__decode);
     let made_from = quote_spanned!(place(path)=> <Self as #here::UpgradeFrom<#path>>::__made_from);
+    let converted = quote!(#made_from(__before, <Self as #private::Record>::NAME));
+    let converted = if *is_generated { converted } else { quote!(#private::with_same_key(#converted, __bytes)) };
     quote! {
         if #private::is_version(__bytes, #number) {
             #own
@@ -23,7 +25,7 @@ pub(super) fn decode(record: &Record) -> TokenStream {
             // at the derive.
             match #previous(__bytes) {
                 #private::Ok(__before) => {
-                    #made_from(__before, <Self as #private::Record>::NAME)
+                    #converted
                 }
                 #private::Err(__error) => #private::Err(__error),
             }

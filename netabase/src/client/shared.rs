@@ -147,7 +147,7 @@ impl Shared {
     }
 
     /// Returns the newest version in which the member returns records of this type.
-    pub(super) fn stored_version(&self, record: RecordId) -> Option<u8> {
+    pub(crate) fn stored_version(&self, record: RecordId) -> Option<u8> {
         let eventual = lock(&self.eventual).get(&record).copied();
         eventual.or_else(|| self.active(record))
     }

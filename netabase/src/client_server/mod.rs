@@ -37,6 +37,7 @@ mod tests;
 mod tools;
 mod transact;
 mod transaction_run;
+mod upgrading;
 mod vtables;
 mod watch;
 mod watch_rights;
@@ -50,6 +51,7 @@ pub(crate) use self::removal::LargeRemovals;
 pub use self::scope_limits::ScopeLimits;
 pub(crate) use self::scope_rule::ScopeRule;
 pub(crate) use self::serve::{ClientServer, ClientServerParts};
+pub(crate) use self::upgrading::for_old_program;
 pub(crate) use self::write_rule::{RuleRecords, WriteRule};
 #[cfg(feature = "http")]
 pub(crate) use self::{

@@ -9,6 +9,7 @@ use super::access::{Access, Client};
 use super::lease::Lease;
 use super::limited::{readable_count, readable_rows, readable_rows_for_watches};
 use super::serve::{ClientRequestHandler, stopping_error};
+use super::upgrading::convert_answer;
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
 use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, RecordedCall, ServerError, Values};
@@ -67,6 +68,7 @@ impl ClientRequestHandler {
                 break;
             }
         }
+        convert_answer(&view, client, (record, vtable), values.iter_mut().flatten())?;
         Ok(Values { applied: applied(&view, vtable), values })
     }
 
@@ -82,9 +84,11 @@ impl ClientRequestHandler {
         let vtable = vtable(&self.parts.catalog, &view, &plan, client)?;
         let applied = applied(&view, vtable);
         if client.access.is_unlimited() {
+            let record = plan.record;
             let mut pages = Pages::of(plan);
             let rows = pages.read(&view, vtable);
-            let values = rows.into_iter().map(|row| Ok(row?.value)).collect::<Result<_, ServerError>>()?;
+            let mut values = rows.into_iter().map(|row| Ok(row?.value)).collect::<Result<Vec<_>, ServerError>>()?;
+            convert_answer(&view, client, (record, vtable), &mut values)?;
             return Ok(Page { applied, values, next: pages.next().cloned() });
         }
         // This can read many rows to find a few.

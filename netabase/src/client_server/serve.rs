@@ -54,6 +54,7 @@ pub(crate) struct ClientServerParts {
     pub(crate) cluster: ClusterId,
     pub(crate) catalog: Catalog,
     pub(crate) record_bytes_max: usize,
+    pub(crate) is_trial: bool,
     /// The addresses of the members, which clients may contact.
     pub(crate) addresses: Addresses,
     pub(crate) network: Network,

@@ -14,6 +14,7 @@ use super::access::Client;
 use super::limited::readable_rows;
 use super::managed_node::ManagedNode;
 use super::serve::{ClientRequestHandler, ClientServerParts, send, stopping_error};
+use super::upgrading::convert_answer;
 use super::vtables::record_vtable;
 use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
@@ -128,7 +129,9 @@ impl ClientRequestHandler {
     }
 
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
-        let (applied, (rows, has_more)) = self.read_plan(client, seen, plan, readable_rows).await?;
+        let record = (plan.record, record_vtable(&self.parts.catalog, plan.record)?);
+        let (applied, (mut rows, has_more)) = self.read_plan(client, seen, plan, readable_rows).await?;
+        convert_answer(&self.parts.views.view(), client, record, rows.iter_mut().map(|row| &mut row.value))?;
         Ok(Entries { applied, rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(), has_more })
     }
 

@@ -8,6 +8,7 @@ use super::lease::Lease;
 use super::limited::ReadingRules;
 use super::serve::ClientRequestHandler;
 use super::transaction_run::{TransactionRun, Writes};
+use super::upgrading::convert_answer;
 use super::vtables::{record_vtable, vtable};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
@@ -84,7 +85,8 @@ impl ClientRequestHandler {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         self.step(client, writes, |handler, run| {
             run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(handler.parts.record_bytes_max))?;
-            let value = run.open_transaction.get(record, vtable, &key)?;
+            let mut value = run.open_transaction.get(record, vtable, &key)?;
+            convert_answer(run.open_transaction.rows(), client, (record, vtable), &mut value)?;
             Ok(value.filter(|value| client.access.may_read(record, value)))
         })
         .await

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::access::{Access, Client, derived_id};
 use super::recent_writes::WriteResult;
 use super::serve::ClientRequestHandler;
+use super::upgrading::for_old_program;
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
 use crate::command::{Refusal, Write};
@@ -104,6 +105,16 @@ impl ClientRequestHandler {
         if is_retired && self.parts.replica.versions().active(record).is_none() {
             return Ok(Some(Err(Refusal::UnknownRecord { record })));
         }
+        let write = match for_old_program(
+            &self.parts.catalog,
+            &self.parts.replica,
+            self.parts.is_trial,
+            self.parts.record_bytes_max,
+            write,
+        ) {
+            Ok(write) => write,
+            Err(refusal) => return Ok(Some(Err(refusal))),
+        };
         let replaced = match replaces {
             None => None,
             // The answer must not confirm a guess of a value that the client may not read.

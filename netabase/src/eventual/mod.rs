@@ -41,6 +41,7 @@ pub(crate) mod fuzz;
 mod layout;
 mod local_copy;
 mod message;
+mod original;
 mod peers;
 mod progress;
 mod pushed;
@@ -64,6 +65,7 @@ pub use self::local_copy::keep_tombstones;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::local_copy::lose_records;
 pub(crate) use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records};
+pub(crate) use self::original::original_of;
 #[cfg(feature = "client")]
 pub(crate) use self::peers::ClusterNodes;
 pub(crate) use self::peers::Peers;

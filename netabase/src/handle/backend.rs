@@ -48,6 +48,12 @@ pub(crate) trait Backend: Any + Debug + Send + Sync {
     /// Returns the version in which records of this type are written. `None` if they cannot be written yet.
     fn active(&self, record: RecordId) -> Result<Option<u8>>;
 
+    /// Returns the version in which reads return the records of an eventually consistent type. Each copy has that of its program.
+    #[cfg(feature = "json")]
+    fn version_of_copy(&self, _: RecordId, ours: &RecordVtable) -> Option<u8> {
+        Some(ours.version)
+    }
+
     /// Returns the running node or client, which writes and watches need.
     #[cfg_attr(not(feature = "json"), allow(dead_code, reason = "a typed handle always has one"))]
     fn running(self: Arc<Self>) -> Result<Origin>;

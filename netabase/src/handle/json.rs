@@ -293,7 +293,12 @@ impl JsonRecords {
 
     /// Returns the version in which records of this type are written.
     fn written_version<'s>(&self, record_type: RecordType<'s>) -> Result<&'s VersionDescriptor> {
-        let active = self.backend.active(record_type.id)?;
+        // A record that was read must keep its meaning when it is written back. Merged fields rule out a `From`, so theirs does.
+        let active = if record_type.vtable.eventual && !record_type.newest()?.has_merged_fields() {
+            self.backend.version_of_copy(record_type.id, record_type.vtable)
+        } else {
+            self.backend.active(record_type.id)?
+        };
         let versions = &record_type.descriptor.versions;
         let written = active.and_then(|active| versions.iter().find(|known| known.version == active));
         let newest = versions.last().filter(|_| record_type.vtable.eventual);

@@ -159,7 +159,7 @@ pub struct RecordStatus {
     pub active: Option<u8>,
     /// The oldest version of the stored records. Equal to `active` when all are converted. `None` on a client.
     pub oldest: Option<u8>,
-    /// The members that cannot read the newest version. Empty on a client.
+    /// The members that cannot read the newest version, or that still use a retired type. Empty on a client.
     pub missing: Vec<PeerId>,
     /// The number of records that cannot be converted, and for the first one its key, the cause and the remedy. The
     /// cluster tries again as soon as that record is corrected, and every 30 seconds. `None` if there are none, while it

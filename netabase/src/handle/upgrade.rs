@@ -6,12 +6,12 @@ use crate::Error;
 use crate::schema::Schema;
 
 impl<S: Schema> Netabase<S> {
-    /// Checks that every record fits the schema of this program, and changes none. Succeeds at once if no upgrade is pending.
+    /// Checks that every record fits the schema of this program, and changes none. It also names a stuck record of an earlier upgrade.
     /// See [Try it first](crate::docs::schema_changes#try-it-first).
     ///
     /// # Errors
     /// - [`Error::ConversionStuck`] names a record that prevents the upgrade.
-    /// - [`Error::UpgradePending`] or [`Error::InvalidCall`] if a node still runs the old program.
+    /// - [`Error::InvalidCall`] if a node still runs the old program.
     /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
     pub fn check_upgrade(&self) -> Answer<()> {
         let node = self.origin.node("check_upgrade");

@@ -227,6 +227,10 @@ impl Machine {
         self.catalog.record(record).is_some_and(RecordVtable::expires)
     }
 
+    pub(crate) fn is_changing_ttl(&self, record: RecordId) -> bool {
+        self.catalog.record(record).is_some_and(|newest| self.versions.is_changing_ttl(record, newest))
+    }
+
     /// Returns the expiry clock of the log.
     pub(crate) fn clock_ms(&self) -> Result<u64, Error> {
         self.store.view().clock_ms()

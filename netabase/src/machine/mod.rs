@@ -55,7 +55,7 @@ pub(crate) use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
 pub(crate) use numbers::{last_number, take_number};
-pub(crate) use prepare::{Preparer, execute as prepare, upgrade_plan};
+pub(crate) use prepare::{Preparer, awaits_unchecked, execute as prepare, upgrade_plan};
 pub(crate) use schema::bind_schema;
 pub(crate) use upgrade::{clean_up_standalone, next_standalone_clean_up};
 pub use verify::Verified;

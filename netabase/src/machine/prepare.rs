@@ -21,7 +21,7 @@ use crate::batch_size::batch_size;
 use crate::command::{CheckedRecord, PrepareCommand, PrepareStep};
 use crate::schema::{Catalog, IndexId};
 use crate::storage::layout::UpgradeRow;
-use crate::storage::{Draft, Preparation, RisingType, RowsExt, UpgradePhase, UpgradePlan, WriteSet};
+use crate::storage::{Draft, Preparation, RisingType, Rows, RowsExt, UpgradePhase, UpgradePlan, WriteSet};
 
 /// The most records whose rows one step changes.
 const STEP_RECORDS: usize = 256;
@@ -97,6 +97,26 @@ pub(crate) fn execute(
     }
     draft.write(versions.set_preparation(Some(preparation)));
     Ok(())
+}
+
+/// Returns whether a switch has left records unchecked that the conversion has not tried yet. Fails if it has, and one is stuck.
+pub(crate) fn awaits_unchecked(rows: &dyn Rows, catalog: &Catalog) -> Result<bool, Error> {
+    let versions = Versions::load(rows)?;
+    let mut awaits = false;
+    for (record, vtable) in catalog.records() {
+        // A later version may correct the record, and has a check of its own.
+        let Some(stored) = versions.get(record).filter(|stored| stored.active == vtable.version && !vtable.retired)
+        else {
+            continue;
+        };
+        let Some(pass) = &stored.pass else { continue };
+        if pass.is_stuck(rows, record, stored.active)? {
+            let reason = pass.reason.clone().unwrap_or_default();
+            return Err(Error::ConversionStuck { record: vtable.name.to_owned(), records: pass.stuck, reason });
+        }
+        awaits |= !first_keys(rows, UpgradeRow::Unchecked, record, 1)?.is_empty();
+    }
+    Ok(awaits)
 }
 
 fn is_in_time(step: &PrepareStep, phase: UpgradePhase) -> bool {

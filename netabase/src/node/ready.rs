@@ -35,7 +35,7 @@ impl Node {
 
     /// Waits until the only voter writes records in the newest versions that this program and every other member with a
     /// copy can read. Ends earlier in a trial, and if a record prevents that.
-    pub(super) async fn wait_until_upgraded(&self, is_trial: bool) -> Result<()> {
+    pub(super) async fn wait_until_upgraded(&self) -> Result<()> {
         let replica = self.replica()?;
         let mut applied = replica.follow();
         let (me, newest) = (member_id(&self.peer_id), replica.machine().announcement());
@@ -46,7 +46,7 @@ impl Node {
         };
         let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_upgraded()).map_ok(drop)).await;
         match waited {
-            Ok(Ok(())) if is_trial => Ok(()),
+            Ok(Ok(())) if self.is_trial => Ok(()),
             Ok(Ok(())) => match self.wait_for_upgrade(true).await {
                 Err(Error::ConversionStuck { .. }) => Ok(()),
                 upgraded => upgraded,

@@ -43,6 +43,7 @@ pub(crate) struct Node {
     pub(crate) peer_id: PeerId,
     pub(crate) identity: Identity,
     pub(crate) cluster: ClusterId,
+    pub(super) is_trial: bool,
     /// Signs what the members publish. Empty until the first use if the genesis configuration has no secret for it.
     #[cfg(feature = "dht")]
     pub(super) publisher: OnceLock<Publisher>,
@@ -119,6 +120,7 @@ impl Node {
             peer_id,
             identity,
             cluster: genesis.cluster,
+            is_trial,
             #[cfg(feature = "dht")]
             publisher: genesis.publisher_secret().map(Publisher::from_secret).map(OnceLock::from).unwrap_or_default(),
             admitted: shared.admitted,
@@ -151,7 +153,7 @@ impl Node {
         // Not a node that lost its votes: it can only follow.
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
-            node.wait_until_upgraded(is_trial).await?;
+            node.wait_until_upgraded().await?;
             node.restart_stuck_conversions().await?;
         }
         Ok(node)
@@ -445,6 +447,7 @@ async fn run(
     let hub = Hub::new(views.clone(), replica.follow());
     let slot = NodeSlot::default();
     let parts = client_server::ClientServerParts {
+        is_trial,
         cluster,
         catalog,
         record_bytes_max: limits.record_bytes(),

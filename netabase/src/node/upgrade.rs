@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::thread::Node;
-use crate::command::{Action, PrepareCommand, PrepareStep};
+use crate::client_server::for_old_program;
+use crate::command::{Action, PrepareCommand, PrepareStep, Write};
 use crate::consensus::member_id;
 use crate::error::{Error, Result};
-use crate::machine::upgrade_plan;
-use crate::schema::IndexId;
+use crate::eventual::stuck_records;
+use crate::machine::{awaits_unchecked, upgrade_plan};
 use crate::tasks::time;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -27,60 +28,64 @@ impl Node {
             time::sleep(POLL_INTERVAL).await;
         }
 
+        self.check_other_records().await?;
         self.wait_for_upgrade(finishes).await?;
         // That wait also ends if a node returns to the old program.
         self.check_all_programs_are_new()?;
+        if finishes { Ok(()) } else { self.check_other_records().await }
+    }
 
-        while finishes && self.has_records_with_old_ttl()? {
-            time::sleep(POLL_INTERVAL).await;
-            self.confirm_reads().await?;
+    /// Fails for a record that the leader's check does not report: an eventually consistent one, or one that a switch has left behind.
+    async fn check_other_records(&self) -> Result<()> {
+        if let Some(exchanged) = self.eventual()? {
+            for (record, vtable) in self.catalog.records().filter(|(_, vtable)| vtable.eventual && !vtable.retired) {
+                if let Some((records, reason)) = stuck_records(&exchanged.records.view(), record)? {
+                    return Err(Error::ConversionStuck { record: vtable.name.to_owned(), records, reason });
+                }
+            }
+        }
+        while awaits_unchecked(&self.view()?, &self.catalog)? {
+            self.pause().await?;
         }
         Ok(())
     }
 
-    /// A record expires by the version in which it is stored. So a changed `ttl` is in use only after the conversion.
-    fn has_records_with_old_ttl(&self) -> Result<bool> {
-        let versions = self.replica()?.versions();
-        Ok(self.catalog.records().filter(|(_, newest)| newest.expires()).any(|(record, newest)| {
-            let converting = versions.get(record).filter(|stored| stored.is_converting() && stored.stuck().is_none());
-            let oldest = converting.and_then(|stored| newest.at(stored.floor));
-            oldest.is_some_and(|oldest| newest.same_index_in(IndexId::expiry(), oldest).is_none())
-        }))
+    pub(crate) fn for_old_program(&self, write: Write) -> Result<Write> {
+        for_old_program(&self.catalog, &*self.replica()?, self.is_trial, self.record_bytes_max, write)
+            .map_err(|refusal| refusal.into_error(&self.catalog))
     }
 
     fn check_all_programs_are_new(&self) -> Result<()> {
         let replica = self.replica()?;
         let roster = replica.roster();
         let versions = replica.versions();
-        for (record, vtable) in self.catalog.records() {
+        let are_all_ready = self.catalog.records().all(|(record, vtable)| {
             let active = versions.active(record);
-            let readable = roster.readable(record).max(active);
-            let is_ready = if vtable.retired {
+            if vtable.retired {
                 active.is_none() || roster.has_retired(record)
             } else {
-                readable >= Some(vtable.version)
-            };
-            if !is_ready {
-                return Err(Error::UpgradePending { record: vtable.name.to_owned(), active });
+                roster.readable(record).max(active) >= Some(vtable.version)
             }
-        }
+        });
 
         // The node that was asked may be the old one.
         let own = roster.member(&member_id(&self.peer_id)).map(|member| &member.reads);
-        if roster.members().any(|(_, member)| member.role.is_node() && Some(&member.reads) != own) {
+        if !are_all_ready || roster.members().any(|(_, member)| member.role.is_node() && Some(&member.reads) != own) {
             let reason = "the nodes run different programs: start the new one on every node, then retry".to_owned();
             return Err(Error::InvalidCall { call: "upgrade", reason });
         }
         Ok(())
     }
 
-    /// Waits for a report that covers all earlier writes. With `finishes`, approves the upgrade, and waits for its switch.
+    /// Waits for a report that covers all earlier writes. With `finishes`, approves the upgrade, and waits for its switch and for each changed `ttl`.
     pub(super) async fn wait_for_upgrade(&self, finishes: bool) -> Result<()> {
         // A report from before the call may be that of another program.
         let since = self.replica()?.applied() + 1;
         loop {
             let versions = self.replica()?.versions();
-            if upgrade_plan(&self.catalog, &*self.replica()?.roster(), &versions).is_empty() {
+            let awaits_ttl =
+                finishes && self.catalog.records().any(|(record, vtable)| versions.is_changing_ttl(record, vtable));
+            if !awaits_ttl && upgrade_plan(&self.catalog, &*self.replica()?.roster(), &versions).is_empty() {
                 return Ok(());
             }
 
@@ -98,9 +103,13 @@ impl Node {
                 }
             }
 
-            time::sleep(POLL_INTERVAL).await;
-            // This ends the wait if the majority is lost.
-            self.confirm_reads().await?;
+            self.pause().await?;
         }
+    }
+
+    async fn pause(&self) -> Result<()> {
+        time::sleep(POLL_INTERVAL).await;
+        // This ends a wait if the majority is lost.
+        self.confirm_reads().await
     }
 }

@@ -106,7 +106,7 @@ pub(crate) use self::value::RecordRows;
 pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,
 };
-pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss};
+pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss, with_same_key};
 
 #[cfg(test)]
 mod tests;

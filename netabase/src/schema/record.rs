@@ -145,6 +145,8 @@ pub struct RecordVtable {
     pub generated: bool,
     /// Decodes a stored value of this version or an earlier one, and encodes it in this version.
     pub convert: fn(value: &[u8]) -> Result<Vec<u8>, String>,
+    /// Encodes a stored value in an earlier version. `None` if it cannot be written in that one.
+    pub convert_back: fn(value: &[u8], version: u8) -> Option<Vec<u8>>,
     pub format: fn() -> Result<&'static ValueFormat, String>,
     /// Called once, when a schema is opened.
     pub describe: fn() -> Result<RecordDescriptor, String>,
@@ -181,6 +183,7 @@ impl RecordVtable {
             filter_keys: |_| Err(NO_TYPES.into()),
             generated: false,
             convert: |_| Err(NO_TYPES.into()),
+            convert_back: |_, _| None,
             format: || Err(NO_TYPES.into()),
             describe: || Err(NO_TYPES.into()),
             before: None,
@@ -263,6 +266,7 @@ pub const fn vtable<R: Record>(
         rows,
         converted_keys: converted_keys::<R>,
         convert,
+        convert_back: if R::__WRITES_BEFORE { convert_back::<R> } else { |_, _| None },
         format,
         describe,
         before,
@@ -346,6 +350,10 @@ fn filter_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {
     catch_panic(value, |value| R::__decode(value)?.__encode())
+}
+
+fn convert_back<R: Record>(value: &[u8], version: u8) -> Option<Vec<u8>> {
+    catch_unwind(|| R::__decode(value)?.__encode_as(version)).ok()?.ok()?
 }
 
 /// Turns a panic into an error. `apply` must not panic, but a hand-written `Deserialize` or `From` can, for example on

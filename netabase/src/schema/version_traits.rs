@@ -3,6 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::key::Key;
 use super::record::Record;
 use crate::error::{Error, Result};
 
@@ -57,6 +58,16 @@ pub trait SameKeyAs<Parts> {
     /// Generated code names this constant, so that the compiler checks the bound.
     #[doc(hidden)]
     const SAME: () = ();
+}
+
+/// Fails if a hand-written `From` has changed the key of a stored value. A caller that stored the result would replace another record.
+#[doc(hidden)]
+pub fn with_same_key<R: Record>(converted: Result<R>, stored: &[u8]) -> Result<R> {
+    let converted = converted?;
+    if R::__VTABLE.stored_rows(stored).is_ok_and(|(_, rows)| rows.key != converted.key().to_bytes()) {
+        return Err(Error::Codec { record: R::NAME.to_owned(), reason: "its `From` changes the key".to_owned() });
+    }
+    Ok(converted)
 }
 
 /// Encodes `earlier`, which is `record` without its newest fields, in this version. Returns `None` if that would lose a value.

@@ -130,6 +130,9 @@ where
         }
         Call::Remove(id) => done(db.remove_record::<R>(*id).await?),
         Call::RemoveAll(by) => Reply::Count(db.remove_records(R::select(by)).await?),
+        Call::RemoveInTransaction(by) => {
+            Reply::Count(db.transaction(|tx| async move { tx.remove_records(R::select(by)).await }).await?.1)
+        }
         Call::Query(by) => Reply::Users(plain(db.linearizable().query(R::select(by)).await?)),
         Call::QueryInTransaction(by) => {
             // A transaction without writes reads the view of its node.

@@ -4,6 +4,7 @@
 //! The ignored tests start from a real binary of an earlier release. `.ci/long upgrade` builds each one, and passes its path in
 //! `NETABASE_RELEASED_NODE` and its protocol level in `NETABASE_RELEASED_LEVEL`.
 
+use std::cell::Cell;
 use std::path::Path;
 
 use netabase::NetworkKey;
@@ -109,6 +110,17 @@ fn active_level(levels: &str) -> Option<u8> {
     levels.split(' ').find_map(|level| level.parse().ok())
 }
 
+/// Waits until a process has all ids in the file. Each answer with fewer missing ones starts a new deadline.
+fn read_back(processes: &mut Processes, process: usize, ids: &Path) -> Result<(), TestError> {
+    let fewest = Cell::new(usize::MAX);
+    let has_progressed =
+        |answer: &str| answer.parse().is_ok_and(|missing| missing < fewest.replace(fewest.get().min(missing)));
+    while fewest.get() > 0 {
+        processes.wait_for_answer(process, &format!("check {}", ids.display()), has_progressed)?;
+    }
+    Ok(())
+}
+
 /// Processes that all write, each with ids of its own.
 struct Load {
     processes: Processes,
@@ -161,7 +173,7 @@ impl Load {
         let (file, ids) = (dir.join("ids"), processes.acknowledged());
         let lines: Vec<String> = ids.iter().map(ToString::to_string).collect();
         std::fs::write(&file, lines.join("\n")).map_err(|error| TestError(error.to_string()))?;
-        processes.wait_for(&format!("check {}", file.display()), "0")?;
+        (0..processes.len()).try_for_each(|process| read_back(&mut processes, process, &file))?;
         assert_eq!(processes.panics(), [""; 0]);
         println!("{} processes have all {} acknowledged writes", processes.len(), ids.len());
         Ok(processes)

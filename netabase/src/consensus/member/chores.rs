@@ -148,14 +148,15 @@ impl Chores {
         if !self.upgrade.is_ready(now) {
             return;
         }
+        let machine = context.replica.machine();
         let may = |record: RecordId, due: DueUpgrade| {
             let (pauses, pause) = match due {
+                DueUpgrade::Rows if machine.is_changing_ttl(record) => return true,
                 DueUpgrade::Stuck => (&mut self.retry_after, STUCK_PAUSE),
                 DueUpgrade::Activate | DueUpgrade::Rows => (&mut self.convert_after, ACTIVATED_PAUSE),
             };
             *pauses.get_or_insert_with(record, || now + pause) <= now
         };
-        let machine = context.replica.machine();
         let Some((record, due)) = machine.due_upgrade(may) else { return };
         let Some(action) = action_of(record, due, machine.expires(record), agreed_ms) else { return };
         let now_ms = if let Action::UpgradeAt { now_ms, .. } = action { now_ms } else { 0 };

@@ -64,6 +64,12 @@ impl Backend for ClientBackend {
         Ok(self.client.shared.active(record))
     }
 
+    #[cfg(feature = "json")]
+    fn version_of_copy(&self, record: RecordId, ours: &RecordVtable) -> Option<u8> {
+        let shared = &self.client.shared;
+        if shared.stores(record) { Some(ours.version) } else { shared.stored_version(record) }
+    }
+
     fn running(self: Arc<Self>) -> Result<Origin> {
         Ok(Origin(self))
     }

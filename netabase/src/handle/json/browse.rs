@@ -106,7 +106,7 @@ impl JsonRecords {
             references: index.target().map(str::to_owned),
         };
         let newest = record_type.newest()?.version;
-        let is_pending = !self.written_version(record_type).is_ok_and(|written| written.version == newest);
+        let is_pending = self.backend.active(record_type.id)? < Some(newest);
         Ok(JsonType {
             name: record_type.descriptor.name.clone(),
             version: version.version,

@@ -58,12 +58,19 @@ fn records(catalog: &Catalog, replica: &Replica) -> Vec<RecordStatus> {
     let (roster, versions) = (replica.roster(), replica.versions());
     let status = |(record, name, newest): (RecordId, String, u8)| {
         let stored = versions.get(record);
+        let missing = if catalog.record(record).is_some_and(|vtable| vtable.retired) {
+            let users =
+                roster.members().filter(|(_, member)| member.role.is_node() && member.reads.contains_key(&record));
+            users.filter_map(|(id, _)| peer_of(id)).collect()
+        } else {
+            roster.members_unable_to_read(record, newest).filter_map(peer_of).collect()
+        };
         RecordStatus {
             name,
             newest,
             active: stored.map(|stored| stored.active),
             oldest: stored.map(|stored| stored.floor),
-            missing: roster.members_unable_to_read(record, newest).filter_map(peer_of).collect(),
+            missing,
             stuck: versions.stuck(record).map(|(rows, reason)| (rows, reason.to_owned())),
         }
     };

@@ -2,6 +2,7 @@
 
 use super::{IndexDescriptor, VersionDescriptor};
 use crate::schema::codec::Encoding;
+use crate::schema::expiry::EXPIRY;
 
 impl VersionDescriptor {
     /// Describes this version where the other one differs, such as "with `age: u8` in `Account`".
@@ -21,6 +22,9 @@ impl VersionDescriptor {
 
     fn show_indexes(&self) -> String {
         let show = |index: &IndexDescriptor| {
+            if index.name == EXPIRY {
+                return format!("`ttl = \"{}\"`", index.fields().join(", "));
+            }
             let kind = if index.unique { "unique " } else { "" };
             format!("{kind}`{}` {:?}", index.name, index.form)
         };

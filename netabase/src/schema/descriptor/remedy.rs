@@ -51,6 +51,14 @@ impl Descriptor {
                 "`{kept}` reads the stored records: undo this change in it, with copies of changed types"
             ));
         }
+        if ours.key.bare() != theirs.key.bare()
+            && ours.shape.remedy(&theirs.shape, next).is_none()
+            && ours.key_fields == theirs.key_fields
+        {
+            return Some(
+                "no version can change the key: add a record type with another name, and copy the records".to_owned(),
+            );
+        }
         if ours.encoding != theirs.encoding {
             return Some(format!("add `#[netabase(json(since = {next}))]` to the record"));
         }

@@ -48,7 +48,7 @@ impl Model {
                 return Ok(Reply::Count(self.users.get_mut(id).map(|user| user.seen = *seen).is_some().into()));
             }
             Call::Remove(id) => drop(self.users.remove(id)),
-            Call::RemoveAll(by) => {
+            Call::RemoveAll(by) | Call::RemoveInTransaction(by) => {
                 let selected = self.select(release, by);
                 self.users.retain(|_, user| !selected.contains(user));
                 return Ok(Reply::Count(selected.len() as u64));

@@ -25,7 +25,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
     // Most of the virtual time is spent in waits, which cost less with few heartbeats.
     let tuning = Tuning::default().heartbeat(Duration::from_millis(250), Duration::from_secs(1));
     let cluster = Cluster::start(nodes).tuning(tuning.upgrade_trial(is_trial)).await?;
-    let mut world = World::new(cluster, if is_trial { 1 } else { LAST_RELEASE }, batch_size);
+    let mut world = World::new(cluster, if is_trial { 1 } else { LAST_RELEASE });
     world.connect(1, generate::query(&mut random, 1)).await?;
     world.call(0, Call::PutKey(Table::Fax, 0)).await?;
 

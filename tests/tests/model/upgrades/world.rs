@@ -29,15 +29,14 @@ pub(super) struct World {
     pub(super) approved: u8,
     /// All nodes have converted all records to this release, or a later one.
     pub(super) converted: u8,
-    batch_size: usize,
     clients: Vec<Client>,
     model: Model,
 }
 
 impl World {
-    pub(super) fn new(cluster: Cluster<Release1>, approved: u8, batch_size: usize) -> World {
+    pub(super) fn new(cluster: Cluster<Release1>, approved: u8) -> World {
         let releases = vec![1; cluster.len()];
-        World { cluster, releases, approved, converted: 1, batch_size, clients: Vec::new(), model: Model::new() }
+        World { cluster, releases, approved, converted: 1, clients: Vec::new(), model: Model::new() }
     }
 
     pub(super) fn model(&self) -> &Model {
@@ -113,8 +112,7 @@ impl World {
 
         // After the switch to release 4, an old client sees any stage of the removal of the faxes.
         let is_retired = active >= 4 && matches!(call, Call::PutKey(Table::Fax, _) | Call::CountKeys(Table::Fax));
-        let is_excused =
-            is_retired || result.as_ref().is_err_and(|error| self.excuses(caller, &call, error, release < active));
+        let is_excused = is_retired || result.as_ref().is_err_and(|error| self.excuses(&call, error, release < active));
 
         // A switch since the last call has happened either before this one or after it.
         let explain = |active_in_call| {
@@ -147,9 +145,8 @@ impl World {
     }
 
     /// Returns whether a call may fail in this way, without an effect.
-    fn excuses(&self, caller: usize, call: &Call, error: &Error, is_outdated: bool) -> bool {
+    fn excuses(&self, call: &Call, error: &Error, is_outdated: bool) -> bool {
         match (error, call) {
-            (Error::IndexNotReady { .. }, Call::RemoveAll(by)) if self.is_removal_beyond_old_node(caller, by) => true,
             (Error::SchemaMismatch { .. }, _) => is_outdated,
             (Error::Codec { reason, .. }, _) => is_outdated && reason.contains("which this program cannot read"),
             (
@@ -162,15 +159,6 @@ impl World {
             ) => by.since() > self.converted,
             _ => false,
         }
-    }
-
-    /// A limit in `schema-changes.md`: at an old node, a new client removes by changed keys only within one transaction.
-    fn is_removal_beyond_old_node(&self, caller: usize, by: &By) -> bool {
-        let release = self.app(caller).release();
-        caller >= self.releases.len()
-            && self.releases.contains(&(release - 1))
-            && matches!((release, by), (3, By::Email(_)) | (4, By::Seen(_) | By::Phone(_)))
-            && self.model.select(release, by).len() > self.batch_size
     }
 
     /// Waits until each live query shows the records of the model. One on a new index may wait, or name a violation.
