@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use netabase::prelude::*;
-use netabase::{Error, Tuning};
+use netabase::{Error, Schema, Tuning};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -28,7 +28,7 @@ struct User {
     boss: Option<u64>,
 }
 
-async fn trial(dir: &Path, users: &[(u64, &str, Option<u64>)]) -> Result<Netabase<User>> {
+async fn trial<S: Schema>(dir: &Path, users: &[(u64, &str, Option<u64>)]) -> Result<Netabase<S>> {
     let old = start::<OldUser>(dir).await?;
     for &(id, email, boss) in users {
         old.put_record(OldUser { id, email: email.into(), boss }).await?;
@@ -40,7 +40,7 @@ async fn trial(dir: &Path, users: &[(u64, &str, Option<u64>)]) -> Result<Netabas
 #[tokio::test]
 async fn a_trial_finishes_after_its_records_are_corrected() -> Result {
     let dir = tempfile::tempdir()?;
-    let db = trial(dir.path(), &[(1, "ada", None), (2, "ada", None), (3, "eve", Some(9))]).await?;
+    let db = trial::<User>(dir.path(), &[(1, "ada", None), (2, "ada", None), (3, "eve", Some(9))]).await?;
     let cli = Cli::of(&db, Role::Admin).await?;
     cli.fails("check-upgrade", 1, "the keys 1 and 2 have the same value in the unique index `email`").await?;
     cli.fails("finish-upgrade", 1, "a trial when you finish it").await?;
@@ -62,7 +62,7 @@ async fn a_trial_finishes_after_its_records_are_corrected() -> Result {
 #[tokio::test]
 async fn the_old_program_returns_after_a_check_and_a_refused_finish() -> Result {
     let dir = tempfile::tempdir()?;
-    let db = trial(dir.path(), &[(1, "ada", None)]).await?;
+    let db = trial::<User>(dir.path(), &[(1, "ada", None)]).await?;
     assert_eq!(Cli::of(&db, Role::Admin).await?.text("check-upgrade").await?, "No record prevents the upgrade.");
     for command in ["check-upgrade", "finish-upgrade"] {
         Cli::of(&db, Role::Client).await?.fails(command, 1, "admin").await?;
@@ -72,4 +72,30 @@ async fn the_old_program_returns_after_a_check_and_a_refused_finish() -> Result 
     let old = start::<OldUser>(dir.path()).await?;
     assert_eq!(old.count(OldUser::all()).await?, 1);
     Ok(old.shutdown().await?)
+}
+
+/// Regression: after the switch, `get` printed an unconverted value, which `put` then stored with its new meaning.
+#[tokio::test]
+async fn records_have_their_new_form_before_they_are_converted() -> Result {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "user", version = 2, from = OldUser)]
+    struct WithDomain {
+        #[netabase(key)]
+        id: u64,
+        email: String,
+    }
+    impl From<OldUser> for WithDomain {
+        fn from(OldUser { id, email, .. }: OldUser) -> Self {
+            WithDomain { id, email: email + "@example.org" }
+        }
+    }
+
+    let dir = tempfile::tempdir()?;
+    let db = trial::<WithDomain>(dir.path(), &[(1, "ada", None)]).await?;
+    let cli = Cli::of(&db, Role::Admin).await?;
+    cli.text("finish-upgrade").await?;
+    for command in ["get user 1", "query user", "export"] {
+        assert!(cli.text(command).await?.contains("ada@example.org"), "{command}");
+    }
+    Ok(db.shutdown().await?)
 }

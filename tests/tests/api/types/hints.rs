@@ -1,5 +1,7 @@
 //! Follows the hints of refused starts. Some named attributes that did not compile, or told an older program to declare a change.
 
+use std::time::SystemTime;
+
 use netabase::Result;
 use netabase::prelude::*;
 
@@ -170,5 +172,22 @@ async fn an_older_program_is_told_that_it_is_older() -> Result<()> {
         let error = refused.map(drop).expect_err("it is refused").to_string();
         assert!(error.contains("this program is older") && !error.contains("declare"), "{error}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_changed_key_and_a_new_ttl_are_named() -> Result<()> {
+    records! {
+        struct Login { #[netabase(key)] id: u64, until: SystemTime }
+        #[netabase(name = "login")]
+        struct OtherKey { #[netabase(key)] id: String, until: SystemTime }
+        #[netabase(name = "login", ttl = "until")]
+        struct Expiring { #[netabase(key)] id: u64, until: SystemTime }
+    }
+
+    let file = StoreFile::with([Login { id: 1, until: SystemTime::UNIX_EPOCH }])?;
+    let errors = [file.open::<OtherKey>().err(), file.open::<Expiring>().err()];
+    let [key, ttl] = errors.map(|error| error.expect("the schema has changed").to_string());
+    assert!(key.contains("a record type with another name") && ttl.contains(r#"`ttl = "until"`"#), "{key}\n{ttl}");
     Ok(())
 }

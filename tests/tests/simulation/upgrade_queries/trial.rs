@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation};
-use netabase::{JsonQuery, Result, Schema, Tuning};
+use netabase::{Error, JsonQuery, Result, Schema, Tuning};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -68,6 +68,186 @@ fn a_new_ttl_holds_when_the_trial_has_finished() {
         assert_eq!(db.count(Expiring::all()).await?, 1, "the old program can return without a loss");
         db.finish_upgrade().await?;
         assert_eq!(db.count(Expiring::all()).await?, 0);
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: a single node removed a record by its old `ttl`, seconds after its start had returned.
+#[test]
+fn a_removed_ttl_has_ended_when_the_start_returns() {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(ttl = "until")]
+    struct Login {
+        #[netabase(key)]
+        id: u64,
+        until: Option<SystemTime>,
+    }
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "login", version = 2, from = Login)]
+    struct Lasting {
+        #[netabase(key)]
+        id: u64,
+    }
+    impl From<Login> for Lasting {
+        fn from(Login { id, .. }: Login) -> Self {
+            Lasting { id }
+        }
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<Login>::start(1).await?;
+        cluster.node(0).put_record(Login { id: 1, until: None }).await?;
+        let db = soon(upgrade::<_, Lasting>(&mut cluster, 0)).await.expect("the conversion begins at once")?;
+        assert_eq!(db.status().await?.records[0].oldest, Some(2));
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn the_check_names_a_record_that_the_switch_has_left_behind() {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "event", version = 2, from = Old)]
+    struct Moved {
+        #[netabase(key)]
+        id: u64,
+    }
+    impl From<Old> for Moved {
+        fn from(Old { id, .. }: Old) -> Self {
+            Moved { id: id + 1 }
+        }
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<Old>::start(1).await?;
+        cluster.node(0).put_record(event(3)).await?;
+        let db = upgrade::<_, Moved>(&mut cluster, 0).await?;
+        let results = (db.check_upgrade().await, db.get_record::<Moved>(3).await);
+        assert!(matches!(results, (Err(Error::ConversionStuck { .. }), Err(Error::Codec { .. }))), "{results:?}");
+        db.remove_record::<Moved>(3).await?;
+        db.check_upgrade().await?;
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn only_the_nodes_with_the_old_program_are_missing() {
+    #[derive(NetabaseSchema)]
+    enum Both {
+        Event(Old),
+        Price(Price),
+    }
+    #[derive(NetabaseSchema)]
+    enum Retiring {
+        Event(Old),
+        #[netabase(retired)]
+        Price(Price),
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<Both>::start(3).await?;
+        let db = upgrade::<_, Retiring>(&mut cluster, 0).await?;
+        let error = db.finish_upgrade().await.expect_err("two nodes are old").to_string();
+        let missing: usize = db.status().await?.records.iter().map(|it| it.missing.len()).sum();
+        assert!(missing == 2 && error.contains("different programs"), "{missing}: {error}");
+        cluster.shutdown().await
+    });
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+struct Price {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index)]
+    amount: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "price", consistency = "eventual", version = 2, from = Price, into = Price)]
+struct InCents {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index)]
+    amount: u64,
+}
+
+impl From<Price> for InCents {
+    fn from(Price { id, amount }: Price) -> Self {
+        InCents { id, amount: amount.checked_mul(100).expect("a bug in the conversion") }
+    }
+}
+
+impl From<InCents> for Price {
+    fn from(InCents { id, amount }: InCents) -> Self {
+        Price { id, amount: amount / 100 }
+    }
+}
+
+/// Regression: a read returned 300 cents, and a put of that stored 300 euros.
+#[test]
+fn json_reads_and_writes_an_eventual_record_in_one_version() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<Price>().await?;
+        cluster.node(0).put_record(Price { id: 1, amount: 3 }).await?;
+        let db = upgrade::<_, InCents>(&mut cluster, 0).await?;
+        let client = cluster.client_with::<InCents>().await?;
+        for json in [db.json()?, client.json()?] {
+            let found = json.first("price", &JsonQuery::index("amount").equals(300)).await?;
+            json.put_record("price", &found.expect("it has 300 cents")).await?;
+        }
+        client.shutdown().await?;
+
+        let old = upgrade::<_, Price>(&mut cluster, 0).await?;
+        assert_eq!(old.query(Price::all()).await?, [Price { id: 1, amount: 3 }]);
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn a_stuck_eventual_record_prevents_the_end_of_a_trial() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<Price>().await?;
+        cluster.node(0).put_record(Price { id: 1, amount: u64::MAX }).await?;
+        let db = upgrade::<_, InCents>(&mut cluster, 0).await?;
+        assert!(matches!(db.check_upgrade().await, Err(Error::ConversionStuck { .. })));
+        assert!(matches!(db.finish_upgrade().await, Err(Error::ConversionStuck { .. })));
+        assert_eq!(db.status().await?.records[0].active, Some(1));
+        db.remove_record::<InCents>(1).await?;
+        db.finish_upgrade().await?;
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: an update erased the retired field, and a value in the new field hid the record from the old program.
+#[test]
+fn the_old_program_finds_its_eventual_records_after_a_trial() {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "price", consistency = "eventual")]
+    struct Tiered {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(retired = 2, index)]
+        #[serde(skip)]
+        amount: u64,
+        #[netabase(since = 2)]
+        tier: u8,
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<Price>().await?;
+        let prices = [1, 2].map(|id| Price { id, amount: 3 });
+        cluster.node(0).put_records(prices.clone()).await?;
+        let db = upgrade::<_, Tiered>(&mut cluster, 0).await?;
+        let client = cluster.client_with::<Tiered>().await?;
+        db.update_record::<Tiered>(1, |price| price.tier = 0).await?;
+        let mut results = Vec::new();
+        for db in [&db, &client] {
+            results.push(db.update_record::<Tiered>(2, |price| price.tier = 1).await);
+        }
+        client.shutdown().await?;
+
+        assert_eq!(upgrade::<_, Price>(&mut cluster, 0).await?.query(Price::all()).await?, prices);
+        assert!(results.iter().all(|result| matches!(result, Err(Error::UpgradePending { .. }))), "{results:?}");
         cluster.shutdown().await
     });
 }
