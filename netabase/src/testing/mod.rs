@@ -34,7 +34,7 @@ pub mod linearize;
 mod simulation;
 mod slow_link;
 mod volume;
-#[cfg(all(test, feature = "paxos"))]
+#[cfg(test)]
 pub(crate) mod waiting;
 
 pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};

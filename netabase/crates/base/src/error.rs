@@ -254,8 +254,8 @@ pub enum Error {
 
     /// The index is new and does not contain every record yet.
     #[error(
-        "the index `{index}` of `{record}` is still being built: wait until `status()` reports that all records are \
-         converted, or search without the index"
+        "the index `{index}` of `{record}` is still being built: end a trial with `finish_upgrade`, and wait until \
+         `status()` reports that all records are converted, or search without the index"
     )]
     IndexNotReady {
         /// The stored name of the record type.
@@ -268,7 +268,7 @@ pub enum Error {
     /// They can still be read, stored again and removed by their keys.
     #[error(
         "the upgrade of `{record}` cannot finish, because {records} of the records cannot be converted: {reason}. \
-         A cluster then continues by itself, and a `Store` when you open it again"
+         A cluster then continues by itself, a trial when you finish it, and a `Store` when you open it again"
     )]
     ConversionStuck {
         /// The stored name of the record type.

@@ -1,8 +1,11 @@
 //! The requirements on two versions of a record type. Each has its own trait, so that each mistake gives exactly one error,
 //! with its own message.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::key::Key;
 use super::record::Record;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Requires `From<Before>`, to read records that were stored in the previous version.
 #[diagnostic::on_unimplemented(
@@ -12,13 +15,17 @@ use crate::error::Result;
 )]
 pub trait UpgradeFrom<Before>: Sized {
     #[doc(hidden)]
-    fn __made_from(before: Before) -> Self;
+    fn __made_from(before: Before, record: &str) -> Result<Self>;
 }
 
 #[diagnostic::do_not_recommend]
 impl<Before, T: From<Before>> UpgradeFrom<Before> for T {
-    fn __made_from(before: Before) -> Self {
-        before.into()
+    fn __made_from(before: Before, record: &str) -> Result<Self> {
+        // The message of the panic may quote the record, and this error can reach users who may not read that.
+        catch_unwind(AssertUnwindSafe(|| before.into())).map_err(|_| Error::Codec {
+            record: record.to_owned(),
+            reason: "the `From` to a later version panicked, and printed its message to standard error".to_owned(),
+        })
     }
 }
 
@@ -51,6 +58,16 @@ pub trait SameKeyAs<Parts> {
     /// Generated code names this constant, so that the compiler checks the bound.
     #[doc(hidden)]
     const SAME: () = ();
+}
+
+/// Fails if a hand-written `From` has changed the key of a stored value. A caller that stored the result would replace another record.
+#[doc(hidden)]
+pub fn with_same_key<R: Record>(converted: Result<R>, stored: &[u8]) -> Result<R> {
+    let converted = converted?;
+    if R::__VTABLE.stored_rows(stored).is_ok_and(|(_, rows)| rows.key != converted.key().to_bytes()) {
+        return Err(Error::Codec { record: R::NAME.to_owned(), reason: "its `From` changes the key".to_owned() });
+    }
+    Ok(converted)
 }
 
 /// Encodes `earlier`, which is `record` without its newest fields, in this version. Returns `None` if that would lose a value.

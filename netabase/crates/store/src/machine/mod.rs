@@ -27,6 +27,7 @@ mod level;
 #[expect(clippy::module_inception, reason = "the module of the state machine itself")]
 mod machine;
 mod open_transaction;
+mod quiet;
 mod read_set;
 mod removal;
 mod requests;
@@ -43,7 +44,7 @@ pub use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
 pub use numbers::{last_number, take_number};
-pub use prepare::{Preparer, execute as prepare, upgrade_plan};
+pub use prepare::{Preparer, awaits_unchecked, execute as prepare, upgrade_plan};
 pub use schema::bind_schema;
 pub use upgrade::{clean_up_standalone, next_standalone_clean_up};
 pub use verify::Verified;

@@ -41,6 +41,7 @@ pub mod fuzz;
 mod layout;
 mod local_copy;
 mod message;
+mod original;
 mod peers;
 mod progress;
 mod pushed;
@@ -65,8 +66,8 @@ pub use self::local_copy::keep_tombstones;
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::lose_records;
 pub use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records};
-pub use self::peers::ClusterNodes;
-pub use self::peers::Peers;
+pub use self::original::original_of;
+pub use self::peers::{ClusterNodes, Peers};
 pub use self::progress::SyncProgress;
 pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeId, serve_device};
 pub use self::scopes::{ScopeAccess, ScopeState};
