@@ -13,9 +13,11 @@ use crate::cluster::{Invite, NetworkSource, Role, request_admission};
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
+#[cfg(feature = "discovery")]
+use crate::network::DiscoveryInternal as _;
+use crate::network::Identity;
 #[cfg(not(feature = "discovery"))]
 use crate::network::Sockets;
-use crate::network::{DiscoveryInternal as _, Identity};
 #[cfg(feature = "paxos")]
 use crate::node::Tuning;
 use crate::schema::{Catalog, Schema};

@@ -11,9 +11,9 @@ use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
-use crate::network::{
-    DiscoveryInternal as _, Identity, NetworkKey, NetworkLimits, NetworkLimitsInternal as _, Sockets,
-};
+#[cfg(feature = "discovery")]
+use crate::network::DiscoveryInternal as _;
+use crate::network::{Identity, NetworkKey, NetworkLimits, NetworkLimitsInternal as _, Sockets};
 
 /// Size limits. Give all nodes of a cluster the same ones. They can be raised one node at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,12 +7,13 @@
 //! This crate has no stable interface: use `netabase`. A module has the same path in each crate that uses it.
 
 #![allow(missing_docs, reason = "most exports are for the other crates of Netabase")]
+#![cfg_attr(not(feature = "native"), allow(dead_code, unreachable_pub, unused_imports, reason = "nodes use the rest"))]
 
 pub mod network;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use netabase_base::error::Error;
+use netabase_base::{clock, entropy, error, level, sync, system, tasks};
 #[cfg(any(test, feature = "testing"))]
-use netabase_base::simulated;
-use netabase_base::{clock, collections, entropy, error, level, sync, system, tasks};
+use netabase_base::{collections, simulated};

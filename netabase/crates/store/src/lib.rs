@@ -12,6 +12,7 @@
 //! This crate has no stable interface: use `netabase`. A module has the same path in each crate that uses it.
 
 #![allow(missing_docs, reason = "most exports are for the other crates of Netabase")]
+#![cfg_attr(not(feature = "native"), allow(dead_code, unreachable_pub, unused_imports, reason = "nodes use the rest"))]
 
 pub mod command;
 #[cfg(feature = "native")]

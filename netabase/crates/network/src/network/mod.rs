@@ -89,17 +89,14 @@ pub use protocol::Channel;
 pub use refused::RefusalReason;
 pub use sockets::Sockets;
 pub use start::{NetworkConfig, start};
+#[cfg(not(target_family = "wasm"))]
+pub use tcp::{Tcp, TcpStream};
 
 #[cfg(all(feature = "dht", any(test, feature = "testing")))]
 pub use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
 /// For tests: fault injection on sockets, and the types that the in-memory transport of `testing` needs.
 #[cfg(any(test, feature = "testing"))]
-pub use {
-    bandwidth::Pacer,
-    faults::PartitionMode,
-    links::Links,
-    tcp::{Tcp, TcpStream},
-};
+pub use {bandwidth::Pacer, faults::PartitionMode, links::Links};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use {
     faults::Faults,

@@ -64,14 +64,15 @@ pub use self::json::{ValueType, ValueTypeInternal};
 pub use self::json::{
     key_from_json, key_from_text, key_to_json, refused_field, text_prefix, typescript, unreadable_value,
 };
+#[cfg(feature = "search")]
+pub use self::key::words::split as split_words;
 pub use self::key::{
     DebugPart, FieldForm, IntoField, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants,
     Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, deserialize_variant, fields_form,
     serialize_variant,
 };
 pub use self::key::{decode_all, shown};
-#[cfg(feature = "search")]
-pub use self::key::{folded::lowercase, spelling::is_same_word, words::split as split_words};
+pub use self::key::{folded::lowercase, spelling::is_same_word};
 pub use self::lineage::KeyChange;
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
 pub use self::lookup::{LazyKeys, Lookup};
@@ -99,7 +100,6 @@ pub use self::selector::Selector;
 #[cfg(any(test, feature = "testing"))]
 pub use self::shape::{Form, Shape};
 pub use self::summary::Summary;
-#[cfg(any(test, feature = "testing"))]
 pub use self::value::RecordRows;
 pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,

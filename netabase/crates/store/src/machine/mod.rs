@@ -52,7 +52,6 @@ pub use verify::{verify, verify_while};
 pub use versions::{RoundSource, Versions};
 pub use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, WriteRules};
 
-#[cfg(any(test, feature = "testing"))]
 pub use self::hash::StateHash;
 pub use self::machine::Flush;
 pub use self::{

@@ -58,7 +58,6 @@ mod view;
 #[cfg(test)]
 mod conformance;
 
-#[cfg(any(test, feature = "testing"))]
 pub use catch_panic::panic_message;
 pub use change::{Change, ChangePosition};
 pub use changes::Changes;
@@ -70,7 +69,6 @@ pub use disk_full::{DiskFullPolicy, OverflowFile};
 pub use draft::Unflushed;
 pub use draft::{Draft, WriteSet};
 pub use engine::{Engine, StoreError};
-#[cfg(any(test, feature = "testing"))]
 pub use engine::{Rows as EngineRows, Snapshot};
 pub use file_lock::FileLock;
 pub(crate) use file_lock::lock_file;
