@@ -137,6 +137,7 @@ pub fn directory_of(path: &Path) -> &Path {
 
 /// Lowers the priority of the current thread on Linux. The thread cannot raise it again without a privilege, so it must not be
 /// reused for other work.
+#[cfg(feature = "native")]
 pub fn lower_priority() {
     // On other systems, this would change the priority of the whole process.
     #[cfg(target_os = "linux")]

@@ -24,11 +24,10 @@ mod simulated;
 pub use self::browser::{Thread, on_real_time, spawn, spawn_blocking, spawn_thread, time};
 #[cfg(not(target_family = "wasm"))]
 pub use self::native::fallback::on_real_time;
-#[cfg(feature = "native")]
-pub use self::native::wait_for_threads;
 #[cfg(not(target_family = "wasm"))]
 pub use self::native::{Thread, spawn, spawn_blocking, spawn_thread, time};
-pub use self::native::{spawn_in_background, wait_for_progress};
+#[cfg(feature = "native")]
+pub use self::native::{spawn_in_background, wait_for_progress, wait_for_threads};
 
 /// Returns a value for the future of a call, and a function that tells the call's tasks whether that value still exists.
 pub fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static) {

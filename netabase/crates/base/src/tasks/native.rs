@@ -110,6 +110,7 @@ fn start_blocking(work: Box<dyn FnOnce() + Send>) {
 ///
 /// # Errors
 /// Also [`Error::Storage`] if the system refuses another thread.
+#[cfg(feature = "native")]
 pub fn spawn_in_background<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T>> + Send {
@@ -121,6 +122,7 @@ pub fn spawn_in_background<T: Send + 'static>(
     }
 }
 
+#[cfg(feature = "native")]
 fn start_in_background(work: Box<dyn FnOnce() + Send>) -> Result<()> {
     #[cfg(feature = "testing")]
     if let Some(world) = World::current() {
@@ -139,6 +141,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits until other threads have made a condition true, or until the timeout. It uses no timer of the caller's runtime, whose
 /// clock a test of an application may have paused.
+#[cfg(feature = "native")]
 pub async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Send + 'static) {
     #[cfg(feature = "testing")]
     if World::current().is_some() {
@@ -158,13 +161,14 @@ pub async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Se
 }
 
 /// Blocks this thread for a moment, so that another one can make progress.
+#[cfg(feature = "native")]
 pub fn wait_for_progress() {
     #[cfg(feature = "testing")]
     assert!(World::current().is_none(), "a queue is full, and a simulation cannot block: use a shorter disk delay");
     thread::sleep(POLL_INTERVAL);
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(all(test, feature = "native", target_os = "linux"))]
 mod tests {
     #[tokio::test]
     async fn background_work_has_a_lower_priority_than_its_caller() {
