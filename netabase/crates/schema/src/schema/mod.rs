@@ -44,35 +44,26 @@ mod version_traits;
 pub use self::bounds::{Bounds, lower_rank, successor, upper_rank};
 pub use self::catalog::{Catalog, RECORD_TYPES_MAX};
 pub use self::codec::Encoding;
-pub use self::descriptor::Descriptor;
-pub use self::descriptor::describe;
-pub use self::descriptor::missing_version_remedy;
+pub use self::descriptor::{Descriptor, describe, missing_version_remedy};
 #[cfg(any(test, feature = "json"))]
 pub use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
-pub use self::expiry::{EXPIRY, Expiry, expiry_form};
-pub use self::expiry::{expiry_key, expiry_of_key};
+pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
-pub use self::generated::with_key;
-pub use self::generated::{Generated, Generator};
+pub use self::generated::{Generated, Generator, with_key};
 pub use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
 #[cfg(feature = "json")]
-pub use self::json::{Components, RecordSchemas};
-#[cfg(feature = "json")]
-pub use self::json::{ValueType, ValueTypeInternal};
-#[cfg(feature = "json")]
 pub use self::json::{
-    key_from_json, key_from_text, key_to_json, refused_field, text_prefix, typescript, unreadable_value,
+    Components, RecordSchemas, ValueType, ValueTypeInternal, key_from_json, key_from_text, key_to_json, refused_field,
+    text_prefix, typescript, unreadable_value,
 };
 #[cfg(feature = "search")]
 pub use self::key::words::split as split_words;
 pub use self::key::{
     DebugPart, FieldForm, IntoField, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants,
-    Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, deserialize_variant, fields_form,
-    serialize_variant,
+    Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, decode_all, deserialize_variant, fields_form,
+    folded::lowercase, serialize_variant, shown, spelling::is_same_word,
 };
-pub use self::key::{decode_all, shown};
-pub use self::key::{folded::lowercase, spelling::is_same_word};
 pub use self::lineage::KeyChange;
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
 pub use self::lookup::{LazyKeys, Lookup};
@@ -82,16 +73,13 @@ pub use self::merge::{
 pub use self::plan::{After, Condition, Plan};
 pub use self::query::{Query, QueryInternal};
 pub use self::question::Question;
-pub use self::record::apply_change;
 pub use self::record::{
-    Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, eventual, filters, generated,
-    is_unused_name, is_version, merged, named, published, retired, vtable,
+    Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, apply_change, eventual, filters,
+    generated, is_unused_name, is_version, merged, named, published, retired, vtable,
 };
 pub use self::reference::{ClearElements, OnRemoval, RefersTo, change_value};
-pub use self::schema_type::assert_no_merged_fields;
-pub use self::schema_type::{Agreed, RecordOf, Schema, cast};
-pub use self::scope::ScopeVtable;
-pub use self::scope::{IntoScope, scoped};
+pub use self::schema_type::{Agreed, RecordOf, Schema, assert_no_merged_fields, cast};
+pub use self::scope::{IntoScope, ScopeVtable, scoped};
 pub use self::search::Search;
 pub use self::selection::{
     IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, Then, leading, starts_with,
@@ -100,9 +88,9 @@ pub use self::selector::Selector;
 #[cfg(any(test, feature = "testing"))]
 pub use self::shape::{Form, Shape};
 pub use self::summary::Summary;
-pub use self::value::RecordRows;
 pub use self::value::{
-    Declared, Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, ValueFormat, Writer, decode, encode,
+    Declared, Formats, Mirror, Reader, RecordDeserialize, RecordRows, RecordSerialize, ValueFormat, Writer, decode,
+    encode,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss, with_same_key};
 

@@ -22,11 +22,6 @@ mod removal;
 mod transaction;
 mod wire;
 
-pub use outcome::{Applied, Outcome, Refusal, truncate_reason};
-pub(crate) use prepare::{CheckedRecord, Claim};
-pub use prepare::{PrepareCommand, PrepareStep};
-pub use write::{RECORD_BYTES_CEILING, RequestId, Write};
-
 pub use self::batch::{BATCH_BYTES, Batch, BatchBuilder, COMMANDS_MAX, entry_bytes_max, single_command_body_bytes};
 pub use self::command::{Action, Command, SessionId};
 pub use self::conversion::{Conversion, ConvertedValue};
@@ -36,9 +31,13 @@ pub use self::membership::{
     ADDRESS_BYTES_MAX, ADDRESSES_MAX, InviteHash, MemberId, MemberRole, MembershipChange, Seal, VOTERS_MAX, VoteLogId,
 };
 pub use self::numbers::{NumbersCommand, NumbersStep};
-pub use self::outcome::MembershipRefusal;
+pub use self::outcome::{Applied, MembershipRefusal, Outcome, Refusal, truncate_reason};
+pub use self::prepare::{PrepareCommand, PrepareStep};
 pub use self::removal::{RemovalCommand, RemovalStep};
 pub use self::transaction::{Digest, RangeRead, Read, Transaction, VALUE_BYTES_MAX};
+pub use self::write::{RECORD_BYTES_CEILING, RequestId, Write};
+
+pub(crate) use self::prepare::{CheckedRecord, Claim};
 pub(crate) use self::transaction::{HIDDEN_ROWS_MAX, IdempotentRequest, RANGE_ROWS_MAX};
 
 /// The type and the key of one record.

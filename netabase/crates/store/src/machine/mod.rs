@@ -47,16 +47,14 @@ pub use numbers::{last_number, take_number};
 pub use prepare::{Preparer, awaits_unchecked, execute as prepare, upgrade_plan};
 pub use schema::bind_schema;
 pub use upgrade::{clean_up_standalone, next_standalone_clean_up};
-pub use verify::Verified;
-pub use verify::{verify, verify_while};
+pub use verify::{Verified, verify, verify_while};
 pub use versions::{RoundSource, Versions};
 pub use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, WriteRules};
 
-pub use self::hash::StateHash;
-pub use self::machine::Flush;
 pub use self::{
+    hash::StateHash,
     level::announcement,
-    machine::{Attempt, CommandAnswer, DueUpgrade, Machine},
+    machine::{Attempt, CommandAnswer, DueUpgrade, Flush, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
     read_set::{are_unchanged, explain_changed_index},
     requests::{Recorded, recorded},
@@ -66,7 +64,6 @@ pub use self::{
 
 /// How a state is copied to and from other nodes: see `storage::archive`.
 pub use crate::storage::{
-    FlushDone, ROUND_MAX, RetiredRows, Sum,
-    archive::{ArchiveId as SnapshotId, CHUNK_BYTES, DurableState},
+    FlushDone, ROUND_MAX, RetiredRows, SpillDone, Sum, Unflushed,
+    archive::{ArchiveId as SnapshotId, CHUNK_BYTES, DurableState, RandomAccessFile},
 };
-pub use crate::storage::{SpillDone, Unflushed, archive::RandomAccessFile};

@@ -58,54 +58,52 @@ mod view;
 #[cfg(test)]
 mod conformance;
 
-pub use catch_panic::panic_message;
-pub use change::{Change, ChangePosition};
-pub use changes::Changes;
+pub use self::catch_panic::{catch_panic, panic_message};
+pub use self::change::{Change, ChangePosition};
+pub use self::changes::Changes;
 #[cfg(feature = "tasks")]
-pub use compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
-pub(crate) use conversion_pass::{ConversionPass, ProposedPass, StuckRow};
-pub(crate) use disk_full::OpenFileGuard;
-pub use disk_full::{DiskFullPolicy, OverflowFile};
-pub use draft::Unflushed;
-pub use draft::{Draft, WriteSet};
-pub use engine::{Engine, StoreError};
-pub use engine::{Rows as EngineRows, Snapshot};
-pub use file_lock::FileLock;
-pub(crate) use file_lock::lock_file;
+pub use self::compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
+pub use self::disk_full::{DiskFullPolicy, OverflowFile};
+pub use self::draft::{Draft, Unflushed, WriteSet};
+pub use self::engine::{Engine, Rows as EngineRows, Snapshot, StoreError};
+pub use self::file_lock::FileLock;
 #[cfg(feature = "fjall")]
-pub use fjall::FjallEngine;
-pub(crate) use flush::Spill;
-pub use flush::SpillDone;
-pub use flush::{Flush, FlushDone, RetiredRows};
-pub use kind::StoreKind;
-pub use layout::ROUND_MAX;
-pub(crate) use marks::Doomed;
-pub use marks::{Mark, PendingRemoval, RemovalPhase, Ticket};
-pub use memory::MemoryEngine;
-pub use named::NamedFile;
-pub use numbers::KEPT_NUMBER_MAX;
-pub(crate) use numbers::{as_number, raise_counter};
-pub use patch::{Base, Patch};
-pub use patched::PatchedEngine;
-pub use preparation::Preparation;
-pub(crate) use preparation::{Cause, Constraint, RisingType, UpgradePhase, UpgradePlan, Violations};
+pub use self::fjall::FjallEngine;
+pub use self::flush::{Flush, FlushDone, RetiredRows, SpillDone};
+pub use self::kind::StoreKind;
+pub use self::layout::ROUND_MAX;
+pub use self::marks::{Mark, PendingRemoval, RemovalPhase, Ticket};
+pub use self::memory::MemoryEngine;
+pub use self::named::NamedFile;
+pub use self::numbers::KEPT_NUMBER_MAX;
+pub use self::patch::{Base, Patch};
+pub use self::patched::PatchedEngine;
+pub use self::preparation::Preparation;
+pub use self::read_only::ReadOnlyFile;
 #[cfg(feature = "native")]
-pub use read_only::{check_small_file, read_file};
-pub use redb::{CACHE_BYTES, RedbEngine, file_backend, open_database, prefer_newest_commit};
-pub use scan::Scan;
-pub use scrub::{Scrubbed, ScrubbedEngine};
-#[cfg(test)]
-pub(crate) use select::PAGE_SKIPPED_MAX;
-pub(crate) use select::as_slice;
-pub use select::{
+pub use self::read_only::{check_small_file, read_file};
+pub use self::redb::{CACHE_BYTES, RedbEngine, UncheckedDatabase, file_backend, open_database, prefer_newest_commit};
+pub use self::scan::Scan;
+pub use self::scrub::{Scrubbed, ScrubbedEngine};
+pub use self::select::{
     Group, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, groups, groups_of_values, not_in_index,
     not_ready,
 };
 #[cfg(feature = "sled")]
-pub use sled::SledEngine;
-pub use spill::{SpillFile, SpillingEngine};
-pub use store::Store;
-pub use sum::Sum;
-pub(crate) use transaction_view::TransactionView;
-pub use view::{Rows, View, Views};
-pub use {catch_panic::catch_panic, read_only::ReadOnlyFile, redb::UncheckedDatabase};
+pub use self::sled::SledEngine;
+pub use self::spill::{SpillFile, SpillingEngine};
+pub use self::store::Store;
+pub use self::sum::Sum;
+pub use self::view::{Rows, View, Views};
+
+pub(crate) use self::conversion_pass::{ConversionPass, ProposedPass, StuckRow};
+pub(crate) use self::disk_full::OpenFileGuard;
+pub(crate) use self::file_lock::lock_file;
+pub(crate) use self::flush::Spill;
+pub(crate) use self::marks::Doomed;
+pub(crate) use self::numbers::{as_number, raise_counter};
+pub(crate) use self::preparation::{Cause, Constraint, RisingType, UpgradePhase, UpgradePlan, Violations};
+#[cfg(test)]
+pub(crate) use self::select::PAGE_SKIPPED_MAX;
+pub(crate) use self::select::as_slice;
+pub(crate) use self::transaction_view::TransactionView;

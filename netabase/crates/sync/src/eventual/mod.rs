@@ -60,17 +60,15 @@ mod write_refusal;
 pub use self::audit::Audit;
 pub use self::committer::EventualRecords;
 pub use self::events::{SyncEvent, SyncEvents};
-pub use self::local_copy::MERGED_BYTES_MAX;
+pub use self::local_copy::{
+    MERGED_BYTES_MAX, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records,
+};
 #[cfg(any(test, feature = "testing"))]
-pub use self::local_copy::keep_tombstones;
-#[cfg(any(test, feature = "testing"))]
-pub use self::local_copy::lose_records;
-pub use self::local_copy::{REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records};
+pub use self::local_copy::{keep_tombstones, lose_records};
 pub use self::original::original_of;
 pub use self::peers::{ClusterNodes, Peers};
 pub use self::progress::SyncProgress;
-pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeId, serve_device};
-pub use self::scopes::{ScopeAccess, ScopeState};
+pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeAccess, ScopeId, ScopeState, serve_device};
 pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
 pub use self::write_refusal::WriteRefusal;
 
