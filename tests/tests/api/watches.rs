@@ -10,6 +10,7 @@ use netabase::testing::{Cluster, spawn};
 use netabase::{Change, Changes, Cursor, Error, Netabase, Record};
 use netabase_tests::{HandleKind, Note, Random, next_change, test_in_simulation};
 use tokio::sync::Mutex;
+use tokio::time::sleep;
 
 test_in_simulation!(
     node and client:
@@ -51,7 +52,7 @@ async fn a_resumed_watch_returns_every_change_once_and_in_order() -> netabase::R
             let mut cluster = cluster.lock().await;
             let leader = cluster.leader().await?;
             cluster.crash(leader).await;
-            tokio::time::sleep(Duration::from_millis(random.below(300))).await;
+            sleep(Duration::from_millis(random.below(300))).await;
             cluster.restart(leader).await?;
         }
         let db = cluster.lock().await.node(place);
@@ -166,6 +167,7 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
     // Each watcher starts at a different time. At the end, all of them have the records of the database.
     let mut watchers = Vec::new();
     for watcher in 0..8 {
+        sleep(Duration::from_millis(5)).await;
         let by_index = watcher % 2 == 0;
         let query = move || if by_index { Note::by_writer("writer 3") } else { Note::range(500..2_000) };
         let mut changes = db.watch(query()).with_current().await?;
@@ -174,7 +176,13 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
             by_index,
             spawn(async move {
                 let mut state: BTreeMap<u64, Note> = BTreeMap::new();
+                let mut received = 0;
                 loop {
+                    // Reads take no virtual time, so the writer needs a pause to commit between two pages.
+                    received += 1;
+                    if received % 100 == 0 {
+                        sleep(Duration::from_millis(10)).await;
+                    }
                     match next_change(&mut changes).await? {
                         Change::Put { record, previous, .. } => {
                             // The text of the last write, which every watcher receives.
@@ -196,7 +204,7 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
             }),
         ));
     }
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    sleep(Duration::from_millis(500)).await;
     stop.store(true, Ordering::Relaxed);
     writing.await.expect("the writer does not panic")?;
     let over = Note { text: "over".into(), ..note(1_000, 3, 0) };

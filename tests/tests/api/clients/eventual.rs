@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep};
 
 test_in_simulation!(
     a_watch_reports_a_change_of_the_member,
-    each_addition_counts_once_when_members_crash,
     each_addition_counts_once_when_messages_are_lost,
     a_client_works_at_a_member_without_a_majority
 );
@@ -220,6 +219,7 @@ async fn check_additions(
     Ok(unknown)
 }
 
+#[tokio::test(flavor = "multi_thread")]
 async fn each_addition_counts_once_when_members_crash() -> netabase::Result<()> {
     let crashes = async |cluster: &mut Cluster<Site>, additions: &Additions| {
         for node in [0, 1, 2, 0, 1, 2] {
