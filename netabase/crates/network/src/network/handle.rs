@@ -79,7 +79,7 @@ pub trait Transport: Send + Sync {
 
 /// Sends requests to peers. Cheap to clone; usable from any thread of a tokio runtime.
 ///
-/// It dereferences to its [`Transport`], which knows the connections.
+/// It dereferences to its `Transport`, which knows the connections.
 #[derive(Clone)]
 pub struct Network {
     peer_id: PeerId,

@@ -102,12 +102,12 @@ impl Links {
         Protocol::P2p(peer).into()
     }
 
-    /// See [`Faults::partition`]. Bytes that are in flight between the groups are held back.
+    /// See `Faults::partition`. Bytes that are in flight between the groups are held back.
     pub fn partition(&self, groups: &[&[PeerId]]) {
         self.change(|state| state.faults.partition(groups));
     }
 
-    /// See [`Faults::set_separation`].
+    /// See `Faults::set_partition_mode`.
     pub fn set_partition_mode(&self, partition_mode: PartitionMode) {
         self.change(|state| state.faults.set_partition_mode(partition_mode));
     }

@@ -135,7 +135,7 @@ impl Fabric {
         self.lock().clients.insert(peer);
     }
 
-    /// As [`Faults::partition`]. Messages in transit between the groups are lost.
+    /// As `Faults::partition`. Messages in transit between the groups are lost.
     pub fn partition(&self, groups: &[&[PeerId]]) {
         let mut state = self.lock();
         state.faults.partition(groups);

@@ -47,7 +47,7 @@ pub struct RecordDescriptor {
 pub struct VersionDescriptor {
     pub version: u8,
     /// The hash by which all releases know this version. For a few types it covers less than
-    /// [`exact_fingerprint`](Self::exact_fingerprint): see `shape::Mode::Released`.
+    /// `exact_fingerprint`: see `shape::Mode::Released`.
     pub fingerprint: Fingerprint,
     /// `false` if one of those releases has written this descriptor, so that its shape may be incomplete.
     pub(super) is_exact: bool,

@@ -119,7 +119,7 @@ impl EventualRecords {
         self.change(|batch| batch.with_rights(rights, make)).await?
     }
 
-    /// Makes a step of a removal by query: see [`Batch::remove_selected`].
+    /// Makes a step of a removal by query: see `Batch::remove_selected`.
     pub async fn remove_selected(
         &self,
         rights: Rights,
