@@ -83,24 +83,26 @@ fn d8_a_node_keeps_its_votes_when_it_installs_a_snapshot() {
 
 /// The log's disk became full while a snapshot was being installed. The node then stopped, or continued with its old
 /// Paxos instance and never applied a round again.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_installation_resumes_after_a_full_disk() {
-    let (harness, peers) = Harness::start(3, 0, passive()).await;
-    peers[0].prepare(1, 4).await.unwrap();
-    offer_snapshot(&peers, &snapshot(cluster_of(&harness), SNAPSHOT, 100));
-    harness.disks().refuse_markers(true);
-    peers[0].heartbeat(4, SNAPSHOT).await;
-    until(|| harness.disks().markers_refused() > 0).await;
-    let log = harness.log_disk();
-    log.limit_bytes(Some(0));
-    harness.disks().refuse_markers(false);
-    harness.until(|node| node.local_status().full).await;
-    log.limit_bytes(None);
-    until(|| harness.applied() == SNAPSHOT).await;
-    harness.until(|node| !node.local_status().full && !node.local_status().fetches_snapshot).await;
-    peers[0].commit(SNAPSHOT + 1, 4, &entry(SNAPSHOT + 1)).await.unwrap();
-    until(|| harness.applied() == SNAPSHOT + 1).await;
-    assert!(harness.node().local_status().votes);
+#[test]
+fn a_snapshot_installation_resumes_after_a_full_disk() {
+    simulated(async || {
+        let (harness, peers) = Harness::start(3, 0, passive()).await;
+        peers[0].prepare(1, 4).await.unwrap();
+        offer_snapshot(&peers, &snapshot(cluster_of(&harness), SNAPSHOT, 100));
+        harness.disks().refuse_markers(true);
+        peers[0].heartbeat(4, SNAPSHOT).await;
+        until(|| harness.disks().markers_refused() > 0).await;
+        let log = harness.log_disk();
+        log.limit_bytes(Some(0));
+        harness.disks().refuse_markers(false);
+        harness.until(|node| node.local_status().full).await;
+        log.limit_bytes(None);
+        until(|| harness.applied() == SNAPSHOT).await;
+        harness.until(|node| !node.local_status().full && !node.local_status().fetches_snapshot).await;
+        peers[0].commit(SNAPSHOT + 1, 4, &entry(SNAPSHOT + 1)).await.unwrap();
+        until(|| harness.applied() == SNAPSHOT + 1).await;
+        assert!(harness.node().local_status().votes);
+    });
 }
 
 async fn vote(scripted_peer: &ScriptedPeer, ballot: u64) -> PaxosAnswer {
