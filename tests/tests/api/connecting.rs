@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use netabase::{ClientRules, Error, Identity, Netabase, NetabaseSchema, Record as _, Role};
-use netabase_tests::{Note, wait_until};
+use netabase_tests::{DEADLINE, Note, wait_until};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -270,9 +270,10 @@ async fn a_client_learns_that_it_is_slowed_down() -> netabase::Result<()> {
     let mut events = client.events();
     let slowed_down =
         async { while !matches!(events.next().await.expect("the client runs"), netabase::Event::SlowedDown { .. }) {} };
+    let reads = async { while client.get_record::<Note>(1).await.is_ok() {} };
     tokio::select! {
-        () = slowed_down => {}
-        () = wait_until(async || client.get_record::<Note>(1).await.is_err()) => panic!("a read has failed"),
+        reported = tokio::time::timeout(DEADLINE, slowed_down) => reported.expect("the event arrives in time"),
+        () = reads => panic!("a read has failed"),
     }
     assert!(db.status().await?.refused.too_fast > 0);
     db.shutdown().await
