@@ -109,6 +109,8 @@ pub(super) struct LiveValues {
     /// Whether a change may have affected the last result.
     is_stale: bool,
     reading: Option<Answer<Vec<Bytes>>>,
+    /// Whether `reading` repeats a read that has reached no member.
+    is_retry: bool,
     pause: Option<Answer<()>>,
     /// The hash of the token with which the query last ran.
     token: Option<[u8; 32]>,
@@ -132,6 +134,7 @@ impl LiveValues {
             changes,
             is_stale: true,
             reading: None,
+            is_retry: false,
             pause: None,
             token: None,
             result: None,
@@ -151,6 +154,11 @@ impl LiveValues {
             if let Some(reading) = &mut self.reading {
                 let values = ready!(Pin::new(reading).poll(cx));
                 (self.reading, self.is_stale) = (None, values.is_err());
+                // The timeout of a read also runs while the caller does not poll it. So the outage may have ended long ago.
+                self.is_retry = !self.is_retry && matches!(values, Err(Error::NoQuorum));
+                if self.is_retry {
+                    continue;
+                }
                 if let Err(error @ (Error::IndexNotReady { .. } | Error::ConversionStuck { .. })) = &values {
                     self.pause = Some(Answer::pending(async {
                         time::sleep(INDEX_PAUSE).await;

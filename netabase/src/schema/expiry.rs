@@ -170,7 +170,7 @@ mod tests {
         let all = [descriptor::<lasting::Login>(), descriptor::<until::Login>(), descriptor::<at_most::Login>()];
         for (one, other) in [(0, 1), (0, 2), (1, 2)] {
             let difference = all[one].check(&all[other]).expect_err("the schemas differ in their expiry");
-            assert!(difference.to_string().contains(EXPIRY), "{difference}");
+            assert!(difference.to_string().contains("`ttl = "), "{difference}");
         }
     }
 

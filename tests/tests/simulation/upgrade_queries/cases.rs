@@ -1,7 +1,9 @@
 //! Single situations during an upgrade.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use futures::FutureExt;
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Simulation};
@@ -63,6 +65,25 @@ fn a_live_query_shows_records_that_are_not_converted_yet() {
         assert_eq!(live.next().await.expect("the node runs")?, [event(0).into()]);
         let mut watch = db.watch(Converted::by_at(1_000..)).with_current().await?;
         assert!(matches!(soon(watch.next()).await, Some(Some(Ok(_)))));
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: a read that a cancelled `next` had begun timed out unpolled, and failed long after the node was back.
+#[test]
+fn a_paused_live_query_outlasts_the_restart_of_its_node() {
+    Simulation::seeds(2).run(async |_| {
+        let mut cluster = Cluster::<Old>::start(1).await?;
+        let client = cluster.client_with::<Renamed>().await?;
+        let mut live = client.live(Renamed::all()).await?;
+        cluster.stop(0).await?;
+        assert!(live.next().now_or_never().is_none());
+
+        cluster.change_schema::<Renamed>()?;
+        cluster.restart(0).await?;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        assert_eq!(live.next().await.expect("it runs")?, []);
+        client.shutdown().await?;
         cluster.shutdown().await
     });
 }
