@@ -35,7 +35,7 @@ fn refusal(disk: &ForgetfulDisk, owner: LogOwner) -> String {
 #[tokio::test]
 async fn nothing_is_known_before_it_is_synced() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     disk.hold_syncs(true);
     let mut promised = log.promise(7);
     let mut accepted_too = log.accept(1, 7, entry(1));
@@ -59,7 +59,7 @@ async fn nothing_is_known_before_it_is_synced() {
 #[tokio::test]
 async fn many_waiters_share_a_sync() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     let before = disk.syncs();
     log.promise(1).await.unwrap();
     let each = disk.syncs() - before;
@@ -93,7 +93,7 @@ async fn a_progress_note_waits_for_requests_to_share_its_sync() {
 #[tokio::test]
 async fn a_stuck_writer_does_not_look_idle() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     log.promise(1).await.unwrap();
     until(|| log.busy_for() == Duration::ZERO).await;
     disk.hold_syncs(true);
@@ -108,7 +108,7 @@ async fn a_stuck_writer_does_not_look_idle() {
 async fn answered_requests_survive_a_power_cut() {
     for seed in 0..20 {
         let disk = ForgetfulDisk::new();
-        let log = open_log(disk);
+        let log = open_log(&disk);
         let peer = PeerId::random();
         let row = CountedVotes { epoch: Epoch(0), incarnation: Incarnation([9; 16]), counted: 4 };
         for round in 1..=5 {
@@ -132,7 +132,7 @@ async fn answered_requests_survive_a_power_cut() {
 #[tokio::test]
 async fn ballots_never_decrease() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     for (promised, greatest) in [(5, 5), (3, 5), (6, 6)] {
         log.promise(promised).await.unwrap();
         assert_eq!(log.durable(Mirror::ballot), greatest);
@@ -154,7 +154,7 @@ async fn ballots_never_decrease() {
 #[tokio::test]
 async fn a_round_keeps_the_acceptance_with_the_higher_ballot() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     log.accept(1, 5, entry(1)).await.unwrap();
     log.accept(1, 3, entry(2)).await.unwrap();
     log.accept(2, 3, entry(3)).await.unwrap();
@@ -168,7 +168,7 @@ async fn a_round_keeps_the_acceptance_with_the_higher_ballot() {
 #[tokio::test]
 async fn a_chosen_row_never_changes() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     log.accept(1, 5, entry(1)).await.unwrap();
     log.chosen(1, entry(1)).unwrap();
     log.barrier().await.unwrap();
@@ -194,7 +194,7 @@ async fn a_chosen_row_never_changes() {
 #[tokio::test]
 async fn a_chosen_entry_replaces_an_accepted_one() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     log.accept(1, 5, entry(1)).await.unwrap();
     log.chosen(1, entry(2)).unwrap();
     log.chosen(2, entry(3)).unwrap();
@@ -235,7 +235,7 @@ async fn chosen_rows_are_read_in_pages() {
 async fn a_failed_commit_is_the_end() {
     for full in [false, true] {
         let disk = ForgetfulDisk::new();
-        let log = open_log(disk);
+        let log = open_log(&disk);
         log.promise(4).await.unwrap();
         if full {
             disk.limit_bytes(Some(disk.bytes_used()));
@@ -261,7 +261,7 @@ async fn a_failed_commit_is_the_end() {
 #[tokio::test]
 async fn the_log_of_another_directory_is_refused() {
     let disk = ForgetfulDisk::new();
-    open_log(disk).promise(1).await.unwrap();
+    open_log(&disk).promise(1).await.unwrap();
     let disk = disk.power_cut(Unsynced::Kept);
     let other_cluster = LogOwner { cluster: ClusterId([7; 16]), ..OWNER };
     assert!(refusal(&disk, other_cluster).contains("belongs to the cluster"));
@@ -272,7 +272,7 @@ async fn the_log_of_another_directory_is_refused() {
 #[tokio::test]
 async fn another_format_is_refused() {
     let disk = ForgetfulDisk::new();
-    open_log(disk).promise(1).await.unwrap();
+    open_log(&disk).promise(1).await.unwrap();
     let disk = disk.power_cut(Unsynced::Kept);
     let next = codec::encode(&(FORMAT + 1)).unwrap();
     overwrite(&disk, META, META_FORMAT, &next);
@@ -284,7 +284,7 @@ async fn another_format_is_refused() {
 #[tokio::test]
 async fn a_damaged_row_is_not_skipped() {
     let disk = ForgetfulDisk::new();
-    let log = open_log(disk);
+    let log = open_log(&disk);
     for round in 1..=3 {
         log.accept(round, 1, entry(round)).await.unwrap();
     }
@@ -293,7 +293,7 @@ async fn a_damaged_row_is_not_skipped() {
     let disk = disk.power_cut(Unsynced::Kept);
     overwrite(&disk, ENTRIES, (0, 1), b"short");
     let disk = disk.power_cut(Unsynced::Kept);
-    let log = open_log(disk);
+    let log = open_log(&disk);
     assert!(matches!(log.read_chosen(1, BYTES), Err(Error::DataDirectory { .. })));
     let disk = disk.power_cut(Unsynced::Kept);
     overwrite(&disk, ENTRIES, (0, 2), b"short");
@@ -305,7 +305,7 @@ async fn a_damaged_row_is_not_skipped() {
 #[tokio::test]
 async fn a_changed_bit_is_detected_after_a_clean_stop() {
     let (disk, body) = (ForgetfulDisk::new(), b"the body of an accepted entry");
-    let log = open_log(disk);
+    let log = open_log(&disk);
     log.accept(1, 1, entry_of(1, body.to_vec().into())).await.unwrap();
     let closed = log.closed();
     drop(log);
@@ -323,7 +323,7 @@ async fn a_changed_bit_is_detected_after_a_clean_stop() {
 #[tokio::test]
 async fn a_round_out_of_range_is_damage() {
     let disk = ForgetfulDisk::new();
-    drop(open_log(disk));
+    drop(open_log(&disk));
     let disk = disk.power_cut(Unsynced::Kept);
     let database = open_database(disk.clone()).unwrap();
     let transaction = database.begin_write().unwrap();

@@ -232,6 +232,29 @@ fn a_lagging_node_does_not_become_a_voter() {
     });
 }
 
+/// The lagging voter answers heartbeats, but the leader would have no majority with it until it has caught up.
+#[test]
+fn a_voter_is_not_removed_while_the_remaining_one_lags() {
+    simulated(async || {
+        let cluster = Cluster::<Item>::start(3).await.unwrap();
+        let leader = cluster.leader().await.unwrap();
+        let lagging = cluster.peer_id((leader + 1) % 3);
+        let leaving = cluster.peer_id((leader + 2) % 3);
+
+        cluster
+            .fabric()
+            .set_filter(Some(Box::new(move |message| message.to != lagging || message.channel == Channel::Heartbeat)));
+        for id in 0..300 {
+            cluster.node(leader).put_record(item(id)).await.unwrap();
+        }
+
+        let error = cluster.node(leader).remove_member(leaving).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("start {lagging} first")), "{error}");
+        cluster.fabric().set_filter(None);
+        cluster.shutdown().await.unwrap();
+    });
+}
+
 /// The leader of two voters is removed. The other voter receives no commits, so it can only fetch the seal from the
 /// removed leader.
 #[test]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::storage::{Engine, RedbEngine};
-use crate::testing::{ForgetfulDisk, Unsynced};
+use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Unsynced};
 
 fn rows(fill: u8) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
     (0..=u8::MAX).map(move |row| (Bytes::from(vec![1, row]), Some(Bytes::from(vec![fill; 300 + usize::from(row)]))))
@@ -132,4 +132,15 @@ fn reads_prefer_buffered_blocks_to_the_file() {
         oracle.read(from as u64, &mut there).expect("the rows can be read");
         assert!(here == there, "step {step}");
     }
+}
+
+/// After a full disk, a node continues with the same file. After a failed sync it must not, since writes may be lost.
+#[test]
+fn a_sync_that_fails_for_lack_of_space_is_no_full_disk() {
+    let disk = ForgetfulDisk::new();
+    let file = OverflowFile::new(disk.clone(), Arc::default());
+    disk.fail_syncs_with(Some(ErrorKind::StorageFull));
+
+    let error = file.sync_data().unwrap_err();
+    assert!(FailedSync::is_cause_of(&error) && !is_disk_full(&error), "{error:?}");
 }
