@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures::StreamExt;
 use netabase::testing::{Cluster, note};
 use netabase::{Error, RecordStatus};
 use netabase_tests::chain::{App, By, Call, LiveUsers, Release1, Release2Client, Reply, Table, User};
@@ -71,9 +71,7 @@ impl World {
             2 => Arc::new(self.cluster.client_with::<Release2Client>().await?),
             _ => with_release!(release, S => Arc::new(self.cluster.client_with::<S>().await?)),
         };
-        let (subscriber, query) = (Arc::clone(&app), by.clone());
-        // The start of a live query may wait for a new index.
-        let live = async move { subscriber.live(&query).await }.into_stream().try_flatten().boxed();
+        let live = app.live(&by).await?;
         self.clients.push(Client { app, by, live, shown: None });
         Ok(())
     }
@@ -148,6 +146,7 @@ impl World {
     fn excuses(&self, call: &Call, error: &Error, is_outdated: bool) -> bool {
         match (error, call) {
             (Error::SchemaMismatch { .. }, _) => is_outdated,
+            (Error::InvalidCall { reason, .. }, _) => is_outdated && reason.contains("update the program"),
             (Error::Codec { reason, .. }, _) => is_outdated && reason.contains("which this program cannot read"),
             (
                 Error::IndexNotReady { .. } | Error::ConversionStuck { .. },
