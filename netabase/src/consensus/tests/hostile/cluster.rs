@@ -13,7 +13,7 @@ use crate::cluster::{NetworkSource, TemporaryNetworks};
 use crate::consensus::tests::fake_voter::NodeRequest;
 use crate::consensus::tests::founders::Founders;
 use crate::directory::Directory;
-use crate::network::{self, NetworkConfig, NetworkLimits, Sockets};
+use crate::network::{self, Channel, NetworkConfig, NetworkLimits, NetworkLimitsInternal as _, Sockets};
 use crate::node::{BootstrapOptions, Node, NodeParts, Tuning, Volume};
 use crate::storage::CACHE_BYTES;
 use crate::testing::fixture::Item;
@@ -89,11 +89,9 @@ impl AttackedCluster {
             peers: known[..HOSTILE].to_vec(),
             key: None,
             // The voter's own limits must not stop it from sending large messages.
-            limits: NetworkLimits {
-                heartbeat_bytes_max: 1 << 20,
-                forward_bytes_max: 64 << 20,
-                ..NetworkLimits::default()
-            },
+            limits: NetworkLimits::default()
+                .with_payload_bytes_max(Channel::Heartbeat, 1 << 20)
+                .with_payload_bytes_max(Channel::Forward, 64 << 20),
             sockets: Sockets::System,
         };
         let (network, events, driver) = network::start(config).await.unwrap();
