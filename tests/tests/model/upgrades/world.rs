@@ -96,7 +96,7 @@ impl World {
         note(format!("caller {caller} of release {release}: {call:?} -> {result:?}"));
 
         let host = caller % self.releases.len();
-        let Reply::Users(stored) = self.app(host).call(Call::Query(By::ALL)).await? else { unreachable!() };
+        let mut stored = self.stored_users(host).await?;
         let records = self.cluster.node(host).status().await?.records;
         let active = records
             .iter()
@@ -113,7 +113,7 @@ impl World {
         let is_excused = is_retired || result.as_ref().is_err_and(|error| self.excuses(&call, error, release < active));
 
         // A switch since the last call has happened either before this one or after it.
-        let explain = |active_in_call| {
+        let explain = |active_in_call, stored: &[User]| {
             let mut model = self.model.switched_to(active_in_call)?;
             let expected = (!is_excused).then(|| model.call(release, &call));
             let model = model.switched_to(active)?;
@@ -124,9 +124,20 @@ impl World {
                 (Some(Err(reasons)), Err(error)) => Refusal::of(error).is_some_and(|it| reasons.contains(&it)),
                 _ => false,
             };
-            (is_right && model.are_equal(&model.select(active, &By::ALL), &stored)).then_some(model)
+            (is_right && model.are_equal(&model.select(active, &By::ALL), stored)).then_some(model)
         };
-        let Some(model) = explain(self.model.active).or_else(|| explain(active)) else {
+        let explain = |stored: &[User]| explain(self.model.active, stored).or_else(|| explain(active, stored));
+
+        // The switch ends an old client. If its large removal is decided by then, the call returns before the leader has finished it.
+        let is_removal = matches!(call, Call::RemoveTeam(_) | Call::RemoveAll(_));
+        if is_removal && result.is_ok() && release < active && explain(&stored).is_none() {
+            let status = app.current_status().await;
+            assert!(status.is_err(), "a client that still runs must wait for the end of its removal");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            stored = self.stored_users(host).await?;
+        }
+
+        let Some(model) = explain(&stored) else {
             let model = &self.model;
             let expected = model.clone().call(release, &call);
             return Err(format!(
@@ -140,6 +151,11 @@ impl World {
             self.disconnect_older_than(active).await?;
         }
         Ok(())
+    }
+
+    async fn stored_users(&self, host: usize) -> Checked<Vec<User>> {
+        let Reply::Users(stored) = self.app(host).call(Call::Query(By::ALL)).await? else { unreachable!() };
+        Ok(stored)
     }
 
     /// Returns whether a call may fail in this way, without an effect.
