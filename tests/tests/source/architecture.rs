@@ -23,7 +23,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("simulated", &[]),
     ("sync", &[]),
     ("system", &[]),
-    ("tasks", &["simulated", "system"]),
+    ("tasks", &["simulated", "system", "testing::follows_paused_clock"]),
     ("timing", &[]),
     ("schema", &[]),
     (
@@ -36,7 +36,20 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("directory", &["storage", "system", "tasks"]),
     (
         "cluster",
-        &["clock", "entropy", "schema", "command", "storage", "machine", "network", "event", "system", "tasks"],
+        &[
+            "clock",
+            "entropy",
+            "schema",
+            "command",
+            "storage",
+            "machine",
+            "network",
+            "event",
+            "eventual::SyncEvent",
+            "eventual::WriteRefusal",
+            "system",
+            "tasks",
+        ],
     ),
     (
         "consensus",
