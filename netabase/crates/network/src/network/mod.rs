@@ -92,7 +92,7 @@ pub use start::{NetworkConfig, start};
 #[cfg(not(target_family = "wasm"))]
 pub use tcp::{Tcp, TcpStream};
 
-#[cfg(all(feature = "dht", any(test, feature = "testing")))]
+#[cfg(feature = "dht")]
 pub use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
 /// For tests: fault injection on sockets, and the types that the in-memory transport of `testing` needs.
 #[cfg(any(test, feature = "testing"))]
