@@ -121,7 +121,9 @@ impl<'a> History<'a> {
     fn lineage(&self, version: u8) -> Lineage {
         let idents = self.fields.iter().map(|field| field.ident_in(version).filter(|_| field.is_stored_in(version)));
         let names = idents.map(|ident| Some(ident?.unraw().to_string())).collect();
-        Lineage { first_version: self.first, names }
+        let has_retired_fields =
+            self.fields.iter().any(|field| field.exists_in(version) && !field.is_stored_in(version));
+        Lineage { first_version: self.first, names, has_retired_fields }
     }
 
     fn name_of(&self, version: u8) -> Ident {

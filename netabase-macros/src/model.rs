@@ -81,6 +81,7 @@ pub(crate) struct Lineage {
     pub(crate) first_version: u8,
     /// The name in this version of each field of the user's struct. `None` if this version does not store it.
     pub(crate) names: Vec<Option<String>>,
+    pub(crate) has_retired_fields: bool,
 }
 
 impl Lineage {

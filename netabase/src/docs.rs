@@ -29,6 +29,7 @@ pages! {
     backend: "backend.md" needs "testing",
     modelling: "modelling.md" needs "search",
     schema_changes: "schema-changes.md",
+    eventual_versions: "eventual-versions.md",
     types: "types.md",
     consistency: "consistency.md",
     merged_fields: "merged-fields.md",

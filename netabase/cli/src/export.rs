@@ -48,6 +48,7 @@ impl Session<'_> {
         if as_csv {
             // CSV has no last line, so a part would look complete.
             self.inspector.check_directory(&types).await?;
+            self.inspector.check_all_are_shown(&types).await.map_err(Failure::PartialExport)?;
             return export_csv(records, &types, &progress).await;
         }
         for name in &types {
@@ -62,6 +63,7 @@ impl Session<'_> {
             read_pages(records, name, &all, None, print).await.map_err(Failure::in_export)?;
         }
         self.inspector.check_directory(&types).await.map_err(Failure::DamagedExport)?;
+        self.inspector.check_all_are_shown(&types).await.map_err(Failure::PartialExport)?;
 
         let mut last_numbers = BTreeMap::new();
         for name in &types {

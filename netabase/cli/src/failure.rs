@@ -17,6 +17,8 @@ pub(crate) enum Failure {
          name, and read this one from its end with `query TYPE --reverse --json`."
     )]
     DamagedExport(Error),
+    #[error("{0}\nThe export is incomplete. A backup has all records.")]
+    PartialExport(Error),
     #[error("{0}")]
     Usage(String),
     #[error("{what}: {source}")]
@@ -61,7 +63,7 @@ impl Failure {
                 | Error::RecordTooLarge { .. } => 2,
                 _ => 1,
             },
-            Failure::Io { .. } | Failure::Output(_) | Failure::DamagedExport(_) => 1,
+            Failure::Io { .. } | Failure::Output(_) | Failure::DamagedExport(_) | Failure::PartialExport(_) => 1,
             Failure::Usage(_) => 2,
             Failure::NotFound { .. } => 3,
             Failure::Import { cause, .. } => cause.exit_code(),

@@ -23,7 +23,7 @@ use crate::command::RECORD_BYTES_CEILING;
 #[cfg(feature = "native")]
 use crate::directory::{Directory, Disk, wait_until_unlocked};
 use crate::error::{Error, Result};
-use crate::eventual::{EventualParts, EventualStore, Peers};
+use crate::eventual::{EventualParts, EventualStore, Peers, Rollout};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
 use crate::network::{ClusterId, Identity};
 use crate::schema::{Catalog, RecordId, codec};
@@ -178,11 +178,21 @@ impl CopyFiles {
             peers: Peers::all(),
             event_bus: Arc::clone(&client.event_bus) as _,
         };
-        if self.is_scoped {
-            EventualStore::open_device(parts, DeviceLink(Arc::clone(client)))
+        let is_scoped = self.is_scoped;
+        let store = if is_scoped {
+            EventualStore::open_device(parts, DeviceLink(Arc::clone(client)))?
         } else {
-            EventualStore::open(parts)
-        }
+            EventualStore::open(parts)?
+        };
+
+        // A device keeps a write until its member can take it. Any other copy sends it to all nodes at once.
+        let client = Arc::downgrade(client);
+        store.exchanged()?.records.follow_rollout(move |record| {
+            let client = client.upgrade()?;
+            let refuses_later = client.is_in_trial() && !is_scoped;
+            Some(Rollout { active: client.active(record), refuses_later, record_bytes_max: client.record_bytes_max() })
+        });
+        Ok(store)
     }
 }
 

@@ -12,6 +12,7 @@ use crate::cluster::client_message::{Request, ServerError};
 use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
 use crate::level::Level;
+use crate::schema::RecordId;
 use crate::tasks::time;
 
 /// How long a member may be silent before it answers.
@@ -38,6 +39,10 @@ impl MemberLink for DeviceLink {
 
     async fn left(&self, member: CurrentMember) {
         self.0.left(member).await;
+    }
+
+    fn accepted_version(&self, record: RecordId) -> Option<u8> {
+        if self.0.is_in_trial() { self.0.active(record) } else { self.0.stored_version(record) }
     }
 
     async fn ask(&self, member: CurrentMember, request: Bytes, wait: Duration) -> Result<Bytes> {

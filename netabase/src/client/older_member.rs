@@ -71,6 +71,12 @@ impl Shared {
         plan.index.is_none_or(|index| ours.counterpart(index, stored).is_some()).then_some(ours)
     }
 
+    /// Returns whether a `From` or a new declaration lies between the stored keys and those of the plan.
+    pub(super) fn may_change_keys(&self, plan: &Plan) -> bool {
+        let Some((ours, stored)) = self.newer_than_stored(plan) else { return false };
+        plan.indexes().filter_map(|index| ours.counterpart(index, stored)).any(|it| it.change != KeyChange::None)
+    }
+
     /// Returns the record type and the version in which the member stores it, if the plan has a later version.
     fn newer_than_stored(&self, plan: &Plan) -> Option<(&'static RecordVtable, u8)> {
         let ours = self.catalog.record(plan.record).filter(|ours| ours.before.is_some())?;

@@ -79,7 +79,7 @@ impl MemberReader {
         record: RecordId,
         keys: &[Bytes],
     ) -> Result<Vec<Option<Bytes>>, ReadFailure> {
-        let request = || self.request(Read::Get { record, keys: keys.to_vec() });
+        let request = || self.request(self.shared.get_of(record, keys));
         let read = || self.shared.read_within(self.shared.timeout, request);
         let read_again = async {
             time::sleep(GET_AGAIN).await;
@@ -277,7 +277,7 @@ impl ReadSnapshot {
     async fn get(mut self, record: RecordId, keys: Arc<[Bytes]>) -> Result<Vec<Option<Bytes>>, RequestFailure> {
         let mut all = Vec::with_capacity(keys.len());
         while let Some(rest) = keys.get(all.len()..).filter(|rest| !rest.is_empty()) {
-            let Values { applied, values } = self.ask(Read::Get { record, keys: first_keys(rest).to_vec() }).await?;
+            let Values { applied, values } = self.ask(self.shared.get_of(record, first_keys(rest))).await?;
             self.shared.raise_seen_round(applied);
             if values.is_empty() {
                 return Err(RequestFailure::Lost);
@@ -316,6 +316,16 @@ impl Drop for ReadSnapshot {
 }
 
 impl Shared {
+    fn get_of(&self, record: RecordId, keys: &[Bytes]) -> Read {
+        let keys = keys.to_vec();
+        let has_retired_fields = self.catalog.record(record).is_some_and(|vtable| vtable.has_retired_fields);
+        if has_retired_fields && self.active(RecordId::LEVEL) >= Some(Level::THIRD.number()) {
+            Read::GetAsWritten { record, keys }
+        } else {
+            Read::Get { record, keys }
+        }
+    }
+
     /// Ends a lease or a cancellable request at the member. Does not wait for the answer.
     pub(crate) fn release(&self, member: libp2p::PeerId, id: u64) {
         let request = Request::Release { leases: vec![id] };

@@ -30,6 +30,7 @@ use crate::collections::HashMap;
 use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::machine::{EXPIRY_REMOVAL_TIMEOUT, explain_changed_index};
 use crate::schema::{Plan, RecordId};
 use crate::sync::lock;
@@ -172,6 +173,15 @@ impl Run {
     }
 
     pub(crate) async fn query(&self, plan: Plan) -> Result<Vec<Bytes>> {
+        // A member with the old program cannot tell which concurrent writes fall into the range.
+        if self.shared.may_change_keys(&plan) {
+            lock(&self.state).check_running()?;
+            self.shared.member_until(time::now() + self.shared.timeout).await?;
+            if self.shared.member_supports(Level::THIRD) {
+                self.step::<()>(Step::DependOnType { record: plan.record }).await?;
+            }
+        }
+
         let error = match self.query_at_member(plan.clone()).await {
             Err(error) => error,
             values => return values,

@@ -141,6 +141,11 @@ impl Shared {
         lock(&self.active).get(&record).copied()
     }
 
+    /// Returns whether the member waits for an operator before it switches to a new version.
+    pub(super) fn is_in_trial(&self) -> bool {
+        self.active(RecordId::TRIAL).is_some()
+    }
+
     /// Returns whether this program has a later version of some record type than the cluster writes.
     pub(super) fn awaits_upgrade(&self) -> bool {
         self.catalog.records().any(|(record, ours)| self.active(record).is_some_and(|active| active < ours.version))

@@ -19,6 +19,18 @@ impl Shared {
         self.read(|| Request::Tool(ToolRequest::Example { record, version })).await
     }
 
+    /// Returns the records that the current member cannot convert. One of an earlier release, or with rules for this client, names none.
+    #[cfg(feature = "tools")]
+    pub(crate) async fn stuck_at_member(&self) -> Result<Vec<crate::cluster::tool_message::StuckRecords>> {
+        if !self.member_supports(crate::level::Level::THIRD) {
+            return Ok(Vec::new());
+        }
+        match self.read(|| Request::Tool(ToolRequest::Stuck)).await {
+            Err(Error::NotAuthorized { .. }) => Ok(Vec::new()),
+            stuck => stuck,
+        }
+    }
+
     /// Lets a member decode these values. Returns the answer for each, or why it is invalid.
     pub(crate) async fn ask_type(
         &self,

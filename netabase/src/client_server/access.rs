@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+use super::older_clients::OlderVersions;
 use super::scope_limits::ScopeLimits;
 use super::scope_rule::ScopeRule;
 use super::write_rule::{RuleRecords, WriteRule};
@@ -205,6 +206,8 @@ pub(super) struct Client {
     pub(super) permission: Permission,
     pub(super) access: Access,
     pub(super) level: Level,
+    /// `None` if the client has not greeted this member, or no eventually consistent type has several versions.
+    pub(super) older_versions: Option<OlderVersions>,
 }
 
 /// Returns an id for one of the clients that share an identity. No peer has its key.

@@ -31,18 +31,29 @@ impl ClientRequestHandler {
             Action::Numbers(command) => self.refuse_number(access, command.record, Level::THIRD),
             Action::Transact(transaction) => transaction.reads.iter().find_map(|read| match read {
                 Read::NextNumber { record, .. } => self.refuse_number(access, *record, Level::THIRD),
-                // It can hold the writes of others. After an upgrade, the next run no longer needs it.
-                Read::WholeType { record, .. } => (!self.is_upgrading(*record)).then_some(Refusal::Conflict),
+                Read::WholeType { record, .. } if self.parts.replica.versions().level() < Level::THIRD => {
+                    Some(Refusal::UnknownRecord { record: *record })
+                }
                 _ => None,
             }),
             _ => None,
         }
     }
 
+    /// Keeps a user from holding the writes of others, unless this member can see the upgrade that calls for it.
+    fn drop_holds(&self, command: &mut Command) {
+        let lacks_reason = |read: &Read| matches!(read, Read::WholeType { record, .. } if !self.is_upgrading(*record));
+        if let Command::Execute { action: Action::Transact(transaction), .. } = command
+            && transaction.reads.iter().any(lacks_reason)
+        {
+            Arc::make_mut(transaction).set_hold_rounds(0);
+        }
+    }
+
     fn is_upgrading(&self, record: RecordId) -> bool {
         let versions = self.parts.replica.versions();
         let known = versions.get(record).zip(self.parts.catalog.record(record));
-        versions.level() >= Level::THIRD && known.is_some_and(|(stored, newest)| stored.floor < newest.version)
+        known.is_some_and(|(stored, newest)| stored.floor < newest.version)
     }
 
     fn refuse_number(&self, access: &Access, record: RecordId, level: Level) -> Option<Refusal> {
@@ -67,7 +78,14 @@ impl ClientRequestHandler {
     ///
     /// # Errors
     /// The refusal of the first write that is not allowed.
-    pub(super) fn authorize(&self, access: &Access, command: Command) -> Result<Result<Command, Refusal>, ServerError> {
+    pub(super) fn authorize(
+        &self,
+        access: &Access,
+        mut command: Command,
+    ) -> Result<Result<Command, Refusal>, ServerError> {
+        if !access.is_unlimited() {
+            self.drop_holds(&mut command);
+        }
         let Command::Execute { session, number, floor, action } = &command else { return Ok(Ok(command)) };
         if command.writes().is_empty() {
             return Ok(Ok(command));

@@ -7,7 +7,7 @@ use super::watch_rights::WatchRights;
 use crate::batch_size::batch_size;
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::{Error, Result};
-use crate::eventual::{EventualRecords, UserRights};
+use crate::eventual::{Author, EventualRecords, UserRights};
 use crate::machine::{Affected, Effect, OpenTransaction, WriteRules};
 use crate::schema::{After, Plan, RecordId, RecordVtable};
 use crate::storage::{MixedIndex, PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, View, not_in_index};
@@ -44,11 +44,13 @@ impl Access {
     pub(crate) async fn write_eventual(
         &self,
         records: &EventualRecords,
+        older_version: Option<u8>,
         replaced: Option<Bytes>,
         write: Write,
         catch_up: impl Future<Output = bool>,
     ) -> Result<Option<Outcome>> {
-        let commit = || records.write_as(self.rights(), None, replaced.clone(), write.clone());
+        let commit =
+            || records.write_as(Author { rights: self.rights(), older_version }, None, replaced.clone(), write.clone());
         let outcome = commit().await?;
 
         let reads_agreed = |record| self.write_rule_reads(record) || self.scoped_type(record).is_some();

@@ -21,9 +21,11 @@ mod access;
 mod authorize;
 mod backup;
 mod cancel;
+mod greeting;
 mod lease;
 mod limited;
 mod managed_node;
+mod older_clients;
 mod read;
 mod recent_writes;
 mod removal;
@@ -51,7 +53,6 @@ pub(crate) use self::removal::LargeRemovals;
 pub use self::scope_limits::ScopeLimits;
 pub(crate) use self::scope_rule::ScopeRule;
 pub(crate) use self::serve::{ClientServer, ClientServerParts};
-pub(crate) use self::upgrading::for_old_program;
 pub(crate) use self::write_rule::{RuleRecords, WriteRule};
 #[cfg(feature = "http")]
 pub(crate) use self::{

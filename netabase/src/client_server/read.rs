@@ -9,7 +9,7 @@ use super::access::{Access, Client};
 use super::lease::Lease;
 use super::limited::{readable_count, readable_rows, readable_rows_for_watches};
 use super::serve::{ClientRequestHandler, stopping_error};
-use super::upgrading::convert_answer;
+use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
 use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, RecordedCall, ServerError, Values};
@@ -18,9 +18,16 @@ use crate::error::Error;
 use crate::eventual::check_not_stuck;
 use crate::machine::{last_number, recorded};
 use crate::schema::{KeyForm, Plan, RecordId, RecordVtable};
-use crate::storage::{Group, PageKeys, Pages, Row, RowsExt, View, groups};
+use crate::storage::{Group, PageKeys, Pages, Row, RowsExt, View, as_written, groups};
 use crate::tasks;
 use crate::tasks::time::Instant;
+
+/// How a get returns an eventually consistent record of an earlier version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ValueForm {
+    Converted,
+    AsWritten,
+}
 
 impl ClientRequestHandler {
     /// Returns the view from which to read records of this type.
@@ -47,9 +54,12 @@ impl ClientRequestHandler {
         lease_ref: Option<LeaseRef>,
         record: RecordId,
         keys: &[Bytes],
+        form: ValueForm,
     ) -> Result<Values, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let view = self.view(client, seen, lease_ref, vtable).await?;
+        let older_version = client.older_version(record, vtable)?;
+        let needs_written = form == ValueForm::AsWritten || older_version.is_some();
         let (mut values, mut bytes) = (Vec::new(), 0);
         for key in keys {
             let value = view.record(record, vtable, key)?.map(|(_, value)| value);
@@ -61,14 +71,22 @@ impl ClientRequestHandler {
                     checked => checked?,
                 }
             }
-            let value = value.filter(|value| client.access.may_read(record, value));
+            let mut value = value.filter(|value| client.access.may_read(record, value));
+            if needs_written {
+                value = value.map(|stored| as_written(&view, record, vtable, key, stored)).transpose()?;
+            }
+            if let Some(version) = older_version {
+                value = value.and_then(|written| self.older_clients.borrow_mut().convert(vtable, &written, version));
+            }
             bytes += value.as_ref().map_or(1, |value| value.len());
             values.push(value);
             if bytes >= PAGE_BYTES {
                 break;
             }
         }
-        convert_answer(&view, client, (record, vtable), values.iter_mut().flatten())?;
+        if !needs_written {
+            convert_answer(&view, client, (record, vtable), values.iter_mut().flatten())?;
+        }
         Ok(Values { applied: applied(&view, vtable), values })
     }
 
@@ -84,18 +102,23 @@ impl ClientRequestHandler {
         let vtable = vtable(&self.parts.catalog, &view, &plan, client)?;
         let applied = applied(&view, vtable);
         if client.access.is_unlimited() {
-            let record = plan.record;
-            let mut pages = Pages::of(plan);
+            let mut pages = Pages::of(plan.clone());
             let rows = pages.read(&view, vtable);
             let mut values = rows.into_iter().map(|row| Ok(row?.value)).collect::<Result<Vec<_>, ServerError>>()?;
-            convert_answer(&view, client, (record, vtable), &mut values)?;
+            convert_selected(&view, client, (&plan, vtable), &mut values)?;
             return Ok(Page { applied, values, next: pages.next().cloned() });
         }
         // This can read many rows to find a few.
         let (permit, access) = (self.long_read_permit().await?, client.access.clone());
         let watches = if vtable.scope.is_some() { self.watches.borrow().of_client(client.peer) } else { Vec::new() };
-        let read = move || readable_rows_for_watches(&view, &plan, vtable, &access, &watches);
-        let (rows, has_more) = read_long(permit, read).await?;
+        let reader = client.clone();
+        let read = move || {
+            let (mut rows, has_more) = readable_rows_for_watches(&view, &plan, vtable, &access, &watches)?;
+            let converted =
+                convert_selected(&view, &reader, (&plan, vtable), rows.iter_mut().map(|row| &mut row.value));
+            Ok(converted.map(|()| (rows, has_more)))
+        };
+        let (rows, has_more) = read_long(permit, read).await??;
         let next = rows.last().filter(|_| has_more).map(Row::place);
         Ok(Page { applied, values: rows.into_iter().map(|row| row.value).collect(), next })
     }

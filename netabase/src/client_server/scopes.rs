@@ -22,6 +22,8 @@ impl ClientRequestHandler {
             member: "no record with `scope`".to_owned(),
             client: "with `scope`".to_owned(),
         })?;
+        // An upload of an older device must not be taken for a complete record.
+        records.catalog().records().try_for_each(|(record, vtable)| client.older_version(record, vtable).map(drop))?;
         let _in_progress = self.begin_scope_request(client.peer)?;
         let answer = serve_device(records, &User { handler: self, client }, request).await.map_err(write_error)?;
         self.check_still_admitted(client)?;
@@ -68,7 +70,14 @@ impl DeviceUser for User<'_> {
         let parts = &self.handler.parts;
         let limits =
             parts.rules.as_ref().filter(|_| !self.client.access.is_unlimited()).map(|rules| rules.scope_limits);
+        let accepted_versions = if parts.is_trial {
+            parts.replica.versions().all_active()
+        } else {
+            parts.catalog.records().map(|(record, vtable)| (record, vtable.version)).collect()
+        };
         UploadRules {
+            accepted_versions,
+            older_versions: self.client.older_versions.as_deref().cloned().unwrap_or_default(),
             is_read_only: in_scope != ScopeAccess::Write,
             record_bytes_max: parts.record_bytes_max,
             scope_bytes_max: limits.map(|limits| limits.scope_bytes_max),

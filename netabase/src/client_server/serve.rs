@@ -16,17 +16,19 @@ use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
 use super::limited::is_removable;
 use super::managed_node::NodeSlot;
+use super::older_clients::OlderClients;
+use super::read::ValueForm;
 use super::recent_writes::RecentWrites;
 use super::scope_limits::ScopeUsage;
 use super::transaction_run::Writes;
 use super::watch_table::WatchTable;
 use crate::cluster::client_message::{
-    COMMANDS_IN_PROGRESS_MAX, Confirmed, Hello, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Read, Request,
-    ServerError, Step, WatchRequest, Welcome,
+    COMMANDS_IN_PROGRESS_MAX, Confirmed, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Read, Request,
+    ServerError, Step, WatchRequest,
 };
 use crate::cluster::tool_message::{BACKUP_LEASE, ToolRequest};
 use crate::cluster::{Invite, Round, Submitter};
-use crate::collections::{HashMap, SortedMap};
+use crate::collections::HashMap;
 use crate::command::{MemberRole, SessionId};
 use crate::consensus::{Addresses, LocalStatus, ReadQueue, Replica, invite_of, member_id};
 use crate::error::Result;
@@ -110,6 +112,7 @@ async fn serve(
                 handler.watches.borrow_mut().expire(Instant::now());
                 handler.backup.expire(Instant::now());
                 handler.logins.borrow_mut().expire(Instant::now());
+                handler.older_clients.borrow_mut().expire(Instant::now());
                 handler.scope_usage.borrow_mut().expire(Instant::now());
             }
             request = requests.recv() => match request {
@@ -127,6 +130,7 @@ pub(super) struct ClientRequestHandler {
     pub(super) write_rules: WriteRules,
     pub(super) backup: BackupSender,
     pub(super) logins: RefCell<Logins>,
+    pub(super) older_clients: RefCell<OlderClients>,
     pub(super) scope_usage: RefCell<ScopeUsage>,
     pub(super) leases: RefCell<Leases>,
     pub(super) watches: RefCell<WatchTable>,
@@ -157,6 +161,7 @@ impl ClientRequestHandler {
             scope_usage: RefCell::new(ScopeUsage::new(
                 parts.rules.as_ref().map(|it| it.scope_limits).unwrap_or_default(),
             )),
+            older_clients: RefCell::default(),
             leases: RefCell::default(),
             watches: RefCell::default(),
             cancellable: CancellableRequests::default(),
@@ -228,9 +233,9 @@ impl ClientRequestHandler {
                 let access = handler.logins.borrow().access(Instant::now(), peer, permission);
                 match access {
                     Ok(access) => {
-                        handler
-                            .answer(&Client { peer, shared, permission, access, level: reply.level() }, request, reply)
-                            .await
+                        let older_versions = handler.older_clients.borrow().versions_of(peer);
+                        let client = Client { peer, shared, permission, access, level: reply.level(), older_versions };
+                        handler.answer(&client, client.with_version(request), reply).await
                     }
                     Err(error) => send::<()>(reply, Err(error)),
                 }
@@ -267,7 +272,16 @@ impl ClientRequestHandler {
                 }
                 match read {
                     Read::Get { record, keys } => {
-                        send(reply, self.measure(self.get(client, seen, view, record, &keys)).await);
+                        send(
+                            reply,
+                            self.measure(self.get(client, seen, view, record, &keys, ValueForm::Converted)).await,
+                        );
+                    }
+                    Read::GetAsWritten { record, keys } => {
+                        send(
+                            reply,
+                            self.measure(self.get(client, seen, view, record, &keys, ValueForm::AsWritten)).await,
+                        );
                     }
                     Read::Page { plan } => send(reply, self.measure(self.page(client, seen, view, plan)).await),
                     Read::Count { plan } => send(reply, self.measure(self.count(client, seen, plan)).await),
@@ -293,6 +307,7 @@ impl ClientRequestHandler {
                 match step {
                     Step::Get { record, key } => send(reply, self.transact_get(client, writes, record, key).await),
                     Step::Page { plan } => send(reply, self.transact_page(client, writes, plan).await),
+                    Step::DependOnType { record } => send(reply, self.depend_on_type(client, writes, record).await),
                     Step::Conclude => send(reply, self.conclude(client, writes).await),
                 }
             }
@@ -321,54 +336,6 @@ impl ClientRequestHandler {
         } else {
             Err(ServerError::Elsewhere { reason: "this client has lost its access".into() })
         }
-    }
-
-    fn hello(
-        &self,
-        peer: PeerId,
-        permission: Permission,
-        delayed_requests: u64,
-        hello: &Hello,
-    ) -> Result<Welcome, ServerError> {
-        if hello.cluster != self.parts.cluster {
-            return Err(ServerError::OtherCluster { cluster: self.parts.cluster });
-        }
-        let ours = self.parts.catalog.summary();
-        let versions = self.parts.replica.versions();
-        if let Some((member, client)) = ours.difference(&hello.schema) {
-            return Err(ServerError::SchemaMismatch { member, client });
-        }
-        let eventual = self.parts.catalog.records().filter(|(_, known)| known.eventual);
-        let eventual: SortedMap<_, _> = eventual.map(|(id, known)| (id, known.version)).collect();
-        let returned = eventual.iter().map(|(record, version)| (*record, (*version, *version)));
-        let stored = versions.stored().into_iter().chain(returned).collect();
-        // A client may have fewer record types, but it must support every stored version of those that it has.
-        if let Some((member, client)) = ours.intersection(&hello.schema).first_unsupported(&hello.schema, &stored) {
-            return Err(ServerError::SchemaMismatch { member, client });
-        }
-        if let Some(name) = hello.schema.first_missing_in(&ours) {
-            let (member, client) = (format!("no `{name}`"), format!("with `{name}`"));
-            return Err(ServerError::SchemaMismatch { member, client });
-        }
-        if permission != Permission::Admin {
-            self.logins.borrow_mut().log_in(Instant::now(), peer, &hello.token)?;
-        }
-        let local_status = self.parts.local_status.borrow().clone();
-        Ok(Welcome {
-            permission,
-            may_copy: permission == Permission::Write && !self.logins.borrow().has_rules(),
-            record_bytes_max: self.parts.record_bytes_max as u64,
-            members: self.parts.addresses.nodes_from(&self.parts.network, &self.parts.replica.roster()),
-            epoch: local_status.epoch.0,
-            voters: local_status.voters.iter().copied().collect(),
-            leader: local_status.working_leader(),
-            applied: self.parts.replica.applied(),
-            durable: local_status.durable,
-            active: versions.all_active(),
-            eventual,
-            known: local_status.known,
-            delayed_requests,
-        })
     }
 
     pub(super) async fn confirm(&self) -> Result<Confirmed, ServerError> {

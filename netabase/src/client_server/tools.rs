@@ -14,7 +14,7 @@ use super::access::Client;
 use super::limited::readable_rows;
 use super::managed_node::ManagedNode;
 use super::serve::{ClientRequestHandler, ClientServerParts, send, stopping_error};
-use super::upgrading::convert_answer;
+use super::upgrading::{convert_changes, convert_selected};
 use super::vtables::record_vtable;
 use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
@@ -34,7 +34,7 @@ impl ClientRequestHandler {
                 send::<()>(reply, Err(ServerError::NotAuthorized { reason }));
             }
             ToolRequest::History { seen, record, key, limit } => {
-                send(reply, self.history(seen, record, key, limit).await)
+                send(reply, self.history(client, seen, record, key, limit).await)
             }
             ToolRequest::Describe => send(reply, Ok(self.describe())),
             ToolRequest::Keys { record, values } => send(reply, self.answers(client, record, Question::Key, &values)),
@@ -129,21 +129,28 @@ impl ClientRequestHandler {
     }
 
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
-        let record = (plan.record, record_vtable(&self.parts.catalog, plan.record)?);
-        let (applied, (mut rows, has_more)) = self.read_plan(client, seen, plan, readable_rows).await?;
-        convert_answer(&self.parts.views.view(), client, record, rows.iter_mut().map(|row| &mut row.value))?;
+        let vtable = record_vtable(&self.parts.catalog, plan.record)?;
+        let (applied, (mut rows, has_more)) = self.read_plan(client, seen, plan.clone(), readable_rows).await?;
+        convert_selected(
+            &self.view_of(vtable, 0).await?,
+            client,
+            (&plan, vtable),
+            rows.iter_mut().map(|row| &mut row.value),
+        )?;
         Ok(Entries { applied, rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(), has_more })
     }
 
     async fn history(
         &self,
+        client: &Client,
         seen: Round,
         record: RecordId,
         key: Option<Bytes>,
         limit: u32,
     ) -> Result<Vec<WatchedChange>, ServerError> {
         let _permit = self.long_reads.acquire().await;
-        let view = self.view_of(record_vtable(&self.parts.catalog, record)?, seen).await?;
+        let vtable = record_vtable(&self.parts.catalog, record)?;
+        let view = self.view_of(vtable, seen).await?;
         let changes = tasks::spawn_blocking(move || view.history(record, key.as_deref(), limit as usize)).await??;
         let changes = changes.into_iter().map(|(place, change)| WatchedChange {
             place,
@@ -152,7 +159,9 @@ impl ClientRequestHandler {
             before: change.before,
             after: change.after,
         });
-        Ok(changes.collect())
+        let mut changes = changes.collect();
+        convert_changes(&self.view_of(vtable, 0).await?, client, (&Plan::all(record), vtable), &mut changes)?;
+        Ok(changes)
     }
 
     async fn verify(&self) -> Result<Option<String>, ServerError> {

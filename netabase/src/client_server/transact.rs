@@ -121,6 +121,16 @@ impl ClientRequestHandler {
         .await
     }
 
+    pub(super) async fn depend_on_type(
+        &self,
+        client: &Client,
+        writes: Writes,
+        record: RecordId,
+    ) -> Result<StepResult<()>, ServerError> {
+        record_vtable(&self.parts.catalog, record)?;
+        self.step(client, writes, |_, run| Ok(run.open_transaction.depend_on_whole_type(record)?)).await
+    }
+
     pub(super) async fn conclude(&self, client: &Client, writes: Writes) -> Result<StepResult<Bytes>, ServerError> {
         let id = writes.lease.id;
         let StepResult { refusals, blocked_by_expired, result: () } = self.step(client, writes, |_, _| Ok(())).await?;

@@ -1,54 +1,30 @@
-//! Changes the version of values that enter or leave a member during an upgrade.
+//! Changes the version of the values in an answer during an upgrade.
 
 use bytes::Bytes;
 
 use super::access::Client;
-use crate::command::{Refusal, Write};
-use crate::consensus::Replica;
-use crate::error::Result;
+use crate::cluster::client_message::{ServerError, WatchedChange};
 use crate::level::Level;
-use crate::schema::{Catalog, RecordId, RecordVtable};
-use crate::storage::{PAGE_BYTES, Rows, RowsExt};
-
-/// Returns an eventually consistent write in the version that the old program reads, if it has such a form. Otherwise a trial
-/// refuses it: the old program would lack the whole record after its return.
-pub(crate) fn for_old_program(
-    catalog: &Catalog,
-    replica: &Replica,
-    is_trial: bool,
-    record_bytes_max: usize,
-    mut write: Write,
-) -> Result<Write, Refusal> {
-    let record = write.record();
-    let vtable = catalog.record(record).filter(|vtable| is_trial || vtable.before.is_some());
-    let (Some(vtable), Write::Put { value, .. } | Write::Insert { value, .. }) = (vtable, &mut write) else {
-        return Ok(write);
-    };
-    let active = replica.machine().versions().active(record);
-    if value.first().copied() <= active {
-        return Ok(write);
-    }
-
-    // Decoding would drop the changes to merged fields.
-    let earlier = active.filter(|_| vtable.merged.is_none()).and_then(|active| (vtable.convert_back)(value, active));
-    match (earlier.filter(|earlier| earlier.len() <= record_bytes_max), active) {
-        (Some(earlier), _) => *value = earlier.into(),
-        (None, _) if !is_trial => {}
-        (None, Some(active)) => return Err(Refusal::NotActive { record, active }),
-        (None, None) => return Err(Refusal::UnknownRecord { record }),
-    }
-    Ok(write)
-}
+use crate::schema::{Plan, RecordId, RecordVtable};
+use crate::storage::{EarlierReader, PAGE_BYTES, Rows, RowsExt};
 
 /// Converts the values of an answer to the version in which records are written. A tool cannot, and would write an old value back
 /// with its new meaning. A value stays as it is if its `From` fails, or if the answer would outgrow its frame.
+///
+/// An older client gets eventually consistent records in its own version instead. The values must have a form in it.
 pub(super) fn convert_answer<'v>(
     rows: &dyn Rows,
     client: &Client,
     (record, newest): (RecordId, &RecordVtable),
     values: impl IntoIterator<Item = &'v mut Bytes>,
-) -> Result<()> {
-    if newest.before.is_none() || client.level < Level::THIRD {
+) -> Result<(), ServerError> {
+    if let Some(version) = client.older_version(record, newest)? {
+        for value in values {
+            *value = newest.seen_in(value, version).unwrap_or_else(|| value.clone());
+        }
+        return Ok(());
+    }
+    if newest.before.is_none() || (client.level < Level::THIRD && !newest.eventual) {
         return Ok(());
     }
     let Some(active) = rows.versions_of(record)?.and_then(|(_, active)| newest.at(active)) else { return Ok(()) };
@@ -63,4 +39,43 @@ pub(super) fn convert_answer<'v>(
         }
     }
     Ok(())
+}
+
+/// Does the same for the values that a plan has selected, unless its program keeps their retired fields.
+pub(super) fn convert_selected<'v>(
+    rows: &dyn Rows,
+    client: &Client,
+    (plan, newest): (&Plan, &RecordVtable),
+    values: impl IntoIterator<Item = &'v mut Bytes>,
+) -> Result<(), ServerError> {
+    match EarlierReader::of(plan, newest) {
+        Some(EarlierReader::WithRetiredFields) => Ok(()),
+        _ => convert_answer(rows, client, (plan.record, newest), values),
+    }
+}
+
+/// Does the same for changes of eventually consistent records, which have the values as they were written. A value without a
+/// form in the client's version counts as missing.
+pub(super) fn convert_changes(
+    rows: &dyn Rows,
+    client: &Client,
+    (plan, newest): (&Plan, &RecordVtable),
+    changes: &mut Vec<WatchedChange>,
+) -> Result<(), ServerError> {
+    if !newest.eventual {
+        return Ok(());
+    }
+    if let Some(version) = client.older_version(plan.record, newest)? {
+        changes.retain_mut(|change| {
+            change.before =
+                change.before.take().and_then(|(round, value)| Some((round, newest.seen_in(&value, version)?)));
+            change.after = change.after.take().and_then(|value| newest.seen_in(&value, version));
+            change.before.is_some() || change.after.is_some()
+        });
+        return Ok(());
+    }
+
+    let values =
+        changes.iter_mut().flat_map(|change| change.before.iter_mut().map(|(_, value)| value).chain(&mut change.after));
+    convert_selected(rows, client, (plan, newest), values)
 }

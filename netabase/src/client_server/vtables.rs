@@ -19,6 +19,7 @@ pub(super) fn vtable(
     client: &Client,
 ) -> Result<&'static RecordVtable, ServerError> {
     let newest = record_vtable(catalog, plan.record)?;
+    client.older_version(plan.record, newest)?;
     // First, since a later version may have indexes that this member lacks.
     check_version(rows, plan, newest, client.level)?;
     let is_inner = plan.indexes().any(|index| index == IndexId::expiry());
@@ -34,7 +35,7 @@ fn check_version(rows: &dyn Rows, plan: &Plan, newest: &RecordVtable, level: Lev
     match (plan.version, plan.index) {
         (Some(version), _) if version != newest.version => {
             let active = rows.versions_of(plan.record)?.map_or(version, |(_, active)| active);
-            if (active..newest.version).contains(&version) {
+            if (active..newest.version).contains(&version) || (newest.eventual && newest.at(version).is_some()) {
                 return Ok(());
             }
             let [member, client] = [newest.version, version].map(|it| format!("`{}` version {it}", newest.name));

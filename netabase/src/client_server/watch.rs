@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::access::{Access, Client};
 use super::serve::{ClientRequestHandler, stopping_error};
+use super::upgrading::convert_changes;
 use super::vtables::{record_vtable, vtable};
 use super::watch_rights::{Selection, WatchRights};
 use super::watch_table::Earlier;
@@ -81,14 +82,15 @@ impl ClientRequestHandler {
         let wait = if is_same_log { wait.min(WAIT_MAX) } else { Duration::ZERO };
         let watcher = Watcher::start(Arc::clone(hub), &plan, *vtable, start.clone())?;
         let empty = Watched { applied: 0, log, events: Vec::new(), next: start, lagged: None };
-        let watched = match follower.filter(|_| !client.access.is_unlimited()) {
+        let mut watched = match follower.filter(|_| !client.access.is_unlimited()) {
             Some(follower) => {
                 // After a change of the log, the client reports a lag anyway.
                 let follower = Follower { token: follower.token.filter(|_| client_log == Some(log)), ..follower };
-                self.follow(client, follower, Selection { plan, vtable }, watcher, empty, wait).await?
+                self.follow(client, follower, Selection { plan: plan.clone(), vtable }, watcher, empty, wait).await?
             }
             None => self.collect_changes(client, None, watcher, empty, wait).await?,
         };
+        convert_changes(&self.view_of(vtable, 0).await?, client, (&plan, vtable), &mut watched.events)?;
         Ok(Watched { applied: self.parts.replica.applied(), ..watched })
     }
 

@@ -11,16 +11,16 @@
 use bytes::Bytes;
 
 use super::access::{Access, Client, derived_id};
+use super::older_clients::hash;
 use super::recent_writes::WriteResult;
 use super::serve::ClientRequestHandler;
-use super::upgrading::for_old_program;
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
 use crate::command::{Refusal, Write};
 use crate::error::Error;
 use crate::eventual::{EventualRecords, REMOVAL_KEYS_MAX};
 use crate::schema::{Plan, merge};
-use crate::storage::RowsExt;
+use crate::storage::{RowsExt, as_written};
 use crate::tasks::time::Instant;
 
 impl ClientRequestHandler {
@@ -33,7 +33,9 @@ impl ClientRequestHandler {
     ) -> WriteResult {
         client.permission.check_write()?;
         let records = self.check_write(&write, replaces.is_some())?;
-        self.once(client, id, self.make_write(&client.access, records, replaces, write)).await
+        let older_version =
+            client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
+        self.once(client, id, self.make_write(&client.access, older_version, records, replaces, write)).await
     }
 
     /// Makes a step of a removal by query.
@@ -93,6 +95,7 @@ impl ClientRequestHandler {
     async fn make_write(
         &self,
         access: &Access,
+        older_version: Option<u8>,
         records: &EventualRecords,
         replaces: Option<ValueHash>,
         write: Write,
@@ -105,33 +108,42 @@ impl ClientRequestHandler {
         if is_retired && self.parts.replica.versions().active(record).is_none() {
             return Ok(Some(Err(Refusal::UnknownRecord { record })));
         }
-        let write = match for_old_program(
-            &self.parts.catalog,
-            &self.parts.replica,
-            self.parts.is_trial,
-            self.parts.record_bytes_max,
-            write,
-        ) {
-            Ok(write) => write,
-            Err(refusal) => return Ok(Some(Err(refusal))),
-        };
         let replaced = match replaces {
             None => None,
             // The answer must not confirm a guess of a value that the client may not read.
-            Some(hash) => match self.current_value(records, &write)?.filter(|it| access.may_read(write.record(), it)) {
-                Some(value) if *blake3::hash(&value).as_bytes() == hash => Some(value),
+            Some(seen) => match self.value_behind(records, &write, seen, older_version)? {
+                Some(value) if access.may_read(record, &value) => Some(value),
                 _ => return Ok(None),
             },
         };
 
         let catch_up = self.catches_up_from(self.parts.replica.applied());
-        access.write_eventual(records, replaced, write, catch_up).await.map_err(write_error)
+        access.write_eventual(records, older_version, replaced, write, catch_up).await.map_err(write_error)
     }
 
-    fn current_value(&self, records: &EventualRecords, write: &Write) -> Result<Option<Bytes>, ServerError> {
-        let vtable = record_vtable(&self.parts.catalog, write.record())?;
+    /// Returns the current value of the record, if a get would return it with this hash.
+    fn value_behind(
+        &self,
+        records: &EventualRecords,
+        write: &Write,
+        seen: ValueHash,
+        older_version: Option<u8>,
+    ) -> Result<Option<Bytes>, ServerError> {
+        let record = write.record();
+        let vtable = record_vtable(&self.parts.catalog, record)?;
         let key = self.write_rules.key(write).ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
-        Ok(records.view().record(write.record(), vtable, &key)?.map(|(_, value)| value))
+        let view = records.view();
+        let Some((_, stored)) = view.record(record, vtable, &key)? else { return Ok(None) };
+        if hash(&stored) == seen {
+            return Ok(Some(stored));
+        }
+
+        let written = as_written(&view, record, vtable, &key, stored)?;
+        let is_current = match older_version {
+            Some(version) => self.older_clients.borrow().is_converted_from(seen, vtable, &written, version),
+            None => hash(&written) == seen,
+        };
+        Ok(is_current.then_some(written))
     }
 }
 

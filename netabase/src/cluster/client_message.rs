@@ -193,6 +193,9 @@ pub(crate) enum Read {
     LastNumber { record: RecordId },
     /// The newest version of a record type in the member's program: `u8`. From protocol level 3 on.
     Version { record: RecordId },
+    /// Like `Get`, but eventually consistent records keep the version in which they were written, and so their retired fields.
+    /// From protocol level 3 on.
+    GetAsWritten { record: RecordId, keys: Vec<Bytes> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -203,6 +206,9 @@ pub(crate) enum Step {
     Page { plan: Plan },
     /// Ends the transaction and returns everything that it read: `StepResult<Bytes>`, an encoded transaction.
     Conclude,
+    /// Makes each write to this record type a conflict. Later pages of it then have no limit: `StepResult<()>`. From protocol
+    /// level 3 on.
+    DependOnType { record: RecordId },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -119,7 +119,7 @@ fn request(bytes: &[u8]) {
                 let _ = crate::storage::groups(&view, (&plan, vtable), &form, |group| view.count(group, vtable));
             }
         }
-        Request::Read { read: Read::Get { record, keys }, .. } => {
+        Request::Read { read: Read::Get { record, keys } | Read::GetAsWritten { record, keys }, .. } => {
             let Some(vtable) = catalog().record(record) else { return };
             keys.iter().for_each(|key| drop(view.record(record, vtable, key).expect("reads cannot fail")));
         }
@@ -137,6 +137,9 @@ fn request(bytes: &[u8]) {
                 Step::Get { record, key } => {
                     let Some(vtable) = catalog().record(record) else { return };
                     drop(OpenTransaction::new(view).get(record, vtable, &key).expect("reads cannot fail"));
+                }
+                Step::DependOnType { record } => {
+                    OpenTransaction::new(view).depend_on_whole_type(record).expect("reads cannot fail");
                 }
                 Step::Conclude => {}
             }

@@ -288,17 +288,17 @@ impl JsonRecords {
 
     fn shown_version(&self, record: RecordId, newest: &'static RecordVtable) -> ShownVersion {
         // If the node has stopped, the read itself fails.
-        ShownVersion(newest.before.and_then(|_| newest.at(self.backend.active(record).ok()??)))
+        ShownVersion(newest.before.and_then(|_| newest.at(self.json_version(record, newest).ok()??)))
+    }
+
+    /// Returns the version of records in JSON. Reads and writes share it, so that a record keeps its meaning when it is written back.
+    fn json_version(&self, record: RecordId, newest: &RecordVtable) -> Result<Option<u8>> {
+        if newest.eventual { Ok(self.backend.version_of_copy(record, newest)) } else { self.backend.active(record) }
     }
 
     /// Returns the version in which records of this type are written.
     fn written_version<'s>(&self, record_type: RecordType<'s>) -> Result<&'s VersionDescriptor> {
-        // A record that was read must keep its meaning when it is written back. Merged fields rule out a `From`, so theirs does.
-        let active = if record_type.vtable.eventual && !record_type.newest()?.has_merged_fields() {
-            self.backend.version_of_copy(record_type.id, record_type.vtable)
-        } else {
-            self.backend.active(record_type.id)?
-        };
+        let active = self.json_version(record_type.id, record_type.vtable)?;
         let versions = &record_type.descriptor.versions;
         let written = active.and_then(|active| versions.iter().find(|known| known.version == active));
         let newest = versions.last().filter(|_| record_type.vtable.eventual);
@@ -335,6 +335,10 @@ impl ShownVersion {
 impl<'s> RecordType<'s> {
     fn to_json(self, value: &[u8]) -> Value {
         self.descriptor.to_json(&self.shown.convert(value))
+    }
+
+    fn shown_vtable(&self) -> &'static RecordVtable {
+        self.shown.0.unwrap_or(self.vtable)
     }
 
     fn newest(&self) -> Result<&'s VersionDescriptor> {

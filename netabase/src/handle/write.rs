@@ -8,7 +8,6 @@ use super::pipeline::put_all;
 use super::{Answer, Netabase, Receipt};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::original_of;
 use crate::read::StoredType;
 use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, apply_change, merge};
 
@@ -253,15 +252,6 @@ async fn run_write(
     origin.write_eventual(request, None, write).await?.map(Receipt::local).ok_or(Error::ConnectionLost)
 }
 
-/// Returns a record with its retired fields, if this handle has a copy. With merged fields, the original lacks those instead.
-fn original_value(origin: &Origin, record: StoredType, key: &[u8], shown: &Bytes) -> Result<Option<Bytes>> {
-    let vtable = record.vtable;
-    match origin.records(vtable).local().filter(|_| vtable.before.is_some() && vtable.merged.is_none()) {
-        Some(local) => original_of(&local.view_of(vtable)?, record.id, key, shown),
-        None => Ok(None),
-    }
-}
-
 /// Updates an eventually consistent record. Starts again if another write on the same node changed it in the meantime.
 async fn update_eventual<S: Schema, R: RecordOf<S>>(
     origin: &Origin,
@@ -271,12 +261,8 @@ async fn update_eventual<S: Schema, R: RecordOf<S>>(
     let (record_id, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
     loop {
         let Some(before) = origin.get(StoredType::of::<S, R>(), key.clone()).await? else { return Ok(None) };
-        let original = original_value(origin, StoredType::of::<S, R>(), &key, &before)?;
-        let (record, value) = merge::update(
-            original.as_ref().unwrap_or(&before),
-            |record| apply_change(record, change),
-            |record| encode::<S, R>(origin, record),
-        )?;
+        let (record, value) =
+            merge::update(&before, |record| apply_change(record, change), |record| encode::<S, R>(origin, record))?;
         if let Some(applied) =
             origin.write_eventual(None, Some(before), Write::Put { record: record_id, value }).await?
         {

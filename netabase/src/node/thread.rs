@@ -431,6 +431,7 @@ async fn run(
             Err(error) => return drop(ready.send(Err(error))),
         };
     if let Some(records) = &eventual_records {
+        super::upgrade::follow_rollout(records, replica, is_trial, limits.record_bytes());
         scrub_eventual(records, scrub_interval, Arc::clone(&damage.reports));
         for (record, _) in records.catalog().records().filter(|(_, vtable)| vtable.retired) {
             let retirement = Retirement {

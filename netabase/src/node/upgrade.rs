@@ -4,17 +4,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::thread::Node;
-use crate::client_server::for_old_program;
-use crate::command::{Action, PrepareCommand, PrepareStep, Write};
-use crate::consensus::member_id;
+use crate::command::{Action, PrepareCommand, PrepareStep};
+use crate::consensus::{Replica, member_id};
 use crate::error::{Error, Result};
-use crate::eventual::stuck_records;
+use crate::eventual::{EventualRecords, Rollout, stuck_records};
 use crate::machine::{awaits_unchecked, upgrade_plan};
 use crate::tasks::time;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A node announces its program shortly after its start has returned.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Makes the eventually consistent writes of a node follow the active versions.
+pub(super) fn follow_rollout(
+    records: &EventualRecords,
+    replica: &Arc<Replica>,
+    is_trial: bool,
+    record_bytes_max: usize,
+) {
+    let replica = Arc::downgrade(replica);
+    let catalog = records.catalog().clone();
+    records.follow_rollout(move |record| {
+        // Most writes need not wait for the lock of the machine.
+        catalog.record(record).filter(|vtable| is_trial || vtable.before.is_some())?;
+        let active = replica.upgrade()?.machine().versions().active(record);
+        Some(Rollout { active, refuses_later: is_trial, record_bytes_max })
+    });
+}
 
 impl Node {
     /// Checks the records against this program. With `finishes`, also ends the trial. Fails if a node runs an older program.
@@ -50,11 +66,6 @@ impl Node {
         Ok(())
     }
 
-    pub(crate) fn for_old_program(&self, write: Write) -> Result<Write> {
-        for_old_program(&self.catalog, &*self.replica()?, self.is_trial, self.record_bytes_max, write)
-            .map_err(|refusal| refusal.into_error(&self.catalog))
-    }
-
     fn check_all_programs_are_new(&self) -> Result<()> {
         let replica = self.replica()?;
         let roster = replica.roster();
@@ -77,15 +88,13 @@ impl Node {
         Ok(())
     }
 
-    /// Waits for a report that covers all earlier writes. With `finishes`, approves the upgrade, and waits for its switch and for each changed `ttl`.
+    /// Waits for a report that covers all earlier writes. With `finishes`, approves the upgrade, and waits for its switch.
     pub(super) async fn wait_for_upgrade(&self, finishes: bool) -> Result<()> {
         // A report from before the call may be that of another program.
         let since = self.replica()?.applied() + 1;
         loop {
             let versions = self.replica()?.versions();
-            let awaits_ttl =
-                finishes && self.catalog.records().any(|(record, vtable)| versions.is_changing_ttl(record, vtable));
-            if !awaits_ttl && upgrade_plan(&self.catalog, &*self.replica()?.roster(), &versions).is_empty() {
+            if upgrade_plan(&self.catalog, &*self.replica()?.roster(), &versions).is_empty() {
                 return Ok(());
             }
 

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::typed::decode_values;
 use crate::error::{Error, Result};
 use crate::schema::{
-    After, IndexId, Key, Plan, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema, Selector, codec,
+    After, IndexId, Key, KeyChange, Plan, Query, QueryInternal as _, Record, RecordId, RecordOf, RecordVtable, Schema,
+    Selector, codec,
 };
 
 /// The size of a page if the query has no limit.
@@ -38,27 +39,66 @@ pub struct PageToken(String);
 /// The record type, the index and the direction: a position has a meaning only in this order.
 type Order = (RecordId, Option<IndexId>, bool);
 
-fn order(plan: &Plan) -> Order {
-    (plan.record, plan.index, plan.reverse)
+/// The content of a token.
+struct Position {
+    order: Order,
+    after: After,
+    /// See [`IndexOrigin::keys_since`]. The byte is left out if it is 0.
+    keys_since: u8,
+}
+
+/// Identifies the index of a plan in the programs of all versions, which may run behind one load balancer.
+#[derive(Default)]
+struct IndexOrigin {
+    /// The index under its earliest name.
+    index: Option<IndexId>,
+    /// The last version that may have changed its keys, or 0.
+    keys_since: u8,
+}
+
+impl IndexOrigin {
+    fn of(plan: &Plan, vtable: &RecordVtable) -> IndexOrigin {
+        let Some(index) = plan.index else { return IndexOrigin::default() };
+        let mut origin = IndexOrigin { index: Some(index), keys_since: 0 };
+        for earlier in vtable.versions().skip(1) {
+            let Some(counterpart) = vtable.counterpart(index, earlier.version) else { break };
+            origin.index = Some(counterpart.id());
+            if counterpart.change != KeyChange::None {
+                origin.keys_since = origin.keys_since.max(earlier.version + 1);
+            }
+        }
+        origin
+    }
 }
 
 impl PageToken {
-    /// Returns the token for the position after which the plan starts.
-    pub(crate) fn of(plan: &Plan) -> Option<PageToken> {
-        let bytes = codec::encode(&(order(plan), plan.after.as_ref()?)).expect("plain data always encodes");
+    /// Returns the token for the position after which the plan starts. `vtable` has the version of the plan.
+    pub(crate) fn of(plan: &Plan, vtable: &RecordVtable) -> Option<PageToken> {
+        let origin = IndexOrigin::of(plan, vtable);
+        let order: Order = (plan.record, origin.index, plan.reverse);
+        let mut bytes = codec::encode(&(order, plan.after.as_ref()?)).expect("plain data always encodes");
+        bytes.extend((origin.keys_since > 0).then_some(origin.keys_since));
         Some(PageToken(BASE64URL_NOPAD.encode(&bytes)))
     }
 
-    fn decode(&self) -> Result<(Order, After)> {
+    fn decode(&self) -> Result<Position> {
         let bytes = BASE64URL_NOPAD.decode(self.0.as_bytes()).unwrap_or_default();
-        codec::decode(&bytes).map_err(|_| invalid("the token is damaged: pass it unchanged, or start without one"))
+        let decoded = codec::decode(&bytes).map(|(order, after)| (order, after, 0)).or_else(|_| codec::decode(&bytes));
+        let (order, after, keys_since) =
+            decoded.map_err(|_| invalid("the token is damaged: pass it unchanged, or start without one"))?;
+        Ok(Position { order, after, keys_since })
     }
 
-    fn position_in(&self, plan: &Plan) -> Result<After> {
-        match self.decode()? {
-            (ours, after) if ours == order(plan) => Ok(after),
-            _ => Err(invalid("the token belongs to a query with another order: start without a token")),
+    fn position_in(&self, plan: &Plan, vtable: &RecordVtable) -> Result<After> {
+        let Position { order, after, keys_since } = self.decode()?;
+        let origin = IndexOrigin::of(plan, vtable);
+        // The releases up to 0.1.2 write the present name of the index.
+        if ![origin.index, plan.index].iter().any(|index| order == (plan.record, *index, plan.reverse)) {
+            return Err(invalid("the token belongs to a query with another order: start without a token"));
         }
+
+        // The index key of another version may mean something else here, so the page starts after the record itself.
+        Ok(if keys_since == origin.keys_since { after } else { After::Key(after.key().to_vec()) })
     }
 }
 
@@ -90,9 +130,9 @@ pub(crate) struct PagePlan {
 }
 
 impl PagePlan {
-    pub(crate) fn new(mut plan: Plan, token: Option<&PageToken>) -> Result<Self> {
+    pub(crate) fn new(mut plan: Plan, vtable: &RecordVtable, token: Option<&PageToken>) -> Result<Self> {
         if let Some(token) = token {
-            plan.after = Some(token.position_in(&plan)?);
+            plan.after = Some(token.position_in(&plan, vtable)?);
         }
 
         let size = plan.limit.unwrap_or(PAGE_RECORDS).max(1);
@@ -101,7 +141,7 @@ impl PagePlan {
     }
 
     pub(crate) fn of_query<S: Schema, R: RecordOf<S>>(query: Query<R>, token: Option<&PageToken>) -> Result<Self> {
-        let mut page = PagePlan::new(query.plan::<S>(), token)?;
+        let mut page = PagePlan::new(query.plan::<S>(), &R::__VTABLE, token)?;
         // A query that starts after a record outside of its index keeps the limit 0.
         page.plan.limit = query.limit(page.size.saturating_add(1)).plan::<S>().limit;
         Ok(page)
@@ -122,6 +162,6 @@ impl PagePlan {
             Some(index_key) => After::Row { index_key, key },
             None => After::Key(key),
         });
-        Ok(Page { records, next: PageToken::of(&self.plan) })
+        Ok(Page { records, next: PageToken::of(&self.plan, &R::__VTABLE) })
     }
 }

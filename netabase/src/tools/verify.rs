@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::finding::short_id;
 use super::survey::Survey;
 use super::{Fault, Finding, Inspector, doctor};
-use crate::cluster::tool_message::AdminRequest;
-use crate::error::Result;
+use crate::cluster::tool_message::{AdminRequest, StuckRecords};
+use crate::error::{Error, Result};
 use crate::handle::JsonQuery;
 use crate::tasks;
 
@@ -69,8 +69,7 @@ impl Inspector {
     /// Dropping the future stops the check.
     ///
     /// # Errors
-    /// [`Error::DataDirectory`](crate::Error::DataDirectory) with the damaged file and the remedy, and
-    /// [`Error::InvalidCall`](crate::Error::InvalidCall) for an unknown record type.
+    /// [`Error::DataDirectory`] with the damaged file and the remedy, and [`Error::InvalidCall`] for an unknown record type.
     pub async fn check_directory(&self, record_types: &[impl AsRef<str>]) -> Result<()> {
         let Some(node) = self.stopped() else { return Ok(()) };
         let mut stores = BTreeSet::new();
@@ -83,6 +82,35 @@ impl Inspector {
             stores.into_iter().try_for_each(|is_eventual| node.check_rows(is_eventual, &is_awaited))
         })
         .await?
+    }
+
+    /// Fails if queries of these record types leave out eventually consistent records, because the program of the node cannot
+    /// convert them. A backup still has them.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records.
+    ///
+    /// # Errors
+    /// [`Error::ConversionStuck`] names the first such record, and [`Error::InvalidCall`] an unknown record type.
+    pub async fn check_all_are_shown(&self, record_types: &[impl AsRef<str>]) -> Result<()> {
+        let mut eventual = BTreeSet::new();
+        for name in record_types.iter().map(AsRef::as_ref) {
+            eventual.extend(self.records.describe(name)?.eventual.then_some(name));
+        }
+        if eventual.is_empty() {
+            return Ok(());
+        }
+
+        let stuck = match self.stopped() {
+            Some(node) => node.stuck()?,
+            None => self.client()?.stuck_at_member().await?,
+        };
+        match stuck.into_iter().find(|stuck| eventual.contains(&*stuck.name)) {
+            Some(StuckRecords { name, records, reason }) => {
+                Err(Error::ConversionStuck { record: name, records, reason })
+            }
+            None => Ok(()),
+        }
     }
 
     async fn check_stores(&self) -> Result<(usize, Vec<Finding>)> {

@@ -1,15 +1,19 @@
 //! At every moment of an upgrade, each read is right by the schema of the program that asks.
 
 mod cases;
+mod expiry;
+mod old_apps;
+mod old_clients;
+mod pages;
 mod rollout;
 mod transactions;
 mod trial;
 
 use std::time::Duration;
 
-use netabase::Schema;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
+use netabase::{Schema, Tuning};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
@@ -69,6 +73,10 @@ struct Renamed {
 
 fn event(id: u64) -> Old {
     Old { id, at: 1 + id * 7 % 9, room: id % 4, tags: vec![id % 3, id % 7] }
+}
+
+async fn single_node<S: Schema>() -> netabase::Result<Cluster<S>> {
+    Cluster::start(1).tuning(Tuning::default().upgrade_trial(true)).await
 }
 
 async fn upgrade<S: Schema, T: Schema>(cluster: &mut Cluster<S>, host: usize) -> netabase::Result<Netabase<T>> {

@@ -99,3 +99,39 @@ async fn records_have_their_new_form_before_they_are_converted() -> Result {
     }
     Ok(db.shutdown().await?)
 }
+
+/// Regression: the export left the record out, and ended like a complete one.
+#[tokio::test]
+async fn an_export_names_an_eventual_record_that_cannot_be_converted() -> Result {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(consistency = "eventual")]
+    struct Price {
+        #[netabase(key)]
+        id: u64,
+        euros: u8,
+    }
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "price", consistency = "eventual", version = 2, from = Price)]
+    struct InCents {
+        #[netabase(key)]
+        id: u64,
+        cents: u8,
+    }
+    impl From<Price> for InCents {
+        fn from(Price { id, euros }: Price) -> Self {
+            InCents { id, cents: euros.checked_mul(100).expect("a bug in the conversion") }
+        }
+    }
+
+    let dir = tempfile::tempdir()?;
+    let old = start::<Price>(dir.path()).await?;
+    old.put_record(Price { id: 7, euros: 3 }).await?;
+    old.shutdown().await?;
+
+    let db = start::<InCents>(dir.path()).await?;
+    let cli = Cli::of(&db, Role::Admin).await?;
+    cli.fails("export", 1, "the record 7 cannot be converted").await?;
+    db.remove_record::<InCents>(7).await?;
+    cli.text("export").await?;
+    Ok(db.shutdown().await?)
+}

@@ -151,7 +151,8 @@ impl Chores {
         let machine = context.replica.machine();
         let may = |record: RecordId, due: DueUpgrade| {
             let (pauses, pause) = match due {
-                DueUpgrade::Rows if machine.is_changing_ttl(record) => return true,
+                // Only the conversion reports these records.
+                DueUpgrade::Rows if machine.has_unchecked(record) => return true,
                 DueUpgrade::Stuck => (&mut self.retry_after, STUCK_PAUSE),
                 DueUpgrade::Activate | DueUpgrade::Rows => (&mut self.convert_after, ACTIVATED_PAUSE),
             };

@@ -15,7 +15,7 @@ use crate::handle::watch::{Feed, Source, StartWatch};
 use crate::network::ClusterId;
 use crate::read::StoredType;
 use crate::schema::{After, KeyForm, Plan, RecordVtable};
-use crate::storage::{Change, ChangePosition, Group, PageKeys, Pages, RowsExt, View, groups};
+use crate::storage::{Change, ChangePosition, Group, PageKeys, Pages, RowsExt, View, as_written, groups};
 use crate::timing::Timer;
 
 /// The stores of a node, or the copy of a client.
@@ -52,6 +52,9 @@ fn read<T>(records: &impl LocalRecords, vtable: &RecordVtable, read: impl FnOnce
 
 fn value_in(view: &View, record: StoredType, key: &[u8]) -> Result<Option<Bytes>> {
     match view.record(record.id, record.vtable, key)? {
+        Some((_round, value)) if record.vtable.has_retired_fields => {
+            as_written(view, record.id, record.vtable, key, value).map(Some)
+        }
         Some((_round, value)) => Ok(Some(value)),
         None => check_not_stuck(view, record.id, record.vtable, key).map(|()| None),
     }

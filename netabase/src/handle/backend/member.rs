@@ -4,17 +4,16 @@ mod snapshot;
 
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use self::snapshot::LocalSnapshot;
 use super::cluster::InCluster;
 use super::local::LocalRecords;
-use super::{Backend, RecordSource, Running, refused_on_client, write_to_copy};
+use super::{Backend, RecordSource, Running, refused_on_client};
 use crate::client::PredictedRefusals;
 use crate::client_server::Access;
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
-use crate::command::{Applied, RequestId, Write};
+use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::ExchangedRecords;
@@ -101,15 +100,6 @@ impl Running for MemberBackend {
             option: "schema",
             reason: "it has no record with `consistency = \"eventual\"`".into(),
         })
-    }
-
-    fn write_eventual(
-        &self,
-        request: Option<RequestId>,
-        replaced: Option<Bytes>,
-        write: Write,
-    ) -> BoxFuture<'_, Result<Option<Applied>>> {
-        Box::pin(async move { write_to_copy(self, request, replaced, self.node.for_old_program(write)?).await })
     }
 
     fn status(&self) -> BoxFuture<'_, Result<Status>> {

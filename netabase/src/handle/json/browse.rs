@@ -172,7 +172,7 @@ impl JsonRecords {
         token: Option<&PageToken>,
     ) -> Result<Plan> {
         let plan = query.plan(record_type, self.read_version(record_type)?)?;
-        Ok(PagePlan::new(plan, token)?.plan)
+        Ok(PagePlan::new(plan, record_type.shown_vtable(), token)?.plan)
     }
 
     /// Returns the number of records that a query selects, as [`Netabase::count`] does.
@@ -279,6 +279,9 @@ impl RecordType<'_> {
             let version = value.first().copied().unwrap_or(0);
             Ok(JsonEntry { key: self.key_to_json(key)?, version, record: self.descriptor.to_json(value) })
         });
-        Ok(Page { records: records.collect::<Result<_>>()?, next: PageToken::of(&Plan { after, ..plan }) })
+        Ok(Page {
+            records: records.collect::<Result<_>>()?,
+            next: PageToken::of(&Plan { after, ..plan }, self.shown_vtable()),
+        })
     }
 }

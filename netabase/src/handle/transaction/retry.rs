@@ -16,7 +16,7 @@ use super::renewable::RenewableReads;
 use super::run::{Run, VIEW_LIFETIME, check_size};
 use crate::client::nesting::{is_nested, with_nesting};
 use crate::client::{PredictedRefusals, RunResult};
-use crate::command::{Action, Applied, RecordKey, RequestId, Transaction};
+use crate::command::{Action, Applied, Read, RecordKey, RequestId, Transaction};
 use crate::error::{Error, Result};
 use crate::handle::{Origin, Receipt};
 use crate::sync::lock;
@@ -48,7 +48,7 @@ pub(in crate::handle) struct TransactOptions<'o> {
     pub(in crate::handle) updated: Option<&'o RecordKey>,
     /// Whether the call has already waited for a read index.
     pub(in crate::handle) is_confirmed: bool,
-    /// Replaces [`RUNS_MAX`].
+    /// Replaces [`RUNS_MAX`], for a caller that has another way to its result.
     pub(in crate::handle) runs_max: Option<u32>,
 }
 
@@ -66,6 +66,7 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
     let mut pause = PAUSE;
     let predicted_refusals: Arc<Mutex<PredictedRefusals>> = Arc::default();
     let mut conflicts = 0;
+    let mut hold_rounds = HOLD_ROUNDS;
     let mut slow_runs = 0;
     let mut generated_keys = GeneratedKeys::default();
 
@@ -93,6 +94,8 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
         if slow_runs == SLOW_RUNS_MAX {
             return Err(Error::TransactionTooSlow { limit: VIEW_LIFETIME });
         }
+        // Such a run conflicts with every write to a record type. That must delay the call, but not fail it.
+        let mut is_caused_by_upgrade = false;
         if !again {
             // A call with a request id is sent even if it writes nothing, because its return value must be stored.
             let commits = result.is_ok() && (request.is_some() || !transaction.writes.is_empty());
@@ -110,7 +113,9 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
             }
 
             transaction.name = request.map(|request| request.returning(run.stored_result()));
-            transaction.set_hold_rounds(HOLD_ROUNDS.saturating_mul(2_u8.saturating_pow(conflicts)));
+            transaction.set_hold_rounds(hold_rounds);
+            hold_rounds = hold_rounds.saturating_mul(2);
+            is_caused_by_upgrade = transaction.reads.iter().any(|read| matches!(read, Read::WholeType { .. }));
             check_size(origin, transaction.bytes())?;
             if contended.is_none() {
                 contended = transaction.only_read();
@@ -141,7 +146,7 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
             time::sleep(EXPIRY_REMOVAL_PAUSE).await;
             continue;
         }
-        conflicts += 1;
+        conflicts += u32::from(!is_caused_by_upgrade || runs_max.is_some());
         time::sleep(pause.mul_f64(crate::entropy::fraction())).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }

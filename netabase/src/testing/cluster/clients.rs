@@ -102,7 +102,7 @@ impl<S: Schema> Cluster<S> {
         self.connect_as(Identity::generate(), role, token, None).await
     }
 
-    pub(super) async fn connect_as(
+    async fn connect_as(
         &self,
         identity: Identity,
         role: Role,
@@ -112,7 +112,7 @@ impl<S: Schema> Cluster<S> {
         self.connect_with(self.catalog.clone(), identity, role, token, files).await.map(Netabase::of)
     }
 
-    async fn connect_with(
+    pub(super) async fn connect_with(
         &self,
         catalog: Catalog,
         identity: Identity,

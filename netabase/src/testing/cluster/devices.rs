@@ -10,7 +10,7 @@ use crate::cluster::Role;
 use crate::error::Result;
 use crate::handle::Netabase;
 use crate::network::Identity;
-use crate::schema::Schema;
+use crate::schema::{Catalog, Schema};
 use crate::simulated::Host;
 use crate::testing::PassingMessage;
 use crate::testing::Unsynced;
@@ -60,8 +60,15 @@ impl<S: Schema> Cluster<S> {
     /// # Errors
     /// As [`Connect::data_dir`](crate::Connect::data_dir).
     pub async fn start_device(&self, device: &Device, token: &str) -> Result<Netabase<S>> {
-        let files = CopyFiles::on_disk(Arc::new(device.disks.mount()), device.identity.clone())?.with_scopes(true)?;
-        device.machine.clone().run(self.connect_as(device.identity.clone(), Role::Client, token, Some(files))).await
+        self.start_on(device, self.catalog.clone(), token, true).await
+    }
+
+    /// Like [`start_device`](Self::start_device), for an app with the schema `T`.
+    ///
+    /// # Errors
+    /// As [`Connect::data_dir`](crate::Connect::data_dir).
+    pub async fn start_device_with<T: Schema>(&self, device: &Device, token: &str) -> Result<Netabase<T>> {
+        self.start_on(device, Catalog::of::<T>()?, token, true).await
     }
 
     /// Like [`client_with_copy`](Self::client_with_copy), on the simulated disk of a device.
@@ -70,8 +77,29 @@ impl<S: Schema> Cluster<S> {
     /// As [`Connect::data_dir`](crate::Connect::data_dir).
     #[doc(hidden)]
     pub async fn start_copy(&self, device: &Device) -> Result<Netabase<S>> {
-        let files = CopyFiles::on_disk(Arc::new(device.disks.mount()), device.identity.clone())?;
-        device.machine.clone().run(self.connect_as(device.identity.clone(), Role::Client, "", Some(files))).await
+        self.start_on(device, self.catalog.clone(), "", false).await
+    }
+
+    /// Like [`start_copy`](Self::start_copy), for a program with the schema `T`.
+    ///
+    /// # Errors
+    /// As [`Connect::data_dir`](crate::Connect::data_dir).
+    #[doc(hidden)]
+    pub async fn start_copy_with<T: Schema>(&self, device: &Device) -> Result<Netabase<T>> {
+        self.start_on(device, Catalog::of::<T>()?, "", false).await
+    }
+
+    async fn start_on<T: Schema>(
+        &self,
+        device: &Device,
+        catalog: Catalog,
+        token: &str,
+        is_scoped: bool,
+    ) -> Result<Netabase<T>> {
+        let files =
+            CopyFiles::on_disk(Arc::new(device.disks.mount()), device.identity.clone())?.with_scopes(is_scoped)?;
+        let connect = self.connect_with(catalog, device.identity.clone(), Role::Client, token, Some(files));
+        device.machine.clone().run(connect).await.map(Netabase::of)
     }
 
     /// Drops all messages between a device and the nodes, until [`heal`](Self::heal).

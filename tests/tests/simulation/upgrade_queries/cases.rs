@@ -123,8 +123,8 @@ fn a_transaction_conflicts_with_an_old_record_that_enters_its_range() {
         assert_eq!(runs_with(Converted::by_at(5_000), stored.clone()).await?, 2);
         assert_eq!(runs_with(Converted::by_room(1), stored.clone()).await?, 2);
         assert_eq!(runs_with(Renamed::by_hall(1), stored.clone()).await?, 2);
-        // An index with the same keys causes no more conflicts than usual.
-        assert_eq!(runs_with(Converted::by_room(2), stored.clone()).await?, 1);
+        // Across a `From`, any write could have other keys. A new name causes no more conflicts than usual.
+        assert_eq!(runs_with(Converted::by_room(2), stored.clone()).await?, 2);
         assert_eq!(runs_with(Renamed::by_hall(2), stored).await?, 1);
         Ok::<_, Error>(())
     });

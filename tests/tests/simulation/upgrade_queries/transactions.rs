@@ -100,3 +100,54 @@ fn the_first_records_with_other_keys_conflict() {
         cluster.shutdown().await
     });
 }
+
+/// Regression: while all stored keys were equal in both versions, a transaction missed a concurrent put of the first other one.
+#[test]
+fn a_concurrent_put_of_the_first_other_key_conflicts() {
+    Simulation::seeds(1).run(async |_| {
+        for is_client in [false, true] {
+            let mut cluster = Cluster::<Old>::start(3).await?;
+            let old = cluster.node(1);
+            old.put_record(Old { at: 0, ..event(0) }).await?;
+            cluster.converged().await?;
+            let db = if is_client { cluster.client_with().await? } else { upgrade(&mut cluster, 0).await? };
+
+            let runs = AtomicU64::new(0);
+            let booking = db.transaction(async |tx| {
+                let is_free = tx.count(Converted::by_at(50_000)).await? == 0;
+                if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+                    old.put_record(Old { at: 50, ..event(1) }).await?;
+                }
+                tx.put_record(Converted { at: 0, ..event(2).into() })?;
+                Ok(is_free)
+            });
+            assert!(!booking.await?.1, "on a client: {is_client}");
+            db.shutdown().await?;
+            cluster.shutdown().await?;
+        }
+        Result::<()>::Ok(())
+    });
+}
+
+/// Regression: the client read all records through its transaction, which failed above 10,000.
+#[test]
+fn a_new_client_has_no_limit_at_an_old_node() {
+    Simulation::of_seed(1).run(async |_| {
+        let cluster = Cluster::<Old>::start(1).await?;
+        cluster.node(0).put_records((0..10_001).map(event)).await?;
+        let client = cluster.client_with().await?;
+        assert!(book(&client, 50_000, 50_000).await?);
+        client.shutdown().await?;
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn many_callers_wait_for_their_turns_instead_of_failing() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db) = one_upgraded::<Converted>(9).await?;
+        let booked = try_join_all((100..200).map(|id| book(&db, id, id * 1_000))).await?;
+        assert_eq!(booked, [true; 100]);
+        cluster.shutdown().await
+    });
+}

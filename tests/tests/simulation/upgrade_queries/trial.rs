@@ -1,18 +1,12 @@
 //! The answers before and after the end of a trial.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation};
-use netabase::{Error, JsonQuery, Result, Schema, Tuning};
+use netabase::{Error, JsonQuery};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Converted, Old, event, soon, upgrade};
-
-async fn single_node<S: Schema>() -> Result<Cluster<S>> {
-    Cluster::start(1).tuning(Tuning::default().upgrade_trial(true)).await
-}
+use super::{Converted, Old, event, single_node, soon, upgrade};
 
 /// Regression: a live query kept its result in seconds. Other reads selected by milliseconds, but returned seconds.
 #[test]
@@ -46,64 +40,6 @@ fn json_follows_the_switch() {
 }
 
 #[test]
-fn a_new_ttl_holds_when_the_trial_has_finished() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "event", version = 2, from = Old, ttl = "until")]
-    struct Expiring {
-        #[netabase(key)]
-        id: u64,
-        until: SystemTime,
-    }
-    impl From<Old> for Expiring {
-        fn from(Old { id, .. }: Old) -> Self {
-            Expiring { id, until: UNIX_EPOCH }
-        }
-    }
-
-    Simulation::seeds(1).run(async |_| {
-        let mut cluster = single_node::<Old>().await?;
-        cluster.node(0).put_record(event(0)).await?;
-        let db = upgrade::<_, Expiring>(&mut cluster, 0).await?;
-        db.check_upgrade().await?;
-        assert_eq!(db.count(Expiring::all()).await?, 1, "the old program can return without a loss");
-        db.finish_upgrade().await?;
-        assert_eq!(db.count(Expiring::all()).await?, 0);
-        cluster.shutdown().await
-    });
-}
-
-/// Regression: a single node removed a record by its old `ttl`, seconds after its start had returned.
-#[test]
-fn a_removed_ttl_has_ended_when_the_start_returns() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(ttl = "until")]
-    struct Login {
-        #[netabase(key)]
-        id: u64,
-        until: Option<SystemTime>,
-    }
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "login", version = 2, from = Login)]
-    struct Lasting {
-        #[netabase(key)]
-        id: u64,
-    }
-    impl From<Login> for Lasting {
-        fn from(Login { id, .. }: Login) -> Self {
-            Lasting { id }
-        }
-    }
-
-    Simulation::seeds(1).run(async |_| {
-        let mut cluster = Cluster::<Login>::start(1).await?;
-        cluster.node(0).put_record(Login { id: 1, until: None }).await?;
-        let db = soon(upgrade::<_, Lasting>(&mut cluster, 0)).await.expect("the conversion begins at once")?;
-        assert_eq!(db.status().await?.records[0].oldest, Some(2));
-        cluster.shutdown().await
-    });
-}
-
-#[test]
 fn the_check_names_a_record_that_the_switch_has_left_behind() {
     #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
     #[netabase(name = "event", version = 2, from = Old)]
@@ -121,7 +57,10 @@ fn the_check_names_a_record_that_the_switch_has_left_behind() {
         let mut cluster = Cluster::<Old>::start(1).await?;
         cluster.node(0).put_record(event(3)).await?;
         let db = upgrade::<_, Moved>(&mut cluster, 0).await?;
-        let results = (db.check_upgrade().await, db.get_record::<Moved>(3).await);
+        let results = (
+            soon(db.check_upgrade()).await.expect("the conversion does not pause first"),
+            db.get_record::<Moved>(3).await,
+        );
         assert!(matches!(results, (Err(Error::ConversionStuck { .. }), Err(Error::Codec { .. }))), "{results:?}");
         db.remove_record::<Moved>(3).await?;
         db.check_upgrade().await?;

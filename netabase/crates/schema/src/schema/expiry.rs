@@ -122,14 +122,17 @@ impl RecordVtable {
         self.versions().any(|vtable| vtable.indexes.iter().any(IndexVtable::is_expiry))
     }
 
-    /// Whether a stored record has expired at `now_ms`, by the rules of the version in which it is stored. A value that
-    /// cannot be decoded has not expired: its readers get an error.
+    /// Returns when a stored record expires, by the rules of the version in which it is stored. A value that cannot be
+    /// decoded never does: its readers get an error.
+    pub fn expires_at_ms(&self, value: &[u8]) -> Option<u64> {
+        let (stored, rows) = self.stored_rows(value).ok()?;
+        let position = stored.indexes.iter().position(IndexVtable::is_expiry)?;
+        expiry_of_key(rows.index_keys.get(position)?.first()?)
+    }
+
+    /// Whether that time has come at `now_ms`.
     pub fn has_expired(&self, value: &[u8], now_ms: u64) -> bool {
-        let expires_at_ms = self.stored_rows(value).ok().and_then(|(stored, rows)| {
-            let position = stored.indexes.iter().position(IndexVtable::is_expiry)?;
-            expiry_of_key(rows.index_keys.get(position)?.first()?)
-        });
-        expires_at_ms.is_some_and(|expires_at_ms| expires_at_ms <= now_ms)
+        self.expires_at_ms(value).is_some_and(|expires_at_ms| expires_at_ms <= now_ms)
     }
 }
 

@@ -12,6 +12,8 @@ pub struct RecordId(pub u32);
 impl RecordId {
     /// Stands for the protocol level wherever record types have versions (`machine::level`).
     pub const LEVEL: RecordId = RecordId(u32::from_be_bytes(*b"levl"));
+    /// Stands for a trial among the versions that a member reports to a client.
+    pub const TRIAL: RecordId = RecordId(u32::from_be_bytes(*b"tria"));
     /// The type of the rows that say to which scope a writer belongs (`eventual::scopes`).
     pub const SCOPES: RecordId = RecordId(u32::from_be_bytes(*b"scop"));
 

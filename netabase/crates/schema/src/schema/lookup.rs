@@ -40,6 +40,11 @@ impl Lookup {
         Lookup { id, version: vtable.version, slot: Slot::of(vtable, id), as_stored_from: None }
     }
 
+    /// Whether its version has the index.
+    pub fn exists(&self) -> bool {
+        self.slot.is_some()
+    }
+
     /// Finds what a plan names. If its version lacks it, or has another `layout`, takes the newest one that
     /// fits: a filter needs no new version, so two programs may differ in the filters of the same one.
     pub(super) fn find(
@@ -100,7 +105,13 @@ impl<'v> LazyKeys<'v> {
             return self.stored(stored, slot);
         }
 
-        self.last_converted = converted(asked, slot, self.value)?;
+        self.last_converted = if newest.eventual && stored.version > asked.version {
+            // The program of that version does not see a record without a form in it.
+            let earlier = newest.in_version(self.value, asked.version);
+            earlier.map_or(Ok(IndexKeys::new()), |earlier| converted(asked, slot, &earlier))?
+        } else {
+            converted(asked, slot, self.value)?
+        };
         Ok(&mut self.last_converted)
     }
 

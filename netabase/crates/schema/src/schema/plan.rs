@@ -23,7 +23,8 @@ pub struct Plan {
     /// Only the records that meet all of these count. From protocol level 2 on.
     pub conditions: Vec<Condition>,
     /// The version of the record type whose indexes and filters the plan names. `None` if it names none, or those of the version
-    /// in which records are written, as a query in JSON does. From protocol level 3 on.
+    /// in which records are written, as a query in JSON does. With a version, an eventually consistent record keeps its
+    /// retired fields. From protocol level 3 on.
     pub version: Option<u8>,
 }
 

@@ -129,7 +129,8 @@ impl<R: Record> Query<R> {
         // No row comes after a record that is not in the index.
         let limit = if self.start.is_some() && after.is_none() { Some(0) } else { self.limit };
         let plan = self.search.clone().into_plan(record, form);
-        let version = (plan.index.is_some() || !plan.conditions.is_empty()).then_some(R::__VTABLE.version);
+        let needs_version = plan.index.is_some() || !plan.conditions.is_empty() || R::__VTABLE.has_retired_fields;
+        let version = needs_version.then_some(R::__VTABLE.version);
         Plan { limit, reverse: self.reverse, after, version, ..plan }
     }
 }

@@ -78,6 +78,16 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
         if version < Self::__VTABLE.version { Ok(None) } else { self.__encode().map(Some) }
     }
 
+    /// Returns the stored value in the previous version, without what that one lacks. Only for eventually consistent records.
+    #[doc(hidden)]
+    fn __step_back(self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Whether this version of an eventually consistent record has a field that it no longer stores.
+    #[doc(hidden)]
+    const __HAS_RETIRED_FIELDS: bool = false;
+
     /// Decodes a stored value of this version, or of an earlier version that this one can read.
     #[doc(hidden)]
     fn __decode(bytes: &[u8]) -> Result<Self, Error>;
@@ -148,6 +158,10 @@ pub struct RecordVtable {
     pub convert: fn(value: &[u8]) -> Result<Vec<u8>, String>,
     /// Encodes a stored value in an earlier version. `None` if it cannot be written in that one.
     pub convert_back: fn(value: &[u8], version: u8) -> Option<Vec<u8>>,
+    /// Encodes a stored value of this version in the previous one, without what that one lacks. May panic.
+    pub step_back: fn(value: &[u8]) -> Option<Vec<u8>>,
+    /// Whether the type is eventually consistent, and its conversions drop retired fields.
+    pub has_retired_fields: bool,
     pub format: fn() -> Result<&'static ValueFormat, String>,
     /// Called once, when a schema is opened.
     pub describe: fn() -> Result<RecordDescriptor, String>,
@@ -185,6 +199,8 @@ impl RecordVtable {
             generated: false,
             convert: |_| Err(NO_TYPES.into()),
             convert_back: |_, _| None,
+            step_back: |_| None,
+            has_retired_fields: false,
             format: || Err(NO_TYPES.into()),
             describe: || Err(NO_TYPES.into()),
             before: None,
@@ -268,6 +284,8 @@ pub const fn vtable<R: Record>(
         converted_keys: converted_keys::<R>,
         convert,
         convert_back: if R::__WRITES_BEFORE { convert_back::<R> } else { |_, _| None },
+        step_back: if R::__WRITES_BEFORE { |value| R::__decode(value).ok()?.__step_back() } else { |_| None },
+        has_retired_fields: R::__HAS_RETIRED_FIELDS || matches!(before, Some(before) if before.has_retired_fields),
         format,
         describe,
         before,

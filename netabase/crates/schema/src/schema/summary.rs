@@ -102,6 +102,11 @@ impl Summary {
         })
     }
 
+    /// Returns the newest version of a record type.
+    pub fn newest(&self, name: &str) -> Option<u8> {
+        versions(self.0.get(name)?).max()
+    }
+
     /// Keeps the record types that `other` has, too.
     pub fn intersection(&self, other: &Summary) -> Summary {
         let common = self.0.iter().filter(|(name, _)| other.0.contains_key(*name));

@@ -19,7 +19,7 @@ use super::{Event, PAGE_BYTES};
 use crate::batch_size::batch_size;
 use crate::error::{Error, Result};
 use crate::schema::{After, Plan};
-use crate::storage::{Change, ChangePosition, Changes, Rows as _, RowsExt, View};
+use crate::storage::{Change, ChangePosition, Changes, Lifetimes, Rows as _, RowsExt, View};
 
 /// The maximum size of the restored records.
 const UNDONE_BYTES_MAX: usize = 8 << 20;
@@ -109,13 +109,16 @@ impl Current {
 
     /// Undoes the changes since the last page. Returns `false` if there are too many.
     fn undo(&mut self, view: &View) -> Result<bool> {
+        let lifetimes = Lifetimes::of(view, self.filter.record, &self.filter.selector.vtable)?;
         while self.undone_to.round <= view.applied() {
             let Changes::Page { changes, next } = view.changes(self.undone_to, PAGE_BYTES)? else { return Ok(false) };
             for (_, change) in changes.into_iter().filter(|(_, change)| change.record == self.filter.record) {
                 let Some((round, value)) = change.before.filter(|(round, _)| *round <= self.base) else { continue };
                 let Some(index_key) = self.filter.position(&change.key, &value) else { continue };
                 let at = (index_key, Bytes::copy_from_slice(&change.key));
-                if view.read_at_ms().is_some_and(|now_ms| self.filter.selector.vtable.has_expired(&value, now_ms)) {
+                if let Some(now_ms) = view.read_at_ms()
+                    && lifetimes.has_expired(view, &change.key, &value, now_ms)?
+                {
                     continue;
                 }
                 if self.last.as_ref().is_none_or(|last| at > *last) {

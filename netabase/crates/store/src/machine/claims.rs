@@ -15,7 +15,7 @@ use crate::command::Claim;
 use crate::schema::IndexId;
 use crate::schema::{RecordId, codec};
 use crate::storage::layout::{self, UpgradeRow};
-use crate::storage::{Constraint, RisingType, Rows, RowsExt, StoreError, UpgradePlan, WriteSet};
+use crate::storage::{Constraint, RisingType, Rows, RowsExt, UpgradePlan, WriteSet, decode_claims};
 
 /// Why a record cannot have a claim.
 pub(super) enum Clash {
@@ -68,8 +68,7 @@ pub(super) fn add(record: RecordId, key: &[u8], claims: &[Claim], changes: &mut 
 pub(super) fn remove(rows: &dyn Rows, record: RecordId, key: &[u8], changes: &mut WriteSet) -> Result<(), Error> {
     let row_key = UpgradeRow::Claims.key(record, key);
     let Some(list) = rows.get(&row_key)? else { return Ok(()) };
-    let damaged = |_| StoreError::Damaged("the claims of a record are invalid".to_owned()).into_error();
-    let claims: Vec<Claim> = codec::decode(&list).map_err(damaged)?;
+    let claims = decode_claims(&list)?;
 
     changes.replace(row_key, Some(&list), None);
     for (index, index_key) in &claims {

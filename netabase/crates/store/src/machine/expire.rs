@@ -4,7 +4,8 @@
 //! leader: records are due by a majority's clocks ─▶ Expire { now_ms } ─▶ apply: removes them, advances the clock
 //! ```
 //! Invariants:
-//! - No stored record has expired by the expiry clock, so the rest of `apply` need not check.
+//! - No stored record has expired by the expiry clock, so the rest of `apply` need not check. Only the switch to another `ttl`
+//!   leaves such records for the next steps.
 //! - The clock never goes back, and never passes a record that is still stored.
 //! - The clock never passes the latest expiry among the removed records. Otherwise one wrong time, years ahead, would
 //!   make all records written later expire at once.
@@ -15,15 +16,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
 use crate::command::{Outcome, Refusal, Write};
 use crate::level::Level;
-use crate::schema::RecordId;
-use crate::storage::{Draft, Rows, RowsExt, WriteSet, layout};
+use crate::storage::{Draft, DueRecord, Lifetimes, Rows, RowsExt, WriteSet, layout};
 
 /// How far the expiry clock may be ahead of the system clock before an error is logged.
 pub const CLOCK_AHEAD_MS: u64 = 3_600_000;
@@ -60,16 +58,17 @@ pub fn expire(
 ) -> Result<u64, Error> {
     let (clock_ms, backlog) = draft.clock_and_backlog()?;
     let mut types = Vec::new();
-    for record in write_rules.expiring_types() {
+    for (record, vtable) in write_rules.expiring_types() {
+        let lifetimes = Lifetimes::of(draft, record, vtable)?;
         // One more than may be removed: it is then the first that remains.
-        let due = draft.due(record, (clock_ms, None), now_ms, limits.rows + 1)?;
-        types.extend(due.first().map(|(first_ms, _)| *first_ms).map(|first_ms| (first_ms, record, due)));
+        let due = lifetimes.due(draft, None, now_ms, limits.rows + 1)?;
+        types.extend(due.first().map(|first| first.expires_at_ms).map(|first_ms| (first_ms, lifetimes, due)));
     }
     // Start with the type that has the earliest due record, so that each step removes that one.
-    types.sort_unstable_by_key(|(first_ms, record, _)| (*first_ms, *record));
+    types.sort_unstable_by_key(|(first_ms, lifetimes, _)| (*first_ms, lifetimes.record()));
     let mut sweep = Sweep { limits, removed: 0, reached_ms: clock_ms, first_left_ms: u64::MAX };
-    for (_, record, due) in types {
-        sweep.go_over(record, due, now_ms, (write_rules, versions), draft, round)?;
+    for (_, lifetimes, due) in types {
+        sweep.go_over(&lifetimes, due, now_ms, (write_rules, versions), draft, round)?;
     }
     let reached_ms = sweep.reached_ms.min(sweep.first_left_ms.saturating_sub(1));
     let has_backlog = sweep.first_left_ms < u64::MAX && versions.level() >= Level::SECOND;
@@ -102,11 +101,12 @@ pub(super) fn overdue_removal(
     let (Some(vtable), (_, Some(backlog))) = (write_rules.vtable(record), rows.clock_and_backlog()?) else {
         return Ok(None);
     };
+    let lifetimes = Lifetimes::of(rows, record, vtable)?;
     for key in write_rules.conflicting_keys(rows, versions, write)? {
         // The time of the step may have been wrong, so it does not count for records that were written later.
-        let is_overdue =
-            |(written, value): (u64, Bytes)| written < backlog.round && vtable.has_expired(&value, backlog.now_ms);
-        if rows.stored(record, &key)?.is_some_and(is_overdue) {
+        if let Some((_, value)) = rows.stored(record, &key)?.filter(|(written, _)| *written < backlog.round)
+            && lifetimes.has_expired(rows, &key, &value, backlog.now_ms)?
+        {
             return write_rules.removal(rows, versions, (record, &key), round);
         }
     }
@@ -128,16 +128,17 @@ impl Sweep {
     /// Removes the due records of one type. `due` contains the first of them.
     fn go_over(
         &mut self,
-        record: RecordId,
-        mut due: Vec<(u64, Bytes)>,
+        lifetimes: &Lifetimes,
+        mut due: Vec<DueRecord>,
         now_ms: u64,
         (write_rules, versions): (&WriteRules, &Versions),
         draft: &mut Draft<'_>,
         round: u64,
     ) -> Result<(), Error> {
+        let record = lifetimes.record();
         let mut stuck = 0;
-        while let Some((last_ms, last_key)) = due.last().cloned() {
-            for (expires_at_ms, key) in due {
+        while let Some(last) = due.last().cloned() {
+            for DueRecord { expires_at_ms, key } in due {
                 if self.limits.rows == 0 || self.limits.bytes == 0 {
                     self.first_left_ms = self.first_left_ms.min(expires_at_ms);
                     return Ok(());
@@ -159,7 +160,7 @@ impl Sweep {
                 break;
             }
             // Usually there are no more: either the step is full, or `due` contained all of them.
-            due = draft.due(record, (last_ms, Some(&last_key)), now_ms, self.limits.rows + 1)?;
+            due = lifetimes.due(draft, Some(&last), now_ms, self.limits.rows + 1)?;
         }
         Ok(())
     }
@@ -167,8 +168,8 @@ impl Sweep {
 
 /// Returns whether a record has expired by `now_ms` and is not removed yet.
 pub(crate) fn is_due(write_rules: &WriteRules, rows: &dyn Rows, now_ms: u64) -> Result<bool, Error> {
-    for record in write_rules.expiring_types() {
-        if rows.is_due(record, now_ms)? {
+    for (record, vtable) in write_rules.expiring_types() {
+        if Lifetimes::of(rows, record, vtable)?.is_due(rows, now_ms)? {
             return Ok(true);
         }
     }

@@ -21,7 +21,7 @@ use super::write_rules::{Affected, Cascade, CascadeBudget, WriteRules};
 use crate::Error;
 use crate::command::{Read, Refusal, Write};
 use crate::schema::{After, Catalog, Plan, RecordId, RecordVtable};
-use crate::storage::{Row, Rows, RowsExt, TransactionView, View};
+use crate::storage::{Lifetimes, Row, Rows, RowsExt, TransactionView, View};
 
 /// After refused cascades have read this many records, all further ones are too large. That bounds the work for one request.
 const REFUSED_RECORDS_MAX: usize = 16_384;
@@ -87,6 +87,11 @@ impl OpenTransaction {
         mut more: impl FnMut(&Row) -> bool,
     ) -> Result<(Vec<Bytes>, Option<After>), Error> {
         self.read_set.query(&self.branch, plan, vtable, Extent::Page(&mut more))
+    }
+
+    /// Makes each write to this record type a conflict, so that the transaction may read any number of its records.
+    pub fn depend_on_whole_type(&mut self, record: RecordId) -> Result<(), Error> {
+        self.read_set.add_whole_type(&self.branch, record)
     }
 
     /// Performs a write, which later reads of the transaction see, unless it is refused.
@@ -221,8 +226,7 @@ impl OpenTransaction {
     }
 
     /// Returns the reads that a client may see.
-    pub fn into_visible_reads(mut self) -> Vec<Read> {
-        self.read_set.check_own_keys(&self.branch);
+    pub fn into_visible_reads(self) -> Vec<Read> {
         self.read_set.into_reads()
     }
 
@@ -242,10 +246,11 @@ fn all_hidden(
     keys: &[Bytes],
 ) -> Result<bool, Error> {
     let Some(now_ms) = branch.read_at_ms() else { return Ok(false) };
+    let lifetimes = Lifetimes::of(branch, record, vtable)?;
     let mut some = false;
     for key in keys {
         let Some((round, value)) = branch.stored(record, key)? else { continue };
-        if round > branch.below().applied() || !vtable.has_expired(&value, now_ms) {
+        if round > branch.below().applied() || !lifetimes.has_expired(branch, key, &value, now_ms)? {
             return Ok(false);
         }
         some = true;

@@ -8,18 +8,19 @@
 //!   causes no conflict.
 //! - The transaction's own writes are not noted.
 //! - Ranges are those of stored rows, also during an upgrade: an old program checks them, too, and cannot convert a record. If an
-//!   index has other keys than its stored rows, the whole record type counts (`machine::quiet`).
+//!   index may have other keys than its stored rows, the whole record type counts (`machine::quiet`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::versions::Versions;
 use crate::Error;
 use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, Refusal, Write};
 use crate::level::Level;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{Doomed, MixedIndex, Row, Rows, RowsExt, TransactionView, as_slice, layout};
+use crate::storage::{Doomed, Lifetimes, MixedIndex, Row, Rows, RowsExt, TransactionView, as_slice, layout};
 
 /// The reads of a transaction so far.
 #[derive(Debug)]
@@ -28,8 +29,6 @@ pub(crate) struct ReadSet {
     ranges: Vec<RangeRead>,
     /// The round of the view, for each type of which every write is a conflict.
     whole_types: BTreeMap<RecordId, u64>,
-    /// One query for each index whose keys were equal to the stored ones so far, although a `From` may change them.
-    unproven: Vec<(Plan, RecordVtable)>,
     budget: RowBudget,
 }
 
@@ -62,13 +61,7 @@ pub(crate) enum Extent<'a> {
 
 impl Default for ReadSet {
     fn default() -> Self {
-        ReadSet {
-            records: BTreeMap::new(),
-            ranges: Vec::new(),
-            whole_types: BTreeMap::new(),
-            unproven: Vec::new(),
-            budget: RowBudget::ALL,
-        }
+        ReadSet { records: BTreeMap::new(), ranges: Vec::new(), whole_types: BTreeMap::new(), budget: RowBudget::ALL }
     }
 }
 
@@ -101,10 +94,19 @@ impl ReadSet {
         if plan.limit == Some(0) {
             return Ok((Vec::new(), None));
         }
+        let mixed = MixedIndex::of(branch, plan, vtable)?;
+        if let Some(index) = &mixed
+            && may_get_other_keys(branch, plan.record, index)?
+        {
+            self.add_whole_type(branch, plan.record)?;
+        }
+        let is_whole = self.whole_types.contains_key(&plan.record);
+
         let (mut lower, mut upper) = branch.plan_bounds(plan, vtable)?;
         let (mut values, mut last, mut is_full) = (Vec::new(), None, false);
         // No range may end at a skipped row, whose key a client may not know. More skipped rows than this exceed the budget.
-        let mut rows = branch.select(plan, vtable)?.skipping_at_most((RANGE_ROWS_MAX + HIDDEN_ROWS_MAX) as usize + 1);
+        let skipped_max = if is_whole { usize::MAX } else { (RANGE_ROWS_MAX + HIDDEN_ROWS_MAX) as usize + 1 };
+        let mut rows = branch.select(plan, vtable)?.skipping_at_most(skipped_max);
         let mut more = match extent {
             Extent::All => None,
             Extent::Page(more) => Some(more),
@@ -130,18 +132,9 @@ impl ReadSet {
         }
         let hidden_by_ms = branch.read_at_ms().filter(|_| vtable.expires()).unwrap_or(0);
         let read = Range { record: plan.record, index: plan.index, lower, upper, hides: Some((hidden_by_ms, vtable)) };
-        match MixedIndex::of(branch, plan, vtable)? {
-            Some(index) if index.has_other_keys() && has_quiet_periods(branch)? => {
-                self.whole_types.insert(plan.record, branch.below().applied());
-            }
-            Some(index) => {
-                self.add_mixed_range(branch, &index, read)?;
-                let is_known =
-                    self.unproven.iter().any(|(known, _)| known.record == plan.record && known.index == plan.index);
-                if index.may_have_other_keys() && plan.version.is_some() && !is_known && has_quiet_periods(branch)? {
-                    self.unproven.push((plan.clone(), *vtable));
-                }
-            }
+        match mixed {
+            _ if is_whole => {}
+            Some(index) => self.add_mixed_range(branch, &index, read)?,
             None => self.add_range(branch, read)?,
         }
         Ok((values, last.filter(|_| is_full && !is_over)))
@@ -176,14 +169,12 @@ impl ReadSet {
         }
     }
 
-    /// Notes the whole type, if the transaction has written the first record with other keys in an index that it has queried. A
-    /// concurrent transaction may do the same, and neither would find the other's record among the stored rows of its range.
-    pub(super) fn check_own_keys(&mut self, branch: &TransactionView) {
-        for (plan, vtable) in &self.unproven {
-            if !matches!(MixedIndex::of(branch, plan, vtable), Ok(Some(index)) if !index.has_other_keys()) {
-                self.whole_types.insert(plan.record, branch.below().applied());
-            }
+    /// Notes all records of a type, in place of the ranges that follow. Has no effect below protocol level 3.
+    pub(super) fn add_whole_type(&mut self, branch: &TransactionView, record: RecordId) -> Result<(), Error> {
+        if has_quiet_periods(branch)? {
+            self.whole_types.insert(record, branch.below().applied());
         }
+        Ok(())
     }
 
     /// Returns everything that was read.
@@ -206,12 +197,12 @@ impl ReadSet {
         key: &[u8],
     ) -> Result<(), Error> {
         let stored = branch.below().undoomed(record, key)?;
-        let by = vtable.filter(|vtable| vtable.expires()).zip(branch.read_at_ms());
-        let has_expired = |value: &Bytes| by.is_some_and(|(vtable, now_ms)| vtable.has_expired(value, now_ms));
-        let mut seen = stored.map_or(SeenRecord { round: 0, hidden: false }, |(round, value)| SeenRecord {
-            round,
-            hidden: has_expired(&value),
-        });
+        let mut seen = SeenRecord { round: stored.as_ref().map_or(0, |(round, _)| *round), hidden: false };
+        if let Some(((_, value), now_ms)) = stored.zip(branch.read_at_ms())
+            && let Some(vtable) = vtable.filter(|vtable| vtable.expires())
+        {
+            seen.hidden = Lifetimes::of(branch, record, vtable)?.has_expired(branch.below(), key, &value, now_ms)?;
+        }
         let place = (record, Bytes::copy_from_slice(key));
         seen.hidden &= self.records.get(&place).is_none_or(|before| before.hidden);
         self.records.insert(place, seen);
@@ -262,6 +253,18 @@ impl ReadSet {
         self.ranges.push(RangeRead { record, index, lower, upper, hidden_by_ms, seen });
         Ok(())
     }
+}
+
+/// Whether a record has other keys in the index than its stored rows show, or a concurrent write could store the first such
+/// record. A range of stored rows would miss it.
+fn may_get_other_keys(rows: &dyn Rows, record: RecordId, index: &MixedIndex) -> Result<bool, Error> {
+    if !index.may_have_other_keys() {
+        return Ok(false);
+    }
+    let versions = Versions::load(rows)?;
+    let takes_old_values =
+        versions.get(record).is_some_and(|stored| versions.oldest_writable(stored) < index.version());
+    Ok(takes_old_values || index.has_other_keys())
 }
 
 fn has_quiet_periods(rows: &dyn Rows) -> Result<bool, Error> {
@@ -350,7 +353,10 @@ fn digest(rows: &dyn Rows, range: &Range<'_>, budget: &mut RowBudget) -> Result<
     let Range { record, index, lower, upper, hides } = range;
     let hides = match hides {
         // Usually no record has expired, and then no value is decoded.
-        Some((now_ms, vtable)) if *now_ms > 0 && rows.is_due(*record, *now_ms)? => Some((*now_ms, *vtable)),
+        Some((now_ms, vtable)) if *now_ms > 0 => {
+            let lifetimes = Lifetimes::of(rows, *record, vtable)?;
+            lifetimes.is_due(rows, *now_ms)?.then_some((lifetimes, *now_ms))
+        }
         _ => None,
     };
     let mut hasher = blake3::Hasher::new();
@@ -367,10 +373,13 @@ fn digest(rows: &dyn Rows, range: &Range<'_>, budget: &mut RowBudget) -> Result<
             (Some(_), Some(key)) => Some(rows.stored(*record, key)?.unwrap_or_default()),
             (Some(_), None) => None,
         };
-        let is_doomed = key.map_or(Ok(false), |key| doomed.contains(rows, *record, &key))?;
-        let has_expired =
-            |(_, value): &(u64, Bytes)| hides.is_some_and(|(now_ms, vtable)| vtable.has_expired(value, now_ms));
-        let is_hidden = is_doomed || stored.as_ref().is_some_and(has_expired);
+        let is_hidden = match (&key, &stored, &hides) {
+            (Some(key), ..) if doomed.contains(rows, *record, key)? => true,
+            (Some(key), Some((_, value)), Some((lifetimes, now_ms))) => {
+                lifetimes.has_expired(rows, key, value, *now_ms)?
+            }
+            _ => false,
+        };
         let kind = if is_hidden { &mut budget.hidden } else { &mut budget.shown };
         let Some(rest) = kind.checked_sub(1) else { return Ok(None) };
         *kind = rest;

@@ -95,7 +95,11 @@ fn records(
             {
                 return Err(wrong(format!("refers to a missing record in `{}`", index.name)));
             }
-            if index.is_expiry() && expiry_of_key(index_key).is_none_or(|expires_at_ms| expires_at_ms <= clock_ms) {
+            // The clock passes the old expiry time of a record while a claim has its new one.
+            if index.is_expiry()
+                && is_active
+                && expiry_of_key(index_key).is_none_or(|expires_at_ms| expires_at_ms <= clock_ms)
+            {
                 return Err(wrong("has expired, but was not removed".into()));
             }
             *expected.get_or_insert_with(id, || 0) += 1;

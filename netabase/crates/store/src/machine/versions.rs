@@ -225,17 +225,6 @@ impl Versions {
         self.preparation().is_some_and(|it| it.phase == UpgradePhase::Switched && it.plan.retired.contains(&record))
     }
 
-    /// Returns whether records still expire by another `ttl` than the one to which an upgrade has switched, and are being converted.
-    pub fn is_changing_ttl(&self, record: RecordId, newest: &RecordVtable) -> bool {
-        let converting =
-            self.get(record).filter(|it| it.claimed.is_some() && it.is_converting() && it.stuck().is_none());
-        let Some((old, new)) = converting.and_then(|it| newest.at(it.floor).zip(newest.at(it.active))) else {
-            return false;
-        };
-        let expiry = IndexId::expiry();
-        old.index(expiry).or(new.index(expiry)).is_some() && new.same_index_in(expiry, old).is_none()
-    }
-
     /// Returns whether puts of this record type wait for a switch.
     pub(super) fn is_frozen(&self, record: RecordId) -> bool {
         self.preparation().is_some_and(|it| it.phase == UpgradePhase::Frozen && it.plan.rising(record).is_some())

@@ -226,8 +226,8 @@ impl WriteRules {
     }
 
     /// Returns the record types that expire in at least one version.
-    pub(super) fn expiring_types(&self) -> impl Iterator<Item = RecordId> + '_ {
-        self.records.values().filter(|record| record.vtable().expires()).map(|record| record.id)
+    pub(super) fn expiring_types(&self) -> impl Iterator<Item = (RecordId, &'static RecordVtable)> + '_ {
+        self.records.values().map(|record| (record.id, record.vtable())).filter(|(_, vtable)| vtable.expires())
     }
 
     /// Returns the changes that remove an expired, doomed or retired record. `None` if it cannot be decoded, or is not stored

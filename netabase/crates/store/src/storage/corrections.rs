@@ -1,4 +1,4 @@
-//! How an index differs from its stored rows, while records are stored in an earlier version than a query's.
+//! How an index differs from its stored rows, while records are stored in another version than a query's.
 //!
 //! ```text
 //! first query ─▶ convert each old record ─▶ keys equal to the stored ones? ─ no ─▶ keep its right rows in memory
@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use imbl::OrdMap;
 
+use super::as_written::as_written;
 use super::draft::ROW_OVERHEAD_BYTES;
 use super::layout;
 use super::select::{RowsExt, as_slice, damaged};
@@ -35,8 +36,9 @@ const CORRECTIONS_BYTES_MAX: usize = 512 << 20;
 /// An index whose keys may differ from the stored ones.
 pub(super) struct Comparison<'v> {
     pub(super) record: RecordId,
+    pub(super) newest: &'v RecordVtable,
     /// The version of the query.
-    pub(super) vtable: &'v RecordVtable,
+    pub(super) version: u8,
     pub(super) index: Lookup,
     /// The prefix of the corrected rows.
     pub(super) prefix: &'v [u8],
@@ -45,11 +47,11 @@ pub(super) struct Comparison<'v> {
 }
 
 impl Comparison<'_> {
-    /// Returns the right keys of a record, if it is stored with other ones.
-    fn other_keys(&self, value: &[u8]) -> Result<Option<IndexKeys>, String> {
+    /// Returns the right keys of a record, if it is stored with other ones. `written` differs from `value` only in a copy.
+    fn other_keys(&self, value: &[u8], written: &[u8]) -> Result<Option<IndexKeys>, String> {
         let Some(stored) = value.first().and_then(|version| self.stored.get(version)) else { return Ok(None) };
-        let right = LazyKeys::new(self.vtable, value).take(self.index)?;
-        let stored = LazyKeys::new(self.vtable, value).take(*stored)?;
+        let right = LazyKeys::new(self.newest, written).take(self.index)?;
+        let stored = if stored.exists() { LazyKeys::new(self.newest, value).take(*stored)? } else { IndexKeys::new() };
         Ok((right != stored).then_some(right))
     }
 }
@@ -99,7 +101,7 @@ impl Corrections {
             let (row_key, row_value) = row?;
             let record = layout::split_record_key(&row_key).zip(layout::split_record_value(&row_value));
             let (key, (_, value)) = record.ok_or_else(|| damaged("a record row is too short"))?;
-            corrections.examine(comparison, &key, &value);
+            corrections.examine(rows, comparison, &key, value)?;
             if corrections.bytes > CORRECTIONS_BYTES_MAX {
                 return Ok(None);
             }
@@ -119,14 +121,21 @@ impl Corrections {
                 row_keys.iter().for_each(|row_key| drop(self.rows.remove(row_key)));
             }
             if let Some((_, value)) = rows.stored(comparison.record, &key)? {
-                self.examine(comparison, &key, &value);
+                self.examine(rows, comparison, &key, value)?;
             }
         }
         Ok((self.bytes <= CORRECTIONS_BYTES_MAX).then_some(self))
     }
 
-    fn examine(&mut self, comparison: &Comparison<'_>, key: &[u8], value: &[u8]) {
-        let Some(index_keys) = comparison.other_keys(value).transpose() else { return };
+    fn examine<R: Rows + ?Sized>(
+        &mut self,
+        rows: &R,
+        comparison: &Comparison<'_>,
+        key: &[u8],
+        value: Bytes,
+    ) -> Result<()> {
+        let written = as_written(rows, comparison.record, comparison.newest, key, value.clone())?;
+        let Some(index_keys) = comparison.other_keys(&value, &written).transpose() else { return Ok(()) };
         let row_keys = index_keys.map(|index_keys| {
             let mut row_keys = Vec::with_capacity(index_keys.len());
             for index_key in index_keys {
@@ -138,6 +147,7 @@ impl Corrections {
             row_keys
         });
         self.records.insert(Bytes::copy_from_slice(key), row_keys);
+        Ok(())
     }
 }
 
@@ -221,7 +231,7 @@ impl CorrectionCache {
         let Followed { round, types } = &mut *lock(&self.0);
         let new = || FollowedType { since_round: *round, ..FollowedType::default() };
         let followed = types.entry(comparison.record).or_insert_with(new);
-        followed.version = followed.version.max(comparison.vtable.version);
+        followed.version = followed.version.max(comparison.version);
         Arc::clone(followed.indexes.entry(comparison.index).or_default())
     }
 

@@ -48,6 +48,8 @@ pub const SPACE_ROSTER: u8 = 0x06;
 const SPACE_VERSION: u8 = 0x07;
 /// The expiry clock, the counters of generated keys, and a large removal.
 pub(crate) const SPACE_CLOCK: u8 = 0x08;
+/// Only in a copy of eventually consistent records: see `eventual::layout`.
+pub const SPACE_TIMESTAMP: u8 = 0x09;
 const SPACE_META: u8 = 0x0f;
 
 /// `FORMAT` as BE4.
@@ -81,6 +83,15 @@ pub fn record_prefix(record: RecordId) -> [u8; RECORD_PREFIX_BYTES] {
 
 pub fn record_key(record: RecordId, key: &[u8]) -> Bytes {
     joined(&record_prefix(record), &[key])
+}
+
+pub fn timestamp_key(record: RecordId, key: &[u8]) -> Bytes {
+    joined(&[SPACE_TIMESTAMP], &[&record.0.to_be_bytes(), key])
+}
+
+/// Returns the value that a timestamp row has after its timestamp, its sequence, its generation and a flag.
+pub(super) fn written_value(row: &[u8]) -> Option<&[u8]> {
+    row.get(16 + 8 + 16 + 1..)
 }
 
 /// Returns the value of a record row: the round of the write and the encoded record.

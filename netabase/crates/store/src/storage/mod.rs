@@ -13,6 +13,7 @@
 //! - A view never changes, and shows only whole rounds.
 
 pub mod archive;
+mod as_written;
 pub mod backup_file;
 mod catch_panic;
 mod change;
@@ -30,6 +31,7 @@ mod fjall;
 mod flush;
 mod kind;
 pub mod layout;
+mod lifetimes;
 mod marks;
 mod memory;
 mod named;
@@ -58,6 +60,7 @@ mod view;
 #[cfg(test)]
 mod conformance;
 
+pub use self::as_written::{EarlierReader, as_written};
 pub use self::catch_panic::{catch_panic, panic_message};
 pub use self::change::{Change, ChangePosition};
 pub use self::changes::Changes;
@@ -100,9 +103,12 @@ pub(crate) use self::conversion_pass::{ConversionPass, ProposedPass, StuckRow};
 pub(crate) use self::disk_full::OpenFileGuard;
 pub(crate) use self::file_lock::lock_file;
 pub(crate) use self::flush::Spill;
+pub(crate) use self::lifetimes::{DueRecord, Lifetimes};
 pub(crate) use self::marks::Doomed;
 pub(crate) use self::numbers::{as_number, raise_counter};
-pub(crate) use self::preparation::{Cause, Constraint, RisingType, UpgradePhase, UpgradePlan, Violations};
+pub(crate) use self::preparation::{
+    Cause, Constraint, RisingType, UpgradePhase, UpgradePlan, Violations, decode_claims,
+};
 #[cfg(test)]
 pub(crate) use self::select::PAGE_SKIPPED_MAX;
 pub(crate) use self::select::as_slice;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::engine::StoreError;
-use super::layout;
+use super::layout::{self, UpgradeRow};
 use super::view::Rows;
 use crate::Error;
 use crate::schema::{IndexId, RecordId, codec};
@@ -39,7 +39,13 @@ pub(crate) struct RisingType {
     pub(crate) constraints: Vec<Constraint>,
 }
 
-/// An index that is unique, or refers to other records.
+impl RisingType {
+    pub(crate) fn changes_ttl(&self) -> bool {
+        self.constraints.iter().any(|constraint| constraint.index == IndexId::expiry())
+    }
+}
+
+/// An index that is unique, refers to other records, or has the expiry times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Constraint {
     pub(crate) index: IndexId,
@@ -121,10 +127,20 @@ impl Preparation {
         matches!(self.phase, UpgradePhase::Checking | UpgradePhase::Frozen)
     }
 
+    pub(super) fn load(rows: &(impl Rows + ?Sized)) -> Result<Option<Preparation>, Error> {
+        rows.get(&layout::preparation_key())?.map(|row| Preparation::decode(&row)).transpose()
+    }
+
+    /// Returns the version to which a record type has switched, if its records have other expiry times in it.
+    pub(super) fn version_with_new_ttl(&self, record: RecordId) -> Option<u8> {
+        let rising = self.plan.rising(record).filter(|_| self.phase == UpgradePhase::Switched)?;
+        rising.changes_ttl().then_some(rising.version)
+    }
+
     /// Fails if a record prevents the pending upgrade.
     pub fn check_not_stuck(rows: &(impl Rows + ?Sized)) -> Result<(), Error> {
-        let Some(row) = rows.get(&layout::preparation_key())? else { return Ok(()) };
-        for violations in Preparation::decode(&row)?.violations {
+        let Some(preparation) = Preparation::load(rows)? else { return Ok(()) };
+        for violations in preparation.violations {
             if violations.still_hold(rows)? {
                 return Err(violations.to_error());
             }
@@ -142,4 +158,17 @@ impl Preparation {
             _ => Err(StoreError::Damaged("the state of the schema upgrade is invalid".to_owned()).into_error()),
         }
     }
+}
+
+/// Returns the index and the index key of each claim of a record.
+pub(super) fn claims_of(
+    rows: &(impl Rows + ?Sized),
+    record: RecordId,
+    key: &[u8],
+) -> Result<Vec<(IndexId, Bytes)>, Error> {
+    rows.get(&UpgradeRow::Claims.key(record, key))?.map_or(Ok(Vec::new()), |row| decode_claims(&row))
+}
+
+pub(crate) fn decode_claims(row: &[u8]) -> Result<Vec<(IndexId, Bytes)>, Error> {
+    codec::decode(row).map_err(|_| StoreError::Damaged("the claims of a record are invalid".to_owned()).into_error())
 }

@@ -17,14 +17,16 @@ pub use self::mixed::MixedIndex;
 use self::mixed::PlanRows;
 pub(crate) use self::pages::PAGE_SKIPPED_MAX;
 pub use self::pages::{PAGE_BYTES, PAGE_ROWS, PageKeys, Pages};
+use super::as_written::{EarlierReader, as_written};
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
 use super::layout;
+use super::lifetimes::Lifetimes;
 use super::marks::Doomed;
 use super::view::Rows;
 use crate::Error;
 use crate::batch_size::batch_size;
-use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable, Selector, expiry_key, expiry_of_key};
+use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable, Selector};
 
 /// A query remembers the counted row of this many records, if they have this size.
 const REMEMBERED_MAX: usize = 16_384;
@@ -59,9 +61,12 @@ pub trait RowsExt: Rows {
     /// Returns the record under `key` and the round of its last write; `None` if there is none or it has expired.
     /// `vtable` is that of the record type.
     fn record(&self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
-        let stored = self.undoomed(record, key)?;
-        let Some(now_ms) = self.read_at_ms().filter(|_| vtable.expires()) else { return Ok(stored) };
-        Ok(stored.filter(|(_, value)| !vtable.has_expired(value, now_ms)))
+        let Some((round, value)) = self.undoomed(record, key)? else { return Ok(None) };
+        let has_expired = match self.read_at_ms().filter(|_| vtable.expires()) {
+            Some(now_ms) => Lifetimes::of(self, record, vtable)?.has_expired(self, key, &value, now_ms)?,
+            None => false,
+        };
+        Ok((!has_expired).then_some((round, value)))
     }
 
     /// Returns the record under `key` even if it has expired, but not if it is doomed.
@@ -88,46 +93,19 @@ pub trait RowsExt: Rows {
         layout::split_clock_row(&row).ok_or_else(|| damaged("the expiry clock cannot be decoded"))
     }
 
-    /// Returns the first records of this type that have expired by `now_ms` and are not removed yet, at most
-    /// `rows_max`: the expiry time and the key of each, in this order. Starts after all records of the instant
-    /// `after_ms`, or after one key of that instant.
-    ///
-    /// The scan never looks at what the expiry clock has passed. Removed rows stay in the overlays until they are
-    /// flushed. A scan from the start of the index would pass over them in every step of a removal, and in every query
-    /// in the meantime. If only some records of one instant are removed, the scan still passes over them, because the
-    /// clock cannot express a position within an instant. These are at most the rows since the last flush: some 25,000
-    /// in 16 MiB, which take a few milliseconds.
-    fn due(
-        &self,
-        record: RecordId,
-        (after_ms, after_key): (u64, Option<&Bytes>),
-        now_ms: u64,
-        rows_max: usize,
-    ) -> Result<Vec<(u64, Bytes)>, Error> {
-        let at = |ms: u64| layout::index_key_prefix(record, IndexId::expiry(), &expiry_key(ms));
-        let lower = match after_key {
-            Some(key) => Bound::Excluded(layout::index_key(record, IndexId::expiry(), &expiry_key(after_ms), key)),
-            None => from_successor(&at(after_ms)),
-        };
-        let upper = layout::successor(&at(now_ms));
-        let rows = self.scan(as_slice(&lower), as_slice(&upper), false)?.take(rows_max);
-        rows.map(|row| row.and_then(|(row_key, row_value)| expiry_row(&row_key, &row_value))).collect()
-    }
-
-    /// Whether any record of this type has expired by `now_ms` and is not removed yet.
-    fn is_due(&self, record: RecordId, now_ms: u64) -> Result<bool, Error> {
-        Ok(!self.due(record, (self.clock_ms()?, None), now_ms, 1)?.is_empty())
-    }
-
     /// Returns the time of the read if records of this type that have expired by then are still stored, and so must be
     /// hidden. Usually all expired records are removed already, and then no value has to be decoded.
     fn expiry_cutoff(&self, record: RecordId, vtable: &RecordVtable) -> Result<Option<u64>, Error> {
         let Some(now_ms) = self.read_at_ms().filter(|_| vtable.expires()) else { return Ok(None) };
-        Ok(self.is_due(record, now_ms)?.then_some(now_ms))
+        Ok(Lifetimes::of(self, record, vtable)?.is_due(self, now_ms)?.then_some(now_ms))
     }
 
     /// Returns the records that the plan selects, in its order. `vtable` is that of the record type.
     fn select(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Select<'_, Self>, Error> {
+        let expiry = match self.expiry_cutoff(plan.record, vtable)? {
+            Some(now_ms) => Some(Box::new((Lifetimes::of(self, plan.record, vtable)?, now_ms))),
+            None => None,
+        };
         Ok(Select {
             source: self,
             rows: self.scan_plan(plan, vtable)?,
@@ -137,7 +115,8 @@ pub trait RowsExt: Rows {
             is_from_start: plan.after.is_none(),
             first_index_key: None,
             counted_rows: BTreeMap::new(),
-            expiry_cutoff: self.expiry_cutoff(plan.record, vtable)?,
+            expiry,
+            reader: EarlierReader::of(plan, vtable),
             doomed: Doomed::of(self)?,
             left: plan.limit.unwrap_or(usize::MAX),
             skipped_left: usize::MAX,
@@ -231,6 +210,9 @@ pub trait RowsExt: Rows {
             Some(After::Row { index_key, key }) => Ok(row(index_key, key)),
             Some(After::Key(key)) => {
                 let index_key = match self.stored(plan.record, key)? {
+                    Some((_, value)) if EarlierReader::of(plan, vtable).is_some() => {
+                        self.selector(plan, vtable)?.counted_row(&as_written(self, plan.record, vtable, key, value)?)?
+                    }
                     Some((_, value)) => self.selector(plan, vtable)?.counted_row(&value)?,
                     None => None,
                 };
@@ -243,13 +225,6 @@ pub trait RowsExt: Rows {
 }
 
 impl<R: Rows + ?Sized> RowsExt for R {}
-
-/// Returns the expiry time and the key of the record in a row of the expiry index.
-fn expiry_row(row_key: &Bytes, row_value: &[u8]) -> Result<(u64, Bytes), Error> {
-    let split = layout::split_index_row(row_key, row_value);
-    let expiry = split.and_then(|(index_key, key)| Some((expiry_of_key(&index_key)?, key)));
-    expiry.ok_or_else(|| damaged("a row of the expiry index is invalid"))
-}
 
 pub fn not_in_index(vtable: &RecordVtable) -> Error {
     let reason = format!(
@@ -275,8 +250,9 @@ pub struct Select<'a, R: ?Sized> {
     first_index_key: Option<Bytes>,
     /// The rows at which large records count, by their keys. Such a record may have thousands of rows.
     counted_rows: BTreeMap<Bytes, Option<Vec<u8>>>,
-    /// The time of the read, if expired records are still stored and must be hidden.
-    expiry_cutoff: Option<u64>,
+    /// With the time of the read, if expired records are still stored and must be hidden.
+    expiry: Option<Box<(Lifetimes, u64)>>,
+    reader: Option<EarlierReader>,
     doomed: Doomed,
     left: usize,
     /// How many more rows the query may skip.
@@ -305,7 +281,8 @@ impl<R: Rows + ?Sized> Select<'_, R> {
     }
 
     fn may_skip(&self) -> bool {
-        self.expiry_cutoff.is_some()
+        self.expiry.is_some()
+            || self.reader.is_some_and(EarlierReader::may_lack_records)
             || self.doomed.may_exist()
             || self.selector.has_conditions()
             || self.selector.has_repeats()
@@ -313,7 +290,12 @@ impl<R: Rows + ?Sized> Select<'_, R> {
 
     /// Whether the row has a record that has not expired, counts at this row, and meets the conditions.
     fn counts(&mut self, row: &Row) -> Result<bool, Error> {
-        if self.expiry_cutoff.is_some_and(|now_ms| self.selector.vtable.has_expired(&row.value, now_ms)) {
+        if let Some((lifetimes, now_ms)) = self.expiry.as_deref()
+            && lifetimes.has_expired(self.source, &row.key, &row.value, *now_ms)?
+        {
+            return Ok(false);
+        }
+        if self.reader.is_some_and(|reader| !reader.can_read(&self.selector.vtable, &row.value)) {
             return Ok(false);
         }
         if self.doomed.contains(self.source, self.record, &row.key)? {
@@ -342,6 +324,14 @@ impl<R: Rows + ?Sized> Select<'_, R> {
     }
 
     fn row(&self, row_key: &Bytes, row_value: &Bytes) -> Result<Row, Error> {
+        let mut row = self.stored_row(row_key, row_value)?;
+        if self.reader.is_some() {
+            row.value = as_written(self.source, self.record, &self.selector.vtable, &row.key, row.value)?;
+        }
+        Ok(row)
+    }
+
+    fn stored_row(&self, row_key: &Bytes, row_value: &Bytes) -> Result<Row, Error> {
         if !self.over_index {
             let key = layout::split_record_key(row_key).ok_or_else(|| damaged("a record key is too short"))?;
             let (round, value) =
@@ -422,7 +412,7 @@ fn index_bounds(plan: &Plan, index: IndexId, after: Option<Bytes>) -> RowBounds 
 }
 
 /// Returns the lower bound that excludes everything that begins with `prefix`.
-fn from_successor(prefix: &[u8]) -> Bound<Bytes> {
+pub(super) fn from_successor(prefix: &[u8]) -> Bound<Bytes> {
     match layout::successor(prefix) {
         Bound::Excluded(above) => Bound::Included(above),
         other => other,

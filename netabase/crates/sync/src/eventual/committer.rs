@@ -12,8 +12,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
-use super::local_copy::{Batch, CopyRole, LocalCopy, PushOutcome, Received, Rights, load_unread};
+use super::local_copy::{Batch, CopyRole, LocalCopy, PartialView, PushOutcome, Received, Rights, load_unread};
 use super::message::Page;
+use super::rollout::{Rollout, Rollouts};
 use super::row::{Row, Vector};
 use super::scopes::Waiters;
 use crate::command::{Applied, Outcome, RequestId, Write};
@@ -21,7 +22,7 @@ use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::machine::DurableState;
 use crate::network::ClusterId;
-use crate::schema::{Catalog, Plan, RecordVtable};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{Engine, View, Views};
 use crate::tasks::{self, Thread};
 use crate::timing::Histogram;
@@ -36,6 +37,7 @@ const UNSENT_MAX: usize = 256;
 pub struct EventualRecords {
     copy: ClusterId,
     catalog: Catalog,
+    rollouts: Rollouts,
     views: Views,
     pub scrubbed: std::sync::Weak<crate::storage::ScrubbedEngine>,
     /// Whether a write was damaged when it was read for another node.
@@ -50,6 +52,14 @@ pub struct EventualRecords {
     pub(super) waiters: Arc<Waiters>,
     /// The durations of the writes of this node and of its clients.
     pub writes: Arc<Histogram>,
+}
+
+/// The client for which a member writes. The default is the program of the copy itself.
+#[derive(Clone, Default)]
+pub struct Author {
+    pub rights: Rights,
+    /// The version of the record type in its program, if the copy has a later one.
+    pub older_version: Option<u8>,
 }
 
 pub(super) type PushResult = Result<PushOutcome>;
@@ -85,6 +95,11 @@ impl EventualRecords {
         &self.catalog
     }
 
+    /// Makes later writes follow the versions of a cluster.
+    pub fn follow_rollout(&self, source: impl Fn(RecordId) -> Option<Rollout> + Send + Sync + 'static) {
+        self.rollouts.follow(Box::new(source));
+    }
+
     /// Stores or removes a record. Returns when that is durable here. With `replaced`, this must still be the stored value.
     /// Otherwise changes nothing and returns `None`. With a request id, does this once: repetitions change nothing and return the
     /// outcome of the first call.
@@ -94,29 +109,37 @@ impl EventualRecords {
         replaced: Option<Bytes>,
         write: Write,
     ) -> Result<Option<Outcome>> {
-        self.write_as(None, request, replaced, write).await
+        self.write_as(Author::default(), request, replaced, write).await
     }
 
     /// Like [`write`](Self::write), if the rights of a user allow it.
     pub async fn write_as(
         &self,
-        rights: Rights,
+        author: Author,
         request: Option<RequestId>,
         replaced: Option<Bytes>,
-        write: Write,
+        mut write: Write,
     ) -> Result<Option<Outcome>> {
         let _timer = self.writes.start();
+        let converted = self.catalog.record(write.record()).map(|vtable| self.rollouts.convert(vtable, &mut write));
+        let view = match converted.transpose() {
+            Ok(from) => {
+                author.older_version.map(PartialView::OlderProgram).or(from.flatten().map(PartialView::ConvertedFrom))
+            }
+            Err(refusal) => return Ok(Some(Err(refusal))),
+        };
+
         let make = move |batch: &mut Batch<'_>| {
             if let Some(error) = batch.scope_error(&write)? {
                 return Ok(Err(error));
             }
-            let apply = |batch: &mut Batch<'_>| match &replaced {
-                Some(value) => batch.replace(value, &write),
-                None => batch.write(&write).map(Some),
+            let apply = |batch: &mut Batch<'_>| match view {
+                Some(view) => batch.write_in_part(view, replaced.as_ref(), &write),
+                None => batch.write_or_replace(replaced.as_ref(), &write),
             };
             if let Some(request) = request { batch.once(request, apply) } else { apply(batch) }.map(Ok)
         };
-        self.change(|batch| batch.with_rights(rights, make)).await?
+        self.change(|batch| batch.with_rights(author.rights, make)).await?
     }
 
     /// Makes a step of a removal by query: see `Batch::remove_selected`.
@@ -288,6 +311,7 @@ impl Committer {
         let records = EventualRecords {
             copy: id,
             catalog,
+            rollouts: Rollouts::default(),
             views,
             scrubbed,
             has_read_damage: watch::Sender::new(false),

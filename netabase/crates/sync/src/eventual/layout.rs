@@ -36,9 +36,9 @@ use super::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp
 use super::scopes::ScopeId;
 use crate::command::{Applied, RequestId};
 use crate::schema::{Catalog, RecordId};
-use crate::storage::layout::SPACE_RECORD;
+pub(super) use crate::storage::layout::timestamp_key;
+use crate::storage::layout::{SPACE_RECORD, SPACE_TIMESTAMP};
 
-const SPACE_TIMESTAMP: u8 = 0x09;
 const SPACE_WRITE: u8 = 0x0a;
 const SPACE_VECTOR: u8 = 0x0b;
 const SPACE_CONTRIBUTION: u8 = 0x0c;
@@ -57,10 +57,6 @@ const SPACE_SUBSCRIPTION: u8 = 0x19;
 const SPACE_REFUSED: u8 = 0x1a;
 const SPACE_CHECKSUM: u8 = 0x1b;
 const SPACE_STUCK: u8 = 0x1e;
-
-pub(super) fn timestamp_key(record: RecordId, key: &[u8]) -> Bytes {
-    row_key(SPACE_TIMESTAMP, record, &[key])
-}
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]

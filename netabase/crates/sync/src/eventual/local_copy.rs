@@ -57,6 +57,7 @@ mod stored;
 mod stuck;
 mod tombstones;
 mod unread;
+mod unseen;
 mod uploads;
 mod writes;
 
@@ -96,6 +97,7 @@ pub use self::stuck::{check_not_stuck, stuck_records};
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
 pub(super) use self::unread::load_unread;
+pub(super) use self::unseen::PartialView;
 pub use self::uploads::UploadRules;
 use self::writes::Writes;
 use super::layout;

@@ -41,13 +41,13 @@ pub mod fuzz;
 mod layout;
 mod local_copy;
 mod message;
-mod original;
 mod peers;
 mod progress;
 mod pushed;
 mod pushes;
 mod pushing;
 mod retired;
+mod rollout;
 mod row;
 mod schemas;
 mod scopes;
@@ -58,16 +58,16 @@ mod tests;
 mod write_refusal;
 
 pub use self::audit::Audit;
-pub use self::committer::EventualRecords;
+pub use self::committer::{Author, EventualRecords};
 pub use self::events::{SyncEvent, SyncEvents};
 pub use self::local_copy::{
     MERGED_BYTES_MAX, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, stuck_records,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::{keep_tombstones, lose_records};
-pub use self::original::original_of;
 pub use self::peers::{ClusterNodes, Peers};
 pub use self::progress::SyncProgress;
+pub use self::rollout::Rollout;
 pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeAccess, ScopeId, ScopeState, serve_device};
 pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
 pub use self::write_refusal::WriteRefusal;

@@ -36,17 +36,21 @@ impl ValueFormat {
         {
             return Err(Failure::Deviates(found));
         }
-        let payload = match self.encoding {
-            Encoding::Bincode => codec::encode(&adjusted).map_err(|error| error.to_string()),
-            Encoding::Json => serde_json::to_vec(&adjusted).map_err(|error| error.to_string()),
-        };
-        let payload = payload.map_err(Failure::Unwritable)?;
+        let payload = self.payload(&adjusted).map_err(Failure::Unwritable)?;
         // A `Serialize` may round, so the keys are those of the record that is read.
         let (read, keys) = self.outline_of(&payload).map_err(Failure::Unreadable)?;
         match (outline.difference(read), self.encoding) {
             (Some(path), _) => Err(Failure::Differs(path)),
             (None, Encoding::Bincode) => Ok([&[self.version], &payload[..]].concat()),
             (None, Encoding::Json) => Ok(json::join(self.version, Some(keys), &payload)),
+        }
+    }
+
+    /// Encodes an adjusted outline.
+    pub(super) fn payload(&self, adjusted: &Outline) -> Result<Vec<u8>, String> {
+        match self.encoding {
+            Encoding::Bincode => codec::encode(adjusted).map_err(|error| error.to_string()),
+            Encoding::Json => serde_json::to_vec(adjusted).map_err(|error| error.to_string()),
         }
     }
 

@@ -10,7 +10,7 @@ use crate::collections::HashMap;
 use crate::command::{CheckedRecord, Claim, PrepareStep, truncate_reason};
 use crate::machine::claims::{Clash, clash};
 use crate::machine::write_rules::WriteRules;
-use crate::schema::{IndexId, RecordVtable};
+use crate::schema::{IndexId, RecordVtable, expiry_key};
 use crate::storage::layout::{self, UpgradeRow};
 use crate::storage::{Cause, RisingType, Rows, RowsExt, UpgradePlan, View, Violations, as_slice};
 
@@ -125,9 +125,8 @@ struct Step<'s> {
 impl Step<'_> {
     fn check(&mut self, key: &Bytes) -> Result<Checked, Error> {
         let record = self.rising.record;
-        // An expired record is removed, and never converted.
         let Some((_, value)) = self.view.record(record, self.vtable, key)? else {
-            return Ok(Checked::Valid(Vec::new()));
+            return self.claims_of_expired(key).map(Checked::Valid);
         };
         let claims = match self.claims(&value) {
             Ok(claims) => claims,
@@ -160,6 +159,13 @@ impl Step<'_> {
         let is_unique = |(index, _): &&Claim| self.rising.constraints.iter().any(|it| it.unique && it.index == *index);
         self.taken.extend(claims.iter().filter(is_unique).map(|claim| (claim.clone(), key.clone())));
         Ok(Checked::Valid(claims))
+    }
+
+    /// An expired record is removed, and never converted. It claims its old expiry time, so that no new `ttl` brings it back.
+    fn claims_of_expired(&self, key: &[u8]) -> Result<Vec<Claim>, Error> {
+        let stored = self.view.stored(self.rising.record, key)?.filter(|_| self.rising.changes_ttl());
+        let expires_at_ms = stored.and_then(|(_, value)| self.vtable.expires_at_ms(&value));
+        Ok(Vec::from_iter(expires_at_ms.map(|at_ms| (IndexId::expiry(), Bytes::copy_from_slice(&expiry_key(at_ms))))))
     }
 
     fn claims(&self, value: &[u8]) -> Result<Vec<Claim>, String> {

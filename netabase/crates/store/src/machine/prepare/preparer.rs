@@ -61,7 +61,17 @@ fn new_constraints(catalog: &Catalog, new: &RecordVtable, stored: &StoredVersion
         new.at(version).and_then(|old| new.same_index_in(wanted.index, old)).map(constraint) == Some(*wanted)
     };
     let all = new.indexes.iter().map(constraint).filter(|it| it.unique || it.target.is_some());
-    all.filter(|wanted| !(stored.floor..=stored.active).all(|version| is_enforced_in(wanted, version))).collect()
+    let mut constraints: Vec<Constraint> =
+        all.filter(|wanted| !(stored.floor..=stored.active).all(|version| is_enforced_in(wanted, version))).collect();
+
+    // The end of a `ttl` is a constraint, too: its records get no claims, and so never expire.
+    let index = IndexId::expiry();
+    let has_other_ttl =
+        |old: &RecordVtable| old.index(index).or(new.index(index)).is_some() && new.same_index_in(index, old).is_none();
+    if (stored.floor..=stored.active).filter_map(|version| new.at(version)).any(has_other_ttl) {
+        constraints.push(Constraint { index, unique: false, target: None });
+    }
+    constraints
 }
 
 /// The state of one run. Apply each of its commands before you ask for the next one. After a failure, take a new `Preparer`.
@@ -76,6 +86,8 @@ pub struct Preparer {
     pass: Option<Pass>,
     /// The number of records in the last pass. `None` before the end of the first one, which reads all records.
     last_reads: Option<usize>,
+    /// Whether the switch has waited for an operator since that pass.
+    has_waited: bool,
 }
 
 impl Preparer {
@@ -89,6 +101,7 @@ impl Preparer {
             run: None,
             pass: None,
             last_reads: None,
+            has_waited: false,
         }
     }
 
@@ -118,6 +131,7 @@ impl Preparer {
         let run = *self.run.insert(u64::from_be_bytes(crate::entropy::bytes()));
         self.pass = None;
         self.last_reads = None;
+        self.has_waited = false;
         PrepareCommand { run, step: PrepareStep::Begin(plan) }
     }
 
@@ -147,11 +161,18 @@ impl Preparer {
             pass.violations.clear();
         }
 
+        // A `From` may compute the expiry time from the present. After a week's trial, "in one day" would lie in the past.
+        let waits = !may_switch || !pass.violations.is_empty();
+        if std::mem::replace(&mut self.has_waited, waits) && !waits && plan.rising.iter().any(RisingType::changes_ttl) {
+            self.last_reads = None;
+            return Ok(Some(PrepareStep::Report { round: pass.round, violations: Vec::new() }));
+        }
+
         let has_shrunk = self.last_reads.replace(pass.reads).is_none_or(|before| pass.reads < before);
         let is_frozen = preparation.phase == UpgradePhase::Frozen;
         let is_busy =
             !is_frozen && pass.reads > SHORT_PASS_RECORDS && has_shrunk && has_rows(view, plan, UpgradeRow::Unchecked)?;
-        Ok(Some(if !may_switch || !pass.violations.is_empty() || is_busy {
+        Ok(Some(if waits || is_busy {
             PrepareStep::Report { round: pass.round, violations: pass.violations }
         } else if is_frozen && is_forced {
             PrepareStep::SwitchDespiteViolations

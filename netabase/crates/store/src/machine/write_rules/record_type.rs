@@ -8,7 +8,7 @@ use crate::Error;
 use crate::command::{Applied, Outcome, RecordKey, Refusal};
 use crate::machine::versions::{StoredVersions, Versions};
 use crate::schema::{Catalog, IndexId, IndexVtable, KeyForm, RecordId, RecordVtable, expiry_of_key};
-use crate::storage::{Change, Rows, RowsExt, WriteSet, layout};
+use crate::storage::{Change, Lifetimes, Rows, RowsExt, WriteSet, layout};
 
 #[derive(Debug)]
 pub(super) struct RecordType {
@@ -281,7 +281,8 @@ impl RecordType {
         if old.key != key[..] || new.key != key[..] {
             return unconvertible("its key differs from the key of its row in one of the versions".to_owned());
         }
-        let had_expired = old.expires_at_ms().is_some_and(|expires_at_ms| expires_at_ms <= now_ms);
+        let had_expired = self.vtable().expires()
+            && Lifetimes::of(rows, self.id, self.vtable())?.has_expired(rows, key, old_value, now_ms)?;
         // A record may also have expired only in terms of the new version. The clock of the log decides that.
         if had_expired || self.has_expired(rows, &new)? {
             let mut changes = WriteSet::default();

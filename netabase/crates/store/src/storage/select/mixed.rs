@@ -23,6 +23,8 @@ pub struct MixedIndex {
     record: RecordId,
     record_name: &'static str,
     id: IndexId,
+    /// The version of the query.
+    version: u8,
     /// The name of the index in each version that is stored, or may be stored later.
     stored: BTreeMap<u8, IndexId>,
     change: KeyChange,
@@ -59,6 +61,10 @@ impl MixedIndex {
                 stored.insert(other.version, counterpart.id());
                 uncertain.insert(other.version, Lookup::new(other, counterpart.id()));
                 change = change.max(counterpart.change);
+            } else if newest.eventual {
+                // No switch ends the clients of an earlier version, although their index is changed or gone.
+                stored.extend(other.index(id).map(|_| (other.version, id)));
+                uncertain.insert(other.version, Lookup::new(other, id));
             } else if other.version <= active {
                 let reason =
                     format!("version {active} of `{}` no longer has its index: update the program", newest.name);
@@ -69,16 +75,28 @@ impl MixedIndex {
         let mut corrections = Corrections::default();
         if !uncertain.is_empty() {
             let prefix = &layout::index_prefix(record, id);
-            let comparison =
-                Comparison { record, vtable: asked, index: Lookup::new(asked, id), prefix, stored: &uncertain };
+            let index = Lookup::new(asked, id);
+            let comparison = Comparison { record, newest, version: asked.version, index, prefix, stored: &uncertain };
             corrections = Corrections::of(rows, &comparison)?.ok_or_else(|| not_ready(newest, id))?;
         }
-        Ok(Some(MixedIndex { record, record_name: newest.name, id, stored, change, corrections }))
+        Ok(Some(MixedIndex {
+            record,
+            record_name: newest.name,
+            id,
+            version: asked.version,
+            stored,
+            change,
+            corrections,
+        }))
     }
 
     /// Whether the stored keys are known to differ from those of the query.
     pub fn has_other_keys(&self) -> bool {
         self.change == KeyChange::Declared || self.corrections.has_moved_records()
+    }
+
+    pub(crate) fn version(&self) -> u8 {
+        self.version
     }
 
     pub(crate) fn may_have_other_keys(&self) -> bool {

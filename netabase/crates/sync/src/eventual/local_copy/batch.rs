@@ -20,9 +20,10 @@ use super::repair::repair;
 use super::requests::{drop_requests, earlier_result, store_request};
 use super::rights::{Rights, User};
 use super::tombstones::{drop_tombstones, tombstones_kept};
+use super::unseen::PartialView;
 use super::uploads::{UploadRules, decide};
 use super::writes::Writes;
-use crate::command::{Applied, Outcome, RequestId, Write};
+use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::layout;
 use crate::eventual::message::Page;
@@ -89,6 +90,36 @@ impl<'c> Batch<'c> {
 
     pub(in crate::eventual) fn replace(&mut self, before: &Bytes, write: &Write) -> Result<Option<Outcome>> {
         own_writes::replace(&mut self.parts, &self.user, before, write)
+    }
+
+    pub(in crate::eventual) fn write_or_replace(
+        &mut self,
+        before: Option<&Bytes>,
+        write: &Write,
+    ) -> Result<Option<Outcome>> {
+        match before {
+            Some(before) => self.replace(before, write),
+            None => self.write(write).map(Some),
+        }
+    }
+
+    /// Does the same for an author that has not seen all fields.
+    pub(in crate::eventual) fn write_in_part(
+        &mut self,
+        view: PartialView,
+        before: Option<&Bytes>,
+        write: &Write,
+    ) -> Result<Option<Outcome>> {
+        let Parts { draft, writes, merges, .. } = &mut self.parts;
+        merges.join_replaced(draft, writes, write)?;
+        match view.complete_put(draft, write)? {
+            Ok(write) => self.write_or_replace(before, &write),
+            // The reason must not tell a user about a record that the rules protect.
+            Err(_) if !self.user.may_write(draft, write)? => {
+                Ok(Some(Err(Refusal::NotAllowed { record: write.record() })))
+            }
+            Err(refusal) => Ok(Some(Err(refusal))),
+        }
     }
 
     pub(in crate::eventual) fn remove_selected(

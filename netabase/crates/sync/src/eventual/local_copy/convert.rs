@@ -100,7 +100,7 @@ pub(super) fn convert_rows(
         count_unread(draft, record, None, effect.original.as_ref())?;
 
         let row = Row::new(record, key, write.timestamp, write.sequence, content);
-        writes.store_keeping_checksum(draft, &row, Some(write), effect);
+        writes.store_keeping_checksum(draft, &row, Some(write), effect)?;
         bytes += row.bytes();
         if bytes >= STEP_BYTES {
             return Ok(Some(row_key));
@@ -146,6 +146,6 @@ fn retry(draft: &mut CopyDraft<'_>, writes: &mut Writes, record: RecordId, key: 
     let content = read_content(draft.rows(), record, &key, &write)?;
     let effect = Effect::of_content(draft, record, &key, &content)?;
     let row = Row::new(record, key, write.timestamp, write.sequence, content);
-    writes.store_keeping_checksum(draft, &row, Some(write), effect);
+    writes.store_keeping_checksum(draft, &row, Some(write), effect)?;
     Ok(row.bytes())
 }

@@ -11,7 +11,7 @@ use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::row::{Content, Row};
 use crate::schema::{RecordId, merge};
-use crate::storage::{Change, Rows, Scan, WriteSet, layout as store_layout};
+use crate::storage::{Change, Rows, Scan, WriteSet, as_written, layout as store_layout};
 
 /// The changes that a write causes in the records that this program shows.
 #[derive(Default)]
@@ -88,6 +88,26 @@ impl Effect {
     pub(super) fn shows_record(&self) -> bool {
         self.changes.change.as_ref().is_some_and(|change| change.after.is_some())
     }
+}
+
+/// Gives watchers the values as they were written, since some have an older program or keep the retired fields. Call it before
+/// the draft has the change.
+pub(super) fn use_written_values(draft: &CopyDraft<'_>, change: &mut Change, original: Option<&Bytes>) -> Result<()> {
+    let Some(vtable) = draft.program().catalog().record(change.record).filter(|vtable| vtable.before.is_some()) else {
+        return Ok(());
+    };
+
+    if let Some((_, before)) = &mut change.before {
+        let written = as_written(draft.rows(), change.record, vtable, &change.key, before.clone())?;
+        // While a record waits for its join, its timestamp row already has the next plain fields.
+        if vtable.merged.is_none() || vtable.in_version(&written, vtable.version).as_ref() == Some(before) {
+            *before = written;
+        }
+    }
+    if let Some((after, original)) = change.after.as_mut().zip(original) {
+        *after = vtable.with_plain(after, original);
+    }
+    Ok(())
 }
 
 /// Returns the changes after which this program does not show a record.

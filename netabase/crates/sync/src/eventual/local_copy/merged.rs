@@ -174,7 +174,7 @@ impl Merges {
         if effect.original != write.original || effect.changes != WriteSet::default() || effect.stuck.is_some() {
             count_unread(draft, record, write.original.as_ref(), effect.original.as_ref())?;
             let row = Row::new(record, key, write.timestamp, write.sequence, content);
-            writes.store_keeping_checksum(draft, &row, Some(write), effect);
+            writes.store_keeping_checksum(draft, &row, Some(write), effect)?;
         }
         Ok(())
     }

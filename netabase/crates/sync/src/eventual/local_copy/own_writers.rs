@@ -115,7 +115,7 @@ impl OwnWriters {
         effect: Effect,
     ) -> Result<()> {
         let replaced = writes.replaced_by(draft, &row)?;
-        writes.store(draft, &row, replaced, effect);
+        writes.store(draft, &row, replaced, effect)?;
 
         let (writer, sequence) = row.position();
         match self.device_sequences.get_mut(&writer) {

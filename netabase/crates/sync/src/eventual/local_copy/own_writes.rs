@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fields::times_after;
 use super::join::Join;
@@ -15,8 +16,9 @@ use super::unread::refuse_unread;
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, HybridTime, Row};
-use crate::schema::merge;
 use crate::schema::merge::{NewMergedFields, OwnWrite};
+use crate::schema::{RecordId, merge};
+use crate::storage::as_written;
 
 /// Applies a write of this node.
 pub(super) fn write(parts: &mut Parts<'_>, user: &User, write: &Write) -> Result<Outcome> {
@@ -40,7 +42,7 @@ pub(super) fn replace(parts: &mut Parts<'_>, user: &User, before: &Bytes, update
     // Without a key, the write is refused below.
     let program = parts.draft.program();
     if let Some(key) = program.key_of(update)
-        && stored_value(parts.draft.rows(), update.record(), &key)?.as_ref() != Some(before)
+        && !has_value(&parts.draft, update.record(), &key, before)?
     {
         return Ok(None);
     }
@@ -50,6 +52,15 @@ pub(super) fn replace(parts: &mut Parts<'_>, user: &User, before: &Bytes, update
         None => write(parts, user, update)?,
     };
     Ok(Some(outcome))
+}
+
+/// Returns whether a record has this value, in the version of the copy or as it was written.
+fn has_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], value: &Bytes) -> Result<bool> {
+    let Some((vtable, stored)) = draft.program().catalog().record(record).zip(stored_value(draft.rows(), record, key)?)
+    else {
+        return Ok(false);
+    };
+    Ok(stored == *value || as_written(draft.rows(), record, vtable, key, stored)? == *value)
 }
 
 /// Applies an allowed write that removes a record, or stores one without merged fields.
@@ -151,9 +162,15 @@ fn write_merged(
     let (changes, outcome) = draft.changes_of(&Write::Put { record, value })?;
     let Some(after) = changes.change.as_ref().and_then(|change| change.after.as_ref()) else { return Ok(outcome) };
 
+    // The stored value lacks the retired fields, so it does not show a change to them.
+    let has_retired = draft.program().catalog().record(record).is_some_and(|vtable| vtable.has_retired_fields);
+    let original = replaced.as_ref().and_then(|write| write.original.as_ref()).filter(|_| has_retired);
+    let changes_retired = original.is_some_and(|original| original.first() == plain.first() && *original != plain);
     // If the disk has damaged the record, it is written again.
-    let keeps_plain =
-        is_update && replaced.is_some() && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
+    let keeps_plain = is_update
+        && replaced.is_some()
+        && !changes_retired
+        && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
     let time = next_time(draft, writes, record, replaced.as_ref());
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
     let mut effect = Effect::of_plain(changes, &plain);
@@ -162,7 +179,8 @@ fn write_merged(
     if let Some(changes) = contribution {
         join.note_change(writer, changes.len());
         let content = Content::Contribution(Contribution { generation, changes });
-        let effect = Effect { changes: std::mem::take(&mut effect.changes), ..Effect::default() };
+        let effect =
+            Effect { changes: std::mem::take(&mut effect.changes), original: effect.original.clone(), stuck: None };
         let row = own.next_row(draft, writes, record, key.clone(), HybridTime::default(), content)?;
         own.store(draft, writes, row, effect)?;
     }

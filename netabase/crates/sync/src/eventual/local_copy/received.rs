@@ -69,7 +69,7 @@ pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
     }
 
     let effect = prepare_row(draft, writes, merges, row, Replaced::of(replaced.as_ref()))?;
-    writes.store(draft, row, replaced, effect);
+    writes.store(draft, row, replaced, effect)?;
     own.move_into_scope(draft, writes, row.record, &row.key, row.position())?;
     Ok(RowOutcome::Stored)
 }

@@ -16,7 +16,7 @@ use super::stored::stored_value;
 use crate::command::{Applied, Refusal, Write};
 use crate::error::{ErrorInternal as _, Result};
 use crate::schema::{Plan, RecordVtable, Selector};
-use crate::storage::{Rows, RowsExt, layout as store_layout};
+use crate::storage::{EarlierReader, Rows, RowsExt, as_written, layout as store_layout};
 
 /// The most keys in one step. Other writes wait for it.
 pub const REMOVAL_KEYS_MAX: usize = 128;
@@ -78,6 +78,16 @@ fn checked_removals(
 fn selects(rows: &dyn Rows, user: &User, plan: &Plan, selector: &Selector, key: &[u8]) -> Result<bool> {
     let is_readable = |value: &Bytes| user.may_read(plan.record, value);
     let Some(value) = stored_value(rows, plan.record, key)?.filter(is_readable) else { return Ok(false) };
+    let value = match EarlierReader::of(plan, &selector.vtable) {
+        Some(reader) => {
+            let written = as_written(rows, plan.record, &selector.vtable, key, value)?;
+            if !reader.can_read(&selector.vtable, &written) {
+                return Ok(false);
+            }
+            written
+        }
+        None => value,
+    };
     let Some(index_key) = selector.position(key, &value)? else { return Ok(false) };
 
     // In an index, a change can move the record before the start of the plan.

@@ -95,6 +95,6 @@ fn store_again(draft: &mut CopyDraft<'_>, writes: &mut Writes, merges: &mut Merg
 
     let replaced = writes.replaced_by(draft, row)?;
     let effect = prepare_row(draft, writes, merges, row, replaced.as_ref().map_or(Replaced::Lost, Replaced::Current))?;
-    writes.store(draft, row, replaced, effect);
+    writes.store(draft, row, replaced, effect)?;
     Ok(true)
 }

@@ -27,7 +27,9 @@ use super::rights::User;
 use super::scope_pages::scope_vector;
 use super::stored::{contribution_by, contributions_to, stored_contribution, stored_value};
 use super::unread::refuse_unread;
+use super::unseen::PartialView;
 use super::writes::Writes;
+use crate::collections::SortedMap;
 use crate::command::truncate_reason;
 use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
@@ -45,6 +47,10 @@ pub struct UploadRules {
     pub is_read_only: bool,
     pub record_bytes_max: usize,
     pub scope_bytes_max: Option<u64>,
+    /// The newest version of each record type that the member takes now. A later one waits on the device.
+    pub accepted_versions: SortedMap<RecordId, u8>,
+    /// The versions of the device that are earlier than those of the member.
+    pub older_versions: SortedMap<RecordId, u8>,
 }
 
 /// The rows that would change a record.
@@ -100,7 +106,9 @@ pub(super) fn decide(parts: &mut Parts<'_>, user: &User, upload: &Upload, rules:
             decisions.push(Some(Decision { refusal: Some(refusal), slots: vec![Slot::Empty; rows.len()] }));
             continue;
         }
-        if rows.iter().any(|row| row.timestamp.time > future) {
+        let is_early =
+            |row: &Row| row.content.value().and_then(|value| value.first()) > rules.accepted_versions.get(&row.record);
+        if rows.iter().any(|row| row.timestamp.time > future || is_early(row)) {
             decisions.push(None);
             continue;
         }
@@ -173,12 +181,16 @@ fn accept(
         return Err(invalid(refusal.into_error(program.catalog())).into());
     }
 
-    let accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref())?;
+    let mut accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref())?;
     if accepted.write.is_none() && accepted.contributions.is_empty() {
         return Ok(());
     }
     if rules.is_read_only {
         return Err(WriteRefusal::ReadOnly.into());
+    }
+
+    if let Some((row, version)) = accepted.write.as_mut().zip(rules.older_versions.get(&record)) {
+        keep_unseen_fields(&parts.draft, row, PartialView::OlderProgram(*version))?;
     }
 
     let after = preview(parts, &accepted, record, key, stored.as_ref(), before.as_ref())?;
@@ -208,6 +220,22 @@ fn accept(
     if let Some(join) = after.join {
         parts.merges.put_join(record, key, join);
         parts.merges.join_later(record, key);
+    }
+    Ok(())
+}
+
+/// Adds the fields of the stored record that the app on the device lacks. If it cannot see the record at all, its write wins
+/// as it is, like any later one.
+fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, view: PartialView) -> Result<()> {
+    let (Content::Record(plain) | Content::PlainFields { value: plain, .. }) = &mut row.content else { return Ok(()) };
+    let program = draft.program();
+    let Some((vtable, value)) = program.catalog().record(row.record).zip(program.with_merged_fields(row.record, plain))
+    else {
+        return Ok(());
+    };
+
+    if let Ok(complete) = view.complete(draft, row.record, &row.key, &value)? {
+        *plain = complete.slice_ref(vtable.plain(&complete));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::checksums::checksum_of;
 use super::draft::CopyDraft;
-use super::effect::{Effect, hide};
+use super::effect::{Effect, hide, use_written_values};
 use super::fields::valid_times;
 use super::folds::Folds;
 use super::gap::Gap;
@@ -130,12 +130,12 @@ impl Writes {
         row: &Row,
         replaced: Option<CurrentWrite>,
         mut effect: Effect,
-    ) {
+    ) -> Result<()> {
         if let Some(write) = &replaced {
             effect.changes.remove(layout::checksum_key(write.position()));
         }
         effect.changes.put(layout::checksum_key(row.position()), checksum_of(row));
-        self.store_keeping_checksum(draft, row, replaced, effect);
+        self.store_keeping_checksum(draft, row, replaced, effect)
     }
 
     /// The same for a write that was read from this copy. A new checksum would hide its damage.
@@ -145,7 +145,8 @@ impl Writes {
         row: &Row,
         replaced: Option<CurrentWrite>,
         mut effect: Effect,
-    ) {
+    ) -> Result<()> {
+        let original = effect.original.clone();
         self.add_field_times(row, replaced.as_ref(), &mut effect.changes);
         match &row.content {
             Content::Contribution(contribution) => {
@@ -161,7 +162,11 @@ impl Writes {
         changes.put(layout::write_key(row.timestamp.writer, row.sequence), layout::write_value(row.record, &row.key));
 
         self.scopes.note_stored(row, changes.change.as_ref());
+        if let Some(change) = &mut changes.change {
+            use_written_values(draft, change, original.as_ref())?;
+        }
         draft.write(changes);
+        Ok(())
     }
 
     /// Adds the rows that replace the field times of one write by those of another one. A program without the attribute passes them

@@ -18,7 +18,7 @@ use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Subscription, subscriptions};
 use crate::eventual::row::{HybridTime, Row, Vector};
 use crate::eventual::session::Pace;
-use crate::schema::codec;
+use crate::schema::{RecordId, codec};
 use crate::tasks::time::{self, Instant};
 
 /// How long a comparison waits at the member.
@@ -37,6 +37,9 @@ pub trait MemberLink {
 
     /// Resolves when the client has left this member.
     async fn left(&self, member: Self::Member);
+
+    /// Returns the newest version in which the member takes records of this type.
+    fn accepted_version(&self, record: RecordId) -> Option<u8>;
 
     /// Sends a request that may wait this long at the member. Fails with `ConnectionLost` if there is no answer.
     async fn ask(&self, member: Self::Member, request: Bytes, wait: Duration) -> Result<Bytes>;
@@ -222,7 +225,8 @@ impl<'s, L: MemberLink> Session<'s, L> {
         }
         let (undecided, bytes_max) = (self.undecided.entry(scope).or_default(), self.uploads.next_bytes());
         let view = self.records.durable_view();
-        let upload = Subscription::upload(&view, scope, undecided.records(), bytes_max, time_max)?;
+        let accepted_version = |record| self.link.accepted_version(record);
+        let upload = Subscription::upload(&view, scope, undecided.records(), bytes_max, time_max, accepted_version)?;
         drop(view);
         let Some(mut upload) = upload else {
             if undecided.end_pass() {

@@ -118,7 +118,7 @@ pub struct Upload {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Decided {
-    /// For the first records of the upload. `None` if the member lacks writes, or if a row is from the future.
+    /// For the first records of the upload. `None` if the member lacks writes, or if a row is from the future or has a later version.
     pub decisions: Vec<Option<Decision>>,
     /// The vector of the scope afterwards.
     pub(in crate::eventual) vector: Vector,

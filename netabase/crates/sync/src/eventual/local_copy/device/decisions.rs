@@ -93,6 +93,6 @@ fn replace_unsent(parts: &mut Parts<'_>, unsent: &Row, replacement: Option<Row>)
     let replaced = writes.replaced_by(draft, unsent)?;
     let mut effect = prepare_row(draft, writes, merges, &row, Replaced::of(replaced.as_ref()))?;
     effect.skip_if_unchanged();
-    writes.store(draft, &row, replaced, effect);
+    writes.store(draft, &row, replaced, effect)?;
     Ok(())
 }

@@ -25,13 +25,14 @@ pub(super) fn unsent_rows(rows: &dyn Rows, record: RecordId, key: &Bytes, own: &
 
 impl Subscription {
     /// Returns the first records with unsent writes, apart from `skipped`. `None` if there are none. Rows later than `time_max` are sent without a
-    /// time, so that a clock that is ahead loses no write.
+    /// time, so that a clock that is ahead loses no write. A record waits while the member lacks the version of its value.
     pub(in crate::eventual) fn upload(
         rows: &dyn Rows,
         scope: ScopeId,
         skipped: &BTreeSet<(RecordId, Bytes)>,
         bytes_max: usize,
         time_max: HybridTime,
+        accepted_version: impl Fn(RecordId) -> Option<u8>,
     ) -> Result<Option<Upload>> {
         let Some(subscription) = Subscription::load(rows, scope)?.filter(|it| !it.is_clearing()) else {
             return Ok(None);
@@ -45,6 +46,10 @@ impl Subscription {
             }
             if seen.insert((record, key.clone())) {
                 let mut unsent = unsent_rows(rows, record, &key, &own)?;
+                let version = unsent.iter().find_map(|row| row.content.value()?.first().copied());
+                if version.is_some() && version > accepted_version(record) {
+                    continue;
+                }
                 for row in unsent.iter_mut().filter(|row| row.timestamp.time > time_max) {
                     row.timestamp.time = HybridTime::default();
                 }

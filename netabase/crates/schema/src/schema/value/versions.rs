@@ -1,0 +1,133 @@
+//! Lets programs with different versions share an eventually consistent record, for which no switch ends the older one.
+//!
+//! ```text
+//! stored in version 2   { title: "Buy",  due: 7 }
+//! an old program reads  { title: "Buy" }             `seen_in`
+//! and writes            { title: "Sell" }
+//! the result is         { title: "Sell", due: 7 }    `with_unseen_parts`
+//! ```
+//! Invariant: the merged fields are the same in all versions, so their bytes pass through with their changes.
+
+use bytes::Bytes;
+
+use super::adjust::{Deviation, adjust};
+use super::format::attempt;
+use super::{AnyRecord as _, computed};
+use crate::schema::merge::JoinedFields;
+use crate::schema::outline::Outline;
+use crate::schema::record::{Record, RecordVtable};
+
+/// Encodes a record without the nested fields that later versions have added. `None` if it has a variant of a later version.
+#[doc(hidden)]
+pub fn encode_with_loss<R: Record>(record: &R) -> Option<Vec<u8>> {
+    if let Ok(value) = record.__encode() {
+        return Some(value);
+    }
+
+    let format = R::__format().ok()?;
+    let mut outline = record.outline(format.encoding).ok()?;
+    if let Some((Deviation::AddedLater, _)) = adjust(&mut outline, format) {
+        return None;
+    }
+    let payload = format.payload(&outline).ok()?;
+    (R::__reader().read)(format.encoding, &format.gaps, &payload).ok()?.__encode().ok()
+}
+
+impl RecordVtable {
+    /// Returns a stored value with other plain fields.
+    pub fn with_plain(&self, value: &[u8], plain: &[u8]) -> Bytes {
+        [plain, &value[self.plain(value).len()..]].concat().into()
+    }
+
+    /// Returns a value that the program with this version can decode. `None` if it has no form there: it has a later variant,
+    /// or a `From` has no `into`.
+    pub fn seen_in(&self, value: &Bytes, version: u8) -> Option<Bytes> {
+        if *value.first()? <= version { Some(value.clone()) } else { self.in_version(value, version) }
+    }
+
+    /// Converts a value to an earlier or a later version, and drops what that one lacks.
+    pub fn in_version(&self, value: &[u8], version: u8) -> Option<Bytes> {
+        Some(self.with_plain(value, &self.plain_in(self.plain(value), version)?))
+    }
+
+    /// Converts a value to an earlier version, unless a field would lose its value.
+    pub fn in_earlier_version(&self, value: &[u8], version: u8) -> Option<Bytes> {
+        let earlier = (self.convert_back)(&self.decodable(self.plain(value))?, version)?;
+        Some(self.with_plain(value, self.plain(&earlier)))
+    }
+
+    /// Returns the written value with the parts of the stored one that a program with the version `writer` cannot see.
+    /// `None` if it cannot see the stored record at all.
+    pub fn with_unseen_parts(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<Bytes> {
+        let version = *written.first()?.max(stored.first()?);
+        let stored = self.plain(stored);
+        let theirs = self.outline_in(stored, version)?;
+        let original = self.outline_in(self.plain(written), version)?;
+
+        let seen = |plain: &[u8]| self.outline_in(plain, writer).map(Outline::with_sorted_maps);
+        if seen(stored)? == seen(self.plain(written))? {
+            return Some(self.with_plain(written, stored));
+        }
+
+        // A part of the stored record can stay if the writer would see no difference. That holds for a field that it lacks,
+        // and also for 1,050 cents if it has left 10 euros as they were.
+        let wanted = seen(&self.plain_in(self.plain(written), version)?)?;
+        let mut ours = original.clone();
+        ours.keep_fields(&theirs, &(self.at(writer)?.format)().ok()?.added);
+        for position in 0..theirs.top_level_parts() {
+            if let Some(candidate) = ours.with_part_of(&theirs, position)
+                && self.plain_of(&candidate, version).and_then(|plain| seen(&plain)).as_ref() == Some(&wanted)
+            {
+                ours = candidate;
+            }
+        }
+
+        // The version of the writer may have retired fields, which a later one would drop.
+        if ours == original {
+            return Some(written.clone());
+        }
+        Some(self.with_plain(written, &self.plain_of(&ours, version)?))
+    }
+
+    /// Returns a value with these plain fields, and empty merged ones.
+    fn decodable(&self, plain: &[u8]) -> Option<Vec<u8>> {
+        match self.merged {
+            Some(fields) => JoinedFields::new(fields).value(plain).ok().map(Vec::from),
+            None => Some(plain.to_vec()),
+        }
+    }
+
+    fn plain_in(&self, plain: &[u8], version: u8) -> Option<Vec<u8>> {
+        let mut value = self.decodable(plain)?;
+        if *value.first()? < version {
+            value = (self.at(version)?.convert)(&value).ok()?;
+        }
+        while *value.first()? > version {
+            let step_back = self.at(value[0])?.step_back;
+            value = attempt(|| step_back(&value))?;
+        }
+        value.truncate(self.plain(&value).len());
+        Some(value)
+    }
+
+    fn outline_in(&self, plain: &[u8], version: u8) -> Option<Outline> {
+        let format = (self.at(version)?.format)().ok()?;
+        let plain = self.plain_in(plain, version)?;
+        let (_, payload) = format.split(&plain).ok()?;
+        format.outline_of(payload).ok().map(|(outline, _)| outline)
+    }
+
+    /// Encodes the plain fields of a version.
+    fn plain_of(&self, outline: &Outline, version: u8) -> Option<Vec<u8>> {
+        let vtable = self.at(version)?;
+        let format = (vtable.format)().ok()?;
+        let mut plain = attempt(|| format.round_trip(outline).ok())?;
+        if !format.has_computed_keys {
+            return Some(plain);
+        }
+
+        computed::append(&mut plain, None);
+        let with_keys = (vtable.convert)(&self.decodable(&plain)?).ok()?;
+        Some(self.plain(&with_keys).to_vec())
+    }
+}

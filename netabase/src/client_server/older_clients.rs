@@ -1,0 +1,117 @@
+//! Serves eventually consistent records to clients with an earlier version of their type, before and after the switch.
+//!
+//! ```text
+//! greeting ─▶ the versions of the client ─▶ its plans get that version, answers lose the later fields, its writes keep them
+//! ```
+//! Invariants:
+//! - The rules see the whole record, since a later field may be the one that hides it.
+//! - A client that has not greeted this member gets no record of a type with several versions.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libp2p::PeerId;
+
+use super::access::Client;
+use crate::cluster::client_message::{Request, ServerError, ValueHash};
+use crate::collections::{HashMap, SortedMap};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable, Summary};
+use crate::tasks::time::Instant;
+
+/// How long the versions of a client are kept after its last greeting. Clients greet their member every half second.
+const KEPT_TIME: Duration = Duration::from_secs(60);
+/// For how many converted values the written one is remembered. An update needs it only between its read and its write.
+const CONVERTED_MAX: usize = 1_024;
+
+/// The eventually consistent record types of which a client has an earlier version than this member, with that version.
+pub(super) type OlderVersions = Arc<SortedMap<RecordId, u8>>;
+
+#[derive(Default)]
+pub(super) struct OlderClients {
+    versions: HashMap<PeerId, (OlderVersions, Instant)>,
+    /// The hashes of a value that a client got, and of the value from which it was converted. A conversion may give other
+    /// bytes each time, as with a `HashMap`, so an update cannot repeat it to compare the hashes.
+    converted: VecDeque<(ValueHash, ValueHash)>,
+}
+
+fn has_versions(vtable: &RecordVtable) -> bool {
+    vtable.eventual && vtable.before.is_some()
+}
+
+impl OlderClients {
+    /// Notes the versions in a greeting, and returns them.
+    pub(super) fn greet(&mut self, now: Instant, client: PeerId, ours: &Catalog, theirs: &Summary) -> OlderVersions {
+        let mut versioned = ours.records().filter(|(_, vtable)| has_versions(vtable)).peekable();
+        if versioned.peek().is_none() {
+            return OlderVersions::default();
+        }
+
+        let older = versioned.filter_map(|(record, vtable)| {
+            let version = theirs.newest(vtable.name)?;
+            (version < vtable.version && vtable.at(version).is_some()).then_some((record, version))
+        });
+        let older = Arc::new(older.collect::<SortedMap<_, _>>());
+        self.versions.insert(client, (Arc::clone(&older), now + KEPT_TIME));
+        older
+    }
+
+    pub(super) fn versions_of(&self, client: PeerId) -> Option<OlderVersions> {
+        self.versions.get(&client).map(|(versions, _)| Arc::clone(versions))
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.versions.retain(|_, (_, until)| *until > now);
+    }
+
+    /// Returns the answer to a get of this version.
+    pub(super) fn convert(&mut self, newest: &RecordVtable, written: &Bytes, version: u8) -> Option<Bytes> {
+        let seen = newest.seen_in(written, version)?;
+        if seen != *written {
+            if self.converted.len() == CONVERTED_MAX {
+                self.converted.pop_front();
+            }
+            self.converted.push_back((hash(&seen), hash(written)));
+        }
+        Some(seen)
+    }
+
+    /// Returns whether a value with this hash was converted from the written one.
+    pub(super) fn is_converted_from(
+        &self,
+        seen: ValueHash,
+        newest: &RecordVtable,
+        written: &Bytes,
+        version: u8,
+    ) -> bool {
+        self.converted.contains(&(seen, hash(written)))
+            || newest.seen_in(written, version).is_some_and(|again| hash(&again) == seen)
+    }
+}
+
+pub(super) fn hash(value: &[u8]) -> ValueHash {
+    blake3::hash(value).into()
+}
+
+impl Client {
+    /// Returns the client's version of an eventually consistent record type, if this member has a later one.
+    pub(super) fn older_version(&self, record: RecordId, newest: &RecordVtable) -> Result<Option<u8>, ServerError> {
+        match &self.older_versions {
+            Some(versions) => Ok(versions.get(&record).copied()),
+            None if has_versions(newest) => {
+                Err(ServerError::Elsewhere { reason: "this client has not greeted the member".into() })
+            }
+            None => Ok(None),
+        }
+    }
+
+    /// Adds the client's version to the plan of its request. A plan without an index, in JSON or of a release states none.
+    pub(super) fn with_version(&self, request: Request) -> Request {
+        let plan = request.plan().and_then(|plan| {
+            let version = *self.older_versions.as_ref()?.get(&plan.record)?;
+            Some(Plan { version: Some(version), ..plan.clone() })
+        });
+        request.with_plan(plan)
+    }
+}

@@ -1,0 +1,120 @@
+//! Devices and copies run another version than their members.
+
+use std::time::Duration;
+
+use netabase::prelude::*;
+use netabase::testing::{Cluster, Device, Simulation};
+use netabase::{Error, Record, Schema};
+use netabase_tests::wait_until;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::{single_node, upgrade};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "task", consistency = "eventual")]
+struct OldTask {
+    #[netabase(key, scope)]
+    team: u64,
+    #[netabase(key)]
+    id: u64,
+    title: String,
+    legacy: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+struct Task {
+    #[netabase(key, scope)]
+    team: u64,
+    #[netabase(key)]
+    id: u64,
+    title: String,
+    #[netabase(retired = 2)]
+    #[serde(skip)]
+    legacy: u64,
+    #[netabase(since = 2)]
+    due: Option<u64>,
+}
+
+fn old_task(id: u64, title: &str) -> OldTask {
+    OldTask { team: 1, id, title: title.into(), legacy: 7 }
+}
+
+async fn wait_for_count<R: Record + Schema + netabase::RecordOf<R>>(db: &Netabase<R>, count: u64) {
+    wait_until(async || db.count(R::all()).await.is_ok_and(|found| found == count)).await;
+}
+
+/// Regression: the member refused the write, so it vanished from the device. In a trial, it hid the record from the old program.
+#[test]
+fn the_write_of_a_new_app_waits_for_the_switch() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<OldTask>().await?;
+        let phone = cluster.start_device_with::<Task>(&Device::default(), "").await?;
+        phone.subscribe(1_u64).await?;
+        phone.put_record(Task { team: 1, id: 1, due: Some(9), ..Task::default() }).await?;
+        phone.put_record(Task { team: 1, id: 2, ..Task::default() }).await?;
+        wait_for_count(&cluster.node(0), 1).await;
+
+        let db = upgrade::<_, Task>(&mut cluster, 0).await?;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!((db.count(Task::all()).await?, phone.count(Task::all()).await?), (1, 2));
+
+        db.finish_upgrade().await?;
+        wait_for_count(&db, 2).await;
+        assert!(phone.refused_writes::<Task>().await?.is_empty());
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: a member with a new field refused all old apps.
+#[test]
+fn an_old_app_keeps_writing_and_leaves_the_new_field() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<OldTask>().await?;
+        let device = Device::default();
+        let phone = cluster.start_device(&device, "").await?;
+        phone.subscribe(1_u64).await?;
+        phone.put_record(old_task(1, "buy")).await?;
+        wait_for_count(&cluster.node(0), 1).await;
+
+        cluster.take_offline(&device);
+        let db = upgrade::<_, Task>(&mut cluster, 0).await?;
+        db.finish_upgrade().await?;
+        db.update_record::<Task>((1, 1), |task| task.due = Some(9)).await?;
+        sleep(Duration::from_secs(1)).await;
+        phone.put_records([old_task(1, "sell"), old_task(2, "rest")]).await?;
+        cluster.heal();
+
+        wait_for_count(&db, 2).await;
+        let task = db.get_record::<Task>((1, 1)).await?.expect("it exists");
+        assert_eq!((&*task.title, task.due), ("sell", Some(9)));
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: a copy erased the retired field, and wrote records that the old program could not read.
+#[test]
+fn a_copy_with_the_new_program_loses_nothing_in_a_trial() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster: Cluster<OldTask> = single_node().await?;
+        cluster.node(0).put_records([old_task(1, "buy"), old_task(2, "buy")]).await?;
+        let db = upgrade::<_, Task>(&mut cluster, 0).await?;
+        let copy = cluster.start_copy_with::<Task>(&Device::default()).await?;
+        wait_for_count(&copy, 2).await;
+
+        let refused = copy.update_record::<Task>((1, 1), |task| task.due = Some(9)).await;
+        assert!(matches!(refused, Err(Error::UpgradePending { .. })), "{refused:?}");
+        let task = copy.get_record::<Task>((1, 1)).await?.expect("it exists");
+        copy.put_record(Task { title: "sell".into(), ..task }).await?;
+        copy.json()?.put_record("task", &json!({"team": 1, "id": 2, "title": "sell", "due": null})).await?;
+        wait_until(async || db.query(Task::all()).await.is_ok_and(|all| all.iter().all(|task| task.title == "sell")))
+            .await;
+        copy.shutdown().await?;
+
+        let old = upgrade::<_, OldTask>(&mut cluster, 0).await?;
+        assert_eq!(old.query(OldTask::all()).await?, [old_task(1, "sell"), old_task(2, "sell")]);
+        cluster.shutdown().await
+    });
+}
