@@ -45,6 +45,8 @@ mod linearizable;
 #[cfg(feature = "client")]
 mod scopes;
 #[cfg(feature = "client")]
+mod stored_result;
+#[cfg(feature = "client")]
 mod transaction;
 #[cfg(feature = "client")]
 mod tx;

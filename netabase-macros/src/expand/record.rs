@@ -18,6 +18,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let index_keys = index_keys::functions(record);
     let number = record.version.number;
     let encode_as = version::encode_as(record);
+    let own_from = version::own_from(record);
     let previous = version::previous_vtable(record);
     let key_fields = record.key.fields().iter().map(Field::name);
     let stored_fields = record.stored.iter().map(Field::name);
@@ -99,6 +100,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
             ) -> #private::Result<Self, #private::Error> {
                 #decode
             }
+            #own_from
             #encode_as
             #index_keys
             #merged_fields

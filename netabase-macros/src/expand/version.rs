@@ -33,6 +33,13 @@ pub(super) fn decode(record: &Record) -> TokenStream {
     }
 }
 
+/// Returns `__HAS_OWN_FROM`. `None` if its default is right.
+pub(super) fn own_from(record: &Record) -> Option<TokenStream> {
+    let private = record.runtime.private();
+    let previous = record.version.previous.as_ref()?;
+    (!previous.is_generated).then(|| quote!(const __HAS_OWN_FROM: #private::bool = true;))
+}
+
 /// Returns `__encode_as`. `None` if the default implementation is sufficient.
 pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
     let Previous { path, is_generated, .. } = record.version.previous.as_ref().filter(|previous| previous.written)?;

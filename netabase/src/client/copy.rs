@@ -185,12 +185,17 @@ impl CopyFiles {
             EventualStore::open(parts)?
         };
 
-        // A device keeps a write until its member can take it. Any other copy sends it to all nodes at once.
         let client = Arc::downgrade(client);
         store.exchanged()?.records.follow_rollout(move |record| {
             let client = client.upgrade()?;
-            let refuses_later = client.is_in_trial() && !is_scoped;
-            Some(Rollout { active: client.active(record), refuses_later, record_bytes_max: client.record_bytes_max() })
+            // A device can keep a later version until its member takes it, unless that would drop retired fields.
+            let can_wait = is_scoped && !client.catalog.record(record)?.has_retired_fields;
+            Some(Rollout {
+                active: client.active(record),
+                refuses_later: client.is_in_trial() && !can_wait,
+                is_current: false,
+                record_bytes_max: client.record_bytes_max(),
+            })
         });
         Ok(store)
     }

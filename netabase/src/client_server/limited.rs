@@ -49,8 +49,8 @@ impl Access {
         write: Write,
         catch_up: impl Future<Output = bool>,
     ) -> Result<Option<Outcome>> {
-        let commit =
-            || records.write_as(Author { rights: self.rights(), older_version }, None, replaced.clone(), write.clone());
+        let author = Author { rights: self.rights(), older_version };
+        let commit = || records.write_as(author.clone(), None, replaced.clone(), write.clone());
         let outcome = commit().await?;
 
         let reads_agreed = |record| self.write_rule_reads(record) || self.scoped_type(record).is_some();

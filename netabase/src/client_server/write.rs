@@ -104,6 +104,11 @@ impl ClientRequestHandler {
             return Err(refusal.into_error(&self.parts.catalog).into());
         }
         let record = write.record();
+        if let Some(newest) = self.parts.catalog.record(record).map(|vtable| vtable.version)
+            && write.value().and_then(|value| value.first()) > Some(&newest)
+        {
+            return Ok(Some(Err(Refusal::NotActive { record, active: newest })));
+        }
         let is_retired = self.parts.catalog.record(record).is_some_and(|vtable| vtable.retired);
         if is_retired && self.parts.replica.versions().active(record).is_none() {
             return Ok(Some(Err(Refusal::UnknownRecord { record })));

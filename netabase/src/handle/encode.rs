@@ -26,6 +26,11 @@ pub(super) fn encode<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> 
 fn encode_as_active<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Vec<u8>> {
     let active = origin.active(RecordId::of_member::<S, R>())?;
     match active.map(|active| record.__encode_as(active)).transpose()?.flatten() {
+        // The copy of a client may not have learned of the switch, so it loses no value to an `into`.
+        Some(value) if origin.is_client() && origin.records(&R::__VTABLE).local().is_some() => {
+            let whole = record.__encode()?;
+            Ok(if R::__VTABLE.has_lost_values(&whole, &value) { whole } else { value })
+        }
         Some(value) => Ok(value),
         None if R::__VTABLE.eventual => record.__encode(),
         None => Err(Error::UpgradePending { record: R::__NAME.to_owned(), active }),

@@ -1,6 +1,5 @@
 //! Writes with a request id, which the caller may repeat.
 
-use std::any::type_name;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -12,12 +11,13 @@ use serde::de::DeserializeOwned;
 use super::agreed_write::{may_meet_expired, write_in_transaction};
 use super::encode::{check_size, encode};
 use super::origin::Origin;
+use super::stored_result::{decode_result, encode_result};
 use super::transaction::{OwnError, Run, TransactOptions, transact};
 use super::{Answer, Netabase, Receipt, Tx};
-use crate::command::{Action, RecordKey, RequestId, Transaction, VALUE_BYTES_MAX, Write};
+use crate::command::{Action, RecordKey, RequestId, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::machine::Recorded;
-use crate::schema::{Agreed, Generated, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, codec, with_key};
+use crate::schema::{Agreed, Generated, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, with_key};
 
 /// Writes with a request id: each one happens once, however often the call is repeated. Created by
 /// [`Netabase::request_id`].
@@ -252,7 +252,7 @@ where
         let returned = closure(Arc::clone(&run));
         async move {
             let value = returned.await?;
-            run.store_result(encode_result(&value)?);
+            run.store_result(encode_result(origin, &value)?);
             Ok(value)
         }
     };
@@ -275,7 +275,7 @@ where
 }
 
 /// Returns the outcome of the first call under this id. `None` if there is none here.
-async fn stored_outcome<T: DeserializeOwned>(
+async fn stored_outcome<T: Serialize + DeserializeOwned>(
     origin: &Origin,
     request: RequestId,
 ) -> Result<Option<Result<(Receipt, T)>>> {
@@ -286,29 +286,7 @@ async fn stored_outcome<T: DeserializeOwned>(
         Ok(applied) => Receipt::of(applied),
         Err(refusal) => return Ok(Some(Err(refusal.into_error(origin.catalog()?)))),
     };
-    let value = codec::decode(&value).map_err(|error| Error::Codec {
-        record: type_name::<T>().to_owned(),
-        reason: format!(
-            "the first call under this request id returned another type ({error}): use each id for one write only"
-        ),
-    })?;
-    Ok(Some(Ok((receipt, value))))
-}
-
-/// Encodes the return value that is stored under a request id.
-fn encode_result<T: Serialize>(value: &T) -> Result<Bytes> {
-    let value = codec::encode(value)
-        .map_err(|error| Error::Codec { record: type_name::<T>().to_owned(), reason: error.to_string() })?;
-    if value.len() <= VALUE_BYTES_MAX {
-        return Ok(value.into());
-    }
-    Err(Error::TransactionTooLarge {
-        reason: format!(
-            "its closure returned {} bytes, but at most {VALUE_BYTES_MAX} are stored for repetitions: return less, \
-             such as the key of a record",
-            value.len()
-        ),
-    })
+    Ok(Some(Ok((receipt, decode_result(origin.catalog()?, &value)?))))
 }
 
 impl<S: Schema> Clone for Idempotent<S> {

@@ -28,7 +28,7 @@ pub(super) fn follow_rollout(
         // Most writes need not wait for the lock of the machine.
         catalog.record(record).filter(|vtable| is_trial || vtable.before.is_some())?;
         let active = replica.upgrade()?.machine().versions().active(record);
-        Some(Rollout { active, refuses_later: is_trial, record_bytes_max })
+        Some(Rollout { active, refuses_later: is_trial, is_current: true, record_bytes_max })
     });
 }
 

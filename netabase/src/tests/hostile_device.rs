@@ -210,7 +210,9 @@ fn a_device_that_breaks_a_rule_changes_nothing() {
                 Some("record type"),
             ),
             (READ_ONLY, vec![device.write(&tally(READ_ONLY, 0, "good"))], Some("only read")),
-            (OWN, vec![with_value(valid.clone(), |value| value[0] = 2)], Some("this version")),
+            (OWN, vec![with_value(valid.clone(), |value| value[0] = 0)], Some("this version")),
+            // A later version waits for the upgrade of the member.
+            (OWN, vec![with_value(valid.clone(), |value| value[0] = 2)], None),
             (OWN, vec![with_value(valid.clone(), |value| value.truncate(4))], Some("with its key")),
             (OWN, vec![device.write(&tally(OWN, 0, &"x".repeat(2 << 20)))], Some("are allowed")),
             (OWN, vec![Row { timestamp: future, ..valid.clone() }], None),

@@ -38,6 +38,20 @@ struct Task {
     due: Option<u64>,
 }
 
+/// A next version without a retired field.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "task", consistency = "eventual")]
+struct DueTask {
+    #[netabase(key, scope)]
+    team: u64,
+    #[netabase(key)]
+    id: u64,
+    title: String,
+    legacy: u64,
+    #[netabase(since = 2)]
+    due: Option<u64>,
+}
+
 fn old_task(id: u64, title: &str) -> OldTask {
     OldTask { team: 1, id, title: title.into(), legacy: 7 }
 }
@@ -51,19 +65,52 @@ async fn wait_for_count<R: Record + Schema + netabase::RecordOf<R>>(db: &Netabas
 fn the_write_of_a_new_app_waits_for_the_switch() {
     Simulation::seeds(1).run(async |_| {
         let mut cluster = single_node::<OldTask>().await?;
-        let phone = cluster.start_device_with::<Task>(&Device::default(), "").await?;
+        let phone = cluster.start_device_with::<DueTask>(&Device::default(), "").await?;
         phone.subscribe(1_u64).await?;
-        phone.put_record(Task { team: 1, id: 1, due: Some(9), ..Task::default() }).await?;
-        phone.put_record(Task { team: 1, id: 2, ..Task::default() }).await?;
+        phone.put_record(DueTask { team: 1, id: 1, due: Some(9), ..DueTask::default() }).await?;
+        phone.put_record(DueTask { team: 1, id: 2, ..DueTask::default() }).await?;
         wait_for_count(&cluster.node(0), 1).await;
 
-        let db = upgrade::<_, Task>(&mut cluster, 0).await?;
+        let db = upgrade::<_, DueTask>(&mut cluster, 0).await?;
         sleep(Duration::from_secs(30)).await;
-        assert_eq!((db.count(Task::all()).await?, phone.count(Task::all()).await?), (1, 2));
+        assert_eq!((db.count(DueTask::all()).await?, phone.count(DueTask::all()).await?), (1, 2));
 
         db.finish_upgrade().await?;
         wait_for_count(&db, 2).await;
-        assert!(phone.refused_writes::<Task>().await?.is_empty());
+        assert!(phone.refused_writes::<DueTask>().await?.is_empty());
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: the write lost the retired field while it waited, and reached the old program without it.
+#[test]
+fn a_device_keeps_a_retired_field_throughout_a_trial() {
+    Simulation::seeds(1).run(async |_| {
+        let cluster = single_node::<OldTask>().await?;
+        cluster.node(0).put_record(old_task(1, "buy")).await?;
+        let phone = cluster.start_device_with::<Task>(&Device::default(), "").await?;
+        phone.subscribe(1_u64).await?;
+        wait_for_count(&phone, 1).await;
+
+        let refused = phone.update_record::<Task>((1, 1), |task| task.due = Some(9)).await;
+        assert!(matches!(refused, Err(Error::UpgradePending { .. })), "{refused:?}");
+        assert_eq!(phone.get_record::<Task>((1, 1)).await?.map(|task| task.legacy), Some(7));
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: the error said that the network had failed.
+#[test]
+fn an_old_node_tells_a_new_client_that_the_upgrade_is_pending() {
+    Simulation::seeds(1).run(async |_| {
+        let cluster = Cluster::<OldTask>::start(1).await?;
+        cluster.node(0).put_record(old_task(1, "buy")).await?;
+        let client = cluster.client_with::<DueTask>().await?;
+        let put = client.put_record(DueTask { due: Some(9), ..DueTask::default() }).await.map(drop);
+        let update = client.update_record::<DueTask>((1, 1), |task| task.due = Some(9)).await.map(drop);
+        for refused in [put, update] {
+            assert!(matches!(refused, Err(Error::UpgradePending { .. })), "{refused:?}");
+        }
         cluster.shutdown().await
     });
 }

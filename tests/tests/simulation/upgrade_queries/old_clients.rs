@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use netabase::prelude::*;
-use netabase::testing::{Simulation, limit_batches};
+use netabase::testing::{Cluster, Device, Simulation, limit_batches};
 use netabase::{Change, Changes, Counter, Error, Record, Result};
 use netabase_tests::{Random, next_change};
 use serde::{Deserialize, Serialize};
@@ -287,6 +287,35 @@ fn an_old_client_queries_in_its_unit_and_keeps_the_cents() {
     });
 }
 
+/// Regression: the copy still assumed the old version, so its `into` dropped the cents although no old node was left.
+#[test]
+fn a_copy_that_has_missed_the_switch_loses_nothing_to_into() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<InEuros>().await?;
+        let device = Device::default();
+        cluster.start_copy(&device).await?.shutdown().await?;
+        let db = upgrade::<_, InCents>(&mut cluster, 0).await?;
+        db.finish_upgrade().await?;
+
+        cluster.take_offline(&device);
+        let copy = cluster.start_copy_with::<InCents>(&device).await?;
+        let price = InCents { id: 1, amount: 1_050, name: "cake".into() };
+        let stored = copy.put_record(price.clone()).await;
+        assert!(matches!(stored, Err(Error::UpgradePending { .. })), "its last node had a trial: {stored:?}");
+        cluster.shutdown().await?;
+
+        let mut cluster = Cluster::<InEuros>::start(1).await?;
+        let device = Device::default();
+        cluster.start_copy(&device).await?.shutdown().await?;
+        upgrade::<_, InCents>(&mut cluster, 0).await?;
+        cluster.take_offline(&device);
+        let copy = cluster.start_copy_with::<InCents>(&device).await?;
+        copy.put_record(price.clone()).await?;
+        assert_eq!(copy.get_record::<InCents>(1).await?, Some(price));
+        cluster.shutdown().await
+    });
+}
+
 #[test]
 fn an_old_client_neither_sees_nor_replaces_a_new_variant() {
     mod old {
@@ -331,6 +360,7 @@ fn an_old_client_neither_sees_nor_replaces_a_new_variant() {
         assert!(old.get_record::<old::Ticket>(2).await?.is_none());
         let refused = old.put_record(old::Ticket { id: 2, state: old::State::Open }).await;
         assert!(refused.is_err_and(|error| error.to_string().contains("update this program")));
+        assert!(old.remove_record::<old::Ticket>(2).await.is_err());
         assert_eq!(old.remove_records(old::Ticket::all()).await?, 1);
         assert_eq!(db.count(Ticket::all()).await?, 1);
         cluster.shutdown().await

@@ -75,7 +75,7 @@ fn missing_field(gaps: &Gaps<'_>, error: &CodecError) -> Option<CodecError> {
 }
 
 /// Decodes a value from the front of `input`, and advances it.
-pub(super) fn decode_from<T: DeserializeOwned>(input: &mut &[u8]) -> Result<T, CodecError> {
+pub fn decode_from<T: DeserializeOwned>(input: &mut &[u8]) -> Result<T, CodecError> {
     bounded::decode_from(input, None)
 }
 

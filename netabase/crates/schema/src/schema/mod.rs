@@ -30,7 +30,9 @@ mod query;
 mod question;
 mod recheck;
 mod record;
+mod record_traits;
 mod reference;
+mod returned;
 mod schema_type;
 mod scope;
 mod search;
@@ -74,9 +76,10 @@ pub use self::plan::{After, Condition, Plan};
 pub use self::query::{Query, QueryInternal};
 pub use self::question::Question;
 pub use self::record::{
-    Record, RecordClone, RecordFor, RecordSendSync, RecordSendSyncFor, RecordVtable, apply_change, eventual, filters,
-    generated, is_unused_name, is_version, merged, named, published, retired, vtable,
+    Record, RecordFor, RecordVtable, apply_change, eventual, filters, generated, is_unused_name, is_version, merged,
+    named, published, retired, vtable,
 };
+pub use self::record_traits::{RecordClone, RecordSendSync, RecordSendSyncFor};
 pub use self::reference::{ClearElements, OnRemoval, RefersTo, change_value};
 pub use self::schema_type::{Agreed, RecordOf, Schema, assert_no_merged_fields, cast};
 pub use self::scope::{IntoScope, ScopeVtable, scoped};

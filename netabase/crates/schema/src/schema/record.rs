@@ -67,6 +67,10 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
     #[doc(hidden)]
     fn __encode(&self) -> Result<Vec<u8>, Error>;
 
+    /// Whether a hand-written `From` leads to this version.
+    #[doc(hidden)]
+    const __HAS_OWN_FROM: bool = false;
+
     /// Whether `__encode_as` can write the previous version.
     #[doc(hidden)]
     const __WRITES_BEFORE: bool = false;
@@ -168,6 +172,8 @@ pub struct RecordVtable {
     /// The vtable of the previous version. `None` if that version cannot be read. Its `name` can differ from the stored
     /// name.
     pub before: Option<&'static RecordVtable>,
+    /// Whether a hand-written `From` leads from that version to this one. It may change any value.
+    pub has_own_from: bool,
     /// Whether records can also be written in the previous version.
     pub writes_before: bool,
     /// Whether the record type is declared `consistency = "eventual"`: its writes do not go through consensus.
@@ -204,6 +210,7 @@ impl RecordVtable {
             format: || Err(NO_TYPES.into()),
             describe: || Err(NO_TYPES.into()),
             before: None,
+            has_own_from: false,
             writes_before: false,
             eventual: false,
             published: false,
@@ -289,6 +296,7 @@ pub const fn vtable<R: Record>(
         format,
         describe,
         before,
+        has_own_from: R::__HAS_OWN_FROM,
         writes_before: R::__WRITES_BEFORE,
         ..RecordVtable::untyped(R::NAME, version)
     }
@@ -432,54 +440,6 @@ const fn bytes_equal(a: &[u8], b: &[u8]) -> bool {
 pub fn is_version(bytes: &[u8], version: u8) -> bool {
     bytes.first() == Some(&version)
 }
-
-// One trait per requirement on a record, so that each missing derive gives exactly one error, with its own message.
-
-/// Requires `Clone`: Netabase keeps a copy of each record until its write is committed.
-#[diagnostic::on_unimplemented(
-    message = "the record `{Self}` does not implement `Clone`",
-    label = "add `#[derive(Clone)]` to this struct",
-    note = "Netabase keeps a copy of the record until the write is committed"
-)]
-pub trait RecordClone: Sized {
-    #[doc(hidden)]
-    fn __clone_record(&self) -> Self;
-}
-
-#[diagnostic::do_not_recommend]
-impl<T: Clone> RecordClone for T {
-    fn __clone_record(&self) -> Self {
-        self.clone()
-    }
-}
-
-/// Requires `Send`, `Sync` and `Unpin`: records are used by several threads.
-#[diagnostic::on_unimplemented(
-    message = "the record `{Self}` must be `Send`, `Sync` and `Unpin`",
-    label = "a field of this struct is not `Send`, `Sync` or `Unpin`",
-    note = "replace `Rc` by `Arc`, and `Cell`, `RefCell` and raw pointers by plain values; to change a stored value, \
-            write the record again"
-)]
-pub trait RecordSendSync: Sized {
-    /// Generated code names this constant next to the struct, so that the compiler reports the error there.
-    #[doc(hidden)]
-    const __CHECK: () = ();
-}
-
-#[diagnostic::do_not_recommend]
-impl<T: Send + Sync + Unpin> RecordSendSync for T {}
-
-/// [`RecordSendSync`] with an unused lifetime. Generated impls use it as a higher-ranked bound: the compiler then skips
-/// the impl instead of reporting the same error once for each.
-#[doc(hidden)]
-#[diagnostic::on_unimplemented(
-    message = "the record `{Self}` must be `Send`, `Sync` and `Unpin`",
-    label = "a field of this struct is not `Send`, `Sync` or `Unpin`"
-)]
-pub trait RecordSendSyncFor<'a>: Send + Sync + Unpin {}
-
-#[diagnostic::do_not_recommend]
-impl<T: Send + Sync + Unpin> RecordSendSyncFor<'_> for T {}
 
 /// Adds the merged fields to the vtable of a record type, for the generated `__VTABLE`.
 #[doc(hidden)]

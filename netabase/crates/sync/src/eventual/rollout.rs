@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
+
 use crate::command::{Refusal, Write};
 use crate::schema::{RecordId, RecordVtable};
 
@@ -12,6 +14,8 @@ pub struct Rollout {
     pub active: Option<u8>,
     /// Whether a write without a form in that version is refused. The old program would lack the whole record after its return.
     pub refuses_later: bool,
+    /// Whether `active` is up to date. Only then may an `into` lose values: a copy can be offline long after the switch.
+    pub is_current: bool,
     pub record_bytes_max: usize,
 }
 
@@ -33,10 +37,13 @@ impl Rollouts {
         let record = *record;
         let version = value.first().copied();
         let rollout = self.0.get().and_then(|source| source(record)).filter(|rollout| rollout.active < version);
-        let Some(Rollout { active, refuses_later, record_bytes_max }) = rollout else { return Ok(None) };
+        let Some(Rollout { active, refuses_later, is_current, record_bytes_max }) = rollout else { return Ok(None) };
 
         let earlier = active.and_then(|active| vtable.in_earlier_version(value, active));
-        match (earlier.filter(|earlier| vtable.plain(earlier).len() <= record_bytes_max), active) {
+        let fits = |earlier: &Bytes| {
+            vtable.plain(earlier).len() <= record_bytes_max && (is_current || !vtable.has_lost_values(value, earlier))
+        };
+        match (earlier.filter(fits), active) {
             (Some(earlier), _) => {
                 *value = earlier;
                 Ok(version)

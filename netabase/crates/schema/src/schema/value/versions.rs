@@ -50,10 +50,16 @@ impl RecordVtable {
         Some(self.with_plain(value, &self.plain_in(self.plain(value), version)?))
     }
 
-    /// Converts a value to an earlier version, unless a field would lose its value.
+    /// Converts a value to an earlier version, unless it has a value in a field or a variant that was added later.
     pub fn in_earlier_version(&self, value: &[u8], version: u8) -> Option<Bytes> {
         let earlier = (self.convert_back)(&self.decodable(self.plain(value))?, version)?;
         Some(self.with_plain(value, self.plain(&earlier)))
+    }
+
+    /// Returns whether a hand-written `into` has lost a part of the record in `whole`, on its way to `earlier`.
+    pub fn has_lost_values(&self, whole: &[u8], earlier: &[u8]) -> bool {
+        let outline = |value| self.outline_in(self.plain(value), self.version).map(Outline::with_sorted_maps);
+        self.versions().any(|vtable| vtable.has_own_from) && outline(whole) != outline(earlier)
     }
 
     /// Returns the written value with the parts of the stored one that a program with the version `writer` cannot see.

@@ -112,7 +112,7 @@ impl<'c> Batch<'c> {
     ) -> Result<Option<Outcome>> {
         let Parts { draft, writes, merges, .. } = &mut self.parts;
         merges.join_replaced(draft, writes, write)?;
-        match view.complete_put(draft, write)? {
+        match view.complete_write(draft, write)? {
             Ok(write) => self.write_or_replace(before, &write),
             // The reason must not tell a user about a record that the rules protect.
             Err(_) if !self.user.may_write(draft, write)? => {

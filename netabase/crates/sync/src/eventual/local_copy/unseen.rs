@@ -6,7 +6,7 @@ use super::draft::CopyDraft;
 use super::stored::stored_value;
 use crate::command::{Refusal, Write};
 use crate::error::Result;
-use crate::schema::RecordId;
+use crate::schema::{RecordId, RecordVtable};
 use crate::storage::as_written;
 
 /// Why the author of a write may have missed some fields of the record.
@@ -27,35 +27,51 @@ impl PartialView {
         key: &[u8],
         value: &Bytes,
     ) -> Result<Result<Bytes, String>> {
-        let program = draft.program();
-        let Some((vtable, stored)) = program.catalog().record(record).zip(stored_value(draft.rows(), record, key)?)
-        else {
-            return Ok(Ok(value.clone()));
-        };
-        let stored = as_written(draft.rows(), record, vtable, key, stored)?;
+        let Some((vtable, stored)) = written_record(draft, record, key)? else { return Ok(Ok(value.clone())) };
         let version = match self {
             PartialView::OlderProgram(version) if stored.first() <= Some(&version) => return Ok(Ok(value.clone())),
             PartialView::OlderProgram(version) | PartialView::ConvertedFrom(version) => version,
         };
 
-        let bytes_max = program.record_bytes_max();
+        let bytes_max = draft.program().record_bytes_max();
         Ok(match vtable.with_unseen_parts(value, &stored, version) {
             Some(complete) if vtable.plain(&complete).len() <= bytes_max => Ok(complete),
             Some(_) => {
                 Err(format!("with the fields that version {version} lacks, it exceeds {bytes_max} bytes: shorten it"))
             }
-            None => Err(format!(
-                "a newer program stored this record with a value that version {version} lacks: update this program first"
-            )),
+            None => Err(invisible_in(version)),
         })
     }
 
-    /// Does the same for a put. Other writes stay as they are.
-    pub(super) fn complete_put(self, draft: &CopyDraft<'_>, write: &Write) -> Result<Result<Write, Refusal>> {
-        let (&Write::Put { record, ref value }, Some(key)) = (write, draft.program().key_of(write)) else {
-            return Ok(Ok(write.clone()));
+    /// Does the same for a put, and refuses the removal of a record that the author cannot see.
+    pub(super) fn complete_write(self, draft: &CopyDraft<'_>, write: &Write) -> Result<Result<Write, Refusal>> {
+        let record = write.record();
+        let complete = match (write, draft.program().key_of(write), self) {
+            (Write::Put { value, .. }, Some(key), _) => {
+                self.complete(draft, record, &key, value)?.map(|value| Write::Put { record, value })
+            }
+            (Write::Remove { .. }, Some(key), PartialView::OlderProgram(version)) => {
+                match written_record(draft, record, &key)? {
+                    Some((vtable, stored)) if vtable.seen_in(&stored, version).is_none() => Err(invisible_in(version)),
+                    _ => Ok(write.clone()),
+                }
+            }
+            _ => Ok(write.clone()),
         };
-        let complete = self.complete(draft, record, &key, value)?;
-        Ok(complete.map(|value| Write::Put { record, value }).map_err(|reason| Refusal::undecodable(record, reason)))
+        Ok(complete.map_err(|reason| Refusal::undecodable(record, reason)))
     }
+}
+
+/// Returns the type of a stored record, and its value as it was written.
+fn written_record(
+    draft: &CopyDraft<'_>,
+    record: RecordId,
+    key: &[u8],
+) -> Result<Option<(&'static RecordVtable, Bytes)>> {
+    let stored = draft.program().catalog().record(record).zip(stored_value(draft.rows(), record, key)?);
+    stored.map(|(vtable, stored)| Ok((vtable, as_written(draft.rows(), record, vtable, key, stored)?))).transpose()
+}
+
+fn invisible_in(version: u8) -> String {
+    format!("a newer program stored this record with a value that version {version} lacks: update this program first")
 }
