@@ -33,7 +33,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use netabase::{Change, Error, Netabase, Record, Result, Start, StoreKind};
-use netabase_tests::wait_until;
+use netabase_tests::{DEADLINE, wait_until};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
@@ -80,8 +80,8 @@ where
     let mut runs = 0;
     for release in releases() {
         let Some(directory) = unpack(&release, name) else { continue };
-        let result = tokio::spawn(test(directory.path().into())).await;
-        assert!(matches!(result, Ok(Ok(()))), "`{name}` of {release}: {result:?}");
+        let result = tokio::time::timeout(4 * DEADLINE, tokio::spawn(test(directory.path().into()))).await;
+        assert!(matches!(result, Ok(Ok(Ok(())))), "`{name}` of {release}: {result:?}");
         runs += 1;
     }
     assert!(runs > 0, "no release has the fixture `{name}`");
