@@ -269,6 +269,8 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         Request::EndRemoval { seen: 1, ticket: [5; 16] },
         read(Ask::Removable { plan: plan(None) }),
         read(Ask::LastNumber { record: page }),
+        read(Ask::GetAsWritten { record: record_id::<Person>(), keys: vec![Bytes::new()] }),
+        transact(Step::DependOnType { record: record_id::<Person>() }),
     ]
 }
 
