@@ -47,7 +47,7 @@ pub use self::bounds::{Bounds, lower_rank, successor, upper_rank};
 pub use self::catalog::{Catalog, RECORD_TYPES_MAX};
 pub use self::codec::Encoding;
 pub use self::descriptor::{Descriptor, describe, missing_version_remedy};
-#[cfg(any(test, feature = "json"))]
+#[cfg(any(test, feature = "json", feature = "testing"))]
 pub use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
