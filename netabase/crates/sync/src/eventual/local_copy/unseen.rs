@@ -14,7 +14,7 @@ use crate::storage::as_written;
 pub(in crate::eventual) enum PartialView {
     /// Its program has this version, and lacks the fields of later ones.
     OlderProgram(u8),
-    /// It has written JSON in this version, which has no names for the retired fields.
+    /// It has written this version, usually as JSON, which has no names for the retired fields.
     ConvertedFrom(u8),
 }
 

@@ -106,9 +106,9 @@ pub(super) fn decide(parts: &mut Parts<'_>, user: &User, upload: &Upload, rules:
             decisions.push(Some(Decision { refusal: Some(refusal), slots: vec![Slot::Empty; rows.len()] }));
             continue;
         }
-        let is_early =
+        let awaits_upgrade =
             |row: &Row| row.content.value().and_then(|value| value.first()) > rules.accepted_versions.get(&row.record);
-        if rows.iter().any(|row| row.timestamp.time > future || is_early(row)) {
+        if rows.iter().any(|row| row.timestamp.time > future || awaits_upgrade(row)) {
             decisions.push(None);
             continue;
         }
