@@ -134,7 +134,7 @@ impl LockedDirectory {
         if path.exists() {
             read_file(&path).and_then(|file| load_snapshot(&engine, &*file)).map_err(StoreError::into_error)?;
         }
-        Store::open(engine)
+        Store::open_for_reading(engine)
     }
 
     fn open_redb(&self, name: &str) -> Result<Option<Store>> {
@@ -146,7 +146,7 @@ impl LockedDirectory {
         let file = self.named_file(is_eventual);
         let engine = engine.map_err(|error| file.explain(error).into_error())?;
         let changes = Box::new(ReadOnlyChanges(self.path.join(CHANGES)));
-        Store::open(SpillingEngine::open(file.wrap(engine), changes).map_err(StoreError::into_error)?)
+        Store::open_for_reading(SpillingEngine::open(file.wrap(engine), changes).map_err(StoreError::into_error)?)
     }
 
     fn named_file(&self, is_eventual: bool) -> NamedFile {

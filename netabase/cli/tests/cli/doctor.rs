@@ -150,7 +150,10 @@ async fn damaged_file() -> Result {
 /// Regression test: an export printed the panic of redb, and one with wrong records ended like a complete one.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_of_a_damaged_file_does_not_look_complete() -> Result {
-    let cluster = Cluster::start(1, 500).await?;
+    let cluster = Cluster::start(1, 0).await?;
+    // The history has a copy of each record, in one row per round. With a single round, account 250 is far from the start of
+    // that row, whose page may also hold the meta rows. Without those, no export can begin.
+    cluster.nodes[0].transaction(async |tx| (0..500).try_for_each(|id| tx.put_record(account(id)))).await?;
     cluster.stop(0).await?;
     let cli = Cli::in_dir(cluster.path(0));
     let path = cluster.path("0/store.redb");

@@ -36,7 +36,7 @@ const BYTES_EVER_MAX: u64 = 1 << 62;
 const PRUNE_PARTS: u64 = 256;
 
 /// The state of the table in memory: the floor, and how many bytes were ever written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ChangeTable {
     bytes_max: u64,
     floor: Floor,
@@ -44,7 +44,7 @@ pub(super) struct ChangeTable {
 }
 
 /// The oldest round with all its changes, and how many bytes were written before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Floor {
     pub(super) round: u64,
     pub(super) dropped: u64,

@@ -46,10 +46,18 @@ impl Store {
     /// Opens the store with another size limit for the change table. All nodes need the same limit, because they must
     /// prune the same rounds. With 0 there is no change table, and nothing can be watched.
     pub fn open_with(engine: Arc<dyn Engine>, change_bytes_max: u64) -> Result<Store, Error> {
+        let mut store = Store::open_for_reading(engine)?;
+        let changes = ChangeTable::open(&*store.durable_base, store.durable, change_bytes_max);
+        store.changes = changes.map_err(StoreError::into_error)?;
+        Ok(store)
+    }
+
+    /// Opens a store that applies no more rounds. Reads only meta rows, so a damaged page of records or changes does not prevent
+    /// the export of the others.
+    pub fn open_for_reading(engine: Arc<dyn Engine>) -> Result<Store, Error> {
         let engine = PatchedEngine::open_if_needed(engine).map_err(StoreError::into_error)?;
         let base = snapshot_or_create(&*engine).map_err(StoreError::into_error)?;
         let (applied, sum) = read_applied_state(&*base).map_err(StoreError::into_error)?;
-        let changes = ChangeTable::open(&*base, applied, change_bytes_max).map_err(StoreError::into_error)?;
         let (durable_base, unflushed) = (Arc::clone(&base), Unflushed::default());
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
         let has_removal = layers.get(layout::REMOVAL_KEY)?.is_some();
@@ -58,7 +66,7 @@ impl Store {
         Ok(Store {
             engine: ScrubbedEngine::new(engine),
             views,
-            changes,
+            changes: ChangeTable::default(),
             unflushed,
             flushing_bytes: 0,
             durable: applied,
@@ -244,7 +252,8 @@ impl fmt::Debug for Store {
 /// Returns a snapshot of the engine. An empty engine first gets the rows of a store at round 0.
 fn snapshot_or_create(engine: &dyn Engine) -> Result<Arc<dyn Snapshot>, StoreError> {
     let snapshot = engine.snapshot()?;
-    if snapshot.scan(Bound::Unbounded, Bound::Unbounded, false)?.next().transpose()?.is_some() {
+    // From the end, where the meta rows are. The first page has records, and may be damaged.
+    if snapshot.scan(Bound::Unbounded, Bound::Unbounded, true)?.next().transpose()?.is_some() {
         return Ok(snapshot);
     }
     let format = (layout::meta_key(layout::META_FORMAT), Some(Bytes::copy_from_slice(&layout::FORMAT.to_be_bytes())));
@@ -271,7 +280,7 @@ fn read_applied_state(base: &dyn Snapshot) -> Result<(u64, Sum), StoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::{RedbEngine, WriteSet};
+    use crate::storage::{ChangePosition, MemoryEngine, RedbEngine, WriteSet};
     use crate::testing::ForgetfulDisk;
 
     fn open(disk: &ForgetfulDisk) -> Store {
@@ -294,6 +303,20 @@ mod tests {
         drop(store.end_flush(done).expect("a flush is running"));
         drop(store);
         open(&disk)
+    }
+
+    /// Regression test: a damaged row of the history prevented the export of all records.
+    #[test]
+    fn a_store_with_a_damaged_change_row_opens_for_reading() {
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+        drop(Store::open(Arc::clone(&engine)).expect("a new store"));
+        let record = (Bytes::from_static(&[1, 7]), Some(Bytes::from_static(b"record")));
+        let too_short = (layout::change_key(ChangePosition::start_of(0)), Some(Bytes::from_static(&[0])));
+        engine.write(&mut [record.clone(), too_short].into_iter(), true).expect("memory takes rows");
+
+        assert!(Store::open(Arc::clone(&engine)).is_err());
+        let store = Store::open_for_reading(engine).expect("the meta rows are intact");
+        assert_eq!(store.view().get(&record.0).expect("the record is intact"), record.1);
     }
 
     /// Regression test: redb ends the reads of a database that is dropped.
