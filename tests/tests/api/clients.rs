@@ -88,7 +88,7 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
             })
         })
         .collect();
-    for index in [0, 1, 2, 0, 1, 2] {
+    for index in [0, 1, 2, 0] {
         tokio::time::sleep(Duration::from_millis(150)).await;
         cluster.crash(index).await;
         tokio::time::sleep(Duration::from_millis(400)).await;

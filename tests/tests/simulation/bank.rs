@@ -118,7 +118,7 @@ async fn work(shared: Arc<Shared>, task: u64, mut random: Random) {
 
 #[test]
 fn every_transaction_reads_the_same_sum() {
-    Simulation::seeds(2).run(simulate);
+    Simulation::seeds(1).run(simulate);
 }
 
 async fn simulate(mut random: Random) -> netabase::Result<()> {

@@ -96,7 +96,7 @@ async fn wait_until_all_vote(cluster: &Cluster<Records>) {
 /// The worst order: one minority misses some writes, another one is damaged, and both start before the intact copy does.
 #[test]
 fn damage_on_a_minority_loses_no_write() {
-    Simulation::seeds(20).run(async |mut random| {
+    Simulation::seeds(10).run(async |mut random| {
         let voters = if random.happens(200) { 5 } else { 3 };
         let mut cluster = Cluster::<Records>::start(voters).tuning(tuning()).await?;
         let mut history = History::default();

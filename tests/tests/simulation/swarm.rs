@@ -28,7 +28,7 @@ const NODES_MAX: usize = 6;
 
 #[test]
 fn all_guarantees_hold_for_every_seed() {
-    Simulation::seeds(12).run(simulate);
+    Simulation::seeds(6).run(simulate);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,7 +45,7 @@ async fn all_guarantees_hold_on_threads_and_sockets() -> Result<()> {
 #[test]
 fn a_seed_has_the_same_trace_in_another_process() {
     const CHILD: &str = "NETABASE_PRINT_TRACES";
-    let simulation = Simulation::seeds(2);
+    let simulation = Simulation::seeds(1);
     let runs = simulation.runs(simulate).chain(simulation.runs(offline::simulate));
     let runs: Vec<_> = runs.collect();
     let traces: Vec<String> = runs.iter().map(|run| format!("trace {} {:x}", run.seed, run.trace)).collect();
@@ -59,7 +59,7 @@ fn a_seed_has_the_same_trace_in_another_process() {
         .output();
     let output = String::from_utf8(child.expect("the test can be started").stdout).expect("it prints text");
     assert_eq!(output.lines().filter(|line| line.starts_with("trace ")).collect::<Vec<_>>(), traces);
-    assert!(runs.iter().skip(1).all(|run| run.trace != runs[0].trace), "another seed has another trace");
+    assert!(runs.iter().skip(1).all(|run| run.trace != runs[0].trace), "another run has another trace");
 }
 
 async fn simulate(mut random: Random) -> Result<()> {

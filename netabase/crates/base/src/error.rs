@@ -1,11 +1,13 @@
 //! The public error type, with one variant for each case that a caller can handle differently.
 
+mod internal;
 mod node_failure;
 mod repair;
 
 use std::error::Error as StdError;
-use std::{fmt, io};
+use std::fmt;
 
+pub use self::internal::{ErrorInternal, is_disk_full};
 pub use self::node_failure::NodeFailure;
 pub use self::repair::{REPAIR_EVENTUAL, damaged_directory, lost_log_advice, repair_advice, store_advice};
 
@@ -452,37 +454,6 @@ impl Error {
     }
 }
 
-/// The methods of [`Error`] for the other crates of Netabase. Users cannot name this trait.
-#[doc(hidden)]
-pub trait ErrorInternal: Sized {
-    /// Returns the error of a call that has already written or removed this many records.
-    fn after_writes(self, records: u64) -> Error;
-
-    /// Returns whether the operation can succeed once the disk has free space.
-    fn is_disk_full(&self) -> bool;
-
-    fn storage(reason: impl Into<String>, source: impl StdError + Send + Sync + 'static) -> Self;
-}
-
-impl ErrorInternal for Error {
-    fn after_writes(self, records: u64) -> Error {
-        if records == 0 {
-            self
-        } else {
-            Error::Batch { applied: records, index: records, unknown: 0, source: Box::new(self) }
-        }
-    }
-
-    fn is_disk_full(&self) -> bool {
-        let Error::Storage { source: Some(source), .. } = self else { return false };
-        source.downcast_ref().is_some_and(is_disk_full)
-    }
-
-    fn storage(reason: impl Into<String>, source: impl StdError + Send + Sync + 'static) -> Self {
-        Error::Storage { reason: reason.into(), source: Some(Box::new(source)) }
-    }
-}
-
 /// Aborts a transaction with an error of your application: call `.or_abort()?` on any result inside the closure.
 ///
 /// ```
@@ -503,11 +474,6 @@ impl<T, E: Into<Box<dyn StdError + Send + Sync>>> OrAbort<T> for Result<T, E> {
     fn or_abort(self) -> Result<T> {
         self.map_err(Error::abort)
     }
-}
-
-/// Returns whether the disk has no free space, or this user has reached the quota.
-pub fn is_disk_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Returns a number with its noun: `1 row`, `2 rows`.

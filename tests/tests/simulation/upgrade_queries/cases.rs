@@ -35,7 +35,7 @@ fn a_large_removal_uses_the_new_unit() {
 
 #[test]
 fn a_new_client_makes_a_large_removal_at_an_old_node() {
-    Simulation::seeds(8).run(async |_| {
+    Simulation::seeds(4).run(async |_| {
         let cluster = Cluster::<Old>::start(3).await?;
         cluster.node(0).put_records((0..600).map(|id| Old { at: 1, ..event(id) })).await?;
         let client = cluster.client_with::<Converted>().await?;

@@ -1,8 +1,9 @@
 //! Finds the source files of the workspace, and tells which module each one is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use netabase_tests::library::source_folders;
 
@@ -21,9 +22,16 @@ pub(crate) fn display_path(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string().replace('\\', "/")
 }
 
-pub(super) fn read(path: &Path) -> Source {
-    let text = fs::read_to_string(path).expect("the listed file can be read");
-    Source::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", display_path(path)))
+/// Parses each file once for all tests.
+pub(super) fn read(path: &Path) -> Arc<Source> {
+    static PARSED: Mutex<BTreeMap<PathBuf, Arc<Source>>> = Mutex::new(BTreeMap::new());
+
+    let parse = || {
+        let text = fs::read_to_string(path).expect("the listed file can be read");
+        Arc::new(Source::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", display_path(path))))
+    };
+    let mut parsed = PARSED.lock().unwrap_or_else(PoisonError::into_inner);
+    Arc::clone(parsed.entry(path.to_owned()).or_insert_with(parse))
 }
 
 /// Returns all Rust files of the workspace that Cargo builds, so not the files of the compile-fail tests.

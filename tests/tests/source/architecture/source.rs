@@ -5,38 +5,59 @@ use std::path::{Path, PathBuf};
 
 use proc_macro2::{TokenStream, TokenTree};
 use syn::{
-    Attribute, Expr, ExprLit, File, Item, ItemFn, ItemMod, ItemUse, Lit, Macro, Meta, UseTree,
+    Attribute, Expr, ExprLit, Item, ItemFn, ItemMod, ItemUse, Lit, Macro, Meta, UseTree,
     visit::{self, Visit},
 };
 
+/// What the checks need of a file. Unlike a syntax tree, it can be shared between the threads of the tests.
 pub(crate) struct Source {
-    file: File,
+    /// The paths outside of tests, each with the inline module that contains it.
+    product_paths: Vec<(Vec<String>, Vec<String>)>,
+    all_paths: Vec<Vec<String>>,
+    unwraps_outside_tests: bool,
+    modules: Vec<Module>,
+}
+
+/// A `mod` declaration without a body.
+struct Module {
+    /// The inline modules around it, and its own name.
+    path: PathBuf,
+    path_attribute: Option<String>,
+    is_test: bool,
 }
 
 impl Source {
     pub(crate) fn parse(text: &str) -> syn::Result<Source> {
-        Ok(Source { file: syn::parse_file(text)? })
+        let file = syn::parse_file(text)?;
+        let paths = |tests_too| {
+            let mut paths = Paths { found: Vec::new(), module: Vec::new(), tests_too };
+            paths.visit_file(&file);
+            paths.found
+        };
+        let mut unwraps = Unwraps { found: false };
+        unwraps.visit_file(&file);
+
+        Ok(Source {
+            product_paths: paths(false),
+            all_paths: paths(true).into_iter().map(|(_, path)| path).collect(),
+            unwraps_outside_tests: unwraps.found,
+            modules: modules_in(&file.items, Path::new(""), false),
+        })
     }
 
     /// Returns the paths outside of tests that refer to this crate, relative to its root: `crate::a::b` in any module,
     /// and `super::a` in a module of the first level. `module` is the path of this file's module.
     pub(crate) fn crate_paths(&self, module: &[String]) -> Vec<Vec<String>> {
-        let mut paths = Paths { found: Vec::new(), module: module.to_vec(), tests_too: false };
-        paths.visit_file(&self.file);
-        paths.found.into_iter().filter_map(|(module, path)| resolve(module, &path)).collect()
+        self.product_paths.iter().filter_map(|(inline, path)| resolve([module, inline].concat(), path)).collect()
     }
 
     /// Returns all paths, including those in tests.
-    pub(crate) fn all_paths(&self) -> Vec<Vec<String>> {
-        let mut paths = Paths { found: Vec::new(), module: Vec::new(), tests_too: true };
-        paths.visit_file(&self.file);
-        paths.found.into_iter().map(|(_, path)| path).collect()
+    pub(crate) fn all_paths(&self) -> &[Vec<String>] {
+        &self.all_paths
     }
 
     pub(crate) fn unwraps_outside_tests(&self) -> bool {
-        let mut unwraps = Unwraps { found: false };
-        unwraps.visit_file(&self.file);
-        unwraps.found
+        self.unwraps_outside_tests
     }
 }
 
@@ -168,41 +189,41 @@ fn paths_in(tokens: TokenStream) -> Vec<Vec<String>> {
 
 /// Returns the possible files of the `mod` declarations, including files that do not exist.
 pub(crate) fn modules_declared(source: &Source, path: &Path, is_target: bool) -> Vec<PathBuf> {
-    let Some(folder) = path.parent() else { return Vec::new() };
-    let stem = path.file_stem().unwrap_or_default();
-    let own_folder = if is_target || stem == "mod" { folder.to_path_buf() } else { folder.join(stem) };
-    let mut files = Vec::new();
-    add_modules(&source.file.items, folder, &own_folder, false, &mut files);
-    files
+    source.modules.iter().flat_map(|module| module.files(path, is_target)).collect()
 }
 
 /// Like [`modules_declared`], but only for modules that are compiled only for tests.
 pub(crate) fn test_modules_declared(source: &Source, path: &Path, is_target: bool) -> Vec<PathBuf> {
-    let Some(folder) = path.parent() else { return Vec::new() };
-    let stem = path.file_stem().unwrap_or_default();
-    let own_folder = if is_target || stem == "mod" { folder.to_path_buf() } else { folder.join(stem) };
-    let mut files = Vec::new();
-    add_modules(&source.file.items, folder, &own_folder, true, &mut files);
-    files
+    source.modules.iter().filter(|module| module.is_test).flat_map(|module| module.files(path, is_target)).collect()
 }
 
-fn add_modules(items: &[Item], folder: &Path, own_folder: &Path, only_tests: bool, files: &mut Vec<PathBuf>) {
+impl Module {
+    /// Returns the possible files of this module, if the file `parent` declares it.
+    fn files(&self, parent: &Path, is_target: bool) -> Vec<PathBuf> {
+        let Some(folder) = parent.parent() else { return Vec::new() };
+        if let Some(path) = &self.path_attribute {
+            return vec![folder.join(path)];
+        }
+
+        let stem = parent.file_stem().unwrap_or_default();
+        let own_folder = if is_target || stem == "mod" { folder.to_path_buf() } else { folder.join(stem) };
+        let module = own_folder.join(&self.path);
+        vec![module.with_extension("rs"), module.join("mod.rs")]
+    }
+}
+
+fn modules_in(items: &[Item], inline: &Path, is_in_test: bool) -> Vec<Module> {
+    let mut modules = Vec::new();
     for item in items {
         let Item::Mod(module) = item else { continue };
-        let is_test = is_test(&module.attrs);
-        if only_tests && !is_test && module.content.is_none() {
-            continue;
-        }
-        let name = module.ident.to_string();
-        match (&module.content, path_attribute(&module.attrs)) {
-            (Some((_, items)), _) => add_modules(items, folder, &own_folder.join(name), only_tests && !is_test, files),
-            (None, Some(path)) => files.push(folder.join(path)),
-            (None, None) => {
-                files.push(own_folder.join(format!("{name}.rs")));
-                files.push(own_folder.join(name).join("mod.rs"));
-            }
+        let path = inline.join(module.ident.to_string());
+        let is_test = is_in_test || is_test(&module.attrs);
+        match &module.content {
+            Some((_, items)) => modules.extend(modules_in(items, &path, is_test)),
+            None => modules.push(Module { path, path_attribute: path_attribute(&module.attrs), is_test }),
         }
     }
+    modules
 }
 
 fn path_attribute(attributes: &[Attribute]) -> Option<String> {

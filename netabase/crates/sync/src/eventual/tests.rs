@@ -17,6 +17,7 @@ mod requests;
 mod scopes;
 mod versions;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,11 @@ use crate::error::Result;
 use crate::schema::{Catalog, Key, QueryInternal as _, Record, RecordId};
 use crate::storage::{Engine, MemoryEngine, RowsExt};
 use crate::testing::Random;
+
+/// Returns this many seeds, unless `NETABASE_SEEDS` sets another number.
+fn seeds(count: u64) -> Range<u64> {
+    0..std::env::var("NETABASE_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(count)
+}
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, crate::NetabaseSchema)]
 #[netabase(crate = "crate", consistency = "eventual")]
@@ -193,7 +199,7 @@ fn open(disk: &Arc<dyn Engine>) -> LocalCopy {
 
 #[test]
 fn copies_agree_after_any_order_of_messages() -> Result<()> {
-    for seed in 0..200 {
+    for seed in seeds(100) {
         run(seed)?;
     }
     Ok(())

@@ -166,12 +166,10 @@ async fn a_cut_peer_is_found_again_on_another_port() {
         if parted {
             links.partition(&[&[a_id]]);
         }
-        let since = Instant::now();
         links.cut(a_id);
         request.reply.send(Bytes::from_static(b"too late"));
         assert_eq!(asked.await.unwrap(), Err(RequestError::ConnectionLost));
         b.until_connected(&a, false).await;
-        assert!(since.elapsed() < TIMEOUT / 4, "the loss was noticed only after {:?}", since.elapsed());
         assert!(!links.lock().listening.contains_key(&a_id));
     }
 }

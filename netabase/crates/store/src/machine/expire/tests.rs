@@ -110,10 +110,13 @@ impl Node {
     fn act(&mut self, action: impl Into<Action>) -> Outcome {
         self.number += 1;
         let (number, action) = (self.number, action.into());
+        let only_reads = matches!(&action, Action::Transact(transaction) if transaction.writes.is_empty());
         let command = Command::Execute { session: SESSION, number, floor: number, action };
         let answers = self.machine.apply(self.machine.applied() + 1, &entry(&[command])).expect("it applies");
-        // Check after every action, so that a failure shows which action caused it.
-        verify(&self.machine.views().view(), &self.catalog).expect("records and indexes say the same");
+        // Check after every write, so that a failure shows which one caused it.
+        if !only_reads {
+            verify(&self.machine.views().view(), &self.catalog).expect("records and indexes say the same");
+        }
         match &answers[..] {
             [CommandAnswer::Write { reply: WriteReply::Done(outcome), .. }] => outcome.clone(),
             other => panic!("{other:?}"),

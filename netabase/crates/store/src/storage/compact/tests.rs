@@ -184,8 +184,10 @@ fn a_power_cut_at_any_disk_operation_loses_nothing() {
             1 => Unsynced::Torn { seed: cuts },
             _ => Unsynced::Kept,
         };
+        // Enough rows for a copy of several steps and syncs. Each cut needs a new store, so more would only take time.
         let mut bench = Bench::new(5);
-        bench.fill();
+        bench.change(150);
+        bench.flush().expect("a sound disk");
         let (disks, first) = (bench.disks.clone(), bench.disks.store());
         let fuse = Fuse::of(cuts);
         disks.set_fuse(&fuse);

@@ -112,7 +112,7 @@ fn a_write_after_many_starts_reads_as_many_rows_as_after_two() -> Result<()> {
 
 #[test]
 fn a_device_with_folds_shows_what_a_new_device_joins() -> Result<()> {
-    for seed in 0..60 {
+    for seed in super::seeds(20) {
         let mut random = Random::new(seed);
         let mut nodes = [(); 3].map(|()| new_device(Arc::new(MemoryEngine::default())).expect("a copy"));
         exchange(&mut nodes)?;

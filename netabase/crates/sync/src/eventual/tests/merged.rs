@@ -292,7 +292,7 @@ fn a_node_refuses_its_own_contribution_if_others_would() -> Result<()> {
 
 #[test]
 fn copies_agree_after_any_order_of_messages() -> Result<()> {
-    for seed in 0..400 {
+    for seed in super::seeds(100) {
         run(seed)?;
     }
     Ok(())

@@ -1,5 +1,5 @@
 //! Devices that meet rarely and restart often, on links that are slow or cut, with clocks that jump by years.
-//! `NETABASE_CLOCK_SEEDS` sets the number of seeds.
+//! `NETABASE_SEEDS` sets the number of seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +22,10 @@ const STEPS: usize = 160;
 
 #[test]
 fn devices_with_wrong_clocks_end_equal_and_count_each_change_once() -> Result<()> {
-    let seeds = std::env::var("NETABASE_CLOCK_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(50);
+    let mut seeds = super::seeds(25);
     let (first, _) = Random::from_environment();
-    println!("{seeds} seeds from {first} on");
-    (0..seeds).try_for_each(|seed| run(first.wrapping_add(seed)))
+    println!("{} seeds from {first} on", seeds.end);
+    seeds.try_for_each(|seed| run(first.wrapping_add(seed)))
 }
 
 /// What the devices have acknowledged.

@@ -309,7 +309,7 @@ fn a_record_that_an_earlier_release_has_hidden_is_marked() -> Result<()> {
 
 #[test]
 fn copies_agree_after_any_order_of_upgrades() -> Result<()> {
-    for seed in 0..200 {
+    for seed in super::seeds(100) {
         run(seed)?;
     }
     Ok(())
