@@ -70,7 +70,7 @@ export interface ScopeStatus {
 
 /** A write that the members have refused. The copy has returned to their state. */
 export interface RefusedWrite<N extends Name> {
-    /** Pass it to `dismissRefusedWrite`. */
+    /** Pass it to `retryRefusedWrite` or `dismissRefusedWrite`. */
     id: number;
     key: Records[N]["key"];
     /** The record as the copy had it, with all its unsent changes. `null` for a removal. */
@@ -146,6 +146,8 @@ export interface Database {
     refusedWrites<N extends Name>(type: N): Promise<Array<RefusedWrite<N>>>;
     /** Yields the refused writes to records of this type, and again whenever they have changed. */
     liveRefusedWrites<N extends Name>(type: N): AsyncGenerator<Array<RefusedWrite<N>>, void, void>;
+    /** Makes a refused write again, and dismisses it. This undoes what others have changed in the record since. */
+    retryRefusedWrite(id: number): Promise<void>;
     dismissRefusedWrite(id: number): Promise<void>;
     /** Ends the calls and watches of this tab with an error. Other tabs continue. */
     close(): void;

@@ -174,6 +174,11 @@ class Database {
     }
 
     /** @param {number} id */
+    retryRefusedWrite(id) {
+        return this.#calls.make("retryRefusedWrite", id);
+    }
+
+    /** @param {number} id */
     dismissRefusedWrite(id) {
         return this.#calls.make("dismissRefusedWrite", id);
     }

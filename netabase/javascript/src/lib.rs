@@ -203,6 +203,12 @@ impl Connection {
         to_js(&self.records.refused_writes(&record_type).await?)
     }
 
+    /// Makes a refused write again, and dismisses it.
+    #[wasm_bindgen(js_name = retryRefusedWrite)]
+    pub async fn retry_refused_write(&self, id: JsValue) -> Result<(), JsError> {
+        Ok(self.records.retry_refused_write(from_js(&id)?).await?)
+    }
+
     /// Removes a refused write from the copy.
     #[wasm_bindgen(js_name = dismissRefusedWrite)]
     pub async fn dismiss_refused_write(&self, id: JsValue) -> Result<(), JsError> {

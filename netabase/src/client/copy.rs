@@ -36,6 +36,9 @@ const META_SCOPED: &str = "scoped";
 /// The name of the meta row with the peer id that a member has admitted.
 const META_ADMITTED: &str = "admitted";
 
+/// The name of the meta row with a hash of the user to whom the copy belongs.
+const META_USER: &str = "user";
+
 /// The storage of a copy.
 #[derive(Debug)]
 pub(crate) struct CopyFiles {
@@ -111,9 +114,38 @@ impl CopyFiles {
         Ok(CopyFiles { is_scoped, ..self })
     }
 
+    /// Binds the copy to this user. Fails if an earlier start has named another one.
+    pub(crate) fn of_user(self, user: Option<&str>) -> Result<Self> {
+        let mut store = Store::open(Arc::clone(&self.engine))?;
+        let user = user.map(|user| Bytes::copy_from_slice(blake3::hash(user.as_bytes()).as_bytes()));
+        let reason = match (store.meta(META_USER)?, user) {
+            (None, Some(user)) => return store.set_meta(META_USER, user).map(|()| self),
+            (Some(_), None) => "its copy belongs to a user: call `user`, or use another directory",
+            (bound, user) if bound != user => "its copy belongs to another user: use another directory for this one",
+            _ => return Ok(self),
+        };
+        Err(Error::DataDirectory { reason: reason.into() })
+    }
+
+    /// Lets a device continue with this cluster. If that is a new one, the file changes only after it has admitted the device.
+    pub(crate) fn moving_to(self, cluster: ClusterId) -> Self {
+        let known = self.known.filter(|known| known.id == cluster || !self.is_scoped);
+        CopyFiles { is_admitted: self.is_admitted && known.is_some(), known, ..self }
+    }
+
     /// Returns the members to connect to, if the client was admitted at an earlier start.
     pub(crate) fn target(&self, invite: &Invite) -> Result<Option<ClientTarget>> {
         let Some(known) = &self.known else { return Ok(None) };
+        if self.is_scoped && invite.cluster() != known.id {
+            return Err(Error::InvalidInvite {
+                reason: format!(
+                    "it is for cluster {}, but this device belongs to {}: if that cluster was restored or recovered, call \
+                     `accept_restored_cluster`. Otherwise use another directory",
+                    invite.cluster(),
+                    known.id
+                ),
+            });
+        }
         invite.check_cluster(known.id)?;
         Ok(self.is_admitted.then(|| ClientTarget::of(known.id, &known.members, invite)))
     }

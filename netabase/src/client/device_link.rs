@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::ask::into_error;
 use super::failure::RequestFailure;
 use super::shared::{CurrentMember, Shared};
+use crate::cluster::Invite;
 use crate::cluster::client_message::{Request, ServerError};
 use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
@@ -28,6 +29,8 @@ impl MemberLink for DeviceLink {
     async fn member(&self) -> Result<CurrentMember> {
         // A refused token does not end the search for a member, since the app can renew it.
         let Ok(member) = time::timeout(SEARCH_TIME, self.0.member()).await else {
+            // The members close the connections of an expired shared invite before any answer.
+            self.0.target.shared_until_ms.map_or(Ok(()), Invite::check_expiry_now)?;
             return Err(self.0.submitter.unavailable_error().unwrap_or(Error::ConnectionLost));
         };
         let member = member?;
@@ -39,6 +42,10 @@ impl MemberLink for DeviceLink {
 
     async fn left(&self, member: CurrentMember) {
         self.0.left(member).await;
+    }
+
+    fn level(&self, member: CurrentMember) -> Level {
+        self.0.network.level_with(member.peer).unwrap_or(Level::SECOND)
     }
 
     fn accepted_version(&self, record: RecordId) -> Option<u8> {

@@ -26,9 +26,12 @@ use crate::network::{NetworkEvent, RestrictedPeers};
 use crate::tasks::time::{self, Instant};
 use crate::{entropy, tasks};
 
-/// How often the member is greeted, and how long it may be silent before it answers.
+/// How often the member is greeted.
 const HELLO_EVERY: Duration = Duration::from_millis(500);
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a member may be silent before it answers a greeting: this many round trips, within these limits.
+const HELLO_ROUND_TRIPS: u32 = 3;
+const HELLO_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const HELLO_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 /// After this many greetings in a row without a leader, the client looks for a member that has one. It does so at once if the
 /// member could not pass commands on.
 const LEADERLESS_MAX: u32 = 3;
@@ -49,6 +52,7 @@ pub(super) struct MemberSelector {
     known_members: Vec<(PeerId, Vec<Multiaddr>)>,
     members_file: Option<MembersFile>,
     leader: Option<PeerId>,
+    hello_timeout: Duration,
     /// The permanent refusals since a member has last accepted this client.
     refusals: Option<Refusals>,
 }
@@ -80,6 +84,7 @@ impl MemberSelector {
             known_members: Vec::new(),
             members_file,
             leader: None,
+            hello_timeout: HELLO_TIMEOUT_MIN,
             refusals: None,
         }
     }
@@ -115,11 +120,13 @@ impl MemberSelector {
 
     /// Returns the first member that accepts this client.
     async fn find(&mut self) -> Option<(PeerId, Welcome)> {
+        let mut has_timed_out = false;
         for peer in self.members.clone() {
             if !self.shared.network.is_connected(peer) {
                 continue;
             }
-            match self.shared.greet_peer(peer, HELLO_TIMEOUT).await {
+            let began = Instant::now();
+            match self.greet(peer).await {
                 Ok(welcome) => {
                     let Some(vtable) = with_other_consistency(&self.shared.catalog, &welcome.consistencies()) else {
                         return Some((peer, welcome));
@@ -127,11 +134,8 @@ impl MemberSelector {
                     tracing::warn!(%peer, error = %other_consistency(vtable), "a member is incompatible with this client");
                     self.on_permanent_refusal(peer, Arc::new(|| other_consistency(vtable)));
                 }
-                Err(
-                    RequestFailure::NotSent
-                    | RequestFailure::Lost
-                    | RequestFailure::ServerError(ServerError::Elsewhere { .. }),
-                ) => {}
+                Err(RequestFailure::Lost) => has_timed_out |= began.elapsed() >= self.hello_timeout,
+                Err(RequestFailure::NotSent | RequestFailure::ServerError(ServerError::Elsewhere { .. })) => {}
                 Err(failure) => {
                     tracing::warn!(%peer, ?failure, "a member refuses this client");
                     // With a new token, return to the member that has the earlier rights of the watches.
@@ -153,7 +157,19 @@ impl MemberSelector {
                 }
             }
         }
+        // No member has answered in time, so the link may be slow.
+        if has_timed_out {
+            self.hello_timeout = (2 * self.hello_timeout).min(HELLO_TIMEOUT_MAX);
+        }
         None
+    }
+
+    /// Greets a member, and adapts the timeout to the round trip.
+    async fn greet(&mut self, peer: PeerId) -> Result<Welcome, RequestFailure> {
+        let began = Instant::now();
+        let welcome = self.shared.greet_peer(peer, self.hello_timeout).await?;
+        self.hello_timeout = (HELLO_ROUND_TRIPS * began.elapsed()).clamp(HELLO_TIMEOUT_MIN, HELLO_TIMEOUT_MAX);
+        Ok(welcome)
     }
 
     fn on_permanent_refusal(&mut self, peer: PeerId, error: ErrorFactory) {
@@ -195,7 +211,7 @@ impl MemberSelector {
             };
             let welcome = tokio::select! {
                 biased;
-                welcome = shared.greet_peer(peer, HELLO_TIMEOUT) => welcome,
+                welcome = self.greet(peer) => welcome,
                 () = shared.left(member) => return,
             };
             let Ok(welcome) = welcome else {
@@ -227,7 +243,7 @@ impl MemberSelector {
             if *peer == current || !self.shared.network.is_connected(*peer) {
                 continue;
             }
-            let welcome = self.shared.greet_peer(*peer, HELLO_TIMEOUT).await;
+            let welcome = self.shared.greet_peer(*peer, self.hello_timeout).await;
             if welcome.is_ok_and(|welcome| welcome.leader.is_some()) {
                 self.members[..=index].rotate_right(1);
                 return true;

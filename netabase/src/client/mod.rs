@@ -63,12 +63,19 @@ pub(crate) struct ClientTarget {
     pub(crate) members: Vec<(PeerId, Vec<Multiaddr>)>,
     /// The addresses that the program has added. They stay in use when the members report others, since they may be tunnels.
     pub(crate) peers: Vec<(PeerId, Multiaddr)>,
+    /// When the invite expires, if it is shared. Another one is needed only for the first start.
+    pub(crate) shared_until_ms: Option<u64>,
 }
 
 impl ClientTarget {
     /// Combines the addresses that a member has told this client with those in the invite.
     pub(crate) fn of(cluster: ClusterId, known_members: &[(PeerId, Vec<Multiaddr>)], invite: &Invite) -> Self {
-        ClientTarget { cluster, members: invite.members_with(known_members), peers: invite.peers().to_vec() }
+        ClientTarget {
+            cluster,
+            members: invite.members_with(known_members),
+            peers: invite.peers().to_vec(),
+            shared_until_ms: invite.is_shared().then(|| invite.expires_at_ms()),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use libp2p::PeerId;
 
 use super::access::Client;
 use super::serve::ClientRequestHandler;
@@ -37,6 +38,10 @@ struct User<'u> {
 }
 
 impl DeviceUser for User<'_> {
+    fn device(&self) -> PeerId {
+        self.client.peer
+    }
+
     fn access(&self, scope: &[u8]) -> Result<ScopeAccess, String> {
         let (&Client { peer, permission, .. }, now) = (self.client, Instant::now());
         // The token may have changed while the request waited.

@@ -197,7 +197,11 @@ impl Invite {
 
     /// Returns whether an invite with this expiry has expired by this machine's clock.
     pub(crate) fn has_expired(expires_at_ms: u64) -> bool {
-        check_expiry(expires_at_ms, clock::now()).is_err()
+        Invite::check_expiry_now(expires_at_ms).is_err()
+    }
+
+    pub(crate) fn check_expiry_now(expires_at_ms: u64) -> Result<()> {
+        check_expiry(expires_at_ms, clock::now())
     }
 
     /// Fails if the invite has expired by this machine's clock.

@@ -65,6 +65,8 @@ pub struct Connect<S: Schema> {
     identity_file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
     is_scoped: bool,
+    accepts_restored_cluster: bool,
+    user: Option<String>,
     request_timeout: Duration,
     token: String,
     #[cfg(feature = "discovery")]
@@ -119,6 +121,8 @@ impl<S: Schema> Netabase<S> {
             identity_file: None,
             data_dir: None,
             is_scoped: false,
+            accepts_restored_cluster: false,
+            user: None,
             request_timeout: REQUEST_TIMEOUT,
             token: String::new(),
             #[cfg(feature = "discovery")]
@@ -163,6 +167,7 @@ impl<S: Schema> Connect<S> {
     /// browser keeps for the page, and the code must run in a dedicated worker.
     ///
     /// Only the first start needs a member. Later ones return at once, also if the invite has expired or no member is reachable.
+    /// But a device with a shared invite syncs only while that is valid.
     /// The directory also stores the key of the client.
     ///
     /// ```
@@ -205,9 +210,27 @@ impl<S: Schema> Connect<S> {
     /// members check its reads and writes with their rules, and it can use a shared invite. Records without a scope need a
     /// connection. See the guide [Scopes](crate::docs::scopes).
     ///
-    /// A directory keeps the choice of its first start. Give each user their own one.
+    /// A directory keeps the choice of its first start. Give each [`user`](Self::user) their own one.
     pub fn scoped(mut self) -> Self {
         self.is_scoped = true;
+        self
+    }
+
+    /// Binds the directory of a copy to this user, such as the id of their account. A later start with another user, or with
+    /// none, fails with [`Error::DataDirectory`]. Without this call, the next user could read the copy, and the members would judge
+    /// its unsent writes by that user's token.
+    pub fn user(mut self, user: impl Into<String>) -> Self {
+        self.user = Some(user.into());
+        self
+    }
+
+    /// Lets a [`scoped`](Self::scoped) copy continue with the cluster of the invite, if that is another one than at the last start.
+    /// A cluster gets a new id when it is restored from a backup, and from `recover_alone`.
+    ///
+    /// Such a start needs a member, like the first one. The device cannot tell a restored cluster from an unrelated one, and
+    /// uploads its writes to either. See [After a loss](crate::docs::scopes#after-a-loss).
+    pub fn accept_restored_cluster(mut self) -> Self {
+        self.accepts_restored_cluster = true;
         self
     }
 
@@ -252,6 +275,11 @@ impl<S: Schema> Connect<S> {
         }
     }
 
+    async fn open_copy(&self, data_dir: &Path) -> Result<CopyFiles> {
+        let files = CopyFiles::open(data_dir).await?.with_scopes(self.is_scoped)?.of_user(self.user.as_deref())?;
+        Ok(if self.accepts_restored_cluster { files.moving_to(self.invite.cluster()) } else { files })
+    }
+
     async fn run(self) -> Result<Netabase<S>> {
         match self.data_dir {
             None if self.is_scoped => {
@@ -264,7 +292,7 @@ impl<S: Schema> Connect<S> {
         #[cfg(target_family = "wasm")]
         self.invite.check_websocket()?;
         let files = match &self.data_dir {
-            Some(data_dir) => Some(CopyFiles::open(data_dir).await?.with_scopes(self.is_scoped)?),
+            Some(data_dir) => Some(self.open_copy(data_dir).await?),
             None => None,
         };
         // A client that has a key may have used its invite already. It then stays a member when the invite expires.

@@ -25,7 +25,7 @@ pub struct ScopeStatus<K> {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct RefusedWrite<R: Record> {
-    /// For [`Netabase::dismiss_refused_write`].
+    /// For [`Netabase::retry_refused_write`] and [`Netabase::dismiss_refused_write`].
     pub id: u64,
     /// The key of the record.
     pub key: R::Key,
@@ -91,6 +91,19 @@ impl<S: Schema> Netabase<S> {
         };
         let refused = device(&self.origin, "refused_writes")?.refused()?.into_iter();
         refused.filter(|refused| refused.record == RecordId::of_member::<S, R>()).map(typed).collect()
+    }
+
+    /// Makes a refused write again, as a new write of this device, and dismisses it. The record then equals
+    /// [`RefusedWrite::record`], so this undoes what others have changed in it since. If the members refuse it again, it gets a
+    /// new id. Does nothing if the write is no longer in the list.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may be made and still be in the list. The call can be repeated.
+    ///
+    /// # Errors
+    /// As [`put_record`](Self::put_record), for example while the scope is denied. The write then stays in the list.
+    pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
+        device(&self.origin, "retry_refused_write")?.retry(id).await
     }
 
     /// Removes a refused write from the list, if it is still there.

@@ -3,6 +3,7 @@
 //! The tests with `test_with_node_and_client!` check in other files that the handles of clients and nodes behave alike.
 
 mod copy;
+mod devices;
 mod eventual;
 mod rights;
 mod rules;

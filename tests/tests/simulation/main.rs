@@ -2,6 +2,7 @@
 
 mod bank;
 mod damage;
+mod devices;
 mod expiring;
 mod fuzz_corpus;
 mod locks;

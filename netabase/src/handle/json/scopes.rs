@@ -87,6 +87,17 @@ impl JsonRecords {
         refused.filter(|refused| refused.record == record_type.id).map(to_json).collect()
     }
 
+    /// Makes a refused write again, as [`Netabase::retry_refused_write`](crate::Netabase::retry_refused_write) does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may be made and still be in the list. The call can be repeated.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::retry_refused_write`](crate::Netabase::retry_refused_write).
+    pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
+        device(&self.origin()?, "retry_refused_write")?.retry(id).await
+    }
+
     /// Removes a refused write from the list, if it is still there.
     ///
     /// # Cancel safety

@@ -134,6 +134,7 @@ impl<S: Schema> Cluster<S> {
                 cluster: cluster.ok_or(Error::ShutDown)?,
                 members: self.known(self.hosts.iter()),
                 peers: Vec::new(),
+                shared_until_ms: None,
             },
             network_source,
             request_timeout: self.tuning.cluster.request_timeout,

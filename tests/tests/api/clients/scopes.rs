@@ -185,38 +185,6 @@ fn a_change_to_a_removed_card_is_handed_back() {
 }
 
 #[test]
-fn a_device_does_not_report_writes_as_synced_that_were_lost_with_a_disk() {
-    Simulation::seeds(1).run(async |_| -> Result<()> {
-        let (mut cluster, device) = (Cluster::<Boards>::start(3).await?, Device::default());
-        let db = cluster.start_device(&device, "").await?;
-        db.subscribe("team").await?;
-        // A node that is cut off before it has applied the admission never serves the device.
-        cluster.converged().await?;
-        for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
-            cluster.cut(from, to);
-        }
-        db.put_record(Card::of("team", 1)).await?;
-        wait_for_state(&db, "team", ScopeState::Synced).await;
-        for node in 0..3 {
-            if cluster.node(node).count(Card::all()).await? == 1 {
-                cluster.crash(node).await;
-            }
-        }
-        wait_until_blocked(&db, "team", "lacks writes").await;
-
-        // The member cannot decide about the first change, which must not hold up the second one.
-        db.update_record::<Card>(("team", 1), |card| card.mark(1)).await?;
-        db.put_records((0..200).map(|id| Note::of("team", id, "later")).collect::<Vec<_>>()).await?;
-        wait_until(async || db.scopes::<String>().await.is_ok_and(|scopes| scopes[0].unsent == 1)).await;
-        assert_eq!(db.refused_writes::<Card>().await?, []);
-        tokio::time::sleep(Duration::from_secs(310)).await;
-        assert_eq!(db.refused_writes::<Card>().await?.len(), 1);
-        db.shutdown().await?;
-        cluster.shutdown().await
-    });
-}
-
-#[test]
 fn each_limit_names_itself() {
     let limited = || {
         rules().scope_limits(

@@ -16,6 +16,7 @@ mod joined;
 mod parts;
 mod separate;
 mod set;
+mod shown;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -37,6 +38,7 @@ pub(super) use self::parts::split;
 use self::parts::{decode, encode};
 pub use self::separate::separate;
 pub use self::set::Set;
+pub use self::shown::{as_changes, has_read_part};
 pub use self::text::Text;
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
@@ -70,6 +72,14 @@ pub trait Merge: Default + Serialize + DeserializeOwned + Send + Sync + 'static 
 
     #[doc(hidden)]
     fn __forget_changes(&mut self);
+
+    /// Whether the value has more than its changes: a part that was read, and that a write does not store again.
+    #[doc(hidden)]
+    fn __has_read_part(&self) -> bool;
+
+    /// Makes the changes after which this value equals the other one.
+    #[doc(hidden)]
+    fn __change_to(&mut self, shown: &Self);
 
     /// Called once for each write, on the copy that is encoded.
     #[doc(hidden)]

@@ -16,7 +16,7 @@ use super::local_copy::{Batch, CopyRole, LocalCopy, PartialView, PushOutcome, Re
 use super::message::Page;
 use super::rollout::{Rollout, Rollouts};
 use super::row::{Row, Vector};
-use super::scopes::Waiters;
+use super::scopes::{Served, Waiters};
 use crate::command::{Applied, Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
@@ -50,6 +50,7 @@ pub struct EventualRecords {
     durable_rounds: watch::Receiver<u64>,
     /// The requests of devices that wait for durable writes.
     pub(super) waiters: Arc<Waiters>,
+    pub(super) served: Arc<Served>,
     /// The durations of the writes of this node and of its clients.
     pub writes: Arc<Histogram>,
 }
@@ -320,6 +321,7 @@ impl Committer {
             durable,
             durable_rounds,
             waiters,
+            served: Arc::default(),
             writes: Arc::default(),
         };
         Ok((Committer { records, _open: open, thread }, own_rows))

@@ -188,7 +188,7 @@ impl ExchangeParts {
                 request = requests.recv(), if pushes.len() < PUSHES_MAX => request,
             };
             let Some(request) = request else { return };
-            let NetworkEvent::Request(Inbound { from, payload, reply, .. }) = request else { continue };
+            let NetworkEvent::Request(Inbound { from, connection, payload, reply, .. }) = request else { continue };
             let Some(request) = self.decode(from, &payload) else {
                 reply.refuse("not a valid request of a peer that may exchange records");
                 continue;
@@ -200,7 +200,7 @@ impl ExchangeParts {
                     let _ = behind.try_send(from);
                     send(reply, &Answer::Received);
                 }
-                Request::Push { rows } if !self.pushers.admit(from, reply.level(), &rows) => {
+                Request::Push { rows } if !self.pushers.admit(from, connection, reply.level(), &rows) => {
                     let _ = behind.try_send(from);
                     send(reply, &Answer::Received);
                 }

@@ -40,7 +40,7 @@ mod tests {
             let timestamp = Timestamp { time: HybridTime::of_clock(clock::now_ms() + ahead_ms), writer: WriterId(1) };
             Row::new(RecordId(1), "key".into(), timestamp, 1, Content::Removal)
         };
-        let admits = |rows: &[Row]| Pushers::default().admit(libp2p::PeerId::random(), Level::FIRST, rows);
+        let admits = |rows: &[Row]| Pushers::default().admit(libp2p::PeerId::random(), 0, Level::FIRST, rows);
         let present = row(AHEAD_MS_MAX / 2);
         let mut rows = vec![row(100 * AHEAD_MS_MAX), present.clone()];
         assert!(!admits(&rows));

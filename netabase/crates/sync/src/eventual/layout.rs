@@ -23,6 +23,8 @@
 //! subscription [0x19][ScopeId 16]                    -> codec(Subscription)         only on a device
 //! refused      [0x1a][id BE8]                        -> codec(Refused)              only on a device
 //! checksum     [0x1b][writer BE8][sequence BE8]      -> [kind][hash BE8]            of the write, see `local_copy/checksums.rs`
+//! uploaded     [0x1c][writer BE8][sequence BE8]      -> [secret 16]                 this device has made that write
+//! since        [0x1c]                                -> [round BE8]                 earlier uploads have no such row
 //! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
@@ -56,6 +58,7 @@ const SPACE_AUTHOR: u8 = 0x18;
 const SPACE_SUBSCRIPTION: u8 = 0x19;
 const SPACE_REFUSED: u8 = 0x1a;
 const SPACE_CHECKSUM: u8 = 0x1b;
+const SPACE_UPLOADED: u8 = 0x1c;
 const SPACE_STUCK: u8 = 0x1e;
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
@@ -124,6 +127,14 @@ pub(super) fn write_key(writer: WriterId, sequence: u64) -> Bytes {
 
 pub(super) fn checksum_key((writer, sequence): WritePosition) -> Bytes {
     position_key(SPACE_CHECKSUM, writer, sequence)
+}
+
+pub(super) fn uploaded_key((writer, sequence): WritePosition) -> Bytes {
+    position_key(SPACE_UPLOADED, writer, sequence)
+}
+
+pub(super) fn uploads_since_key() -> Bytes {
+    Bytes::from_static(&[SPACE_UPLOADED])
 }
 
 pub(super) fn field_times_key(writer: WriterId, sequence: u64) -> Bytes {
@@ -271,6 +282,13 @@ pub(super) fn contribution_prefix(record: RecordId, key: &[u8]) -> Bytes {
 
 pub(super) fn contribution_key(record: RecordId, key: &[u8], writer: WriterId) -> Bytes {
     row_key(SPACE_CONTRIBUTION, record, &[key, &writer.0.to_be_bytes()])
+}
+
+/// Returns `None` for the key of another kind of row.
+pub(super) fn split_contribution_key(row_key: &Bytes) -> Option<(RecordId, Bytes)> {
+    let (record, key_and_author) =
+        split_write_value(&row_key.slice(1..)).filter(|_| row_key[0] == SPACE_CONTRIBUTION)?;
+    Some((record, key_and_author.slice(..key_and_author.len().checked_sub(8)?)))
 }
 
 pub(super) fn contribution_value(sequence: u64, contribution: &Contribution) -> Bytes {

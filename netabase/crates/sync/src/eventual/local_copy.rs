@@ -20,6 +20,7 @@
 //! - An author has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
+mod authors;
 mod batch;
 mod checksums;
 mod convert;
@@ -68,7 +69,8 @@ use bytes::Bytes;
 
 pub(super) use self::batch::Batch;
 use self::convert::{Conversion, begin_conversion, convert_rows, remove_index_rows, retry_next};
-pub(super) use self::device::refused::refused_after;
+pub(super) use self::device::recovery::Recovery;
+pub(super) use self::device::refused::{refused_after, to_store_again};
 use self::device::subscriber::Subscriber;
 pub(super) use self::device::subscription::{Subscription, subscriptions};
 use self::draft::{CopyDraft, Rounds};

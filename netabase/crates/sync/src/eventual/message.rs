@@ -5,11 +5,11 @@ use std::ops::Bound;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::patches::RowPatch;
 pub(super) use super::row::WritePosition;
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
 use crate::network::{ClusterId, Reply};
 use crate::schema::{Summary, codec};
-use crate::storage::Patch;
 use crate::storage::layout::successor;
 
 /// A request, with the cluster or the private network of its sender. A restored cluster has another id.
@@ -34,9 +34,9 @@ pub(super) enum Request {
     Audit(AuditRequest),
     /// Asks for the record types of the receiver (`schemas.rs`). From protocol level 2 on.
     Schema,
-    /// Like `Push`. A contribution with a patch has no changes: the patch makes them from those of the contribution with the
-    /// given sequence (`pushed.rs`). From protocol level 2 on.
-    PushPatches { rows: Vec<(Row, Option<(u64, Patch)>)> },
+    /// Like `Push`. A contribution with a patch has no changes: the patch makes them from those of an earlier one
+    /// (`patches.rs`). From protocol level 2 on. That level cannot restore a relayed contribution, and fetches it.
+    PushPatches { rows: Vec<(Row, Option<RowPatch>)> },
     /// Like `Fetch`, without the rows that earlier fetches have brought. From protocol level 2 on.
     Resume { id: u64, above: Vector, dropped: Vector, checkpoints: Vec<Checkpoint> },
     /// Like `Compare`, but the hash leaves out the writers in `pushing`, which has their sequences (`pushing.rs`).

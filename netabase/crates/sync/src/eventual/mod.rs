@@ -41,6 +41,7 @@ pub mod fuzz;
 mod layout;
 mod local_copy;
 mod message;
+mod patches;
 mod peers;
 mod progress;
 mod pushed;

@@ -85,7 +85,8 @@ pub struct Row {
     pub content: Content,
     /// Only for a record with `merge_fields`. Audits and peers with protocol level 1 do not get them.
     pub field_times: Option<FieldTimes>,
-    /// Only for a contribution that a member has *relayed* as a write of its own: the write that made it.
+    /// Only for a contribution that a node has *relayed* as a write of its own: the write that made it. Its writer is
+    /// that of a device, or a further author of this node (`local_copy/authors.rs`).
     pub author: Option<WritePosition>,
 }
 
@@ -300,6 +301,13 @@ impl Vector {
     /// Returns how many writes both vectors cover.
     pub(super) fn count_common(&self, other: &Vector) -> u64 {
         self.iter().map(|(writer, sequence)| sequence.min(other.get(writer))).fold(0, u64::saturating_add)
+    }
+
+    /// Returns what both vectors cover.
+    pub(super) fn within(&self, other: &Vector) -> Vector {
+        let mut common = Vector::default();
+        self.iter().for_each(|(writer, sequence)| _ = common.raise(writer, sequence.min(other.get(writer))));
+        common
     }
 
     /// Returns this vector without the writers of another one.

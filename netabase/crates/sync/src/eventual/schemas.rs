@@ -3,8 +3,8 @@
 //!
 //! Invariants:
 //! - Every fetch and every audit begins with a comparison. So the exchange continues by itself once the program is corrected.
-//! - A push is stored only if a comparison has begun after a push of the same writer, and has succeeded. A writer is one start of
-//!   a program. Other pushes are dropped, and cause a fetch.
+//! - A push is stored only if a comparison has begun after a push on the same connection, and has succeeded. A connection ends
+//!   with its program. Other pushes are dropped, and cause a fetch.
 //! - A peer with protocol level 1 cannot be asked, and its records are taken.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,29 +15,32 @@ use super::exchange::ExchangeParts;
 use super::fetch_error::FetchError;
 use super::future_rows;
 use super::message::{Answer, Request};
-use super::row::{Row, Vector, WriterId};
+use super::row::{Row, Vector};
 use crate::collections::HashMap;
 use crate::command::truncate_reason;
 use crate::level::Level;
 
-/// The last writer that has pushed rows, for each connected peer.
+/// The connection of the last push, for each connected peer.
 #[derive(Debug, Default)]
 pub(super) struct Pushers(Mutex<HashMap<PeerId, Pusher>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Pusher {
-    writer: WriterId,
+    connection: u64,
     has_same_schema: bool,
 }
 
 impl Pushers {
-    /// Returns whether these rows may be stored. If not, the next comparison with the peer counts for their writer.
-    pub(super) fn admit(&self, peer: PeerId, level: Level, rows: &[Row]) -> bool {
-        let Some(row) = rows.first().filter(|_| level >= Level::SECOND) else { return !future_rows::are_among(rows) };
-        let new = Pusher { writer: row.timestamp.writer, has_same_schema: false };
+    /// Returns whether these rows may be stored. If not, the next comparison with the peer counts for their connection.
+    pub(super) fn admit(&self, peer: PeerId, connection: u64, level: Level, rows: &[Row]) -> bool {
+        if level < Level::SECOND {
+            return !future_rows::are_among(rows);
+        }
+
+        let new = Pusher { connection, has_same_schema: false };
         let mut pushers = self.lock();
         let pusher = pushers.entry(peer).or_insert(new);
-        if pusher.writer != new.writer {
+        if pusher.connection != connection {
             *pusher = new;
         }
         pusher.has_same_schema
@@ -59,7 +62,7 @@ impl ExchangeParts {
                 return Ok(());
             }
         }
-        let writer = self.pushers.lock().get(&peer).map(|pusher| pusher.writer);
+        let connection = self.pushers.lock().get(&peer).map(|pusher| pusher.connection);
         let Answer::Schema(theirs) = self.compare(peer, Request::Schema).await? else {
             return Err(FetchError::Invalid);
         };
@@ -68,7 +71,7 @@ impl ExchangeParts {
         }
         let mut pushers = self.pushers.lock();
         pushers.retain(|peer, _| self.network.is_connected(*peer));
-        if let Some(pusher) = pushers.get_mut(&peer).filter(|pusher| Some(pusher.writer) == writer) {
+        if let Some(pusher) = pushers.get_mut(&peer).filter(|pusher| Some(pusher.connection) == connection) {
             pusher.has_same_schema = true;
         }
         Ok(())

@@ -1,26 +1,32 @@
 //! Scopes: a *device* is a client whose copy has only some values of the first key field. The members do not trust it.
 //!
 //! ```text
-//! device (`follow`)                                member (`serve`)
-//! Compare: a hash of the vector of each scope ──▶  answers when a hash differs, or the rights have changed
-//! Fetch: the vector of one scope ───────────────▶  a page of the missing rows
-//! Upload: its unsent rows, by record ───────────▶  checks each record, and stores it as a write of its own
-//! Names, if it has missed dropped tombstones ───▶  the numbers of all rows of the scope
+//! device (`follow`)                                   member (`serve`)
+//! Compare: a hash of the vector of each scope ─────▶  answers when a hash differs, or the rights have changed
+//! Fetch: the vectors of some scopes ───────────────▶  a page of the missing rows of each
+//! Upload: its unsent rows, by scope and record ────▶  checks each record, and stores it as a write of its own
+//! Names, if it has missed dropped tombstones ──────▶  the numbers of all rows of the scope
 //! ```
-//! Rows, vectors and the merge are those of the exchange between nodes. But the requests use the channel of clients, which has
-//! their logins, and only the device sends them. So a member keeps no session and no queue for a device.
+//! Rows, vectors, patches and the merge are those of the exchange between nodes. But the requests use the channel of clients,
+//! which has their logins, and only the device sends them. So a member keeps no session and no queue for a device.
 //!
 //! Invariants:
 //! - A member asks the rules for each request. No answer has a row, a writer or a number of a scope that they deny.
 //! - A device removes a scope only after a member has confirmed the denial with a majority.
 //! - Each request can be repeated, also at another member.
 
+mod comparisons;
 mod contact;
 mod device;
+mod downloads;
 mod follow;
+mod lists;
+mod member;
 mod message;
 mod packed_rows;
+mod second_level;
 mod serve;
+mod uploads;
 mod waiters;
 
 use serde::{Deserialize, Serialize};
@@ -28,12 +34,12 @@ use serde::{Deserialize, Serialize};
 pub use self::device::ScopeState;
 pub use self::device::{Device, Refused};
 pub(super) use self::device::{States, report};
-pub use self::follow::MemberLink;
 pub(super) use self::follow::follow;
+pub use self::member::MemberLink;
 pub(super) use self::message::{AHEAD_MS_MAX, Decided, ScopeNames, ScopePage};
 pub use self::message::{Answer, Decision, Known, Request, Slot, Standing, Upload};
-pub(super) use self::packed_rows::PackedRows;
 pub use self::serve::ScopeAccess;
+pub(super) use self::serve::Served;
 pub use self::serve::{DeviceUser, serve_device};
 pub(super) use self::waiters::Waiters;
 use super::row::WriterId;

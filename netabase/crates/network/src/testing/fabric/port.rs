@@ -149,8 +149,9 @@ impl Delivery {
                 continue;
             }
             let reply = Reply::new(AnswerPath { id, fabric: self.fabric.clone() });
+            let connection = self.announced.get(&from).copied().unwrap_or_default();
             let request =
-                NetworkEvent::Request(Inbound { from, connection: 0, delayed_requests: 0, channel, payload, reply });
+                NetworkEvent::Request(Inbound { from, connection, delayed_requests: 0, channel, payload, reply });
             let queue = self.routes.queue_for(channel, &self.events);
             if channel == Channel::Client {
                 // Over sockets, each channel has its own queue. Here a slow client server must not delay the other

@@ -37,10 +37,10 @@ use super::{Joined, Merge, OwnWrite};
 ///
 /// A write stores what was added since the record was read, not the value. So a record with `Counter::default()` adds
 /// nothing and resets nothing. If you store clones of a changed record, each of them adds the same amount again. To
-/// avoid that, use `update_record`.
+/// avoid that, use `update_record`. A write to a key without a record stores the whole value.
 ///
-/// In JSON and other text formats, a counter is its value. A counter that is read from there adds nothing, so that a record
-/// can be sent to a browser and back. To start with a value, use `Counter::from(5)`.
+/// In JSON and other text formats, a counter is its value. A counter that is read from there adds nothing to a stored one, so
+/// that a record can be sent to a browser and back. To start with a value, use `Counter::from(5)`.
 #[derive(Clone, Default)]
 pub struct Counter {
     value: i64,
@@ -79,6 +79,14 @@ impl Merge for Counter {
 
     fn __forget_changes(&mut self) {
         self.added = 0;
+    }
+
+    fn __has_read_part(&self) -> bool {
+        self.value != self.added
+    }
+
+    fn __change_to(&mut self, shown: &Self) {
+        self.add(shown.value.saturating_sub(self.value));
     }
 }
 

@@ -85,6 +85,11 @@ pub trait JoinedField: Send {
 
     fn is_changed(&self, written: &[u8]) -> Result<bool, String>;
 
+    fn has_read_part(&self, written: &[u8]) -> Result<bool, String>;
+
+    /// Returns the stored value, or the default one, with the changes that make it equal to `shown`.
+    fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String>;
+
     /// Also receives the new contribution.
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String>;
 
@@ -114,6 +119,16 @@ impl<F: Merge> JoinedField for Encoded<F> {
 
     fn is_changed(&self, written: &[u8]) -> Result<bool, String> {
         Ok(decode::<F>(written)?.__is_changed())
+    }
+
+    fn has_read_part(&self, written: &[u8]) -> Result<bool, String> {
+        Ok(decode::<F>(written)?.__has_read_part())
+    }
+
+    fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String> {
+        let mut changed = stored.map(decode::<F>).transpose()?.unwrap_or_default();
+        changed.__change_to(&decode(shown)?);
+        encode(&changed)
     }
 
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String> {

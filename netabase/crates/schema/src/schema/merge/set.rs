@@ -46,11 +46,10 @@ use super::Merge;
 /// ```
 ///
 /// A write stores the insertions and removals since the record was read, not the elements. So a record with
-/// `Set::default()` removes nothing, and to copy the elements to another record, you must insert them there.
+/// `Set::default()` removes nothing. A write to a key without a record stores all elements.
 ///
-/// In JSON and other text formats, a set is a list of its elements. A set that is read from there
-/// changes nothing, so that a record can be sent to a browser and back. To store its elements, insert them into the set of
-/// the record, or collect them into a new set.
+/// In JSON and other text formats, a set is a list of its elements. A set that is read from there does not change a stored
+/// one, so that a record can be sent to a browser and back. To add its elements, insert them into the set of the record.
 #[derive(Clone)]
 pub struct Set<T> {
     elements: BTreeSet<T>,
@@ -138,6 +137,17 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
 
     fn __forget_changes(&mut self) {
         self.changes.clear();
+    }
+
+    fn __has_read_part(&self) -> bool {
+        self.elements.iter().any(|element| !self.changes.contains_key(element))
+    }
+
+    fn __change_to(&mut self, shown: &Self) {
+        let removed = self.elements.difference(&shown.elements).map(|element| (element.clone(), false));
+        let inserted = shown.elements.difference(&self.elements).map(|element| (element.clone(), true));
+        self.changes.extend(removed.chain(inserted));
+        self.elements.clone_from(&shown.elements);
     }
 }
 

@@ -71,10 +71,11 @@ use super::Merge;
 ///
 /// A write stores the changes since the record was read, not the text. So a record with `Text::default()` removes
 /// nothing, and `Text::from("…")` adds its text to the stored one. Read a record again after you have stored it, before
-/// you make more changes: the changes in a text that is stored twice can only be found by comparing strings.
+/// you make more changes: the changes in a text that is stored twice can only be found by comparing strings. A write to a
+/// key without a record stores the whole text.
 ///
-/// In JSON and other text formats, it is a string. A text that is read from there changes nothing, so that a record can be
-/// sent to a browser and back. To store such a text, [`set`](Text::set) it in the record that was sent.
+/// In JSON and other text formats, it is a string. A text that is read from there does not change a stored one, so that a
+/// record can be sent to a browser and back. To store such a text, [`set`](Text::set) it in the record that was sent.
 #[derive(Clone, Default)]
 pub struct Text {
     text: String,
@@ -167,6 +168,14 @@ impl Merge for Text {
 
     fn __forget_changes(&mut self) {
         *self = Text::read(std::mem::take(&mut self.text));
+    }
+
+    fn __has_read_part(&self) -> bool {
+        !self.before.as_ref().unwrap_or(&self.text).is_empty()
+    }
+
+    fn __change_to(&mut self, shown: &Self) {
+        if self.is_empty() { self.push_str(shown) } else { self.set(shown) }
     }
 
     fn __begin_write(&mut self) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::device::decisions::settle;
 use super::device::download::{compare_names, receive_scope};
+use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
 use super::draft::CopyDraft;
@@ -131,8 +132,8 @@ impl<'c> Batch<'c> {
         remove_selected(&mut self.parts, &self.user, plan, vtable, keys)
     }
 
-    pub(in crate::eventual) fn decide(&mut self, upload: &Upload, rules: &UploadRules) -> Result<Decided> {
-        decide(&mut self.parts, &self.user, upload, rules)
+    pub(in crate::eventual) fn decide(&mut self, uploads: &[(Upload, UploadRules)]) -> Result<Vec<Decided>> {
+        decide(&mut self.parts, &self.user, uploads)
     }
 
     // The writes of other nodes.
@@ -208,6 +209,10 @@ impl<'c> Batch<'c> {
 
     pub(in crate::eventual) fn settle(&mut self, upload: &Upload, decided: Decided) -> Result<()> {
         settle(&mut self.parts, self.subscriber, upload, decided)
+    }
+
+    pub(in crate::eventual) fn recover(&mut self, scope: ScopeId, theirs: &Vector, gives_up: bool) -> Result<Recovery> {
+        recover(&mut self.parts, self.subscriber, scope, theirs, gives_up)
     }
 
     pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {

@@ -8,7 +8,9 @@
 
 pub(super) mod decisions;
 pub(super) mod download;
+pub(super) mod recovery;
 pub(super) mod refused;
 pub(super) mod subscriber;
 pub(super) mod subscription;
 mod unsent;
+mod uploaded;

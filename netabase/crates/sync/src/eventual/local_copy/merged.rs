@@ -112,6 +112,7 @@ impl Merges {
         changes.remove(layout::contribution_key(row.record, &row.key, author));
         changes.remove(layout::write_key(row.timestamp.writer, row.sequence));
         changes.remove(layout::checksum_key(row.position()));
+        changes.remove(layout::uploaded_key(row.position()));
         changes.remove(layout::relay_key(row.record, &row.key, author));
         changes.remove(layout::author_key(row.position()));
         // Also without a key for folds: a restored copy has none, and the fold has the text of the record.

@@ -176,9 +176,7 @@ impl OwnWriters {
             self.declare(draft, writes, scope, writer.any_greater())?;
         }
 
-        let content = read_content(draft.rows(), record, key, &write)?;
-        let row = self.next_row(draft, writes, record, key.clone(), write.timestamp.time, content)?;
-        self.repeat(draft, writes, write, row)
+        self.repeat_at_its_time(draft, writes, record, key, write).map(drop)
     }
 
     /// The same for all writes to a record. Returns whether it has replaced `write`, the current one.
@@ -200,6 +198,21 @@ impl OwnWriters {
         let is_outside = writes.scopes().is_outside(draft.program(), record, key, write.timestamp.writer);
         self.move_into_scope(draft, writes, record, key, write.position())?;
         Ok(is_outside)
+    }
+
+    /// Makes the current write to a key one of this copy. Returns its size.
+    pub(super) fn repeat_at_its_time(
+        &mut self,
+        draft: &mut CopyDraft<'_>,
+        writes: &mut Writes,
+        record: RecordId,
+        key: &Bytes,
+        write: CurrentWrite,
+    ) -> Result<usize> {
+        let content = read_content(draft.rows(), record, key, &write)?;
+        let row = self.next_row(draft, writes, record, key.clone(), write.timestamp.time, content)?;
+        let bytes = row.bytes();
+        self.repeat(draft, writes, write, row).map(|()| bytes)
     }
 
     /// Replaces the current write to a key by one of this node with the same content.

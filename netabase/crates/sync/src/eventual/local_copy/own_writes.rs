@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::authors::next_author;
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fields::times_after;
@@ -15,7 +16,7 @@ use super::stuck::stuck_mark;
 use super::unread::refuse_unread;
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::row::{Content, Contribution, CurrentWrite, HybridTime, Row};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row};
 use crate::schema::merge::{NewMergedFields, OwnWrite};
 use crate::schema::{RecordId, merge};
 use crate::storage::as_written;
@@ -136,13 +137,25 @@ fn write_merged(
 
     // Other nodes get the plain fields in the version in which they were written.
     let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
-    let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
+    let time = next_time(draft, writes, record, replaced.as_ref());
+
+    // A record that was read elsewhere is stored whole, in a generation of its own. Otherwise its texts would double if two
+    // copies undo one removal, or if the record that was read arrives here later.
+    let is_whole = before.is_none() && merge::has_read_part(fields, write.payload()) == Ok(true);
+    let whole = match is_whole.then(|| merge::as_changes(fields, write.payload(), None)).transpose() {
+        Ok(whole) => whole,
+        Err(reason) => return Ok(Err(Refusal::undecodable(record, reason))),
+    };
+    let generation = match is_whole {
+        true => Generation { time, writer: own.next_position(draft, writes, record, &key)?.0 },
+        false => replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default(),
+    };
 
     // Each refusal below drops the join, since it then has a contribution that is not stored.
     let mut join = merges.take_join(draft, writes.folds(), fields, record, &key, generation)?;
-    let (writer, sequence) = own.next_position(draft, writes, record, &key)?;
+    let (writer, sequence) = next_author(draft, writes, own, record, &key, generation)?;
     let own_write = OwnWrite { writer: writer.0, sequence, is_update };
-    let contribute = |join: &mut Join| join.fields.contribute(write.payload(), own_write);
+    let contribute = |join: &mut Join| join.fields.contribute(whole.as_ref().unwrap_or(write.payload()), own_write);
     let joined = join.change(draft.rows(), record, &key, writer, contribute)?.and_then(|contribution| {
         check_size(contribution.as_ref())?;
         let value = join.fields.value(&plain)?;
@@ -171,7 +184,6 @@ fn write_merged(
         && replaced.is_some()
         && !changes_retired
         && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
-    let time = next_time(draft, writes, record, replaced.as_ref());
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
     let mut effect = Effect::of_plain(changes, &plain);
 
@@ -182,7 +194,8 @@ fn write_merged(
         let effect =
             Effect { changes: std::mem::take(&mut effect.changes), original: effect.original.clone(), stuck: None };
         let row = own.next_row(draft, writes, record, key.clone(), HybridTime::default(), content)?;
-        own.store(draft, writes, row, effect)?;
+        let author = (writer != row.timestamp.writer).then_some((writer, sequence));
+        own.store(draft, writes, Row { author, ..row }, effect)?;
     }
     merges.put_join(record, &key, join);
 

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::WriteRange;
 use crate::eventual::row::{Vector, WritePosition, WriterId};
-use crate::eventual::scopes::{PackedRows, ScopeId, ScopeNames, ScopePage};
+use crate::eventual::scopes::{ScopeId, ScopeNames, ScopePage};
 use crate::schema::RecordId;
 use crate::storage::{Rows, View};
 
@@ -52,7 +52,7 @@ pub(in crate::eventual) fn scope_page(
             }
             if bytes >= bytes_max {
                 covered.raise(writer, position.1 - 1);
-                return Ok(ScopePage { rows: PackedRows::of(rows), covered, is_last: false, dropped });
+                return Ok(ScopePage { rows, covered, is_last: false, dropped });
             }
             if record != RecordId::SCOPES
                 && let Some(row) = reader.read(position, record, key)?
@@ -63,7 +63,7 @@ pub(in crate::eventual) fn scope_page(
         }
         covered.raise(writer, last);
     }
-    Ok(ScopePage { rows: PackedRows::of(rows), covered, is_last: true, dropped })
+    Ok(ScopePage { rows, covered, is_last: true, dropped })
 }
 
 /// Names the rows of a scope, from this write on.

@@ -10,7 +10,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::draft::CopyDraft;
 use super::program::Program;
 use super::scope_sizes::ScopeSizes;
 use super::stored::damaged;
@@ -77,9 +76,8 @@ impl Scopes {
         self.role == CopyRole::Member && !self.declared.contains_key(&writer) && program.scope_of(record, key).is_some()
     }
 
-    /// Returns whether a scope stores at most this many bytes.
-    pub(super) fn is_within(&mut self, draft: &CopyDraft<'_>, scope: &[u8], bytes_max: u64) -> Result<bool> {
-        self.sizes.is_within(draft, scope, bytes_max)
+    pub(super) fn sizes_mut(&mut self) -> &mut ScopeSizes {
+        &mut self.sizes
     }
 
     /// Must be called for each stored row, with the change to its record.

@@ -6,7 +6,7 @@
 //! Invariants:
 //! - The rows of a record are accepted or refused together, and a refusal changes nothing.
 //! - The rule sees every change that is stored. So nothing is stored for later: no contribution that would not count now or
-//!   that refers to future changes, and no removal of a record that is absent.
+//!   that refers to future changes, and no removal under a key that has no write.
 //! - No number that a device has chosen enters a vector. So it cannot make the members differ, whatever it sends to each.
 //! - Accepting the same rows again changes no record, also at another member. The exception is a row without a time.
 
@@ -25,6 +25,7 @@ use super::parts::Parts;
 use super::received::{RowOutcome, store_as_own};
 use super::rights::User;
 use super::scope_pages::scope_vector;
+use super::scope_sizes::{REMOVED_FACTOR, Room};
 use super::stored::{contribution_by, contributions_to, stored_contribution, stored_value};
 use super::unread::refuse_unread;
 use super::unseen::PartialView;
@@ -38,7 +39,7 @@ use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Up
 use crate::schema::{Catalog, RecordId};
 use crate::storage::Rows;
 
-/// The size of the values that one upload may make the member read and send. The last record may exceed it. A small change to a
+/// The size of the values that one request may make the member read and send. The last record may exceed it. A small change to a
 /// large record costs as much as that record.
 const WORK_BYTES_MAX: usize = 512 << 10;
 
@@ -86,8 +87,19 @@ impl From<Error> for NotStored {
     }
 }
 
-/// Decides about the first records of an upload, as many as the limit for its work allows.
-pub(super) fn decide(parts: &mut Parts<'_>, user: &User, upload: &Upload, rules: &UploadRules) -> Result<Decided> {
+/// Decides about the first records of the uploads in one request, as many as the limit for its work allows.
+pub(super) fn decide(parts: &mut Parts<'_>, user: &User, uploads: &[(Upload, UploadRules)]) -> Result<Vec<Decided>> {
+    let mut work_bytes = 0;
+    uploads.iter().map(|(upload, rules)| decide_upload(parts, user, upload, rules, &mut work_bytes)).collect()
+}
+
+fn decide_upload(
+    parts: &mut Parts<'_>,
+    user: &User,
+    upload: &Upload,
+    rules: &UploadRules,
+    work_bytes: &mut usize,
+) -> Result<Decided> {
     let scope = ScopeId::of(&upload.scope);
     let writers: BTreeSet<WriterId> = upload.secrets.iter().map(|secret| secret.writer(scope)).collect();
     let is_behind = !scope_vector(parts.draft.rows(), scope)?.covers_all(&upload.above);
@@ -96,9 +108,8 @@ pub(super) fn decide(parts: &mut Parts<'_>, user: &User, upload: &Upload, rules:
     parts.merges.join_changed(&mut parts.draft, parts.writes)?;
 
     let mut decisions = Vec::new();
-    let mut work_bytes = 0;
     for rows in &upload.records {
-        if work_bytes >= WORK_BYTES_MAX {
+        if *work_bytes >= WORK_BYTES_MAX {
             break;
         }
         if let Err(refusal) = check_place(parts.draft.program().catalog(), rows, &upload.scope, &writers) {
@@ -114,7 +125,7 @@ pub(super) fn decide(parts: &mut Parts<'_>, user: &User, upload: &Upload, rules:
         }
 
         let before = stored_value(parts.draft.rows(), rows[0].record, &rows[0].key)?;
-        work_bytes += before.as_ref().map_or(0, Bytes::len);
+        *work_bytes += before.as_ref().map_or(0, Bytes::len);
         let removes_nothing = before.is_none() && rows.iter().any(|row| row.content == Content::Removal);
         let refusal = match accept(parts, user, rows, before, &upload.scope, rules) {
             Ok(()) => None,
@@ -130,7 +141,7 @@ pub(super) fn decide(parts: &mut Parts<'_>, user: &User, upload: &Upload, rules:
         }
 
         let slots = rows.iter().map(|row| slot(parts.draft.rows(), row)).collect::<Result<Vec<_>>>()?;
-        work_bytes += slots.iter().map(Slot::bytes).sum::<usize>();
+        *work_bytes += slots.iter().map(Slot::bytes).sum::<usize>();
         decisions.push(Some(Decision { refusal, slots }));
     }
     Ok(Decided { decisions, vector: scope_vector(parts.draft.rows(), scope)?, now_ms })
@@ -194,18 +205,29 @@ fn accept(
     }
 
     let after = preview(parts, &accepted, record, key, stored.as_ref(), before.as_ref())?;
+    let is_allowed =
+        || user.may_write_key(record, key) && user.may_change(record, before.as_deref(), after.value.as_deref());
     if before.is_none() && after.value.is_none() {
-        return Ok(());
-    }
-    if !user.may_write_key(record, key) || !user.may_change(record, before.as_deref(), after.value.as_deref()) {
+        // A later removal replaces a tombstone, so that it also wins against the writes between both.
+        if stored.is_none() || !is_allowed() {
+            return Ok(());
+        }
+    } else if !is_allowed() {
         return Err(WriteRefusal::NotAllowed.into());
     }
 
     if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some()) {
         let added_bytes: u64 = rows.iter().map(|row| row.bytes() as u64).sum();
-        let scopes = parts.writes.scopes_mut();
-        if added_bytes > bytes_max || !scopes.is_within(&parts.draft, scope, bytes_max - added_bytes)? {
-            return Err(WriteRefusal::ScopeFull { bytes_max }.into());
+        match parts.writes.scopes_mut().sizes_mut().room(&parts.draft, scope, added_bytes, bytes_max)? {
+            Room::Enough => {}
+            Room::Full => return Err(WriteRefusal::ScopeFull { bytes_max }.into()),
+            Room::FullOfRemoved => {
+                let reason = format!(
+                    "the records that were removed from the scope take more than {REMOVED_FACTOR} times its limit: wait until \
+                     the nodes drop them after 30 days, or raise `ScopeLimits::scope_bytes_max`"
+                );
+                return Err(invalid(reason).into());
+            }
         }
     }
 

@@ -17,7 +17,7 @@ use super::folds::Folds;
 use super::gap::Gap;
 use super::pages::{load_dropped, load_vector};
 use super::program::Program;
-use super::scope_writers::Scopes;
+use super::scope_writers::{CopyRole, Scopes};
 use super::stored::{contribution_by, damaged};
 use super::stuck::may_have_mark;
 use super::unread::count_unread;
@@ -133,6 +133,9 @@ impl Writes {
     ) -> Result<()> {
         if let Some(write) = &replaced {
             effect.changes.remove(layout::checksum_key(write.position()));
+            if self.scopes.role() == CopyRole::Device {
+                effect.changes.remove(layout::uploaded_key(write.position()));
+            }
         }
         effect.changes.put(layout::checksum_key(row.position()), checksum_of(row));
         self.store_keeping_checksum(draft, row, replaced, effect)
@@ -306,11 +309,12 @@ pub(super) fn erase_record(
     Ok(bytes)
 }
 
-/// Adds the removal of the three rows that each current write has.
+/// Adds the removal of the rows that a current write has.
 fn without_write(mut changes: WriteSet, record: RecordId, key: &[u8], write: &CurrentWrite) -> WriteSet {
     changes.remove(layout::timestamp_key(record, key));
     changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
     changes.remove(layout::checksum_key(write.position()));
+    changes.remove(layout::uploaded_key(write.position()));
     changes
 }
 

@@ -1,23 +1,94 @@
-//! What a device has learned about one scope from its current member, and what it must do next.
+//! What a device has learned about its scopes from its current member, and what it must do next.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::ScopeState;
-use super::message::{Decided, Standing, Upload};
+use super::device::Report;
+use super::member::invalid;
+use super::message::{Answer, Decided, Known, ScopePage, Standing, Upload, Wanted};
+use super::{ScopeId, ScopeState};
+use crate::error::Result;
+use crate::eventual::local_copy::{Recovery, Subscription, subscriptions};
 use crate::eventual::row::{Vector, WritePosition};
 use crate::schema::RecordId;
+use crate::storage::Rows;
 use crate::tasks::time::Instant;
 
-/// How long a device waits for a member to get the writes on which its own ones build. They may be lost with a disk.
+/// How long a device waits for a member to get the writes of others that it lacks. They may be lost with a disk.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
-const MEMBER_LACKS_WRITES: &str = "the member lacks writes that this device has: wait until it has caught up. If they were lost with \
-                                   a disk, write these records again, or unsubscribe and subscribe to drop them";
+/// How long it waits before it uploads its own ones again. Most often, the member has got them from another one by then.
+const RECOVERY_DELAY: Duration = Duration::from_secs(5);
+const MEMBER_LACKS_WRITES: &str = "the member lacks writes that this device has: wait. The device uploads its own ones again, and \
+                                   drops those of others after 5 minutes";
+
+/// What a step of a device has done.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    Idle,
+    /// There may be more to do at once.
+    Asked,
+    /// The rights have changed.
+    Unavailable,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Contacts(BTreeMap<ScopeId, Contact>);
+
+impl Contacts {
+    /// Follows the subscriptions and the vectors in the copy.
+    pub(super) fn load(&mut self, rows: &dyn Rows) -> Result<()> {
+        let mut earlier = std::mem::take(&mut self.0);
+        for subscription in subscriptions(rows)? {
+            let id = subscription.id();
+            let vector = subscription.vector(rows)?;
+            self.0.insert(id, Contact { subscription, vector, ..earlier.remove(&id).unwrap_or_default() });
+        }
+        Ok(())
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&ScopeId, &Contact)> {
+        self.0.iter()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&ScopeId, &mut Contact)> {
+        self.0.iter_mut()
+    }
+
+    /// Returns all scopes, beginning after this one.
+    pub(super) fn after(&self, last: Option<ScopeId>) -> impl Iterator<Item = (&ScopeId, &Contact)> {
+        let later = self.iter().filter(move |(id, _)| Some(**id) > last);
+        later.chain(self.iter().filter(move |(id, _)| Some(**id) <= last))
+    }
+
+    pub(super) fn get_mut(&mut self, scope: ScopeId) -> Option<&mut Contact> {
+        self.0.get_mut(&scope)
+    }
+
+    /// Handles an answer that is not the one for the request.
+    pub(super) fn on_other_answer(&mut self, scope: ScopeId, answer: &Answer) -> Result<Turn> {
+        let contact = self.get_mut(scope).filter(|_| matches!(answer, Answer::Unavailable));
+        contact.ok_or_else(invalid)?.standing = None;
+        Ok(Turn::Unavailable)
+    }
+
+    /// Returns when a pause ends that had not ended at this time.
+    pub(super) fn due_after(&self, now: Instant) -> Option<Instant> {
+        self.0.values().flat_map(Contact::pauses).filter(|at| *at > now).min()
+    }
+
+    pub(super) fn reports(&self, now: Instant) -> BTreeMap<ScopeId, Report> {
+        let report = |contact: &Contact| Some(Report { state: contact.state(now)?, vector: contact.vector.clone() });
+        self.iter().filter_map(|(id, contact)| Some((*id, report(contact)?))).collect()
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Contact {
+    pub(super) subscription: Subscription,
+    /// The vector of the scope on this device.
+    vector: Vector,
     /// `None` until the member has answered.
     pub(super) standing: Option<Standing>,
     /// The standings of the member and of this device after the last page. They differ if this device has more writes.
@@ -27,62 +98,120 @@ pub(super) struct Contact {
     names_at: Option<Instant>,
     /// When the next upload may be sent, and why not earlier.
     upload_at: Option<(Instant, Option<String>)>,
-    /// Whether the last page showed that the member lacks writes of this device.
-    is_member_behind: bool,
+    behind: Option<Behind>,
+}
+
+/// The last page has shown that the member lacks writes that this device has.
+#[derive(Debug)]
+struct Behind {
+    theirs: Vector,
+    since: Instant,
+    recovery_at: Instant,
 }
 
 impl Contact {
     /// The pause before a request is repeated that this member could not decide or answer yet.
     pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-    pub(super) fn is_allowed(&self) -> bool {
-        matches!(self.standing, Some(Standing::Allowed(_)))
+    /// Returns what this device assumes: the last answer of the member, or else that it has the same writes.
+    pub(super) fn known(&self) -> Known {
+        let Subscription { ref scope, is_denied, .. } = self.subscription;
+        let assumed = || if is_denied { Standing::Denied } else { Standing::of(&self.vector) };
+        Known { scope: scope.clone(), is_denied, standing: self.standing.clone().unwrap_or_else(assumed) }
     }
 
-    /// Returns whether the member may have writes that a device with this vector lacks.
-    pub(super) fn must_fetch(&self, own: &Vector) -> bool {
-        let standings = self.standing.clone().map(|theirs| [theirs, Standing::of(own)]);
-        standings.as_ref().is_some_and(|[theirs, own]| theirs != own) && standings != self.fetched
+    pub(super) fn wanted(&self) -> Wanted {
+        Wanted { scope: self.subscription.scope.clone(), above: self.vector.clone() }
     }
 
-    pub(super) fn on_last_page(&mut self, theirs: &Vector, own: &Vector) {
+    fn is_active(&self) -> bool {
+        let is_stored = !self.subscription.is_clearing() && !self.subscription.is_denied;
+        is_stored && matches!(self.standing, Some(Standing::Allowed(_)))
+    }
+
+    /// Returns whether the member may have other writes than this device.
+    fn may_differ(&self) -> bool {
+        let Some(theirs) = &self.standing else { return false };
+        let own = Standing::of(&self.vector);
+        let is_equal = *theirs == own && self.vector.covers_all(&self.subscription.settled) && self.behind.is_none();
+        !is_equal && self.fetched.as_ref().is_none_or(|fetched| fetched.each_ref() != [theirs, &own])
+    }
+
+    pub(super) fn must_fetch(&self) -> bool {
+        self.is_active() && !self.subscription.is_leaving && self.may_differ()
+    }
+
+    /// Must be called before a page for `wanted` is stored.
+    pub(super) fn on_page(&mut self, now: Instant, page: &ScopePage) {
+        if page.dropped != Vector::default() {
+            self.names_from = WritePosition::default();
+        }
+        if !page.is_last {
+            return;
+        }
+
+        let theirs = &page.covered;
+        let mut own = self.vector.clone();
+        theirs.iter().for_each(|(writer, sequence)| _ = own.raise(writer, sequence));
         self.standing = Some(Standing::of(theirs));
-        self.fetched = Some([theirs, own].map(Standing::of));
-        self.is_member_behind = !theirs.covers_all(own);
+        self.fetched = Some([theirs, &own].map(Standing::of));
+
+        let earlier = self.behind.take();
+        if !theirs.covers_all(&self.subscription.with_settled(own)) {
+            let (since, recovery_at) = earlier.map_or((now, now + RECOVERY_DELAY), |it| (it.since, it.recovery_at));
+            self.behind = Some(Behind { theirs: theirs.clone(), since, recovery_at });
+        }
+    }
+
+    /// Returns the vector of a member that has been behind for a while, and whether the patience of this device has ended.
+    pub(super) fn due_recovery(&self, now: Instant) -> Option<(Vector, bool)> {
+        let behind = self.current_behind().filter(|behind| self.is_active() && behind.recovery_at <= now)?;
+        Some((behind.theirs.clone(), now - behind.since >= PATIENCE))
+    }
+
+    /// After an upload, the vector of the last page is out of date: the member would seem to lack that upload, too.
+    fn current_behind(&self) -> Option<&Behind> {
+        self.behind.as_ref().filter(|behind| self.standing == Some(Standing::of(&behind.theirs)))
+    }
+
+    pub(super) fn on_recovery(&mut self, now: Instant, recovery: Recovery) {
+        match (recovery, &mut self.behind) {
+            (Recovery::Waits, Some(behind)) => behind.recovery_at = now + RECOVERY_DELAY,
+            (Recovery::Done, behind) => (*behind, self.fetched) = (None, None),
+            _ => {}
+        }
     }
 
     pub(super) fn may_upload(&self, now: Instant) -> bool {
-        self.upload_at.as_ref().is_none_or(|(at, _)| *at <= now)
+        self.is_active() && self.upload_at.as_ref().is_none_or(|(at, _)| *at <= now)
     }
 
     pub(super) fn delay_upload(&mut self, until: Instant, reason: Option<String>) {
         self.upload_at = Some((until, reason));
     }
 
-    pub(super) fn may_ask_names(&self, now: Instant) -> bool {
-        self.names_at.is_none_or(|at| at <= now)
+    pub(super) fn must_compare_names(&self, now: Instant) -> bool {
+        let has_missed = self.subscription.missed != Vector::default() && !self.subscription.is_leaving;
+        has_missed && self.is_active() && !self.may_differ() && self.names_at.is_none_or(|at| at <= now)
     }
 
     pub(super) fn delay_names(&mut self, now: Instant) {
         self.names_at = Some(now + Contact::RETRY_DELAY);
     }
 
-    /// Returns when a pause ends that had not ended at this time.
-    pub(super) fn due_after(&self, now: Instant) -> Option<Instant> {
-        self.upload_at.iter().map(|(at, _)| *at).chain(self.names_at).filter(|at| *at > now).min()
+    fn pauses(&self) -> impl Iterator<Item = Instant> {
+        let recovery_at = self.behind.as_ref().map(|behind| behind.recovery_at);
+        self.upload_at.iter().map(|(at, _)| *at).chain(self.names_at).chain(recovery_at)
     }
 
     /// `None` if the member has not answered, or denies the scope.
-    pub(super) fn state(&self, now: Instant, is_complete: bool) -> Option<ScopeState> {
+    fn state(&self, now: Instant) -> Option<ScopeState> {
+        let is_complete = !self.may_differ() && self.subscription.missed == Vector::default();
         Some(match (self.standing.as_ref()?, &self.upload_at) {
             (Standing::Denied, _) => return None,
             (Standing::Blocked(reason), _) => ScopeState::Blocked { reason: reason.clone() },
             (_, Some((at, Some(reason)))) if *at > now => ScopeState::Blocked { reason: reason.clone() },
-            (standing, _)
-                if self.is_member_behind && self.fetched.as_ref().is_some_and(|[theirs, _]| theirs == standing) =>
-            {
-                ScopeState::Blocked { reason: MEMBER_LACKS_WRITES.to_owned() }
-            }
+            _ if self.current_behind().is_some() => ScopeState::Blocked { reason: MEMBER_LACKS_WRITES.to_owned() },
             _ if is_complete => ScopeState::Synced,
             _ => ScopeState::Syncing,
         })

@@ -7,9 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::ScopeId;
+use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
-use crate::eventual::local_copy::{Batch, refused_after, subscriptions};
+use crate::eventual::local_copy::{Batch, refused_after, subscriptions, to_store_again};
+use crate::eventual::row::Vector;
 use crate::eventual::{SyncEvent, SyncEvents, WriteRefusal};
 use crate::schema::RecordId;
 use crate::sync::lock;
@@ -48,21 +50,30 @@ pub struct Refused {
     pub reason: WriteRefusal,
 }
 
+/// The state of a scope, and the vector that the device had at that time.
+#[derive(Debug)]
+pub(super) struct Report {
+    pub(super) state: ScopeState,
+    pub(super) vector: Vector,
+}
+
 /// The states that the contact with the member has shown.
 #[derive(Debug)]
 pub(in crate::eventual) struct States {
-    states: Mutex<BTreeMap<ScopeId, ScopeState>>,
+    reports: Mutex<Arc<BTreeMap<ScopeId, Report>>>,
     event_bus: Arc<dyn SyncEvents>,
 }
 
 impl States {
     pub(in crate::eventual) fn new(event_bus: Arc<dyn SyncEvents>) -> Self {
-        States { states: Mutex::default(), event_bus }
+        States { reports: Mutex::default(), event_bus }
     }
 
     /// Replaces all states. A scope without one is offline.
-    pub(super) fn set(&self, states: BTreeMap<ScopeId, ScopeState>) {
-        if std::mem::replace(&mut *lock(&self.states), states.clone()) != states {
+    pub(super) fn set(&self, reports: BTreeMap<ScopeId, Report>) {
+        let reports = Arc::new(reports);
+        let earlier = std::mem::replace(&mut *lock(&self.reports), Arc::clone(&reports));
+        if !earlier.iter().map(|(id, it)| (id, &it.state)).eq(reports.iter().map(|(id, it)| (id, &it.state))) {
             self.event_bus.publish(SyncEvent::ScopesChanged);
         }
     }
@@ -112,15 +123,22 @@ impl Device {
 
     /// Returns the encoded scopes in their order, each with its state and its number of records with unsent writes.
     pub fn scopes(&self) -> Result<Vec<(Bytes, ScopeState, u64)>> {
-        let (states, view, mut scopes) = (lock(&self.states.states).clone(), self.records.view(), Vec::new());
+        let reports = Arc::clone(&lock(&self.states.reports));
+        let view = self.records.view();
+        let mut scopes = Vec::new();
         for subscription in subscriptions(&view)? {
             let records = subscription.unsent(&view)?.map(|write| write.map(|(_, record, key)| (record, key)));
             let unsent = records.collect::<Result<BTreeSet<_>>>()?.len() as u64;
-            let state = match states.get(&subscription.id()) {
+            let state = match reports.get(&subscription.id()) {
                 _ if subscription.is_leaving && unsent == 0 => continue,
                 _ if subscription.is_denied => ScopeState::Denied,
-                Some(ScopeState::Synced) if unsent > 0 || subscription.is_clearing() => ScopeState::Syncing,
-                state => state.cloned().unwrap_or(ScopeState::Offline),
+                // The app may have left the scope since the report, and subscribed again.
+                Some(Report { state: ScopeState::Synced, vector })
+                    if unsent > 0 || subscription.is_clearing() || !subscription.vector(&view)?.covers_all(vector) =>
+                {
+                    ScopeState::Syncing
+                }
+                report => report.map_or(ScopeState::Offline, |report| report.state.clone()),
             };
             scopes.push((subscription.scope, state, unsent));
         }
@@ -130,7 +148,24 @@ impl Device {
 
     /// Returns the refused writes, oldest first.
     pub fn refused(&self) -> Result<Vec<Refused>> {
-        refused_after(&self.records.view(), 0)?.collect()
+        let view = self.records.view();
+        refused_after(&view, 0)?.map(|refused| to_store_again(&view, self.records.catalog(), refused?)).collect()
+    }
+
+    /// Makes a refused write again, and dismisses it. Does nothing if it was dismissed.
+    pub async fn retry(&self, id: u64) -> Result<()> {
+        let Some(Refused { record, key, value, .. }) = self.refused_with_id(id)? else { return Ok(()) };
+        let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
+        if let Some(Err(refusal)) = self.records.write(None, None, write).await? {
+            return Err(refusal.into_error(self.records.catalog()));
+        }
+        self.dismiss(id).await
+    }
+
+    fn refused_with_id(&self, id: u64) -> Result<Option<Refused>> {
+        let view = self.records.view();
+        let found = refused_after(&view, id.saturating_sub(1))?.next().transpose()?.filter(|refused| refused.id == id);
+        found.map(|refused| to_store_again(&view, self.records.catalog(), refused)).transpose()
     }
 
     pub async fn dismiss(&self, id: u64) -> Result<()> {

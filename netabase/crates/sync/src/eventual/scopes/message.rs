@@ -3,36 +3,53 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{PackedRows, WriterSecret};
+use super::{WriterSecret, packed_rows};
 use crate::eventual::WriteRefusal;
 use crate::eventual::message::WriteRange;
+use crate::eventual::patches::RowPatches;
 use crate::eventual::row::{Row, Vector, WritePosition};
 
 /// How far the time of an uploaded row may be ahead of the member's clock.
 pub(in crate::eventual) const AHEAD_MS_MAX: u64 = 60_000;
-/// The maximum number of records in an upload, and of the rows of one record.
+/// The maximum number of records in the uploads of a request, and of the rows of one record.
 pub(super) const UPLOAD_ROWS_MAX: usize = 8_192;
+/// The maximum number of scopes in a request for pages, or with uploads.
+pub(super) const REQUEST_SCOPES_MAX: usize = 1_024;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Asks which scopes have another standing. Waits this long for one at most.
-    Compare {
-        scopes: Vec<Known>,
-        wait_ms: u32,
-    },
-    /// Asks for the first rows of a scope that the vector `above` does not cover.
-    Fetch {
-        scope: Bytes,
-        above: Vector,
-        bytes_max: u32,
-    },
+    Compare { scopes: Vec<Known>, wait_ms: u32 },
+    /// `FetchMany` for one scope, at protocol level 2.
+    Fetch { scope: Bytes, above: Vector, bytes_max: u32 },
     /// Asks for the numbers of the rows of a scope, from this one on.
-    Names {
-        scope: Bytes,
-        from: WritePosition,
-        bytes_max: u32,
-    },
+    Names { scope: Bytes, from: WritePosition, bytes_max: u32 },
+    /// `UploadMany` for one scope, at protocol level 2.
     Upload(Upload),
+    /// Like `Compare`, with the changes to the scopes of the last such request. From protocol level 3 on, as are the next ones.
+    CompareAgain { changes: ListChanges, wait_ms: u32 },
+    /// Asks for a page of each scope. The answer is a list, which ends when the pages have reached `bytes_max` together.
+    FetchMany { scopes: Vec<Wanted>, bytes_max: u32, takes_patches: bool },
+    /// The answer is a list. The positions of the patches count through the rows of all records in their upload.
+    UploadMany(Vec<(Upload, RowPatches)>),
+}
+
+/// Asks for the first rows of a scope that the vector `above` does not cover.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Wanted {
+    pub scope: Bytes,
+    pub above: Vector,
+}
+
+/// Turns one list of scopes into the next one. Both have the order of their ids.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListChanges {
+    /// Whether the first list is empty.
+    pub(super) is_whole: bool,
+    pub(super) changed: Vec<Known>,
+    pub(super) removed: Vec<Bytes>,
+    /// The hash of the result. Requests can be lost or reordered, so the member may have another first list.
+    pub(super) hash: [u8; 8],
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -52,6 +69,9 @@ pub enum Answer {
     },
     /// The user may not read the scope now: compare it again.
     Unavailable,
+    PatchedPage(ScopePage, RowPatches),
+    /// The member lacks the list or the contribution from which the request has the difference: send it whole.
+    UnknownBase,
 }
 
 /// What a device assumes about a scope.
@@ -80,7 +100,8 @@ impl Standing {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ScopePage {
-    pub(in crate::eventual) rows: PackedRows,
+    #[serde(with = "packed_rows")]
+    pub(in crate::eventual) rows: Vec<Row>,
     /// What the device covers with these rows. In the last page, this is the vector of the scope.
     pub covered: Vector,
     pub(in crate::eventual) is_last: bool,

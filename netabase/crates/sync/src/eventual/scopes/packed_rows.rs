@@ -1,40 +1,37 @@
-//! The rows of a page, each without what it shares with the previous one. Otherwise a small record would take much more than
-//! its size.
+//! Encodes the rows of a page, each without what it shares with the previous one. Otherwise a small record would take much more
+//! than its size.
+//!
+//! Each row has the length of the shared beginning of its key, the rest of the key, and the differences of its numbers. Small
+//! numbers take one byte.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize as _, Deserializer, Serializer};
 
 use crate::eventual::row::{Content, Row, Timestamp};
 use crate::schema::RecordId;
 
-/// Each row has the length of the shared beginning of its key, the rest of the key, and the differences of its numbers. Small
-/// numbers take one byte.
-#[derive(Debug, Serialize, Deserialize)]
-pub(in crate::eventual) struct PackedRows(Vec<(u8, Row)>);
+pub(super) fn serialize<S: Serializer>(rows: &[Row], serializer: S) -> Result<S::Ok, S::Error> {
+    let first = first();
+    let pack = |index: usize| {
+        let row = &rows[index];
+        let previous = rows[..index].last().unwrap_or(&first);
+        let shared = previous.key.iter().zip(&row.key).take_while(|(one, other)| one == other).count();
+        let shared = u8::try_from(shared).unwrap_or(u8::MAX);
+        (shared, Row { key: row.key.slice(usize::from(shared)..), ..relative(row, previous) })
+    };
+    serializer.collect_seq((0..rows.len()).map(pack))
+}
 
-impl PackedRows {
-    pub(in crate::eventual) fn of(rows: Vec<Row>) -> Self {
-        let mut previous = first();
-        let pack = |row: Row| {
-            let shared = previous.key.iter().zip(&row.key).take_while(|(one, other)| one == other).count();
-            let shared = u8::try_from(shared).unwrap_or(u8::MAX);
-            let packed = Row { key: row.key.slice(usize::from(shared)..), ..relative(&row, &previous) };
-            previous = row;
-            (shared, packed)
-        };
-        PackedRows(rows.into_iter().map(pack).collect())
-    }
-
-    /// Returns `None` if a key is damaged.
-    pub(in crate::eventual) fn unpack(self) -> Option<Vec<Row>> {
-        let mut previous = first();
-        let unpack = |(shared, row): (u8, Row)| {
-            let key = [previous.key.get(..usize::from(shared))?, &row.key].concat().into();
-            previous = Row { key, ..relative(&row, &previous) };
-            Some(previous.clone())
-        };
-        self.0.into_iter().map(unpack).collect()
-    }
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Row>, D::Error> {
+    let mut previous = first();
+    let unpack = |(shared, row): (u8, Row)| {
+        let shared = previous.key.get(..usize::from(shared)).ok_or_else(|| D::Error::custom("a key is damaged"))?;
+        let key = [shared, &row.key].concat().into();
+        previous = Row { key, ..relative(&row, &previous) };
+        Ok(previous.clone())
+    };
+    Vec::<(u8, Row)>::deserialize(deserializer)?.into_iter().map(unpack).collect()
 }
 
 fn first() -> Row {

@@ -1,20 +1,29 @@
 //! Answers the requests of devices, on a member.
 
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libp2p::PeerId;
 
-use super::ScopeId;
-use super::device::{SCOPE_BYTES_MAX, SCOPES_MAX};
-use super::message::{Answer, Known, Request, Standing, UPLOAD_ROWS_MAX, Upload};
+use super::lists::{self, KeptLists};
+use super::message::{Answer, Known, REQUEST_SCOPES_MAX, Request, Standing, UPLOAD_ROWS_MAX, Upload, Wanted};
+use super::{ScopeId, second_level};
 use crate::clock;
 use crate::error::Result;
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Rights, UploadRules, scope_names, scope_page, scope_vector};
+use crate::eventual::patches::{RESTORED_BYTES_MAX, RecentContributions, RowPatches};
+use crate::eventual::row::Row;
 use crate::eventual::session::PAGE_BYTES_MAX;
 use crate::schema::{RecordId, codec};
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
+/// How many versions of a contribution a member keeps for patches. Devices with slower links have older ones.
+const SENT_VERSIONS_MAX: usize = 8;
+/// The approximate size of a writer in a vector.
+const WRITER_BYTES: usize = 12;
 /// How often a waiting comparison asks the rules again.
 const RIGHTS_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -35,6 +44,9 @@ pub enum ScopeAccess {
 /// The user of a device, as a member sees them.
 #[expect(async_fn_in_trait, reason = "its callers stay on one thread")]
 pub trait DeviceUser {
+    /// Tells the connected devices apart.
+    fn device(&self) -> PeerId;
+
     /// Returns the rights in a scope, or why they are unknown.
     fn access(&self, scope: &[u8]) -> Result<ScopeAccess, String>;
 
@@ -52,46 +64,98 @@ pub trait DeviceUser {
     fn upload_rules(&self, access: ScopeAccess) -> UploadRules;
 }
 
+/// What a member keeps to make its messages with devices shorter. Losing it costs only bytes.
+#[derive(Debug)]
+pub(in crate::eventual) struct Served {
+    lists: Mutex<KeptLists>,
+    sent: Mutex<RecentContributions>,
+}
+
+impl Default for Served {
+    fn default() -> Self {
+        Served { lists: Mutex::default(), sent: Mutex::new(RecentContributions::with_versions(SENT_VERSIONS_MAX)) }
+    }
+}
+
 /// Returns the encoded answer to a request. `None` if the request is invalid.
 pub async fn serve_device(records: &EventualRecords, user: &impl DeviceUser, request: &[u8]) -> Result<Option<Bytes>> {
-    let may_read = |scope: &Bytes| user.access(scope).is_ok_and(|access| access >= ScopeAccess::Read);
+    let Ok(decoded) = codec::decode::<Request>(request) else { return Ok(None) };
+    let expects_list = matches!(decoded, Request::FetchMany { .. } | Request::UploadMany(_));
     let limited = |bytes_max: u32| (bytes_max as usize).clamp(1, PAGE_BYTES_MAX);
-    let answer = match codec::decode(request) {
-        Ok(Request::Compare { scopes, wait_ms })
-            if scopes.len() <= SCOPES_MAX && scopes.iter().all(|it| it.scope.len() <= SCOPE_BYTES_MAX) =>
-        {
-            compare(records, user, &scopes, Duration::from_millis(wait_ms.into()).min(WAIT_MAX)).await?
+
+    let answers = match second_level::raise(decoded) {
+        Request::Compare { scopes, wait_ms } if lists::is_bounded(&scopes) => {
+            vec![compare(records, user, &scopes, wait_ms).await?]
         }
-        Ok(Request::Fetch { scope, .. } | Request::Names { scope, .. }) if !may_read(&scope) => Answer::Unavailable,
-        Ok(Request::Fetch { scope, above, bytes_max }) => {
-            let page = scope_page(&records.durable_view(), ScopeId::of(&scope), &above, limited(bytes_max));
-            Answer::Page(page.inspect_err(|error| records.on_read_error(error))?)
+        Request::CompareAgain { changes, wait_ms } if changes.is_bounded() => {
+            let scopes = lock(&records.served.lists).change(Instant::now(), user.device(), changes);
+            match scopes {
+                Some(scopes) => vec![compare(records, user, &scopes, wait_ms).await?],
+                None => vec![Answer::UnknownBase],
+            }
         }
-        Ok(Request::Names { scope, from, bytes_max }) => {
-            Answer::Names(scope_names(&records.durable_view(), ScopeId::of(&scope), from, limited(bytes_max))?)
+        Request::FetchMany { scopes, bytes_max, takes_patches } if scopes.len() <= REQUEST_SCOPES_MAX => {
+            pages(records, user, &scopes, limited(bytes_max), takes_patches)?
         }
-        Ok(Request::Upload(upload)) if is_bounded(&upload) => decide(records, user, upload, request.len()).await?,
+        Request::Names { scope, .. } if !may_read(user, &scope) => vec![Answer::Unavailable],
+        Request::Names { scope, from, bytes_max } => {
+            vec![Answer::Names(scope_names(&records.durable_view(), ScopeId::of(&scope), from, limited(bytes_max))?)]
+        }
+        Request::UploadMany(uploads) if are_bounded(&uploads) => decide(records, user, uploads, request.len()).await?,
         _ => return Ok(None),
     };
-    Ok(codec::encode(&answer).ok().map(Bytes::from))
+
+    let encoded = match &answers[..] {
+        [answer] if !expects_list => codec::encode(answer),
+        _ => codec::encode(&answers),
+    };
+    Ok(encoded.ok().map(Bytes::from))
 }
 
-fn is_bounded(upload: &Upload) -> bool {
-    upload
-        .records
-        .iter()
-        .map(Vec::len)
-        .chain([upload.records.len(), upload.secrets.len()])
-        .all(|it| it <= UPLOAD_ROWS_MAX)
+fn may_read(user: &impl DeviceUser, scope: &[u8]) -> bool {
+    user.access(scope).is_ok_and(|access| access >= ScopeAccess::Read)
 }
 
-async fn compare(
+fn are_bounded(uploads: &[(Upload, RowPatches)]) -> bool {
+    let records = || uploads.iter().flat_map(|(upload, _)| &upload.records);
+    let secrets = uploads.iter().map(|(upload, _)| upload.secrets.len()).sum();
+    let counts = [records().count(), secrets];
+    uploads.len() <= REQUEST_SCOPES_MAX && records().map(Vec::len).chain(counts).all(|count| count <= UPLOAD_ROWS_MAX)
+}
+
+/// Returns a page for each of the first scopes, until they have this size together.
+fn pages(
     records: &EventualRecords,
     user: &impl DeviceUser,
-    scopes: &[Known],
-    wait: Duration,
-) -> Result<Answer> {
-    let deadline = Instant::now() + wait;
+    scopes: &[Wanted],
+    mut bytes_left: usize,
+    takes_patches: bool,
+) -> Result<Vec<Answer>> {
+    let view = records.durable_view();
+    let mut answers = Vec::new();
+    for Wanted { scope, above } in scopes {
+        if bytes_left == 0 {
+            break;
+        }
+        if !may_read(user, scope) {
+            answers.push(Answer::Unavailable);
+            continue;
+        }
+
+        let page = scope_page(&view, ScopeId::of(scope), above, bytes_left);
+        let mut page = page.inspect_err(|error| records.on_read_error(error))?;
+        let bytes = page.rows.iter().map(Row::bytes).sum::<usize>() + WRITER_BYTES * page.covered.iter().count();
+        bytes_left = bytes_left.saturating_sub(bytes);
+
+        let has = |(writer, sequence)| takes_patches && above.covers(writer, sequence);
+        let patches = lock(&records.served.sent).shorten_all(&mut page.rows, has);
+        answers.push(if patches.is_empty() { Answer::Page(page) } else { Answer::PatchedPage(page, patches) });
+    }
+    Ok(answers)
+}
+
+async fn compare(records: &EventualRecords, user: &impl DeviceUser, scopes: &[Known], wait_ms: u32) -> Result<Answer> {
+    let deadline = Instant::now() + Duration::from_millis(wait_ms.into()).min(WAIT_MAX);
     let waiter = records.waiters.wait_for(scopes.iter().map(|known| ScopeId::of(&known.scope)));
     let all_rights = || scopes.iter().map(|known| user.access(&known.scope)).collect::<Vec<_>>();
     let is_new = |known: &Known, access: &Result<_, _>| {
@@ -122,25 +186,73 @@ async fn compare(
     }
 }
 
-async fn decide(records: &EventualRecords, user: &impl DeviceUser, upload: Upload, bytes: usize) -> Result<Answer> {
-    let later =
-        |wait: Duration, reason| Answer::Later { reason, wait_ms: wait.as_millis().try_into().unwrap_or(u32::MAX) };
+/// Returns an answer for each upload of a request with this size.
+async fn decide(
+    records: &EventualRecords,
+    user: &impl DeviceUser,
+    uploads: Vec<(Upload, RowPatches)>,
+    bytes: usize,
+) -> Result<Vec<Answer>> {
     if let Err((wait, reason)) = user.count_upload(bytes) {
-        return Ok(later(wait, reason));
+        return Ok(uploads.iter().map(|_| later(wait, reason.clone())).collect());
     }
+
     // The user may have got the right a moment ago.
-    let may_be_outdated = user.access(&upload.scope) == Ok(ScopeAccess::Read)
-        || upload.records.iter().flatten().any(|row| user.write_rule_reads(row.record));
-    if may_be_outdated && !user.confirm().await {
-        return Ok(later(RIGHTS_INTERVAL, UNCONFIRMED.to_owned()));
-    }
-    let Ok(access @ (ScopeAccess::Read | ScopeAccess::Write)) = user.access(&upload.scope) else {
-        return Ok(Answer::Unavailable);
+    let may_be_outdated = |(upload, _): &(Upload, RowPatches)| {
+        user.access(&upload.scope) == Ok(ScopeAccess::Read)
+            || upload.records.iter().flatten().any(|row| user.write_rule_reads(row.record))
     };
-    let rules = user.upload_rules(access);
+    let doubts: Vec<bool> = uploads.iter().map(may_be_outdated).collect();
+    let is_confirmed = doubts.contains(&true) && user.confirm().await;
+
+    let mut answers = Vec::new();
+    let mut admitted = Vec::new();
+    let mut bytes_left = RESTORED_BYTES_MAX;
+    for ((mut upload, patches), is_doubtful) in uploads.into_iter().zip(doubts) {
+        let rules = match is_doubtful && !is_confirmed {
+            true => Err(later(RIGHTS_INTERVAL, UNCONFIRMED.to_owned())),
+            false => admit(records, user, &mut upload, &patches, &mut bytes_left),
+        };
+        answers.push(rules.map(|rules| admitted.push((upload, rules))).err());
+    }
+
     let rights = user.rights();
-    records
-        .change(move |batch| batch.with_rights(rights, |batch| batch.decide(&upload, &rules)))
-        .await
-        .map(Answer::Decided)
+    let decided = records.change(move |batch| batch.with_rights(rights, |batch| batch.decide(&admitted))).await?;
+    let mut decided = decided.into_iter().map(Answer::Decided);
+    Ok(answers.into_iter().filter_map(|answer| answer.or_else(|| decided.next())).collect())
+}
+
+/// Restores the rows of an upload, and returns its rules. Returns the answer instead if this member does not decide about it now.
+fn admit(
+    records: &EventualRecords,
+    user: &impl DeviceUser,
+    upload: &mut Upload,
+    patches: &RowPatches,
+    bytes_left: &mut usize,
+) -> Result<UploadRules, Answer> {
+    let Ok(access @ (ScopeAccess::Read | ScopeAccess::Write)) = user.access(&upload.scope) else {
+        return Err(Answer::Unavailable);
+    };
+
+    let view = records.view();
+    let mut rows: Vec<&mut Row> = upload.records.iter_mut().flatten().collect();
+    // The answer must not depend on the contributions in another scope.
+    let is_in_scope = |row: &Row| {
+        records.catalog().record(row.record).is_some_and(|vtable| vtable.scope_of(&row.key) == Some(&upload.scope[..]))
+    };
+    if patches.len() > rows.len() {
+        return Err(Answer::UnknownBase);
+    }
+    for (index, patch) in patches {
+        let row = rows.get_mut(*index as usize).filter(|row| is_in_scope(row));
+        let bytes = row.and_then(|row| patch.restore(row, &view, *bytes_left)).ok_or(Answer::UnknownBase)?;
+        *bytes_left -= bytes;
+        // A short patch can give a large contribution.
+        user.count_upload(bytes).map_err(|(wait, reason)| later(wait, reason))?;
+    }
+    Ok(user.upload_rules(access))
+}
+
+fn later(wait: Duration, reason: String) -> Answer {
+    Answer::Later { reason, wait_ms: wait.as_millis().try_into().unwrap_or(u32::MAX) }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::refused::{hand_over, hand_over_if_hidden};
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
-use super::unsent::unsent_rows;
+use super::unsent::{first_part, unsent_rows};
+use super::uploaded::mark_uploaded;
 use crate::error::Result;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{Replaced, check_row_size, prepare_row};
@@ -34,11 +35,13 @@ pub(in crate::eventual::local_copy) fn settle(
         let is_refused = refusal.is_some();
         if let Some(reason) = refusal {
             // A later write contains the refused one. The member decides about both with the next upload.
-            if !unsent.iter().map(Row::position).eq(sent.iter().map(Row::position)) {
+            if !first_part(unsent.clone()).iter().map(Row::position).eq(sent.iter().map(Row::position)) {
                 continue;
             }
-            if unsent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
+            if sent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
                 hand_over(parts, record, key, reason)?;
+                // The app has also got the changes in the later parts.
+                subscription.handed_over.extend(unsent.iter().map(Row::position));
             }
             // Another member may have accepted the contribution, so its writer must make no other one in its place.
             parts.own.retire(scope);
@@ -46,6 +49,12 @@ pub(in crate::eventual::local_copy) fn settle(
 
         for (row, slot) in sent.iter().zip(slots) {
             let is_unsent = unsent.iter().any(|unsent| unsent.position() == row.position());
+            // Another row with field times may be a combination that has the changes of this one.
+            let is_own = match &slot {
+                Slot::Sent(_) => true,
+                Slot::Other(other) => !is_refused && other.field_times.is_some(),
+                Slot::Empty => false,
+            };
             let replacement = match slot {
                 Slot::Sent(position) => {
                     accepted.insert(position);
@@ -54,14 +63,13 @@ pub(in crate::eventual::local_copy) fn settle(
                 _ if !is_unsent => continue,
                 other => {
                     // The unsent row may have replaced one that this member lacks.
-                    for writer in &subscription.writers {
-                        parts.writes.lower(&mut parts.draft, *writer, decided.vector.get(*writer));
-                    }
+                    subscription.lower_vector(parts, &decided.vector);
                     if let Slot::Other(row) = other { Some(row) } else { None }
                 }
             };
 
-            if let Some((writer, sequence)) = replacement.as_ref().map(Row::position) {
+            let position = replacement.as_ref().map(Row::position);
+            if let Some((writer, sequence)) = position {
                 subscription.writers.insert(writer);
                 subscription.settled.raise(writer, sequence);
             }
@@ -71,6 +79,10 @@ pub(in crate::eventual::local_copy) fn settle(
                     hand_over_if_hidden(parts, &mut subscription, replacement)?;
                 }
                 replace_unsent(parts, row, replacement)?;
+            }
+            let secret = upload.secrets.iter().find(|secret| secret.writer(scope) == row.timestamp.writer);
+            if let Some((position, secret)) = position.zip(secret).filter(|_| is_own) {
+                mark_uploaded(&mut parts.draft, position, *secret)?;
             }
         }
     }

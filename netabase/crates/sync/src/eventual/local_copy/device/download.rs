@@ -23,7 +23,6 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     if subscription.is_clearing() || subscription.is_leaving || !parts.writes.vector().covers_all(above) {
         return Ok(Ok(()));
     }
-    let Some(rows) = page.rows.unpack() else { return Ok(Err(RefusedRow::Invalid("a key is damaged".to_owned()))) };
 
     // A device without rows of the scope needs none of its tombstones.
     if !subscription.writers.is_empty() {
@@ -32,7 +31,7 @@ pub(in crate::eventual::local_copy) fn receive_scope(
         }
     }
     subscription.writers.extend(page.covered.iter().map(|(writer, _)| writer));
-    for row in &rows {
+    for row in &page.rows {
         if !parts.writes.covers(row) && is_later(&parts.draft, row)? {
             hand_over_if_hidden(parts, &mut subscription, row)?;
         }
@@ -40,7 +39,7 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     // First, since a combination with an unsent write adds a writer to it.
     subscriber.store(parts, subscription)?;
 
-    for row in &rows {
+    for row in &page.rows {
         if let RowOutcome::Refused(refused) = merge_row(parts, row)? {
             return Ok(Err(refused));
         }

@@ -14,7 +14,7 @@ use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
 use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::Refused;
-use crate::schema::{RecordId, codec};
+use crate::schema::{Catalog, RecordId, codec, merge};
 use crate::storage::Rows;
 
 /// The ids of a batch begin at its round times this. So an id is not used again after its write was dismissed.
@@ -25,6 +25,18 @@ pub(in crate::eventual) fn refused_after(rows: &dyn Rows, id: u64) -> Result<imp
     let (after, last) = (layout::refused_key(id), layout::refused_key(u64::MAX));
     let decode = |row: Result<(Bytes, Bytes)>| codec::decode(&row?.1).map_err(|_| damaged());
     Ok(rows.scan(Bound::Excluded(&after), Bound::Included(&last), false)?.map(decode))
+}
+
+/// Returns a refused write with a value that a put stores as it is shown. Its merged fields get the changes that lead there from
+/// the current record.
+pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, refused: Refused) -> Result<Refused> {
+    let fields = catalog.record(refused.record).and_then(|vtable| vtable.merged);
+    let Some((fields, shown)) = fields.zip(refused.value.as_ref()) else { return Ok(refused) };
+    let Some(stored) = stored_value(rows, refused.record, &refused.key)? else { return Ok(refused) };
+
+    // The app reports a value that cannot be decoded.
+    let value = merge::as_changes(fields, shown, Some(&stored)).ok().or(refused.value);
+    Ok(Refused { value, ..refused })
 }
 
 /// Keeps a record as it is now for the app, before its unsent writes are undone. Returns the size of its value.

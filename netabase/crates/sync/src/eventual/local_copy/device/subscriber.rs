@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::refused::hand_over;
 use super::subscription::{Subscription, subscriptions};
 use super::unsent::unsent_rows;
+use super::uploaded::begin_marks;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
@@ -48,6 +49,7 @@ impl Subscriber {
             return Ok(false);
         }
 
+        begin_marks(&mut parts.draft)?;
         self.store(parts, Subscription { scope, is_leaving: false, ..known.unwrap_or_default() })?;
         Ok(true)
     }
@@ -165,6 +167,7 @@ pub(super) fn erase_write(
         None => {
             draft.set_row(layout::write_key(position.0, position.1), None);
             draft.set_row(layout::checksum_key(position), None);
+            draft.set_row(layout::uploaded_key(position), None);
         }
     }
     Ok(0)

@@ -9,6 +9,7 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::scope_pages::sequences;
 use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::{StoredWrite, damaged, writes_from};
@@ -29,8 +30,8 @@ pub(in crate::eventual) struct Subscription {
     pub(in crate::eventual) missed: Vector,
     /// The writers of members whose rows this device may have.
     pub(super) writers: BTreeSet<WriterId>,
-    /// The last writes that the answers to uploads have brought. The vector may not cover them yet.
-    pub(super) settled: Vector,
+    /// The last stored writes that the vector may not cover, such as those that the answers to uploads have brought.
+    pub(in crate::eventual) settled: Vector,
     /// The writers of this device that may have unsent writes.
     pub(super) secrets: Vec<WriterSecret>,
     /// The unsent contributions that the app has got already, because their record was removed.
@@ -63,6 +64,24 @@ impl Subscription {
     /// Returns the vector of the scope.
     pub(in crate::eventual) fn vector(&self, rows: &dyn Rows) -> Result<Vector> {
         sequences(rows, self.writers.iter().copied(), layout::vector_key)
+    }
+
+    /// Raises the vector of the scope to all writes of members that this device has.
+    pub(in crate::eventual) fn with_settled(&self, mut vector: Vector) -> Vector {
+        self.settled.iter().for_each(|(writer, sequence)| _ = vector.raise(writer, sequence));
+        vector
+    }
+
+    /// Lowers the vector of the scope to another one, so that the members send the later rows again. Those stay stored, so
+    /// `settled` covers them.
+    pub(super) fn lower_vector(&mut self, parts: &mut Parts<'_>, to: &Vector) {
+        for writer in &self.writers {
+            let sequence = parts.writes.vector().get(*writer);
+            if !to.covers(*writer, sequence) {
+                self.settled.raise(*writer, sequence);
+                parts.writes.lower(&mut parts.draft, *writer, to.get(*writer));
+            }
+        }
     }
 
     pub(super) fn writers_of(&self, secrets: &[WriterSecret]) -> Vec<WriterId> {

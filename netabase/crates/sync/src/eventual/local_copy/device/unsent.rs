@@ -8,10 +8,14 @@ use super::subscription::Subscription;
 use crate::error::Result;
 use crate::eventual::local_copy::pages::written_row;
 use crate::eventual::local_copy::stored::contribution_by;
-use crate::eventual::row::{HybridTime, Row, WriterId};
+use crate::eventual::row::{Content, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{ScopeId, Upload};
 use crate::schema::RecordId;
 use crate::storage::Rows;
+
+/// The limits for the rows of one record in an upload. Each start of the app adds a contribution, so they could exceed any message.
+const PART_BYTES_MAX: usize = 4 << 20;
+const PART_ROWS_MAX: usize = 1_024;
 
 /// Returns the rows of a record that these writers of the device have made, and no member has accepted.
 pub(super) fn unsent_rows(rows: &dyn Rows, record: RecordId, key: &Bytes, own: &[WriterId]) -> Result<Vec<Row>> {
@@ -21,6 +25,29 @@ pub(super) fn unsent_rows(rows: &dyn Rows, record: RecordId, key: &Bytes, own: &
     }
     unsent.retain(|row| own.contains(&row.timestamp.writer));
     Ok(unsent)
+}
+
+/// Returns those of the unsent rows of a record that the next upload has. A member accepts or refuses them together.
+pub(super) fn first_part(mut unsent: Vec<Row>) -> Vec<Row> {
+    let generation = |row: &Row| match &row.content {
+        Content::Contribution(contribution) => Some(contribution.generation),
+        _ => None,
+    };
+    // Changes to a removed generation are refused, which must not undo those to the current one.
+    let first_generation = unsent.first().and_then(generation);
+    let count_min = if first_generation.is_some() { 1 } else { 2 };
+
+    let (mut count, mut bytes) = (0, 0);
+    for row in unsent.iter().take(PART_ROWS_MAX) {
+        bytes += row.bytes();
+        let is_other = first_generation.is_some() && generation(row) != first_generation;
+        if count >= count_min && (bytes > PART_BYTES_MAX || is_other) {
+            break;
+        }
+        count += 1;
+    }
+    unsent.truncate(count);
+    unsent
 }
 
 impl Subscription {
@@ -45,7 +72,7 @@ impl Subscription {
                 break;
             }
             if seen.insert((record, key.clone())) {
-                let mut unsent = unsent_rows(rows, record, &key, &own)?;
+                let mut unsent = first_part(unsent_rows(rows, record, &key, &own)?);
                 let version = unsent.iter().find_map(|row| row.content.value()?.first().copied());
                 if version.is_some() && version > accepted_version(record) {
                     continue;
@@ -60,8 +87,10 @@ impl Subscription {
         if records.is_empty() {
             return Ok(None);
         }
-        let mut above = subscription.vector(rows)?;
-        subscription.settled.iter().for_each(|(writer, sequence)| _ = above.raise(writer, sequence));
-        Ok(Some(Upload { scope: subscription.scope, secrets: subscription.secrets, above, records }))
+        let writers: BTreeSet<WriterId> = records.iter().flatten().map(|row: &Row| row.timestamp.writer).collect();
+        let above = subscription.with_settled(subscription.vector(rows)?);
+        let mut secrets = subscription.secrets;
+        secrets.retain(|secret| writers.contains(&secret.writer(scope)));
+        Ok(Some(Upload { scope: subscription.scope, secrets, above, records }))
     }
 }

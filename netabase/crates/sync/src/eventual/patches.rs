@@ -1,0 +1,166 @@
+//! Lets a message carry the difference between a contribution and an earlier one of its author. Otherwise each keystroke would
+//! send everything that its author has typed. Pushes, uploads and the pages of devices use this.
+//!
+//! Invariants:
+//! - Only the message is shorter. The receiver restores the rows before it stores anything.
+//! - A receiver that cannot restore a row stores none of them, and gets them whole.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::layout;
+use super::row::{Content, Row, WritePosition};
+use crate::storage::{Base, Patch, Rows};
+
+/// The maximum size of the contributions that are kept. Above it, all are dropped.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+/// A smaller contribution is sent whole.
+const PATCHED_BYTES_MIN: usize = 64;
+/// The maximum size of the restored contributions of a message: a full one, and then the largest contribution.
+pub(super) const RESTORED_BYTES_MAX: usize = 5 << 20;
+
+/// Makes the changes of a contribution from earlier ones.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RowPatch {
+    /// The sequence of the earlier contribution. For a relayed row, it is a hash of the result instead: a device may have given
+    /// two members different contributions with one sequence.
+    check: u64,
+    patch: Patch,
+}
+
+/// Patches, each with the position of its row in a message.
+pub(super) type RowPatches = Vec<(u32, RowPatch)>;
+
+/// The last contributions that were sent or received, by the keys of their rows.
+#[derive(Debug)]
+pub(super) struct RecentContributions {
+    /// The newest version comes first.
+    versions: BTreeMap<Bytes, VecDeque<Version>>,
+    versions_max: usize,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Version {
+    position: WritePosition,
+    /// The sequence of its author.
+    sequence: u64,
+    changes: Bytes,
+}
+
+impl Default for RecentContributions {
+    fn default() -> Self {
+        RecentContributions::with_versions(1)
+    }
+}
+
+impl RecentContributions {
+    /// Keeps this many versions of each contribution, for receivers that have different ones.
+    pub(super) fn with_versions(versions_max: usize) -> Self {
+        RecentContributions { versions: BTreeMap::new(), versions_max, bytes: 0 }
+    }
+
+    /// Shortens the rows of a message, for a receiver that `has` some writes.
+    pub(super) fn shorten_all<'r>(
+        &mut self,
+        rows: impl IntoIterator<Item = &'r mut Row>,
+        has: impl Fn(WritePosition) -> bool,
+    ) -> RowPatches {
+        (0..).zip(rows).filter_map(|(index, row)| Some((index, self.shorten(row, &has)?))).collect()
+    }
+
+    /// Removes the changes from a contribution if a patch is much shorter, and returns that patch.
+    pub(super) fn shorten(&mut self, row: &mut Row, has: impl Fn(WritePosition) -> bool) -> Option<RowPatch> {
+        let Content::Contribution(contribution) = &row.content else { return None };
+        let mut earlier = self.versions.get(&row_key(row)).into_iter().flatten();
+        let base = earlier.find(|version| version.position != row.position() && has(version.position));
+        let patch = base.and_then(|base| {
+            let changes = &contribution.changes;
+            let patch = Base::new(base.changes.clone()).patch_to(changes, changes.len() / 2)?;
+            Some(RowPatch { check: if row.author.is_some() { hash(changes) } else { base.sequence }, patch })
+        });
+
+        self.keep(row);
+        if let (Content::Contribution(contribution), Some(_)) = (&mut row.content, &patch) {
+            contribution.changes = Bytes::new();
+        }
+        patch
+    }
+
+    /// Like [`RowPatch::restore`], but first tries the last kept version, which may not be stored yet.
+    pub(super) fn restore(
+        &self,
+        row: &mut Row,
+        patch: &RowPatch,
+        stored: &dyn Rows,
+        bytes_max: usize,
+    ) -> Option<usize> {
+        let kept = self.versions.get(&row_key(row)).and_then(VecDeque::front);
+        kept.and_then(|kept| patch.apply(row, kept.sequence, &kept.changes, bytes_max))
+            .or_else(|| patch.restore(row, stored, bytes_max))
+    }
+
+    /// Keeps the contribution in a row.
+    pub(super) fn keep(&mut self, row: &Row) {
+        let Content::Contribution(contribution) = &row.content else { return };
+        if contribution.changes.len() < PATCHED_BYTES_MIN {
+            return;
+        }
+
+        let row_key = row_key(row);
+        let key_bytes = row_key.len();
+        if self.bytes + key_bytes + contribution.changes.len() > KEPT_BYTES_MAX {
+            *self = RecentContributions::with_versions(self.versions_max);
+        }
+
+        let versions = self.versions.entry(row_key).or_default();
+        if versions.iter().any(|version| version.position == row.position()) {
+            return;
+        }
+        if versions.len() == self.versions_max {
+            self.bytes -= versions.pop_back().map_or(0, |oldest| key_bytes + oldest.changes.len());
+        }
+        let changes = contribution.changes.clone();
+        self.bytes += key_bytes + changes.len();
+        versions.push_front(Version { position: row.position(), sequence: row.author().1, changes });
+    }
+}
+
+impl RowPatch {
+    /// Gives a row its changes back, from the stored contribution of its author. Returns their size. `None` if that is another
+    /// version, or cannot be read.
+    pub(super) fn restore(&self, row: &mut Row, stored: &dyn Rows, bytes_max: usize) -> Option<usize> {
+        let row_key = row_key(row);
+        let (_, sequence, base) = layout::split_contribution_row(&row_key, &stored.get(&row_key).ok()??)?;
+        self.apply(row, sequence, &base.changes, bytes_max)
+    }
+
+    fn apply(&self, row: &mut Row, base_sequence: u64, base: &Bytes, bytes_max: usize) -> Option<usize> {
+        let changes = match row.author {
+            None if base_sequence != self.check => None,
+            None => self.patch.apply(base, bytes_max),
+            // The receiver may have the result already, from its own upload or from another member.
+            Some((_, sequence)) if sequence == base_sequence => Some(base.clone()),
+            Some(_) => self.patch.apply(base, bytes_max),
+        }?;
+        if changes.len() > bytes_max || row.author.is_some() && hash(&changes) != self.check {
+            return None;
+        }
+
+        let Content::Contribution(contribution) = &mut row.content else { return None };
+        contribution.changes = changes;
+        Some(contribution.changes.len())
+    }
+}
+
+fn row_key(row: &Row) -> Bytes {
+    layout::contribution_key(row.record, &row.key, row.author().0)
+}
+
+fn hash(changes: &[u8]) -> u64 {
+    let mut hash = [0; 8];
+    blake3::Hasher::new().update(changes).finalize_xof().fill(&mut hash);
+    u64::from_be_bytes(hash)
+}

@@ -1,0 +1,159 @@
+//! Fetches the pages of the scopes that differ from those of the member.
+
+use std::time::Duration;
+
+use super::ScopeId;
+use super::contact::{Contacts, Turn};
+use super::member::{Member, MemberLink, invalid};
+use super::message::{Answer, Request, ScopePage, Wanted};
+use crate::error::{Error, Result};
+use crate::eventual::local_copy::Batch;
+use crate::eventual::patches::{RESTORED_BYTES_MAX, RowPatches};
+use crate::eventual::row::{Row, Vector, WriterId};
+use crate::eventual::session::Pace;
+use crate::eventual::{EventualRecords, layout};
+use crate::storage::Rows;
+use crate::tasks::time::Instant;
+
+/// A request names twice as many scopes as the last answer had, and at least this many. The others would only cost bytes.
+const WANTED_MIN: usize = 32;
+
+pub(super) struct Downloads<'d> {
+    records: &'d EventualRecords,
+    pace: Pace,
+    /// The scope that was served last, and how many the last answer had.
+    last: Option<ScopeId>,
+    answered: usize,
+    /// `false` after a patch that this device could not apply.
+    takes_patches: bool,
+}
+
+/// A page, and the vector for which the member has read it.
+struct Fetched {
+    scope: ScopeId,
+    above: Vector,
+    page: ScopePage,
+}
+
+impl<'d> Downloads<'d> {
+    pub(super) fn new(records: &'d EventualRecords) -> Self {
+        Downloads { records, pace: Pace::new(), last: None, answered: 0, takes_patches: true }
+    }
+
+    /// Fetches and stores a page of the next scopes.
+    pub(super) async fn fetch<L: MemberLink>(
+        &mut self,
+        member: &Member<'_, L>,
+        contacts: &mut Contacts,
+    ) -> Result<Turn> {
+        let wanted = contacts.after(self.last).filter(|(_, contact)| contact.must_fetch());
+        let (ids, scopes): (Vec<ScopeId>, Vec<Wanted>) = wanted
+            .take((2 * self.answered).max(WANTED_MIN).min(member.scopes_max()))
+            .map(|(id, contact)| (*id, contact.wanted()))
+            .unzip();
+        if ids.is_empty() {
+            return Ok(Turn::Idle);
+        }
+
+        let takes_patches = std::mem::replace(&mut self.takes_patches, true);
+        let request = Request::FetchMany { scopes: scopes.clone(), bytes_max: self.next_bytes(), takes_patches };
+        let answers = member.ask_many(request).await?;
+        self.answered = answers.len();
+
+        let mut turn = Turn::Asked;
+        let mut fetched = Vec::new();
+        for ((scope, Wanted { above, .. }), answer) in ids.into_iter().zip(scopes).zip(answers) {
+            let page = match answer {
+                Answer::Page(page) => Some(page),
+                Answer::PatchedPage(page, patches) => restore(page, &patches, &self.records.view()),
+                other => {
+                    turn = contacts.on_other_answer(scope, &other)?;
+                    continue;
+                }
+            };
+            // The next request begins with this scope.
+            let Some(page) = page else {
+                self.takes_patches = false;
+                break;
+            };
+            self.last = Some(scope);
+            fetched.push(Fetched { scope, above, page });
+        }
+        self.store(contacts, fetched).await.map(|()| turn)
+    }
+
+    async fn store(&self, contacts: &mut Contacts, fetched: Vec<Fetched>) -> Result<()> {
+        // If the pages cannot be stored, the work with this member ends, and so do its contacts.
+        for Fetched { scope, page, .. } in &fetched {
+            contacts.get_mut(*scope).ok_or_else(invalid)?.on_page(Instant::now(), page);
+        }
+
+        let store_all = move |batch: &mut Batch<'_>| {
+            let mut first_refused = None;
+            for Fetched { scope, above, page } in fetched {
+                first_refused = first_refused.or(batch.receive_scope(scope, &above, page)?.err());
+            }
+            Ok(first_refused)
+        };
+        match self.records.change(store_all).await? {
+            Some(refused) => {
+                Err(Error::Network { reason: format!("a record of the member cannot be stored: {refused}") })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Compares the next rows of a scope whose tombstones this device has missed.
+    pub(super) async fn compare_names<L: MemberLink>(
+        &mut self,
+        member: &Member<'_, L>,
+        contacts: &mut Contacts,
+    ) -> Result<Turn> {
+        let now = Instant::now();
+        let Some((&id, contact)) = contacts.iter_mut().find(|(_, contact)| contact.must_compare_names(now)) else {
+            return Ok(Turn::Idle);
+        };
+
+        let from = contact.names_from;
+        let request = Request::Names { scope: contact.subscription.scope.clone(), from, bytes_max: self.next_bytes() };
+        match member.ask(&request, Duration::ZERO).await? {
+            // This member may still have the removed records.
+            Answer::Names(names) if !names.vector.covers_all(&contact.subscription.missed) => {
+                contact.delay_names(Instant::now());
+            }
+            Answer::Names(names) => {
+                let next = self.records.change(move |batch| batch.compare_names(id, from, &names)).await?;
+                contact.names_from = next.unwrap_or_default();
+            }
+            other => return contacts.on_other_answer(id, &other),
+        }
+        Ok(Turn::Asked)
+    }
+
+    fn next_bytes(&mut self) -> u32 {
+        let bytes = self.pace.next_bytes();
+        self.pace.on_page(bytes);
+        bytes as u32
+    }
+}
+
+/// Returns a page with whole rows. `None` if this device lacks the base of a patch.
+fn restore(mut page: ScopePage, patches: &RowPatches, stored: &dyn Rows) -> Option<ScopePage> {
+    let mut replaced = Vec::new();
+    for (index, patch) in patches {
+        let row = page.rows.get_mut(*index as usize)?;
+        if patch.restore(row, stored, RESTORED_BYTES_MAX).is_none() {
+            // The user of this device may have typed on, so that its own row is no longer needed.
+            let (author, sequence) = row.author();
+            stored_sequence(stored, row, author).filter(|stored| *stored > sequence)?;
+            replaced.push(row.position());
+        }
+    }
+    page.rows.retain(|row| !replaced.contains(&row.position()));
+    Some(page)
+}
+
+fn stored_sequence(stored: &dyn Rows, row: &Row, author: WriterId) -> Option<u64> {
+    let row_key = layout::contribution_key(row.record, &row.key, author);
+    layout::split_contribution_row(&row_key, &stored.get(&row_key).ok()??).map(|(_, sequence, _)| sequence)
+}

@@ -1,0 +1,101 @@
+//! Sends the requests of a device to the member that it uses.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
+use serde::de::DeserializeOwned;
+
+use super::message::{AHEAD_MS_MAX, Answer, REQUEST_SCOPES_MAX, Request};
+use super::second_level;
+use crate::error::{Error, Result};
+use crate::eventual::row::HybridTime;
+use crate::level::Level;
+use crate::schema::{RecordId, codec};
+use crate::tasks::time::Instant;
+
+/// The connection of a device.
+#[expect(async_fn_in_trait, reason = "its callers stay on one thread")]
+pub trait MemberLink {
+    type Member: Copy;
+
+    /// Returns the member that the client uses. Fails with `ConnectionLost` if none answers, and with `ShutDown` or `Removed`
+    /// for good.
+    async fn member(&self) -> Result<Self::Member>;
+
+    /// Resolves when the client has left this member.
+    async fn left(&self, member: Self::Member);
+
+    /// Returns the protocol level that the device has in common with a member.
+    fn level(&self, member: Self::Member) -> Level;
+
+    /// Returns the newest version in which the member takes records of this type.
+    fn accepted_version(&self, record: RecordId) -> Option<u8>;
+
+    /// Sends a request that may wait this long at the member. Fails with `ConnectionLost` if there is no answer.
+    async fn ask(&self, member: Self::Member, request: Bytes, wait: Duration) -> Result<Bytes>;
+}
+
+pub(super) struct Member<'l, L: MemberLink> {
+    link: &'l L,
+    member: L::Member,
+    /// The clock of the member in milliseconds, and when its answer arrived.
+    clock: (u64, Instant),
+}
+
+impl<'l, L: MemberLink> Member<'l, L> {
+    pub(super) fn new(link: &'l L, member: L::Member) -> Self {
+        Member { link, member, clock: (0, Instant::now()) }
+    }
+
+    /// Returns whether the member takes the changes to a list, and patches.
+    pub(super) fn takes_differences(&self) -> bool {
+        self.link.level(self.member) >= Level::THIRD
+    }
+
+    /// Returns how many scopes a request may have.
+    pub(super) fn scopes_max(&self) -> usize {
+        if self.takes_differences() { REQUEST_SCOPES_MAX } else { 1 }
+    }
+
+    pub(super) fn accepted_version(&self, record: RecordId) -> Option<u8> {
+        self.link.accepted_version(record)
+    }
+
+    pub(super) fn set_clock(&mut self, now_ms: u64) {
+        self.clock = (now_ms, Instant::now());
+    }
+
+    /// Returns the latest time for an uploaded row: half of what the member allows, since the time of its answer is not exact.
+    pub(super) fn time_max(&self) -> HybridTime {
+        let (answered_ms, arrived_at) = self.clock;
+        let now_ms = answered_ms.saturating_add(arrived_at.elapsed().as_millis() as u64);
+        HybridTime::of_clock(now_ms.saturating_add(AHEAD_MS_MAX / 2))
+    }
+
+    /// Sends a request that may wait this long at the member.
+    pub(super) fn ask<T: DeserializeOwned>(&self, request: &Request, wait: Duration) -> LocalBoxFuture<'l, Result<T>> {
+        let Member { link, member, .. } = *self;
+        let request = codec::encode(request);
+        let ask = async move {
+            let answer = link.ask(member, request.map_err(|_| invalid())?.into(), wait).await?;
+            codec::decode(&answer).map_err(|_| invalid())
+        };
+        ask.boxed_local()
+    }
+
+    /// Sends a request with many scopes, and returns the answers for the first ones.
+    pub(super) async fn ask_many(&self, request: Request) -> Result<Vec<Answer>> {
+        if self.takes_differences() {
+            return self.ask(&request, Duration::ZERO).await;
+        }
+        Ok(vec![self.ask(&second_level::lower(request).ok_or_else(invalid)?, Duration::ZERO).await?])
+    }
+}
+
+pub(super) fn invalid() -> Error {
+    Error::Network {
+        reason: "a message about scopes is invalid: run the same release on the device and the nodes".to_owned(),
+    }
+}

@@ -1,0 +1,159 @@
+//! The members lose writes that devices have got.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use netabase::testing::{Cluster, Device, Simulation, Unsynced, note};
+use netabase::{Netabase, Record as _, Result, ScopeState};
+use netabase_tests::boards::{Boards, Card, Note};
+use netabase_tests::wait_until;
+use tokio::time::sleep;
+
+use super::{TEAM, card, simulate, start, states, stored, synced};
+
+/// Longer than a device waits for the writes of others.
+const PATIENCE_S: u64 = 700;
+
+#[test]
+fn a_device_uploads_again_what_a_member_has_lost_with_its_disk() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(3).await?;
+        let db = start(&cluster, &Device::default()).await?;
+        db.put_record(Note::of(TEAM, 1, "to be removed")).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        cluster.converged().await?;
+
+        for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
+            cluster.cut(from, to);
+        }
+        db.put_record(card(1, "minutes")).await?;
+        db.remove_record::<Note>((TEAM, 1)).await?;
+        wait_until(async || states(&db).await.is_ok_and(|states| states == [ScopeState::Synced])).await;
+        for host in 0..3 {
+            if cluster.node(host).count(Card::all()).await? == 1 {
+                cluster.crash(host).await;
+                cluster.lose_directory(host);
+                cluster.heal();
+                cluster.restart(host).await?;
+                break;
+            }
+        }
+
+        // This change builds on the lost ones.
+        db.update_record::<Card>((TEAM, 1), |card| card.text.push_str(" of today")).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        assert_eq!(stored(&db, 1).await?, card(1, "minutes of today"));
+        assert_eq!(db.count(Note::all()).await?, 0);
+        assert_eq!(db.refused_writes::<Card>().await?, []);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_device_reports_the_lost_writes_of_others_and_then_returns_to_the_records_of_the_member() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(2).await?;
+        let device = Device::default();
+        cluster.node(0).put_record(Note::of(TEAM, 0, "in the backup")).await?;
+        let db = start(&cluster, &device).await?;
+        cluster.converged().await?;
+        cluster.stop(1).await?;
+        cluster.stop(0).await?;
+        let backup = cluster.copy_directory(0);
+        cluster.restart(0).await?;
+
+        // More than one step removes.
+        cluster.node(0).put_records((0..1_100).map(|id| Note::of(TEAM, id, "lost")).collect::<Vec<_>>()).await?;
+        cluster.node(0).put_record(card(1, "lost")).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        cluster.stop(0).await?;
+        db.update_record::<Card>((TEAM, 1), |card| card.text.push_str(" with a change")).await?;
+        db.put_record(Note::of(TEAM, 2_000, "unsent")).await?;
+        db.shutdown().await?;
+
+        cluster.put_back(0, backup);
+        cluster.recover_alone(0).await?;
+        let db = start(&cluster, &device).await?;
+        sleep(Duration::from_secs(60)).await;
+        assert!(matches!(&states(&db).await?[0], ScopeState::Blocked { reason } if reason.contains("lacks writes")));
+        assert_eq!((db.count(Note::all()).await?, cluster.node(0).count(Note::all()).await?), (1_101, 2));
+
+        sleep(Duration::from_secs(240)).await;
+        synced(&db, &cluster.node(0), 60).await?;
+        assert_eq!(db.query(Note::all()).await?, [Note::of(TEAM, 0, "in the backup"), Note::of(TEAM, 2_000, "unsent")]);
+        let refused = db.refused_writes::<Card>().await?.into_iter().map(|write| write.record);
+        assert_eq!(refused.collect::<Vec<_>>(), [Some(card(1, "lost with a change"))]);
+        assert_eq!(db.refused_writes::<Note>().await?, []);
+        Ok(())
+    });
+}
+
+/// Each write is a new note, or a mark on a card that is never removed. So no later write replaces it.
+#[test]
+fn each_write_of_a_device_survives_random_restores_or_is_handed_back() {
+    Simulation::seeds(4).time_limit(Duration::from_secs(3_600)).run(async |mut random| -> Result<()> {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        cluster.node(0).put_record(Card::of(TEAM, 0)).await?;
+        let devices = [(); 3].map(|()| Device::default());
+        let mut dbs = Vec::new();
+        for device in &devices {
+            dbs.push(start(&cluster, device).await?);
+            synced(&dbs[dbs.len() - 1], &cluster.node(0), 30).await?;
+        }
+
+        let mut backup = None;
+        let (mut notes, mut marks) = (BTreeSet::new(), BTreeSet::new());
+        for step in 0..60 {
+            let (at, kind) = (random.index(devices.len()), random.index(16));
+            note(format_args!("step {step} of kind {kind} on device {at}"));
+            match kind {
+                0 | 1 => {
+                    cluster.stop(0).await?;
+                    match backup.take() {
+                        None => backup = Some(cluster.copy_directory(0)),
+                        Some(backup) => cluster.put_back(0, backup),
+                    }
+                    cluster.restart(0).await?;
+                }
+                2 => restart(&cluster, &devices[at], &mut dbs[at]).await?,
+                3 => cluster.take_offline(&devices[at]),
+                4 => cluster.heal(),
+                5..9 => {
+                    dbs[at].put_record(Note::of(TEAM, step, "new")).await?;
+                    notes.insert(step);
+                }
+                _ => {
+                    let marked = dbs[at].update_record::<Card>((TEAM, 0), move |card| card.mark(step)).await?;
+                    marks.extend(marked.map(|_| step));
+                }
+            }
+            let pause_max = Duration::from_millis([1, 100, 4_000][random.index(3)]);
+            sleep(random.duration(Duration::ZERO..pause_max)).await;
+        }
+
+        cluster.heal();
+        let mut handed_back = BTreeSet::new();
+        for db in dbs.iter().chain(&dbs) {
+            synced(db, &cluster.node(0), PATIENCE_S).await?;
+            let cards = db.refused_writes::<Card>().await?.into_iter().filter_map(|write| write.record);
+            cards.for_each(|card| handed_back.extend(card.marks.iter().copied()));
+        }
+
+        let card = stored(&cluster.node(0), 0).await?;
+        marks.retain(|mark| !card.marks.contains(mark) && !handed_back.contains(mark));
+        assert_eq!(marks, BTreeSet::new(), "these marks are lost");
+        assert_eq!(card.count.value(), card.marks.len() as i64, "{card:?}");
+        assert_eq!(
+            cluster.node(0).query(Note::all()).await?.iter().map(|note| note.id).collect::<BTreeSet<_>>(),
+            notes
+        );
+        Ok(())
+    });
+}
+
+async fn restart(cluster: &Cluster<Boards>, device: &Device, db: &mut Netabase<Boards>) -> Result<()> {
+    device.cut_power(Unsynced::Lost);
+    db.clone().shutdown().await?;
+    *db = start(cluster, device).await?;
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! What a sync costs in round trips and bytes, on virtual time.
+
+use std::time::Duration;
+
+use netabase::testing::{Cluster, Device};
+use netabase::{Record as _, Result, ScopeState};
+use netabase_tests::boards::{Boards, Card, Note};
+use tokio::time::{Instant, sleep};
+
+use super::{TEAM, card, letters, simulate, start, states, stored, synced};
+
+const ROUND_TRIP: Duration = Duration::from_millis(50);
+
+fn set_round_trip(cluster: &Cluster<Boards>, time: Duration) {
+    cluster.delay_messages(time..time + Duration::from_millis(1));
+}
+
+/// Returns the bytes of all messages for each of 40 writes, without those of an idle cluster.
+async fn bytes_per_write(cluster: &Cluster<Boards>, write: impl AsyncFn(u64) -> Result<()>) -> Result<u64> {
+    const WRITES: u32 = 40;
+    const PAUSE: Duration = Duration::from_millis(250);
+    let bytes = || cluster.traffic().expect("a simulation counts the messages").bytes;
+
+    let (began, before) = (Instant::now(), bytes());
+    for number in 0..WRITES {
+        write(number.into()).await?;
+        sleep(PAUSE).await;
+    }
+    let (took, after) = (began.elapsed(), bytes());
+    sleep(took).await;
+    Ok((after - before).saturating_sub(bytes() - after) / u64::from(WRITES))
+}
+
+#[test]
+fn many_scopes_share_their_requests() {
+    simulate(async |_| {
+        let cluster = Cluster::<Boards>::start(1).await?;
+        let boards: Vec<String> = (0..200).map(|board| format!("{board:036}")).collect();
+        cluster.node(0).put_records(Vec::from_iter(boards.iter().map(|board| Note::of(board, 0, "hello")))).await?;
+        let db = cluster.start_device(&Device::default(), "").await?;
+        set_round_trip(&cluster, ROUND_TRIP);
+        let round_trips_until_synced = async || -> Result<u128> {
+            let began = Instant::now();
+            while states(&db).await?.iter().any(|state| *state != ScopeState::Synced) {
+                sleep(ROUND_TRIP).await;
+            }
+            Ok(began.elapsed().as_millis() / ROUND_TRIP.as_millis())
+        };
+
+        futures::future::try_join_all(boards.iter().map(|board| db.subscribe(board.as_str()))).await?;
+        let download = round_trips_until_synced().await?;
+        db.put_records(Vec::from_iter(boards.iter().map(|board| Note::of(board, 1, "hello")))).await?;
+        let upload = round_trips_until_synced().await?;
+        assert_eq!([db.count(Note::all()).await?, cluster.node(0).count(Note::all()).await?], [400; 2]);
+        assert!(download <= 20 && upload <= 20, "{download} and {upload} round trips");
+
+        let write = async |id| db.put_record(Note::of(&boards[0], id, "changed")).await.map(drop);
+        let bytes = bytes_per_write(&cluster, write).await?;
+        assert!(bytes < 500, "{bytes} bytes for each write");
+        Ok(())
+    });
+}
+
+#[test]
+fn keystrokes_are_sent_as_patches_between_devices_and_members() {
+    simulate(async |mut random| {
+        let cluster = Cluster::<Boards>::start(2).await?;
+        let dbs = [start(&cluster, &Device::default()).await?, start(&cluster, &Device::default()).await?];
+        dbs[0].put_record(card(1, &letters(10_000, &mut random))).await?;
+        synced(&dbs[0], &cluster.node(0), 10).await?;
+        synced(&dbs[1], &cluster.node(0), 10).await?;
+        dbs[1].put_record(card(1, &letters(10_000, &mut random))).await?;
+        sleep(Duration::from_secs(3)).await;
+        set_round_trip(&cluster, ROUND_TRIP);
+
+        let type_key = async |number: u64| {
+            dbs[number as usize % 2].update_record::<Card>((TEAM, 1), |card| card.text.push_str("x")).await.map(drop)
+        };
+        let bytes = bytes_per_write(&cluster, type_key).await?;
+        assert!(bytes < 1_500, "{bytes} bytes for each keystroke");
+        for db in &dbs {
+            synced(db, &cluster.node(0), 10).await?;
+            assert_eq!(stored(db, 1).await?.text.len(), 20_040);
+        }
+        Ok(())
+    });
+}
+
+/// Regression test: a member dropped each push whose scope differed from that of the last one, and fetched with its whole vector.
+#[test]
+fn members_store_the_pushes_of_many_scopes() {
+    simulate(async |_| {
+        let cluster = Cluster::<Boards>::start(2).await?;
+        let notes = (0..200).map(|board| Note::of(&board.to_string(), 0, "hello"));
+        cluster.node(0).put_records(notes.collect::<Vec<_>>()).await?;
+        cluster.converged().await?;
+
+        let write =
+            async |board: u64| cluster.node(0).put_record(Note::of(&board.to_string(), 0, "new")).await.map(drop);
+        let bytes = bytes_per_write(&cluster, write).await?;
+        assert!(bytes < 400, "{bytes} bytes for each write");
+        Ok(())
+    });
+}
+
+/// Regression test: each greeting timed out after one second.
+#[test]
+fn a_device_syncs_with_a_round_trip_of_three_seconds() {
+    simulate(async |_| {
+        let cluster = Cluster::<Boards>::start(1).await?;
+        let db = start(&cluster, &Device::default()).await?;
+        set_round_trip(&cluster, Duration::from_secs(3));
+        db.put_record(card(1, "from orbit")).await?;
+        cluster.node(0).put_record(card(2, "from the ground")).await?;
+        synced(&db, &cluster.node(0), 60).await?;
+        assert_eq!(db.count(Card::all()).await?, 2);
+        Ok(())
+    });
+}
