@@ -94,6 +94,7 @@ fn members_store_the_pushes_of_many_scopes() {
         let notes = (0..200).map(|board| Note::of(&board.to_string(), 0, "hello"));
         cluster.node(0).put_records(notes.collect::<Vec<_>>()).await?;
         cluster.converged().await?;
+        set_round_trip(&cluster, ROUND_TRIP);
 
         let write =
             async |board: u64| cluster.node(0).put_record(Note::of(&board.to_string(), 0, "new")).await.map(drop);

@@ -26,6 +26,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 use super::audit::{Audit, AuditInbound, AuditedRevivals, RowCheck};
 use super::committer::{EventualRecords, PushResult};
 use super::fetch_error::FetchError;
+use super::fetch_vectors::{FetchVectors, LastVectors};
 use super::local_copy::{PushOutcome, load_vector, load_vector_and_rest, start_session};
 use super::message::{Answer, Checkpoint, Message, Request, send};
 use super::peers::Peers;
@@ -78,6 +79,14 @@ pub(super) struct ExchangeParts {
     pub(super) row_check: RowCheck,
     pub(super) progress: Arc<Progress>,
     pub(super) event_bus: Arc<dyn SyncEvents>,
+}
+
+/// The request of a peer for its first page. One with protocol level 1 has no checkpoints.
+struct Fetch {
+    peer: PeerId,
+    id: u64,
+    vectors: FetchVectors,
+    checkpoints: Option<Vec<Checkpoint>>,
 }
 
 /// The running thread of the exchange. It ends when it is closed or dropped.
@@ -164,6 +173,7 @@ impl ExchangeParts {
         let mut sessions: HashMap<PeerId, Session> = HashMap::default();
         let mut pushes = FuturesUnordered::new();
         let mut pushed = Pushed::default();
+        let mut last_vectors = LastVectors::default();
         let mut interval = time::interval(SESSION_TIMEOUT);
         loop {
             let request = tokio::select! {
@@ -213,25 +223,35 @@ impl ExchangeParts {
                 }
                 Request::Compare { vector } => self.answer_comparison(from, vector, &Vector::default(), reply),
                 Request::CompareWithout { vector, pushing } => self.answer_comparison(from, vector, &pushing, reply),
-                Request::Fetch { .. } | Request::Resume { .. } | Request::Continue { .. }
+                Request::Fetch { .. }
+                | Request::Resume { .. }
+                | Request::ResumeAgain { .. }
+                | Request::Continue { .. }
                     if self.records.is_damaged() =>
                 {
                     reply.refuse("the `eventual.redb` of this node is damaged, so it serves no records");
                 }
                 Request::Fetch { id, above, dropped } => {
-                    sessions.remove(&from);
-                    sessions.extend(self.start_session(from, id, [&above, &dropped], None, reply, behind));
+                    let fetch = Fetch { peer: from, id, vectors: FetchVectors { above, dropped }, checkpoints: None };
+                    self.start_session(&mut sessions, &fetch, reply, behind, |answer| answer);
                 }
                 Request::Resume { id, above, dropped, checkpoints } => {
-                    sessions.remove(&from);
-                    sessions.extend(self.start_session(
-                        from,
-                        id,
-                        [&above, &dropped],
-                        Some(&checkpoints),
-                        reply,
-                        behind,
-                    ));
+                    let vectors = FetchVectors { above, dropped };
+                    let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
+                    self.start_session(&mut sessions, &fetch, reply, behind, |answer| answer);
+                }
+                Request::ResumeAgain { id, is_whole, changes, hash, checkpoints } => {
+                    let vectors = last_vectors.take(from).filter(|_| !is_whole).unwrap_or_default().with(&changes);
+                    if vectors.hash() != hash {
+                        send(reply, &Answer::UnknownVectors);
+                        continue;
+                    }
+                    // Copies must not take the places of the nodes.
+                    let is_kept = !self.peers.is_client(from) && last_vectors.keep(&self.network, from, &vectors);
+                    let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
+                    self.start_session(&mut sessions, &fetch, reply, behind, |answer| {
+                        fetch.vectors.shorten(answer, is_kept)
+                    });
                 }
                 // After a delayed `Fetch`, the session has another view, and the rest of its pages would not suffice.
                 Request::Continue { id, from: position } => match sessions.get_mut(&from) {
@@ -268,16 +288,18 @@ impl ExchangeParts {
         send(reply, &Answer::Compared { are_same });
     }
 
-    /// Answers a fetch. Returns its session if more pages follow.
+    /// Answers a fetch, and keeps its session if more pages follow.
     fn start_session(
         &self,
-        peer: PeerId,
-        id: u64,
-        [above, dropped]: [&Vector; 2],
-        checkpoints: Option<&[Checkpoint]>,
+        sessions: &mut HashMap<PeerId, Session>,
+        fetch: &Fetch,
         reply: Reply,
         behind: &mpsc::Sender<PeerId>,
-    ) -> Option<(PeerId, Session)> {
+        shorten: impl FnOnce(Answer) -> Answer,
+    ) {
+        let Fetch { peer, id, vectors: FetchVectors { ref above, ref dropped }, ref checkpoints } = *fetch;
+        sessions.remove(&peer);
+
         let start = || {
             let view = self.records.durable_view();
             let own_vector = load_vector(&view)?;
@@ -288,18 +310,15 @@ impl ExchangeParts {
                 let _ = behind.try_send(peer);
             }
             start.map_or(Ok((Answer::Behind, None)), |start| {
-                Session::start((id, reply.level()), view, start, above, checkpoints)
+                Session::start((id, reply.level()), view, start, above, checkpoints.as_deref())
             })
         };
         match start() {
             Ok((answer, session)) => {
-                send(reply, &answer);
-                Some((peer, session?))
+                send(reply, &shorten(answer));
+                sessions.extend(session.map(|session| (peer, session)));
             }
-            Err(error) => {
-                self.refuse_unreadable(reply, &error);
-                None
-            }
+            Err(error) => self.refuse_unreadable(reply, &error),
         }
     }
 

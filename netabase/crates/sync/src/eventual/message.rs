@@ -5,6 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::fetch_vectors::VectorChanges;
 use super::patches::RowPatch;
 pub(super) use super::row::WritePosition;
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
@@ -42,6 +43,9 @@ pub(super) enum Request {
     /// Like `Compare`, but the hash leaves out the writers in `pushing`, which has their sequences (`pushing.rs`).
     /// From protocol level 2 on.
     CompareWithout { vector: VectorHash, pushing: Vector },
+    /// Like `Resume`, with the changes to the vectors of the last such request, or to empty ones (`fetch_vectors.rs`). From
+    /// protocol level 3 on.
+    ResumeAgain { id: u64, is_whole: bool, changes: VectorChanges, hash: VectorHash, checkpoints: Vec<Checkpoint> },
 }
 
 /// The requester has all rows before `next` of a view with this vector (`checkpoint.rs`).
@@ -73,6 +77,15 @@ pub(super) enum Answer {
         vector: Vector,
         has_rest: bool,
     },
+    /// The answer to `ResumeAgain` if no page follows. The page has no vectors: `changes` makes them from those of the request.
+    OnlyPage {
+        page: Page,
+        changes: VectorChanges,
+        /// Whether the next request may have the changes to this one.
+        is_kept: bool,
+    },
+    /// The sender lacks the vectors that `ResumeAgain` has changed: send them whole.
+    UnknownVectors,
 }
 
 /// Rows from one view of the sender.

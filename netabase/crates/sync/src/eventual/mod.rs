@@ -33,6 +33,7 @@ mod current_version;
 mod events;
 mod exchange;
 mod fetch_error;
+mod fetch_vectors;
 mod fetcher;
 mod field_times;
 mod future_rows;
