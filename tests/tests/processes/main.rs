@@ -12,5 +12,6 @@ mod hosts;
 mod large;
 mod nat;
 mod net;
+mod released_scopes;
 mod releases;
 mod upgrading;

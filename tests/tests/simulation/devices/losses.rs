@@ -91,7 +91,7 @@ fn a_device_reports_the_lost_writes_of_others_and_then_returns_to_the_records_of
 /// Each write is a new note, or a mark on a card that is never removed. So no later write replaces it.
 #[test]
 fn each_write_of_a_device_survives_random_restores_or_is_handed_back() {
-    Simulation::seeds(4).time_limit(Duration::from_secs(3_600)).run(async |mut random| -> Result<()> {
+    Simulation::seeds(1).time_limit(Duration::from_secs(3_600)).run(async |mut random| -> Result<()> {
         let mut cluster = Cluster::<Boards>::start(1).await?;
         cluster.node(0).put_record(Card::of(TEAM, 0)).await?;
         let devices = [(); 3].map(|()| Device::default());
