@@ -88,6 +88,49 @@ fn a_device_reports_the_lost_writes_of_others_and_then_returns_to_the_records_of
     });
 }
 
+#[test]
+fn changes_that_build_on_each_other_return_together() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        cluster.node(0).put_records([card(1, "hello"), card(2, "")]).await?;
+        let mut dbs = Vec::new();
+        for _ in 0..3 {
+            dbs.push(start(&cluster, &Device::default()).await?);
+        }
+        cluster.stop(0).await?;
+        let backup = cluster.copy_directory(0);
+        cluster.restart(0).await?;
+
+        // Card 3 is not in the backup.
+        dbs[0].put_record(card(3, "hello")).await?;
+        for (db, word) in [&dbs[0], &dbs[1], &dbs[0]].into_iter().zip([" one", " two", " three"]) {
+            synced(db, &cluster.node(0), 30).await?;
+            for id in [1, 3] {
+                db.update_record::<Card>((TEAM, id), move |card| card.text.push_str(word)).await?;
+            }
+            synced(db, &cluster.node(0), 30).await?;
+        }
+        // The write of the node replaces the row with the title.
+        dbs[0].update_record::<Card>((TEAM, 2), |card| card.title = "of a device".into()).await?;
+        synced(&dbs[0], &cluster.node(0), 30).await?;
+        cluster.node(0).update_record::<Card>((TEAM, 2), |card| card.rank = 7).await?;
+        for db in &dbs {
+            synced(db, &cluster.node(0), 30).await?;
+        }
+        let before = cluster.node(0).query(Card::all()).await?;
+
+        cluster.stop(0).await?;
+        cluster.put_back(0, backup);
+        cluster.restart(0).await?;
+        for db in &dbs {
+            synced(db, &cluster.node(0), 60).await?;
+            assert_eq!(db.query(Card::all()).await?, before);
+            assert_eq!(db.refused_writes::<Card>().await?, []);
+        }
+        Ok(())
+    });
+}
+
 /// Each write is a new note, or a mark on a card that is never removed. So no later write replaces it.
 #[test]
 fn each_write_of_a_device_survives_random_restores_or_is_handed_back() {

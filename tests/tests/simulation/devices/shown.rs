@@ -93,7 +93,7 @@ fn a_refused_write_is_stored_as_it_is_shown_by_a_retry_or_a_put() {
         for refused in db.refused_writes::<Card>().await? {
             match refused.record.filter(|card| card.id == 2) {
                 Some(card) => db.put_record(card).await.and(db.dismiss_refused_write(refused.id).await)?,
-                None => db.retry_refused_write(refused.id).await?,
+                None => _ = tokio::try_join!(db.retry_refused_write(refused.id), db.retry_refused_write(refused.id))?,
             }
             db.retry_refused_write(refused.id).await?;
         }

@@ -23,7 +23,7 @@
 //! subscription [0x19][ScopeId 16]                    -> codec(Subscription)         only on a device
 //! refused      [0x1a][id BE8]                        -> codec(Refused)              only on a device
 //! checksum     [0x1b][writer BE8][sequence BE8]      -> [kind][hash BE8]            of the write, see `local_copy/checksums.rs`
-//! uploaded     [0x1c][writer BE8][sequence BE8]      -> [secret 16]                 this device has made that write
+//! uploaded     [0x1c][writer BE8][sequence BE8]      -> codec(Mark)                 this device has made that write
 //! since        [0x1c]                                -> [round BE8]                 earlier uploads have no such row
 //! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
 //!

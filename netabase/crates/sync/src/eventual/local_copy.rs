@@ -42,6 +42,7 @@ mod own_writers;
 mod own_writes;
 mod pages;
 mod parts;
+mod preview;
 mod program;
 mod range_sums;
 mod received;
@@ -60,6 +61,7 @@ mod tombstones;
 mod unread;
 mod unseen;
 mod uploads;
+mod waiting;
 mod writes;
 
 use std::collections::BTreeSet;

@@ -13,4 +13,4 @@ pub(super) mod refused;
 pub(super) mod subscriber;
 pub(super) mod subscription;
 mod unsent;
-mod uploaded;
+pub(super) mod uploaded;

@@ -25,7 +25,7 @@ pub trait UserRights: Send + Sync {
 pub type Rights = Option<Arc<dyn UserRights>>;
 
 /// The user for whom a change is made. No rules limit the default one.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct User {
     rights: Rights,
 }

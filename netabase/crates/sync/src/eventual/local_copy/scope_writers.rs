@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::program::Program;
 use super::scope_sizes::ScopeSizes;
 use super::stored::damaged;
+use super::waiting::WaitingRows;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Row, WriterId};
@@ -50,6 +51,7 @@ pub(super) struct Scopes {
     /// The scopes whose vectors have grown, on a member.
     changed: BTreeSet<ScopeId>,
     sizes: ScopeSizes,
+    waiting: WaitingRows,
 }
 
 impl Scopes {
@@ -78,6 +80,10 @@ impl Scopes {
 
     pub(super) fn sizes_mut(&mut self) -> &mut ScopeSizes {
         &mut self.sizes
+    }
+
+    pub(super) fn waiting_mut(&mut self) -> &mut WaitingRows {
+        &mut self.waiting
     }
 
     /// Must be called for each stored row, with the change to its record.

@@ -10,29 +10,28 @@
 //! - No number that a device has chosen enters a vector. So it cannot make the members differ, whatever it sends to each.
 //! - Accepting the same rows again changes no record, also at another member. The exception is a row without a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fields::combination;
-use super::join::Join;
-use super::merged::{check_growth, check_size};
+use super::merged::check_size;
 use super::own_writers::next_time;
 use super::pages::{read_content, written_row};
 use super::parts::Parts;
+use super::preview::{Accepted, NotStored, Stored, invalid, preview_with_waiting};
 use super::received::{RowOutcome, store_as_own};
 use super::rights::User;
 use super::scope_pages::scope_vector;
 use super::scope_sizes::{REMOVED_FACTOR, Room};
-use super::stored::{contribution_by, contributions_to, stored_contribution, stored_value};
+use super::stored::{contribution_by, stored_contribution, stored_value};
 use super::unread::refuse_unread;
 use super::unseen::PartialView;
 use super::writes::Writes;
 use crate::collections::SortedMap;
-use crate::command::truncate_reason;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
@@ -52,39 +51,6 @@ pub struct UploadRules {
     pub accepted_versions: SortedMap<RecordId, u8>,
     /// The versions of the device that are earlier than those of the member.
     pub older_versions: SortedMap<RecordId, u8>,
-}
-
-/// The rows that would change a record.
-struct Accepted {
-    /// Replaces the current write.
-    write: Option<Row>,
-    contributions: Vec<Row>,
-}
-
-/// A record as it would be with the accepted rows.
-struct Preview {
-    value: Option<Bytes>,
-    /// Only a record with merged fields has one.
-    join: Option<Join>,
-}
-
-/// Why the rows of a record are not stored.
-enum NotStored {
-    Refused(WriteRefusal),
-    /// The copy cannot be read, which ends the batch.
-    Failed(Error),
-}
-
-impl From<WriteRefusal> for NotStored {
-    fn from(refusal: WriteRefusal) -> Self {
-        NotStored::Refused(refusal)
-    }
-}
-
-impl From<Error> for NotStored {
-    fn from(error: Error) -> Self {
-        NotStored::Failed(error)
-    }
 }
 
 /// Decides about the first records of the uploads in one request, as many as the limit for its work allows.
@@ -130,12 +96,18 @@ fn decide_upload(
         let refusal = match accept(parts, user, rows, before, &upload.scope, rules) {
             Ok(()) => None,
             Err(NotStored::Refused(refusal)) => Some(refusal),
+            Err(NotStored::Ahead(_)) => {
+                Some(invalid("it builds on changes to the merged fields that the member lacks"))
+            }
             Err(NotStored::Failed(error)) => return Err(error),
         };
         parts.merges.join_changed(&mut parts.draft, parts.writes)?;
 
         // This member may lack the write on which these build.
         if is_behind && (removes_nothing || refusal.is_some() && !rules.is_read_only) {
+            if matches!(refusal, Some(WriteRefusal::Removed | WriteRefusal::Invalid { .. })) && !rules.is_read_only {
+                parts.writes.scopes_mut().waiting_mut().add(now_ms, user, rows);
+            }
             decisions.push(None);
             continue;
         }
@@ -204,9 +176,12 @@ fn accept(
         keep_unseen_fields(&parts.draft, row, PartialView::OlderProgram(*version))?;
     }
 
-    let after = preview(parts, &accepted, record, key, stored.as_ref(), before.as_ref())?;
-    let is_allowed =
-        || user.may_write_key(record, key) && user.may_change(record, before.as_deref(), after.value.as_deref());
+    let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref() };
+    let (after, others) = preview_with_waiting(parts, &mut accepted, &current)?;
+    let allows = |user: &User| {
+        user.may_write_key(record, key) && user.may_change(record, before.as_deref(), after.value.as_deref())
+    };
+    let is_allowed = || allows(user) && others.iter().all(allows);
     if before.is_none() && after.value.is_none() {
         // A later removal replaces a tombstone, so that it also wins against the writes between both.
         if stored.is_none() || !is_allowed() {
@@ -217,7 +192,7 @@ fn accept(
     }
 
     if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some()) {
-        let added_bytes: u64 = rows.iter().map(|row| row.bytes() as u64).sum();
+        let added_bytes: u64 = accepted.write.iter().chain(&accepted.contributions).map(|row| row.bytes() as u64).sum();
         match parts.writes.scopes_mut().sizes_mut().room(&parts.draft, scope, added_bytes, bytes_max)? {
             Room::Enough => {}
             Room::Full => return Err(WriteRefusal::ScopeFull { bytes_max }.into()),
@@ -354,59 +329,6 @@ fn winning_write(
     Ok(combination(draft, writes.dropped(), &row, stored)?.or(is_later.then_some(row)))
 }
 
-/// Joins the accepted rows with the stored ones, in memory.
-fn preview(
-    parts: &mut Parts<'_>,
-    accepted: &Accepted,
-    record: RecordId,
-    key: &Bytes,
-    stored: Option<&CurrentWrite>,
-    before: Option<&Bytes>,
-) -> Result<Preview, NotStored> {
-    let Parts { draft, writes, merges, .. } = parts;
-    let content = match (&accepted.write, stored) {
-        (Some(row), _) => row.content.clone(),
-        (None, Some(stored)) => read_content(draft.rows(), record, key, stored)?,
-        (None, None) => Content::Removal,
-    };
-    let fields = draft.program().merged_fields(record);
-    let (Content::PlainFields { generation, value }, Some(fields)) = (&content, fields) else {
-        if !accepted.contributions.is_empty() {
-            return Err(WriteRefusal::Removed.into());
-        }
-        return Ok(Preview { value: content.value().cloned(), join: None });
-    };
-
-    let mut join = merges.take_join(draft, writes.folds(), fields, record, key, *generation)?;
-    for row in &accepted.contributions {
-        let Content::Contribution(contribution) = &row.content else { continue };
-        let (writer, sequence) = row.position();
-        if !join.change(draft.rows(), record, key, writer, |join| join.receive(writer, sequence, contribution))? {
-            return Err(invalid("its changes to the merged fields cannot be read").into());
-        }
-    }
-    if refers_ahead(draft.rows(), &mut join, &accepted.contributions)? {
-        return Err(invalid("it builds on changes to the merged fields that the member lacks").into());
-    }
-
-    let after = join.fields.value(value).map_err(invalid)?;
-    check_growth(before, &after).map_err(invalid)?;
-    Ok(Preview { value: Some(after), join: Some(join) })
-}
-
-/// Returns whether one of these new contributions to a join would change what another user writes later.
-fn refers_ahead(rows: &dyn Rows, join: &mut Join, contributions: &[Row]) -> Result<bool> {
-    let Some(Row { record, key, .. }) = contributions.first() else { return Ok(false) };
-    if join.is_folded() {
-        join.unfold(&contributions_to(rows, *record, key)?);
-    }
-
-    let new: BTreeMap<WriterId, u64> = contributions.iter().map(Row::position).collect();
-    let stored = |writer| Some(stored_contribution(rows, *record, key, writer).ok()??.0);
-    let last = |writer| new.get(&WriterId(writer)).copied().or_else(|| stored(WriterId(writer))).unwrap_or(0);
-    Ok(new.keys().any(|writer| join.fields.refers_ahead(writer.0, &last)))
-}
-
 /// Returns what this member has in the place of an uploaded row.
 fn slot(rows: &dyn Rows, sent: &Row) -> Result<Slot> {
     let stored = match sent.content {
@@ -418,8 +340,4 @@ fn slot(rows: &dyn Rows, sent: &Row) -> Result<Slot> {
         Some(stored) => Slot::Other(stored),
         None => Slot::Empty,
     })
-}
-
-fn invalid(reason: impl ToString) -> WriteRefusal {
-    WriteRefusal::Invalid { reason: truncate_reason(reason.to_string()) }
 }

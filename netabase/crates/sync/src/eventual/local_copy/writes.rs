@@ -10,6 +10,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::checksums::checksum_of;
+use super::device::uploaded::pass_mark_on;
 use super::draft::CopyDraft;
 use super::effect::{Effect, hide, use_written_values};
 use super::fields::valid_times;
@@ -134,7 +135,7 @@ impl Writes {
         if let Some(write) = &replaced {
             effect.changes.remove(layout::checksum_key(write.position()));
             if self.scopes.role() == CopyRole::Device {
-                effect.changes.remove(layout::uploaded_key(write.position()));
+                pass_mark_on(draft.rows(), write.position(), row, &mut effect.changes)?;
             }
         }
         effect.changes.put(layout::checksum_key(row.position()), checksum_of(row));

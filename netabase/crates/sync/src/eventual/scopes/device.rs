@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::ScopeId;
-use crate::command::Write;
+use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, refused_after, subscriptions, to_store_again};
@@ -156,7 +156,9 @@ impl Device {
     pub async fn retry(&self, id: u64) -> Result<()> {
         let Some(Refused { record, key, value, .. }) = self.refused_with_id(id)? else { return Ok(()) };
         let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
-        if let Some(Err(refusal)) = self.records.write(None, None, write).await? {
+        // Overlapping calls have computed the same changes, which must count once.
+        let request = RequestId(super::hash(b"retry", &id.to_be_bytes()));
+        if let Some(Err(refusal)) = self.records.write(Some(request), None, write).await? {
             return Err(refusal.into_error(self.records.catalog()));
         }
         self.dismiss(id).await

@@ -78,7 +78,7 @@ pub(in crate::eventual::local_copy) fn settle(
                 if let Some(replacement) = replacement.as_ref().filter(|_| !is_refused) {
                     hand_over_if_hidden(parts, &mut subscription, replacement)?;
                 }
-                replace_unsent(parts, row, replacement)?;
+                replace_row(parts, row, replacement)?;
             }
             let secret = upload.secrets.iter().find(|secret| secret.writer(scope) == row.timestamp.writer);
             if let Some((position, secret)) = position.zip(secret).filter(|_| is_own) {
@@ -96,13 +96,14 @@ pub(in crate::eventual::local_copy) fn settle(
     subscriber.store(parts, subscription)
 }
 
-fn replace_unsent(parts: &mut Parts<'_>, unsent: &Row, replacement: Option<Row>) -> Result<()> {
+/// Replaces what is stored in the place of a row, also by one with a lower rank.
+pub(super) fn replace_row(parts: &mut Parts<'_>, stored: &Row, replacement: Option<Row>) -> Result<()> {
     let Parts { draft, writes, merges, .. } = parts;
     let Some(row) = replacement.filter(|row| check_row_size(draft.program(), row).is_ok()) else {
-        return erase_write(draft, merges, unsent.position(), unsent.record, &unsent.key).map(drop);
+        return erase_write(draft, merges, stored.position(), stored.record, &stored.key).map(drop);
     };
 
-    let replaced = writes.replaced_by(draft, unsent)?;
+    let replaced = writes.replaced_by(draft, stored)?;
     let mut effect = prepare_row(draft, writes, merges, &row, Replaced::of(replaced.as_ref()))?;
     effect.skip_if_unchanged();
     writes.store(draft, &row, replaced, effect)?;

@@ -1,5 +1,6 @@
 //! Stores the pages of a scope on a device, and removes the rows whose tombstones the device has missed.
 
+use super::decisions::replace_row;
 use super::refused::hand_over_if_hidden;
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
@@ -8,7 +9,7 @@ use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{RefusedRow, RowOutcome, adopt, merge_row};
 use crate::eventual::local_copy::stored::{STEP_ROWS, writes_from};
-use crate::eventual::row::{Row, Vector, WritePosition};
+use crate::eventual::row::{Content, Row, Vector, WritePosition};
 use crate::eventual::scopes::{ScopeId, ScopeNames, ScopePage};
 
 /// Stores a page that a member has read for the vector `above`. Does nothing if the scope was cleared since.
@@ -35,6 +36,9 @@ pub(in crate::eventual::local_copy) fn receive_scope(
         if !parts.writes.covers(row) && is_later(&parts.draft, row)? {
             hand_over_if_hidden(parts, &mut subscription, row)?;
         }
+        if !parts.writes.covers(row) {
+            renumber(parts, &mut subscription, row)?;
+        }
     }
     // First, since a combination with an unsent write adds a writer to it.
     subscriber.store(parts, subscription)?;
@@ -46,6 +50,26 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     }
     adopt(&mut parts.draft, parts.writes, parts.own, &page.covered);
     Ok(Ok(()))
+}
+
+/// Replaces a write that the member lacks by the same one under another number: its device has uploaded it again. By rank, the
+/// lost one could stay.
+fn renumber(parts: &mut Parts<'_>, subscription: &mut Subscription, row: &Row) -> Result<()> {
+    let Some(stored) = parts.writes.replaced_by(&parts.draft, row)? else { return Ok(()) };
+    let is_same = match row.content {
+        Content::Contribution(_) => row.author.is_some() && row.author == stored.author,
+        _ => row.timestamp.time == stored.timestamp.time,
+    };
+    let (writer, sequence) = stored.position();
+    if !is_same || stored.rank() <= row.rank() || !subscription.writers.contains(&writer) {
+        return Ok(());
+    }
+
+    // If the member gets the first number after all, it must send it again.
+    let mut lowered = subscription.vector(parts.draft.rows())?;
+    lowered.set(writer, lowered.get(writer).min(sequence.saturating_sub(1)));
+    subscription.lower_vector(parts, &lowered);
+    replace_row(parts, row, Some(row.clone()))
 }
 
 /// Returns whether a row will replace the current write to a record with merged fields.

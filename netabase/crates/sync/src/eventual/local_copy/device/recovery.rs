@@ -77,11 +77,15 @@ fn upload_again(parts: &mut Parts<'_>, subscription: &mut Subscription, theirs: 
     }
 
     let mut bytes = 0;
-    for (position, secret) in &lost {
+    for (position, mark) in &lost {
         if bytes >= STEP_BYTES {
             break;
         }
-        bytes += make_unsent(parts, subscription, *position, *secret)?;
+        parts.draft.set_row(layout::uploaded_key(*position), None);
+        // Otherwise the member has the write of this device, and lacks only a later one.
+        if !theirs.covers(mark.accepted_as.0, mark.accepted_as.1) {
+            bytes += make_unsent(parts, subscription, *position, mark.secret)?;
+        }
     }
     Ok(!lost.is_empty())
 }
@@ -94,7 +98,6 @@ fn make_unsent(
     secret: WriterSecret,
 ) -> Result<usize> {
     let Parts { draft, writes, own, .. } = parts;
-    draft.set_row(layout::uploaded_key(position), None);
     let Some(target) = draft.rows().get(&layout::write_key(position.0, position.1))? else { return Ok(0) };
     let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
 

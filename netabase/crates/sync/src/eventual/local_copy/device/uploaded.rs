@@ -1,23 +1,53 @@
 //! Which writes of the members this device has made. After an upload, a write has the number of the member.
 //!
-//! Invariant: the mark of a write is removed together with the write.
+//! A write that replaces a marked one inherits the mark. If the members lose both, it is the only row that still has the change
+//! of this device, or that has overruled it.
+//!
+//! Invariant: a mark is removed together with its write.
 
 use std::ops::Bound;
+
+use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::stored::damaged;
-use crate::eventual::row::WritePosition;
+use crate::eventual::row::{Content, Row, WritePosition};
 use crate::eventual::scopes::WriterSecret;
 use crate::schema::{RecordId, codec};
-use crate::storage::{Rows, layout as store_layout};
+use crate::storage::{Rows, WriteSet, layout as store_layout};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Mark {
+    /// That of the writer of this device.
+    pub(super) secret: WriterSecret,
+    /// The write as which a member has accepted the upload.
+    pub(super) accepted_as: WritePosition,
+}
 
 /// Marks a write as that of a writer of this device, unless a later one has replaced it.
 pub(super) fn mark_uploaded(draft: &mut CopyDraft<'_>, position: WritePosition, secret: WriterSecret) -> Result<()> {
     begin_marks(draft)?;
     if draft.rows().get(&layout::write_key(position.0, position.1))?.is_some() {
-        draft.set_row(layout::uploaded_key(position), Some(codec::encode(&secret).map_err(|_| damaged())?.into()));
+        let mark = codec::encode(&Mark { secret, accepted_as: position }).map_err(|_| damaged())?;
+        draft.set_row(layout::uploaded_key(position), Some(mark.into()));
+    }
+    Ok(())
+}
+
+/// Adds the changes for the mark of a write that this row replaces.
+pub(in crate::eventual::local_copy) fn pass_mark_on(
+    rows: &dyn Rows,
+    replaced: WritePosition,
+    row: &Row,
+    changes: &mut WriteSet,
+) -> Result<()> {
+    let Some(mark) = rows.get(&layout::uploaded_key(replaced))? else { return Ok(()) };
+    changes.remove(layout::uploaded_key(replaced));
+    // Only its author replaces a contribution.
+    if !matches!(row.content, Content::Contribution(_)) {
+        changes.put(layout::uploaded_key(row.position()), mark);
     }
     Ok(())
 }
@@ -34,12 +64,12 @@ pub(super) fn begin_marks(draft: &mut CopyDraft<'_>) -> Result<()> {
 pub(super) fn uploaded_from(
     rows: &dyn Rows,
     (writer, first): WritePosition,
-) -> Result<impl Iterator<Item = Result<(WritePosition, WriterSecret)>>> {
+) -> Result<impl Iterator<Item = Result<(WritePosition, Mark)>>> {
     let first = layout::uploaded_key((writer, first));
     let last = layout::uploaded_key((writer, u64::MAX));
     Ok(rows.scan(Bound::Included(&first), Bound::Included(&last), false)?.map(|row| {
-        let (row_key, secret) = row?;
-        Ok((layout::split_write_key(&row_key).ok_or_else(damaged)?, codec::decode(&secret).map_err(|_| damaged())?))
+        let (row_key, mark) = row?;
+        Ok((layout::split_write_key(&row_key).ok_or_else(damaged)?, codec::decode(&mark).map_err(|_| damaged())?))
     }))
 }
 
@@ -49,4 +79,21 @@ pub(super) fn predates_marks(rows: &dyn Rows, record: RecordId, key: &[u8]) -> R
     let (round, _) = store_layout::split_record_value(&row).ok_or_else(damaged)?;
     let since = rows.get(&layout::uploads_since_key())?.and_then(|row| layout::split_number_value(&row));
     Ok(since.is_none_or(|since| round < since))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::eventual::row::WriterId;
+
+    /// The fixture of these rows.
+    #[test]
+    fn stored_marks_stay_valid() {
+        let position = (WriterId(2), 3);
+        assert_eq!(layout::uploaded_key(position)[..], [0x1c, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3]);
+
+        let secret = codec::decode(&[7; 16]).expect("a secret has 16 bytes");
+        let stored = codec::decode::<Mark>(&[&[7; 16][..], &[2, 3]].concat()).expect("a mark");
+        assert_eq!(stored, Mark { secret, accepted_as: position });
+    }
 }
