@@ -1,7 +1,7 @@
 //! Threads, each with a tokio runtime.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::runtime;
@@ -137,6 +137,7 @@ fn start_in_background(work: Box<dyn FnOnce() + Send>) -> Result<()> {
 }
 
 /// How often a thread checks whether another one has made progress.
+#[cfg(feature = "native")]
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits until other threads have made a condition true, or until the timeout. It uses no timer of the caller's runtime, whose
@@ -151,9 +152,9 @@ pub async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Se
         }
         return;
     }
-    let deadline = Instant::now() + timeout;
+    let deadline = std::time::Instant::now() + timeout;
     let wait = move || {
-        while !is_done() && Instant::now() < deadline {
+        while !is_done() && std::time::Instant::now() < deadline {
             thread::sleep(POLL_INTERVAL);
         }
     };

@@ -103,7 +103,13 @@ mod tests {
     #[test]
     fn a_full_address_is_split_into_peer_and_address() {
         let peer = PeerId::random();
-        for place in ["/ip4/10.0.0.1/tcp/4710", "/ip6/::1/udp/4710/quic-v1", "/dns/db.example/tcp/4710/ws"] {
+        for place in [
+            "/ip4/10.0.0.1/tcp/4710",
+            #[cfg(feature = "quic")]
+            "/ip6/::1/udp/4710/quic-v1",
+            #[cfg(feature = "websocket")]
+            "/dns/db.example/tcp/4710/ws",
+        ] {
             let parsed = parse_peer_address("founders", &format!("{place}/p2p/{peer}")).unwrap();
             assert_eq!(parsed, (peer, place.parse().unwrap()));
         }
@@ -122,7 +128,9 @@ mod tests {
             format!("/ip4/0.0.0.0/tcp/4710/p2p/{peer}"),
             format!("/ip4/10.0.0.1/tcp/0/p2p/{peer}"),
             format!("/ip4/10.0.0.1/udp/4710/p2p/{peer}"),
+            #[cfg(feature = "websocket")]
             format!("/ip4/10.0.0.1/tcp/0/ws/p2p/{peer}"),
+            #[cfg(feature = "websocket")]
             format!("/dns4/db.example/tcp/443/tls/ws/p2p/{peer}"),
         ] {
             let error = parse_peer_address("founders", &text).unwrap_err();

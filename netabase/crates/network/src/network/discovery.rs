@@ -134,7 +134,6 @@ pub trait DiscoveryInternal: Sized {
     /// # Errors
     /// `Error::Configuration` if an address is invalid, `Error::DataDirectory` if the key of the DHT node cannot be read,
     /// and `Error::Storage` if a thread cannot be started.
-    #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT has files"))]
     fn sockets(&self, me: PeerId, data_dir: Option<&Path>) -> Result<Sockets>;
 }
 
