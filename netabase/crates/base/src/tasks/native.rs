@@ -1,6 +1,7 @@
 //! Threads, each with a tokio runtime.
 
 use std::thread;
+#[cfg(feature = "native")]
 use std::time::Duration;
 
 use futures::future::{BoxFuture, LocalBoxFuture};
