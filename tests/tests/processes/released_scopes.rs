@@ -44,8 +44,11 @@ async fn this_device_syncs_with_a_released_member() -> Result<()> {
     let invite = BufReader::new(member.stdout.take().expect("a pipe")).lines().next();
     let invite = invite.and_then(|line| line.ok()).expect("the member prints an invite");
 
-    let device = start_device(&directory.path().join("device"), invite.parse()?).await?;
-    let typed = type_in_turn(&device).await;
+    let typed = async {
+        let device = start_device(&directory.path().join("device"), invite.parse()?).await?;
+        type_in_turn(&device).await.and(device.shutdown().await)
+    };
+    let typed = typed.await;
     assert_success(member);
-    typed.and(device.shutdown().await)
+    typed
 }
