@@ -98,8 +98,11 @@ fn members_store_the_pushes_of_many_scopes() {
 
         let write =
             async |board: u64| cluster.node(0).put_record(Note::of(&board.to_string(), 0, "new")).await.map(drop);
+        // The seed decides whether the regular comparisons meet pushes on their way. Then each one causes a small fetch, and the
+        // first one has the whole vector. With a fetch for each write, one direction alone would have that vector each time.
+        let vector_bytes = 200 * 10;
         let bytes = bytes_per_write(&cluster, write).await?;
-        assert!(bytes < 400, "{bytes} bytes for each write");
+        assert!(bytes < vector_bytes / 2, "{bytes} bytes for each write");
         Ok(())
     });
 }
