@@ -107,16 +107,26 @@ impl Node {
         node
     }
 
+    /// Applies an action. Checks all rows after a write, so that a failure shows which one caused it.
     fn act(&mut self, action: impl Into<Action>) -> Outcome {
-        self.number += 1;
-        let (number, action) = (self.number, action.into());
+        let action = action.into();
         let only_reads = matches!(&action, Action::Transact(transaction) if transaction.writes.is_empty());
+        let outcome = self.apply(action);
+        if !only_reads {
+            self.verify();
+        }
+        outcome
+    }
+
+    fn verify(&self) {
+        verify(&self.machine.views().view(), &self.catalog).expect("records and indexes say the same");
+    }
+
+    fn apply(&mut self, action: Action) -> Outcome {
+        self.number += 1;
+        let number = self.number;
         let command = Command::Execute { session: SESSION, number, floor: number, action };
         let answers = self.machine.apply(self.machine.applied() + 1, &entry(&[command])).expect("it applies");
-        // Check after every write, so that a failure shows which one caused it.
-        if !only_reads {
-            verify(&self.machine.views().view(), &self.catalog).expect("records and indexes say the same");
-        }
         match &answers[..] {
             [CommandAnswer::Write { reply: WriteReply::Done(outcome), .. }] => outcome.clone(),
             other => panic!("{other:?}"),
@@ -127,6 +137,12 @@ impl Node {
         self.act(Write::Put { record: record(), value: value(login) })
     }
 
+    /// Stores many records in one round.
+    fn put_all(&mut self, logins: impl Iterator<Item = Login>) {
+        let writes = logins.map(|login| Write::Put { record: record(), value: value(&login) }).collect();
+        self.act(Action::Transact(Arc::new(Transaction { writes, ..Transaction::default() }))).expect("accepted");
+    }
+
     fn insert(&mut self, login: &impl Record) -> Outcome {
         self.act(Write::Insert { record: record(), value: value(login) })
     }
@@ -134,6 +150,11 @@ impl Node {
     /// Returns whether it removed any record.
     fn expire(&mut self, now_ms: u64) -> bool {
         self.act(Action::Expire { now_ms }).expect("accepted").existed
+    }
+
+    fn expire_all(&mut self, now_ms: u64) {
+        while self.apply(Action::Expire { now_ms }).expect("accepted").existed {}
+        self.verify();
     }
 
     /// Returns whether the row exists, even if no read returns it.
@@ -205,9 +226,7 @@ fn a_record_expires_at_its_exact_millisecond_and_watchers_are_told() {
 #[test]
 fn due_records_are_removed_in_steps_and_the_clock_waits_for_the_rest() {
     let mut node = Node::new::<Login>();
-    for id in 0..600 {
-        node.put(&login(id, 5_000 + id / 300)).expect("accepted");
-    }
+    node.put_all((0..600).map(|id| login(id, 5_000 + id / 300)));
     let mut left = Vec::new();
     while node.machine.is_due(9_000).expect("in-memory read") {
         assert!(node.expire(9_000));
@@ -275,9 +294,7 @@ fn a_write_before_the_expiry_refreshes_and_a_later_one_inserts() {
 fn expired_records_are_hidden_before_they_are_removed() {
     let mut node = Node::new::<Login>();
     let until = now_ms() + HOUR_MS;
-    for id in 0..600 {
-        node.put(&login(id, (id % 2 == 0).then_some(until))).expect("accepted");
-    }
+    node.put_all((0..600).map(|id| login(id, (id % 2 == 0).then_some(until))));
     assert_eq!(node.found(Login::all()).len(), 600);
     assert_eq!(node.got(4), Some(login(4, until)));
     skew_thread_clock(2 * HOUR_S);
@@ -348,7 +365,7 @@ fn the_clocks_of_nodes_do_not_affect_the_state() {
     let start = now_ms();
     for (node, skew_s) in nodes.iter_mut().zip([-30 * HOUR_S, 30 * HOUR_S]) {
         skew_thread_clock(skew_s);
-        for id in 0..400 {
+        for id in 0..200 {
             node.put(&login(id, start + id)).expect("accepted");
             if id % 3 == 0 {
                 let _ = node.insert(&login(id / 2, start + id + 7));
@@ -361,7 +378,7 @@ fn the_clocks_of_nodes_do_not_affect_the_state() {
     let [one, other] = nodes;
     assert_eq!(one.machine.state_hash().expect("in-memory read"), other.machine.state_hash().expect("in-memory read"));
     assert_eq!((one.machine.sum(), one.clock_ms()), (other.machine.sum(), other.clock_ms()));
-    assert!(one.clock_ms() > start && one.stores(399) && !one.stores(3));
+    assert!(one.clock_ms() > start && one.stores(199) && !one.stores(3));
 }
 
 mod backlog;

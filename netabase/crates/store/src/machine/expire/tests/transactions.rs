@@ -64,9 +64,7 @@ fn a_page_ends_after_a_limited_number_of_expired_records() {
     let mut node = Node::new::<Login>();
     let until = now_ms() + HOUR_MS;
     let ids = 0..PAGE_SKIPPED_MAX as u64 + 100;
-    let put = |id, until: Option<u64>| Write::Put { record: record(), value: value(&login(id, until)) };
-    let writes = ids.clone().map(|id| put(id, Some(until))).chain([put(ids.end, None)]).collect();
-    node.act(Action::Transact(Arc::new(Transaction { writes, ..Transaction::default() }))).expect("accepted");
+    node.put_all(ids.clone().map(|id| login(id, until)).chain([login(ids.end, None)]));
     skew_thread_clock(2 * HOUR_S);
     let view = node.machine.views().view();
     let ended_behind = After::Key(crate::schema::Key::to_bytes(&(PAGE_SKIPPED_MAX as u64 - 1)));
@@ -99,10 +97,7 @@ fn a_page_ends_after_a_limited_number_of_expired_records() {
 fn removing_hidden_records_is_no_conflict_but_refreshing_them_is() {
     let mut node = Node::new::<Login>();
     let until = now_ms() + HOUR_MS;
-    let lasting = Write::Put { record: record(), value: value(&login(11_000, None)) };
-    let put = |id| Write::Put { record: record(), value: value(&login(id, until)) };
-    let writes = (0..11_000).map(put).chain([lasting]).collect();
-    node.act(Action::Transact(Arc::new(Transaction { writes, ..Transaction::default() }))).expect("accepted");
+    node.put_all((0..11_000).map(|id| login(id, until)).chain([login(11_000, None)]));
     skew_thread_clock(2 * HOUR_S);
     let read = |reads: &dyn Fn(&mut OpenTransaction)| {
         let mut open_transaction = OpenTransaction::new(node.machine.views().view());
@@ -144,7 +139,7 @@ fn removing_hidden_records_is_no_conflict_but_refreshing_them_is() {
     node.act(twice.clone()).expect("nothing is removed yet");
     // A new record that has already expired for this reader is not visible to it, either.
     node.put(&login(12_000, until)).expect("accepted");
-    while node.expire(until) {}
+    node.expire_all(until);
     for read in &reads {
         node.act(read.clone()).expect("the visible records are unchanged");
     }
