@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use netabase::testing::{Cluster, limit_batches, spawn};
 use netabase::{Change, Cursor, Error, Netabase, Record, Role, Tuning};
-use netabase_tests::{Note, next_change, test_in_simulation, write_until_accepted};
+use netabase_tests::{Note, next_change, test_in_simulation, wait_until, write_until_accepted};
 
 test_in_simulation!(
     a_client_survives_a_crash_of_each_member,
@@ -89,10 +89,14 @@ async fn a_client_survives_a_crash_of_each_member() -> netabase::Result<()> {
             })
         })
         .collect();
+    let progress = async || {
+        let before = added.load(Ordering::Relaxed);
+        wait_until(async || added.load(Ordering::Relaxed) >= before + WRITERS).await;
+    };
     for index in [0, 1, 2, 0] {
-        tokio::time::sleep(Duration::from_millis(150)).await;
+        progress().await;
         cluster.crash(index).await;
-        tokio::time::sleep(Duration::from_millis(400)).await;
+        progress().await;
         cluster.restart(index).await?;
         cluster.leader().await?;
     }

@@ -84,8 +84,8 @@ pub(crate) fn public_calls() -> PublicCalls {
     calls
 }
 
-/// Returns the calls that have not run at some place that has them.
-pub(crate) fn missing(calls: &PublicCalls) -> Vec<String> {
+/// Returns the calls that have not run at some place that has them, each with that place.
+pub(crate) fn missing(calls: &PublicCalls) -> Vec<(Place, String)> {
     let covered = COVERED.with_borrow(Clone::clone);
     for (_, handle, call) in &covered {
         let is_found = calls.0.contains(&((*handle).to_owned(), (*call).to_owned()));
@@ -95,7 +95,7 @@ pub(crate) fn missing(calls: &PublicCalls) -> Vec<String> {
     let mut missing = Vec::new();
     for (handle, call) in &calls.0 {
         let places = places(handle).iter().filter(|place| !covered.contains(&(**place, handle, call)));
-        missing.extend(places.map(|place| format!("{handle} {call} at {place:?}")));
+        missing.extend(places.map(|place| (*place, format!("{handle} {call}"))));
     }
     missing
 }

@@ -26,6 +26,8 @@ mod world;
 
 use netabase::testing::Simulation;
 
+use crate::ways::Place;
+
 const SEEDS: u64 = 200;
 
 /// The error ends the run of a seed.
@@ -44,11 +46,22 @@ fn every_call_on_every_handle_matches_the_model() {
     }
 
     // The random seeds may have missed a rare call by chance.
-    for seed in (0..2 * SEEDS).take_while(|_| !coverage::missing(&public_calls).is_empty()) {
-        Simulation::of_seed(seed).run(steps::run);
+    for seed in 0..2 * SEEDS {
+        let places: Vec<Place> = coverage::missing(&public_calls).into_iter().map(|(place, _)| place).collect();
+        if places.is_empty() {
+            break;
+        }
+        Simulation::of_seed(seed).run(async |random| steps::run_at_one_place(random, &places).await);
     }
     let missing = coverage::missing(&public_calls);
     assert!(missing.is_empty(), "these calls never ran: add them to the model, or to `OTHER_CALLS`: {missing:#?}");
+}
+
+#[test]
+fn many_calls_at_one_place_match_the_model() {
+    for run in Simulation::seeds(2).runs(async |random| steps::run_at_one_place(random, Place::ALL).await) {
+        assert!(run.failure.is_none(), "{run}");
+    }
 }
 
 #[test]

@@ -34,6 +34,36 @@ pub(crate) async fn run(mut random: Random) -> Checked {
     Ok(run.world.shut_down().await?)
 }
 
+/// Makes all calls at one place, so that the rare ones occur, too. Does nothing unless the seed chooses one of `places`.
+pub(crate) async fn run_at_one_place(mut random: Random, places: &[Place]) -> Checked {
+    let place = pick(&mut random, Place::ALL);
+    if !places.contains(&place) {
+        return Ok(());
+    }
+
+    let mut world = Box::pin(World::start(&mut random)).await?;
+    while !world.has(place) {
+        world.shut_down().await?;
+        world = Box::pin(World::start(&mut random)).await?;
+    }
+
+    let mut run = Run { random, world, checker: Checker::default() };
+    Box::pin(run.prepare()).await?;
+    for _ in 0..3 * STEPS {
+        if run.has_few_records() {
+            Box::pin(run.fill()).await?;
+        }
+        if run.random.happens(50) {
+            Box::pin(run.observe_at(|way| way.place == place)).await?;
+        }
+        let table = run.table();
+        let request = run.request(table, None, |_, way, _| way.place == place);
+        Box::pin(run.perform(&[request])).await?;
+    }
+    drop(run.checker);
+    Ok(run.world.shut_down().await?)
+}
+
 impl Run {
     async fn prepare(&mut self) -> Checked {
         let members = self.generator().bulk(Kind::Put, &[(Table::Member, 8)], false);
@@ -48,11 +78,19 @@ impl Run {
         Ok(())
     }
 
+    fn has_few_records(&self) -> bool {
+        self.checker.model().rows(Table::Issue).count() < 3
+    }
+
+    async fn fill(&mut self) -> Checked {
+        let counts = [(Table::Project, 2), (Table::Issue, 9), (Table::Claim, 1)];
+        let records = self.generator().bulk(Kind::Put, &counts, false);
+        self.directly(records).await
+    }
+
     async fn step(&mut self) -> Checked {
-        if self.checker.model().rows(Table::Issue).count() < 3 {
-            let records =
-                self.generator().bulk(Kind::Put, &[(Table::Project, 2), (Table::Issue, 9), (Table::Claim, 1)], false);
-            return self.directly(records).await;
+        if self.has_few_records() {
+            return self.fill().await;
         }
         match self.random.below(200) {
             0 => self.create_many().await,
@@ -146,10 +184,15 @@ impl Run {
     }
 
     async fn observe(&mut self) -> Checked {
+        self.observe_at(|_| true).await
+    }
+
+    async fn observe_at(&mut self, fits: impl Fn(&Way) -> bool) -> Checked {
         if self.world.has(Place::Store) {
             return Ok(());
         }
-        let way = Way { request_id: None, ..self.world.random_way(&mut self.random) };
+        let way = std::iter::repeat_with(|| self.world.random_way(&mut self.random)).find(fits);
+        let way = Way { request_id: None, ..way.expect("the draws have no end") };
         let table = if way.caller.user.is_some() && self.random.happens(400) { Table::Note } else { self.table() };
         let mode = pick(&mut self.random, Mode::ALL);
         let select = self.generator().values().select(table);

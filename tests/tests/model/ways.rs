@@ -30,6 +30,13 @@ pub(crate) enum Place {
     Tool,
 }
 
+impl Place {
+    pub(crate) const ALL: &[Place] = {
+        use Place::*;
+        &[Store, Leader, Follower, Client, User, Copy, Device, Tool]
+    };
+}
+
 #[derive(Clone)]
 pub(crate) enum Interface {
     Store(Store<StoreApp>),

@@ -27,8 +27,15 @@ fn released_level() -> u8 {
 }
 
 #[test]
-fn this_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
-    upgrade(THIS_RELEASE, LEVEL, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
+fn a_cluster_of_this_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
+    let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
+    upgrade_cluster(dir.path(), THIS_RELEASE, LEVEL, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
+}
+
+#[test]
+fn devices_of_this_release_are_upgraded_to_a_later_one() -> Result<(), TestError> {
+    let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
+    upgrade_devices(dir.path(), THIS_RELEASE, LEVEL, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
 }
 
 #[test]

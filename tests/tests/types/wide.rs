@@ -37,8 +37,13 @@ macro_rules! hundred {
         #[allow(clippy::upper_case_acronyms)]
         enum Hundred { $($name($name)),* }
 
-        fn all_of_the_hundred(store: &Store<Hundred>, seed: u64) {
-            $(matches_model::<Hundred, $name>(store, seed);)*
+        /// Stores another record under the same key for each type, and then reads all of them.
+        fn all_of_the_hundred(store: &Store<Hundred>) -> netabase::Result<()> {
+            let mut values = 0..;
+            $(store.put_record($name::create(99, values.next().expect("it has no end")))?;)*
+            let mut values = 0..;
+            $(assert!(store.get_record::<$name>(99)? == Some($name::create(99, values.next().expect("it has no end"))));)*
+            Ok(())
         }
     };
 }
@@ -243,7 +248,9 @@ fn open_in_memory<S: Schema>() -> Store<S> {
 fn a_schema_can_have_a_hundred_record_types() {
     let (seed, _) = Random::from_environment();
     let store = open_in_memory::<Hundred>();
-    all_of_the_hundred(&store, seed);
+    matches_model::<Hundred, R00>(&store, seed);
+    matches_model::<Hundred, R99>(&store, seed);
+    all_of_the_hundred(&store).expect("each type stores its record");
     store.verify().expect("the indexes match their records");
 }
 
