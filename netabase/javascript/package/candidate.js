@@ -9,6 +9,8 @@
  * @property {string} [token]
  * @property {string} [copy] The name of the file with the copy, if there is one.
  * @property {boolean} [scoped] Whether the copy stores only the subscribed scopes.
+ * @property {string} [user] The user to whom the copy belongs.
+ * @property {boolean} [acceptRestoredCluster]
  */
 
 /** Waits for the lock. Then the worker of this tab owns the database, until the tab withdraws. */
@@ -50,6 +52,11 @@ export class Candidate {
     /** @param {string} token The worker uses it the next time that it becomes the owner. */
     setToken(token) {
         this.#settings.token = token;
+    }
+
+    /** @param {string} invite The worker uses it the next time that it becomes the owner. */
+    setInvite(invite) {
+        this.#settings.invite = invite;
     }
 
     /** Requests the lock, unless this tab has done that already. */

@@ -131,6 +131,8 @@ export interface Database {
     ): AsyncGenerator<Change<N> | Missed, void, void>;
     /** Replaces the token for all tabs, for example before it expires. The member uses the new one within a second. */
     setToken(token: string): Promise<void>;
+    /** Replaces the shared invite for all tabs, before or after it has expired. This needs no connection. */
+    setInvite(invite: string): Promise<void>;
     /**
      * Adds a scope to the copy of `scoped`, for all tabs and later visits. This needs no connection. A write fails outside the
      * subscribed scopes, and in a denied one.
@@ -172,6 +174,13 @@ export interface Options {
      * scope need a connection. Give each user another `name`. The copy of a name is either scoped or not.
      */
     scoped?: boolean;
+    /** Binds the copy to this user. A later `connect` with this `name` fails for another user, and for none. */
+    user?: string;
+    /**
+     * Lets a `scoped` copy continue with the cluster of the invite, if that has a new id after a restore. This needs a connection.
+     * The copy accepts any cluster, and uploads its writes there.
+     */
+    acceptRestoredCluster?: boolean;
 }
 
 /**
@@ -179,4 +188,7 @@ export interface Options {
  * if the browser has a copy of the records. With `scoped`, pass a shared invite as a string: it replaces the previous one.
  */
 export function connect(invite: string | (() => Promise<string>), options?: Options): Promise<Database>;
+
+/** Deletes the copy with this `name`, also its unsent and refused writes, and closes its database in all tabs. Call it at a logout. */
+export function eraseCopy(name?: string): Promise<void>;
 

@@ -13,7 +13,8 @@ const WRITES = ["put", "insert", "remove", "removeAll"];
 const WATCHES = ["nextChanges", "nextList", "nextResult", "endWatch"];
 
 /** Connects to a cluster with an invite for a client. All tabs that use the same `name` share one connection. */
-export async function connect(invite, { token, name = "netabase", scoped = false, offline = scoped } = {}) {
+export async function connect(invite, options = {}) {
+    const { token, name = "netabase", scoped = false, offline = scoped, user, acceptRestoredCluster = false } = options;
     if (globalThis.isSecureContext === undefined) {
         throw new Error("this package runs only in browsers, not in Node.js: call `connect` in the page, not on the server");
     }
@@ -21,24 +22,60 @@ export async function connect(invite, { token, name = "netabase", scoped = false
         throw new Error("browsers allow a database only on secure pages: use HTTPS, or localhost");
     }
     if (scoped && !offline) throw new Error("`scoped` needs a copy in the browser: remove `offline: false`");
+    if (user !== undefined && typeof user !== "string") throw new Error("`user` needs a string");
     const database = `netabase/${name}`;
     // Without a network, a page gets no new invite. The copy of the records accepts the one with which it was created.
     // A scoped copy may depend on a shared invite, which expires. So the page can replace it.
     const isReplaced = scoped && typeof invite === "string";
     const kept = offline && !isReplaced && localStorage.getItem(database);
     const used = kept || (typeof invite === "function" ? await invite() : invite);
-    const calls = new Calls(database, { invite: used, token, copy: offline ? name : undefined, scoped });
+    const copy = offline ? name : undefined;
+    const calls = new Calls(database, { invite: used, token, copy, scoped, user, acceptRestoredCluster });
     try {
-        await calls.make("open");
+        await calls.make("open", user);
     } catch (error) {
         calls.close(error.message);
         if (!kept || !navigator.onLine || error.name === "TimeoutError") throw error;
         // The browser may have deleted the copy. Then a new invite is needed.
         localStorage.removeItem(database);
-        return connect(invite, { token, name, scoped, offline });
+        return connect(invite, options);
     }
     if (offline) localStorage.setItem(database, used);
     return new Database(calls, offline ? persist() : Promise.resolve(false));
+}
+
+/**
+ * Deletes the copy with this name, and closes its database in all tabs.
+ *
+ * @param {string} name
+ * @returns {Promise<void>}
+ */
+export async function eraseCopy(name = "netabase") {
+    const database = `netabase/${name}`;
+    const requests = new BroadcastChannel(database);
+    requests.postMessage({ isErased: true });
+    requests.close();
+
+    const signal = AbortSignal.timeout(SILENCE_MAX_S * 1000);
+    const erase = async () => {
+        const directory = await navigator.storage.getDirectory();
+        for (;;) {
+            try {
+                await directory.removeEntry(name);
+                break;
+            } catch (error) {
+                if (error.name === "NotFoundError") break;
+                // The browser may close the file of an ended worker a moment after it has released its lock.
+                if (error.name !== "NoModificationAllowedError") throw error;
+                signal.throwIfAborted();
+                await new Promise((resolve) => setTimeout(resolve, 20));
+            }
+        }
+        localStorage.removeItem(database);
+    };
+    await navigator.locks.request(`netabase-file/${name}`, { signal }, erase).catch((error) => {
+        throw signal.aborted ? new DOMException("another tab has the copy open: close that tab", "TimeoutError") : error;
+    });
 }
 
 /**
@@ -143,6 +180,12 @@ class Database {
     async setToken(token) {
         if (typeof token !== "string") throw new Error("`setToken` needs a string");
         await this.#calls.setToken(token);
+    }
+
+    /** @param {string} invite */
+    async setInvite(invite) {
+        if (typeof invite !== "string") throw new Error("`setInvite` needs a string");
+        await this.#calls.setInvite(invite);
     }
 
     /** @param {unknown} scope */
@@ -265,6 +308,14 @@ class Calls {
         return this.make("setToken", token);
     }
 
+    /** @param {string} invite All tabs store it, after the owner has accepted it. */
+    async setInvite(invite) {
+        await this.make("setInvite", invite);
+        if (this.#closedBecause) return;
+        if (this.#hasCopy) localStorage.setItem(this.#requests.name, invite);
+        this.#broadcast({ newInvite: invite });
+    }
+
     close(reason) {
         this.#closedBecause ??= reason;
         this.#candidate.close();
@@ -334,8 +385,10 @@ class Calls {
         this.#requests.postMessage({ ...call, owner: this.#owner });
     }
 
-    /** Receives questions, tokens and what owners announce, and ignores the calls of other tabs. */
-    #onRequest({ isQuestion, isRunning, newOwner, frozenOwner, newToken }) {
+    /** Receives questions, tokens, invites and what owners announce, and ignores the calls of other tabs. */
+    #onRequest({ isQuestion, isRunning, newOwner, frozenOwner, newToken, newInvite, isErased }) {
+        if (isErased) return this.close("the page has erased the copy of this database");
+        if (newInvite !== undefined) this.#candidate.setInvite(newInvite);
         if (newToken !== undefined) this.#candidate.setToken(newToken);
         if (isQuestion) this.#announce();
         if (isRunning) this.#watchdog.reset();

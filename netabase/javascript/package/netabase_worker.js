@@ -4,6 +4,8 @@ import load, { connect } from "./netabase.js";
 
 /** @type {Promise<object> | undefined} The connection. It remains while another tab owns the database. */
 let opened;
+/** @type {string | undefined} */
+let openedInvite;
 /** @type {AbortController | undefined} Ends the current ownership. */
 let ownership;
 
@@ -18,16 +20,18 @@ onmessage = async ({ data: { owner, name, ...settings } }) => {
     requests.addEventListener("message", ({ data }) => data.isQuestion && requests.postMessage({ isRunning: true }));
     try {
         const connection = await (opened ??= open(settings));
-        // The token may have changed while another tab was the owner.
+        // The invite and the token may have changed while another tab was the owner.
+        if (settings.invite !== openedInvite) await connection.setInvite(settings.invite).catch(() => {});
         if (!signal.aborted) connection.setToken(settings.token ?? "");
-        if (!signal.aborted) serve({ name, owner, requests, signal }, connection);
+        if (!signal.aborted) serve({ name, owner, requests, signal }, connection, settings.user);
     } catch (error) {
         postMessage({ failure: error.message });
     }
 };
 
-/** @param {{invite: string, token?: string, copy?: string, scoped?: boolean}} settings */
-async function open({ invite, token, copy, scoped }) {
+/** @param {{invite: string, token?: string, copy?: string, scoped?: boolean, user?: string, acceptRestoredCluster?: boolean}} settings */
+async function open({ invite, token, copy, scoped, user, acceptRestoredCluster }) {
+    openedInvite = invite;
     await load();
     if (copy !== undefined) {
         // The previous worker ends a moment after its tab has released the database. Until then, it has the file, and this lock.
@@ -35,7 +39,7 @@ async function open({ invite, token, copy, scoped }) {
             navigator.locks.request(`netabase-file/${copy}`, () => new Promise(() => granted())).catch(refused);
         });
     }
-    return connect(invite, token, copy, scoped);
+    return connect(invite, token, copy, scoped, user, acceptRestoredCluster);
 }
 
 /**
@@ -43,15 +47,16 @@ async function open({ invite, token, copy, scoped }) {
  *
  * @param {{name: string, owner: string, requests: BroadcastChannel, signal: AbortSignal}} ownership
  * @param {object} connection
+ * @param {string | undefined} user
  */
-function serve({ name, owner, requests, signal }, connection) {
+function serve({ name, owner, requests, signal }, connection, user) {
     const sessions = new Map();
     requests.onmessage = ({ data: call }) => {
         // A call to an earlier owner is sent again after the announcement.
         if (call.owner !== owner) return;
         const tabName = `${name}/${call.tab}`;
         if (!sessions.has(tabName)) {
-            const session = new Session(connection, owner, new BroadcastChannel(tabName));
+            const session = new Session(connection, owner, new BroadcastChannel(tabName), user);
             sessions.set(tabName, session);
             const end = () => {
                 session.end();
@@ -69,12 +74,15 @@ function serve({ name, owner, requests, signal }, connection) {
 class Session {
     #connection;
     #owner;
+    /** The user to whom the copy belongs, or `null`. */
+    #user;
     /** `null` after the end. */
     #answers;
     /** The watches by id. Each one is a promise of an object with `next` and `end`. */
     #watches = new Map();
 
-    constructor(connection, owner, answers) {
+    constructor(connection, owner, answers, user = null) {
+        this.#user = user;
         this.#connection = connection;
         this.#owner = owner;
         this.#answers = answers;
@@ -98,7 +106,9 @@ class Session {
     #make(method, values) {
         switch (method) {
             case "open":
-                return null;
+                // The copy itself checks only the user of the tab that has opened it.
+                if ((values[0] ?? null) === this.#user) return null;
+                throw new Error("another tab has this database open for another user: use another `name` for each user");
             case "nextChanges":
                 return this.#nextChanges(...values);
             case "nextList":

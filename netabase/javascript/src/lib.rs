@@ -13,7 +13,7 @@
 
 mod streams;
 
-use netabase::{Connect, Cursor, Events, JsonQuery, JsonRecords, Netabase, Schema};
+use netabase::{Cursor, Events, JsonQuery, JsonRecords, Netabase, Schema};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -38,13 +38,17 @@ macro_rules! export {
                 token: ::std::option::Option<::std::string::String>,
                 copy: ::std::option::Option<::std::string::String>,
                 scoped: ::std::option::Option<bool>,
+                user: ::std::option::Option<::std::string::String>,
+                accepts_restored_cluster: ::std::option::Option<bool>,
             ) -> ::std::result::Result<$crate::Connection, wasm_bindgen::JsError> {
-                match (copy, scoped) {
-                    (::std::option::Option::Some(copy), ::std::option::Option::Some(true)) => {
-                        $crate::Connection::open_scoped::<$schema>(&invite, token, copy).await
-                    }
-                    (copy, _) => $crate::Connection::open::<$schema>(&invite, token, copy).await,
-                }
+                let settings = $crate::Settings {
+                    token,
+                    copy,
+                    is_scoped: scoped.unwrap_or(false),
+                    user,
+                    accepts_restored_cluster: accepts_restored_cluster.unwrap_or(false),
+                };
+                $crate::Connection::open_with::<$schema>(&invite, settings).await
             }
 
             #[wasm_bindgen::prelude::wasm_bindgen]
@@ -58,6 +62,17 @@ macro_rules! export {
 #[doc(hidden)]
 pub fn typescript<S: Schema>() -> Result<String, JsError> {
     Ok(netabase::typescript::<S>()?)
+}
+
+/// The options of `connect` in the npm package.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Settings {
+    pub token: Option<String>,
+    pub copy: Option<String>,
+    pub is_scoped: bool,
+    pub user: Option<String>,
+    pub accepts_restored_cluster: bool,
 }
 
 /// A connection to a cluster. It ends when it is dropped.
@@ -74,11 +89,7 @@ impl Connection {
     /// # Errors
     /// Those of `Netabase::connect`.
     pub async fn open<S: Schema>(invite: &str, token: Option<String>, copy: Option<String>) -> Result<Self, JsError> {
-        let mut connect = Netabase::<S>::connect(invite.parse()?).token(token.unwrap_or_default());
-        if let Some(copy) = copy {
-            connect = connect.data_dir(copy);
-        }
-        Self::connect(connect).await
+        Self::open_with::<S>(invite, Settings { token, copy, ..Settings::default() }).await
     }
 
     /// Connects to a cluster with this schema, and keeps the subscribed scopes in the copy with this name.
@@ -86,11 +97,23 @@ impl Connection {
     /// # Errors
     /// Those of `Netabase::connect`.
     pub async fn open_scoped<S: Schema>(invite: &str, token: Option<String>, copy: String) -> Result<Self, JsError> {
-        let connect = Netabase::<S>::connect(invite.parse()?).token(token.unwrap_or_default());
-        Self::connect(connect.data_dir(copy).scoped()).await
+        Self::open_with::<S>(invite, Settings { token, copy: Some(copy), is_scoped: true, ..Settings::default() }).await
     }
 
-    async fn connect<S: Schema>(connect: Connect<S>) -> Result<Self, JsError> {
+    #[doc(hidden)]
+    pub async fn open_with<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
+        let mut connect = Netabase::<S>::connect(invite.parse()?).token(settings.token.unwrap_or_default());
+        if let Some(copy) = settings.copy {
+            connect = connect.data_dir(copy);
+            connect = if settings.is_scoped { connect.scoped() } else { connect };
+        }
+        if let Some(user) = settings.user {
+            connect = connect.user(user);
+        }
+        if settings.accepts_restored_cluster {
+            connect = connect.accept_restored_cluster();
+        }
+
         let db = connect.await?;
         Ok(Connection { records: db.json()?, events: Box::new(move || db.events()) })
     }
@@ -180,6 +203,12 @@ impl Connection {
     #[wasm_bindgen(js_name = setToken)]
     pub fn set_token(&self, token: String) {
         self.records.set_token(token);
+    }
+
+    /// Replaces the shared invite.
+    #[wasm_bindgen(js_name = setInvite)]
+    pub async fn set_invite(&self, invite: String) -> Result<(), JsError> {
+        Ok(self.records.set_invite(invite.parse()?).await?)
     }
 
     /// Adds a scope to the copy.

@@ -70,7 +70,7 @@ impl Shared {
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RequestFailure> {
-        let is_cancellable = request.may_take_long() && self.network.level_with(member.peer) >= Some(Level::SECOND);
+        let is_cancellable = request.may_take_long() && self.network().level_with(member.peer) >= Some(Level::SECOND);
         let id = is_cancellable.then(|| u64::from_be_bytes(entropy::bytes()));
         let cancellable =
             id.map(|id| codec::encode(request).map(|request| Request::Cancellable { id, request: request.into() }));
@@ -94,7 +94,7 @@ impl Shared {
         | Err(RequestFailure::ServerError(ServerError::Elsewhere { .. })) = answer
         {
             self.leave(member);
-        } else if answer.is_err() && !self.network.is_connected(member.peer) {
+        } else if answer.is_err() && !self.network().is_connected(member.peer) {
             self.leave(member);
         }
     }
@@ -105,7 +105,7 @@ impl Shared {
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RequestFailure> {
-        ask_node(&self.network, peer, request, timeout).await
+        ask_node(&self.network(), peer, request, timeout).await
     }
 
     /// Greets a member. If this client has a copy, the greeting may wait behind its records on a slow link.
@@ -133,7 +133,7 @@ impl Shared {
         silence_max: Duration,
     ) -> Result<T, RequestFailure> {
         let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
-        decode(self.network.request_until_silent(peer, Channel::Client, payload.into(), silence_max).await)
+        decode(self.network().request_until_silent(peer, Channel::Client, payload.into(), silence_max).await)
     }
 
     /// Sends a request that may be repeated, to one member after the other, until the call times out.

@@ -96,6 +96,12 @@ impl CopyFiles {
         Ok(CopyFiles { identity, engine, is_admitted: known.is_some(), known, is_scoped: false })
     }
 
+    /// Returns whether a client has used this file. A node has one with the same name.
+    pub(super) fn is_copy(engine: Arc<dyn Engine>) -> Result<bool> {
+        let store = Store::open(engine)?;
+        Ok(store.meta(META_CLUSTER)?.is_some() || store.meta(META_SCOPED)?.is_some())
+    }
+
     /// Chooses whether the copy has scopes. Fails if an earlier start has chosen otherwise.
     pub(crate) fn with_scopes(self, is_scoped: bool) -> Result<Self> {
         let mut store = Store::open(Arc::clone(&self.engine))?;
@@ -200,13 +206,13 @@ impl CopyFiles {
             })?;
         }
         let parts = EventualParts {
-            cluster: client.target.cluster,
+            cluster: client.target().cluster,
             catalog,
             record_bytes_max: RECORD_BYTES_CEILING,
             engine: self.engine,
             #[cfg(feature = "native")]
             disk: self.disk,
-            network: client.network.clone(),
+            network: client.network(),
             peers: Peers::all(),
             event_bus: Arc::clone(&client.event_bus) as _,
         };

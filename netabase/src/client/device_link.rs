@@ -28,13 +28,13 @@ impl MemberLink for DeviceLink {
 
     async fn member(&self) -> Result<CurrentMember> {
         // A refused token does not end the search for a member, since the app can renew it.
-        let Ok(member) = time::timeout(SEARCH_TIME, self.0.member()).await else {
+        let Ok(member) = time::timeout(SEARCH_TIME, self.0.member_for_scopes()).await else {
             // The members close the connections of an expired shared invite before any answer.
-            self.0.target.shared_until_ms.map_or(Ok(()), Invite::check_expiry_now)?;
+            self.0.target().shared_until_ms.map_or(Ok(()), Invite::check_expiry_now)?;
             return Err(self.0.submitter.unavailable_error().unwrap_or(Error::ConnectionLost));
         };
         let member = member?;
-        if self.0.network.level_with(member.peer) == Some(Level::FIRST) {
+        if self.0.network().level_with(member.peer) == Some(Level::FIRST) {
             return Err(Error::Network { reason: "the member has no scopes: update the nodes first".to_owned() });
         }
         Ok(member)
@@ -45,7 +45,7 @@ impl MemberLink for DeviceLink {
     }
 
     fn level(&self, member: CurrentMember) -> Level {
-        self.0.network.level_with(member.peer).unwrap_or(Level::SECOND)
+        self.0.network().level_with(member.peer).unwrap_or(Level::SECOND)
     }
 
     fn accepted_version(&self, record: RecordId) -> Option<u8> {

@@ -14,13 +14,16 @@ use std::time::Duration;
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::mpsc;
 
+use super::ClientTarget;
 use super::ask::repeated_error;
 use super::copy::KnownCluster;
 use super::failure::RequestFailure;
+use super::link::{Link, Renewal};
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::client_message::{ServerError, Welcome};
-use crate::cluster::{ErrorFactory, Event, MembersFile};
+use crate::cluster::{ErrorFactory, Event, Invite, MembersFile, NetworkSource};
 use crate::collections::HashSet;
+use crate::error::Error;
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
 use crate::tasks::time::{self, Instant};
@@ -69,7 +72,7 @@ impl MemberSelector {
         events: mpsc::Receiver<NetworkEvent>,
         members_file: Option<MembersFile>,
     ) -> Self {
-        let mut members: Vec<PeerId> = shared.target.members.iter().map(|(peer, _)| *peer).collect();
+        let mut members: Vec<PeerId> = shared.target().members.iter().map(|(peer, _)| *peer).collect();
         if !members.is_empty() {
             // Start at a random member, so that clients spread over all of them.
             let first = u64::from_be_bytes(entropy::bytes()) % members.len() as u64;
@@ -90,15 +93,64 @@ impl MemberSelector {
     }
 
     /// Runs until it is dropped, the client is removed from the cluster, or the network has ended.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self, mut renewals: mpsc::Receiver<Renewal>) {
+        loop {
+            let Renewal { invite, source, done } = tokio::select! {
+                biased;
+                Some(renewal) = renewals.recv() => renewal,
+                () = self.select_members() => return,
+            };
+            self.leave_current();
+            self.shared.end_limit_to_scopes();
+            let _ = done.send(self.renew(invite, source).await);
+        }
+    }
+
+    /// Replaces the network by one with the identity of this invite.
+    async fn renew(&mut self, mut invite: Invite, source: NetworkSource) -> Result<(), Error> {
+        let identity = invite.invite_holder()?;
+        let members_file = invite.load_members(&identity, None);
+        let earlier = self.shared.target();
+        let known = if self.known_members.is_empty() { &earlier.members } else { &self.known_members };
+        let (link, events) = Link::open(&identity, ClientTarget::of(earlier.cluster, known, &invite), source).await?;
+
+        for (peer, _) in &link.target.members {
+            if !self.members.contains(peer) {
+                self.members.push(*peer);
+            }
+        }
+        // The next welcome then updates the new network and the new file.
+        self.known_members.clear();
+        self.members_file = members_file;
+        self.events = events;
+        self.shared.replace_link(link);
+
+        // The members have refused only the earlier invite.
+        self.refusals = None;
+        self.shared.submitter.set_unavailable_error(None);
+        self.shared.submitter.set_stall_error(None);
+        self.shared.change_state(&[ConnectionState::Refused], ConnectionState::Looking);
+        Ok(())
+    }
+
+    fn leave_current(&self) {
+        let connection = *self.shared.connection.borrow();
+        if let ConnectionState::At(member) = connection {
+            self.shared.leave(member);
+            self.shared.event_bus.publish(&Event::Disconnected { peer: member.peer });
+        }
+    }
+
+    async fn select_members(&mut self) {
         let mut pause = PAUSE_MIN;
         loop {
-            match self.find().await {
+            match self.find_for_all_or_scopes().await {
                 Some((peer, welcome)) => {
                     (pause, self.refusals) = (PAUSE_MIN, None);
                     self.shared.event_bus.publish(&Event::Connected { peer });
                     self.use_member(peer, &welcome).await;
                     self.shared.event_bus.publish(&Event::Disconnected { peer });
+                    self.shared.end_limit_to_scopes();
                     self.move_to_end(peer);
                     self.last_used = Some(peer);
                 }
@@ -118,11 +170,32 @@ impl MemberSelector {
         }
     }
 
+    /// A device keeps syncing its scopes if the members refuse only its other record types, for example after their switch.
+    async fn find_for_all_or_scopes(&mut self) -> Option<(PeerId, Welcome)> {
+        if let Some(found) = self.find().await {
+            return Some(found);
+        }
+        let is_mismatch = |refusals: &mut Refusals| matches!((refusals.error)(), Error::SchemaMismatch { .. });
+        let is_device = self.shared.is_device();
+        let refusals = self.refusals.take_if(|refusals| is_device && is_mismatch(refusals))?;
+
+        self.shared.limit_to_scopes(Arc::clone(&refusals.error));
+        let found = self.find().await;
+        if found.is_none() {
+            self.shared.end_limit_to_scopes();
+            // Otherwise the members now refuse something else, such as the token, or none has answered.
+            if self.refusals.is_some() {
+                self.refusals = Some(refusals);
+            }
+        }
+        found
+    }
+
     /// Returns the first member that accepts this client.
     async fn find(&mut self) -> Option<(PeerId, Welcome)> {
         let mut has_timed_out = false;
         for peer in self.members.clone() {
-            if !self.shared.network.is_connected(peer) {
+            if !self.shared.network().is_connected(peer) {
                 continue;
             }
             let began = Instant::now();
@@ -240,7 +313,7 @@ impl MemberSelector {
     /// Looks for another member that has a leader, and makes it the next one to be tried. Returns whether there is one.
     async fn prefer_member_with_leader(&mut self, current: PeerId) -> bool {
         for (index, peer) in self.members.iter().enumerate() {
-            if *peer == current || !self.shared.network.is_connected(*peer) {
+            if *peer == current || !self.shared.network().is_connected(*peer) {
                 continue;
             }
             let welcome = self.shared.greet_peer(*peer, self.hello_timeout).await;
@@ -264,9 +337,9 @@ impl MemberSelector {
             if let Some(file) = &self.members_file {
                 file.store(&members);
             }
-            self.shared.network.set_allowed_peers(members, &RestrictedPeers::default());
+            self.shared.network().set_allowed_peers(members, &RestrictedPeers::default());
             if let Some(copy) = self.shared.copy.get() {
-                tasks::spawn_local(KnownCluster::of(self.shared.target.cluster, welcome).store_in(Arc::clone(copy)));
+                tasks::spawn_local(KnownCluster::of(self.shared.target().cluster, welcome).store_in(Arc::clone(copy)));
             }
         }
         let named = |peer: &PeerId| welcome.members.iter().any(|(member, _)| member == peer);
@@ -283,7 +356,8 @@ impl MemberSelector {
     /// Returns a member with its addresses. If the current member has none for it, returns those from the time of
     /// connecting.
     fn known(&self, (peer, addresses): &(PeerId, Vec<Multiaddr>)) -> (PeerId, Vec<Multiaddr>) {
-        let before = self.shared.target.members.iter().find(|(known, _)| known == peer).map(|(_, before)| before);
+        let target = self.shared.target();
+        let before = target.members.iter().find(|(known, _)| known == peer).map(|(_, before)| before);
         match before {
             Some(before) if addresses.is_empty() => (*peer, before.clone()),
             _ => (*peer, addresses.clone()),

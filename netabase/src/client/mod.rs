@@ -22,9 +22,11 @@ mod ask;
 mod command_sender;
 mod copy;
 mod device_link;
+mod erase;
 mod failure;
 mod get_sender;
 mod key_check;
+mod link;
 #[cfg(feature = "tools")]
 mod manage;
 mod member_selector;
@@ -45,12 +47,13 @@ mod write_slots;
 use libp2p::{Multiaddr, PeerId};
 
 pub(crate) use self::copy::CopyFiles;
+pub(crate) use self::erase::erase_copy;
 #[cfg(feature = "tools")]
 pub(crate) use self::manage::{ask_health, ask_stuck};
 pub(crate) use self::read::MemberReader;
 pub(crate) use self::run::{PredictedRefusals, Run, RunResult};
 pub(crate) use self::shared::Shared;
-pub(crate) use self::thread::{Client, ClientParts};
+pub(crate) use self::thread::{Client, ClientParts, no_shared_invite};
 pub(crate) use self::watch::Watch;
 use crate::cluster::Invite;
 use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, LEASES_MAX, REQUESTS_MAX, WRITES_MAX};

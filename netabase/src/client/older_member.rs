@@ -42,7 +42,7 @@ impl Shared {
         request: &Request,
     ) -> Result<Option<Plan>, RequestFailure> {
         let Some(plan) = request.plan().filter(|plan| plan.version.is_some()) else { return Ok(None) };
-        let reads_versions = self.network.level_with(member.peer).ok_or(RequestFailure::NotSent)? >= Level::THIRD;
+        let reads_versions = self.network().level_with(member.peer).ok_or(RequestFailure::NotSent)? >= Level::THIRD;
 
         let mut translated = None;
         if let Some((ours, stored)) = self.newer_than_stored(plan) {

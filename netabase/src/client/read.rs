@@ -330,7 +330,7 @@ impl Shared {
     pub(crate) fn release(&self, member: libp2p::PeerId, id: u64) {
         let request = Request::Release { leases: vec![id] };
         if let Ok(payload) = codec::encode(&request) {
-            drop(self.network.request(member, Channel::Client, payload.into(), self.timeout));
+            drop(self.network().request(member, Channel::Client, payload.into(), self.timeout));
         }
     }
 }

@@ -10,6 +10,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
 use super::copy::KnownCluster;
 use super::failure::ReadFailure;
+use super::link::Link;
 use super::older_member::OlderMembers;
 use super::token::Token;
 use super::write_slots::WriteSlots;
@@ -47,9 +48,8 @@ pub(super) enum ConnectionState {
 
 /// The state of a client outside its thread.
 pub(crate) struct Shared {
-    pub(crate) peer_id: PeerId,
-    pub(crate) network: Network,
-    pub(crate) target: ClientTarget,
+    /// Another shared invite replaces it.
+    link: Mutex<Link>,
     /// Identifies the user, for the rules of the cluster.
     pub(super) token: Token,
     pub(crate) catalog: Catalog,
@@ -66,6 +66,8 @@ pub(crate) struct Shared {
     /// The version in which the member returns each type of eventually consistent records.
     eventual: Mutex<SortedMap<RecordId, u8>>,
     pub(super) older_members: OlderMembers,
+    /// Why the members refuse the schema of this device, while it greets them with only the record types of its copy.
+    mismatch: Mutex<Option<ErrorFactory>>,
     /// Notified when the member could not pass commands on, because it knows no leader.
     pub(super) leader_missing: Notify,
     /// The client's copy of the eventually consistent records, if it keeps one.
@@ -81,19 +83,9 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(
-        network: Network,
-        peer_id: PeerId,
-        catalog: Catalog,
-        target: ClientTarget,
-        timeout: Duration,
-        token: String,
-        gets: GetQueues,
-    ) -> Self {
+    pub(super) fn new(link: Link, catalog: Catalog, timeout: Duration, token: String, gets: GetQueues) -> Self {
         Shared {
-            peer_id,
-            network,
-            target,
+            link: Mutex::new(link),
             token: Token::new(token),
             submitter: Arc::new(Submitter::new(catalog.clone(), timeout)),
             catalog,
@@ -105,6 +97,7 @@ impl Shared {
             active: Mutex::default(),
             eventual: Mutex::default(),
             older_members: OlderMembers::default(),
+            mismatch: Mutex::default(),
             leader_missing: Notify::new(),
             copy: OnceLock::new(),
             event_bus: EventBus::new(),
@@ -115,6 +108,18 @@ impl Shared {
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             write_slots: WriteSlots::new(),
         }
+    }
+
+    pub(crate) fn network(&self) -> Network {
+        lock(&self.link).network.clone()
+    }
+
+    pub(crate) fn target(&self) -> Arc<ClientTarget> {
+        Arc::clone(&lock(&self.link).target)
+    }
+
+    pub(super) fn replace_link(&self, link: Link) {
+        *lock(&self.link) = link;
     }
 
     /// Returns the greatest round that the handle has seen.
@@ -165,7 +170,7 @@ impl Shared {
     /// Returns `false` if the current member is known to have a lower protocol level.
     pub(super) fn member_supports(&self, level: Level) -> bool {
         let ConnectionState::At(member) = *self.connection.borrow() else { return true };
-        self.network.level_with(member.peer).is_none_or(|supported| supported >= level)
+        self.network().level_with(member.peer).is_none_or(|supported| supported >= level)
     }
 
     /// Fails if the member has the first protocol level.
@@ -182,7 +187,32 @@ impl Shared {
     }
 
     pub(super) fn hello_with(&self, token: String) -> Request {
-        Request::Hello(Hello { cluster: self.target.cluster, schema: self.catalog.summary(), token })
+        let scoped = self.mismatch().and_then(|_| self.catalog.only(|vtable| vtable.scope.is_some()));
+        let schema = scoped.as_ref().unwrap_or(&self.catalog).summary();
+        Request::Hello(Hello { cluster: self.target().cluster, schema, token })
+    }
+
+    pub(super) fn is_device(&self) -> bool {
+        self.copy.get().and_then(|copy| copy.exchanged().ok()?.device()).is_some()
+    }
+
+    fn mismatch(&self) -> Option<ErrorFactory> {
+        lock(&self.mismatch).clone()
+    }
+
+    /// Lets this device use the next member only for its scopes. All other calls fail with this error.
+    pub(super) fn limit_to_scopes(&self, mismatch: ErrorFactory) {
+        *lock(&self.mismatch) = Some(mismatch);
+    }
+
+    /// Lets the next greeting have the whole schema again, since that member may run another program.
+    pub(super) fn end_limit_to_scopes(&self) {
+        let mismatch = lock(&self.mismatch).take();
+        let is_reported = matches!(self.submitter.unavailable_error(), Some(Error::SchemaMismatch { .. }));
+        if mismatch.is_some() && is_reported {
+            self.submitter.set_unavailable_error(None);
+            self.submitter.set_stall_error(None);
+        }
     }
 
     pub(crate) fn token_hash(&self) -> TokenHash {
@@ -200,10 +230,10 @@ impl Shared {
         self.record_bytes_max.store(bytes_max, Ordering::Relaxed);
         lock(&self.active).clone_from(&welcome.active);
         lock(&self.eventual).clone_from(&welcome.eventual);
-        self.submitter.set_unavailable_error(None);
-        self.submitter.set_stall_error(None);
+        self.submitter.set_unavailable_error(self.mismatch());
+        self.submitter.set_stall_error(self.mismatch());
         self.submitter.refuse(match welcome.permission {
-            Permission::Write | Permission::Admin => None,
+            Permission::Write | Permission::Admin => self.mismatch(),
             Permission::Read => Some(Arc::new(|| Error::NotAuthorized {
                 reason: "this client is a reader: connect with an invite for a client to write".into(),
             })),
@@ -236,6 +266,12 @@ impl Shared {
 
     /// Returns the member to use. Waits until one has accepted the current token, unless the members refuse this client.
     pub(super) async fn member(&self) -> Result<CurrentMember> {
+        let member = self.member_for_scopes().await?;
+        self.mismatch().map_or(Ok(member), |error| Err(error()))
+    }
+
+    /// Like `member`, but also returns one that refuses the record types outside the copy of this device.
+    pub(super) async fn member_for_scopes(&self) -> Result<CurrentMember> {
         let mut connection = self.connection.subscribe();
         loop {
             let found = connection.wait_for(|connection| *connection != ConnectionState::Looking).await.map(|it| *it);

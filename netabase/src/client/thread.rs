@@ -9,18 +9,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::command_sender::CommandSender;
 use super::copy::{CopyFiles, KnownCluster};
+use super::link::{Link, Renewal};
 use super::member_selector::MemberSelector;
 use super::read::MemberReader;
 use super::shared::{GetQueues, Shared};
 use super::{ClientTarget, get_sender};
-use crate::cluster::client_message::frame_bytes_max;
-use crate::cluster::{Invite, MembersFile, NetworkSource};
-use crate::command::RECORD_BYTES_CEILING;
+use crate::cluster::{Invite, MembersFile, NetworkSource, Role};
 use crate::error::{Error, Result};
-use crate::eventual::{MERGED_BYTES_MAX, MESSAGE_BYTES_MAX};
-use crate::network::Channel;
-use crate::network::NetworkLimitsInternal as _;
-use crate::network::{Identity, Network, NetworkEvent, NetworkLimits};
+use crate::network::{Identity, Sockets};
 use crate::schema::Catalog;
 use crate::sync::lock;
 use crate::tasks;
@@ -47,6 +43,9 @@ pub(crate) struct ClientParts {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) shared: Arc<Shared>,
+    /// `None` on a network in memory.
+    sockets: Option<Sockets>,
+    renewals: mpsc::Sender<Renewal>,
     stop: Mutex<Option<oneshot::Sender<()>>>,
     thread: Mutex<Option<tasks::Thread>>,
 }
@@ -60,11 +59,14 @@ impl Client {
         // A copy that needs no member opens first. Otherwise it could miss the list of members, which it stores.
         let (opening, opened) = oneshot::channel();
         let _opening = files.as_ref().and_then(CopyFiles::known_cluster).is_some().then_some(opening);
-        let thread = tasks::spawn_thread("netabase-client", move || run(parts, ready, opened, stopped))?;
+        let sockets = parts.network_source.sockets();
+        let (renewals, asked_renewals) = mpsc::channel(1);
+        let thread =
+            tasks::spawn_thread("netabase-client", move || run(parts, ready, opened, asked_renewals, stopped))?;
         let shared = started.await.map_err(|_| Error::ShutDown)??;
         // From here on, dropping `client` stops the thread.
         let (stop, thread) = (Mutex::new(Some(stop)), Mutex::new(Some(thread)));
-        let client = Client { shared, stop, thread };
+        let client = Client { shared, sockets, renewals, stop, thread };
         match files {
             None => client.wait_until_accepted(deadline).await?,
             Some(files) => client.open_copy(files, deadline).await?,
@@ -84,7 +86,7 @@ impl Client {
                                   connect with `scoped`, or without `data_dir`";
                     return Err(Error::NotAuthorized { reason: reason.into() });
                 }
-                files.remember(KnownCluster::of(self.shared.target.cluster, &welcome))?;
+                files.remember(KnownCluster::of(self.shared.target().cluster, &welcome))?;
             }
         }
         let copy = files.open_records(&self.shared)?;
@@ -122,7 +124,7 @@ impl Client {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             format!("{peer} ({})", addresses.join(", "))
         };
-        let members: Vec<String> = self.shared.target.members.iter().map(member).collect();
+        let members: Vec<String> = self.shared.target().members.iter().map(member).collect();
         Error::Network {
             reason: format!(
                 "no member of the cluster could be reached, at {}: check that one is running and reachable from here, \
@@ -131,6 +133,29 @@ impl Client {
                 Invite::ADD_PEERS
             ),
         }
+    }
+
+    /// Continues with another shared invite.
+    pub(crate) async fn set_invite(&self, invite: Invite) -> Result<()> {
+        let target = self.shared.target();
+        let sockets = self.sockets.clone().filter(|_| target.shared_until_ms.is_some()).ok_or_else(no_shared_invite)?;
+        if !invite.is_shared() {
+            let reason = "it is for one client, but `set_invite` needs a shared one: create that with `shared_invite`";
+            return Err(Error::InvalidInvite { reason: reason.into() });
+        }
+        invite.check_role("set_invite", &[Role::Client, Role::Reader, Role::Admin])?;
+        invite.check_cluster(target.cluster)?;
+        if invite.invite_holder()?.peer_id() == self.shared.network().peer_id() {
+            return Ok(());
+        }
+        invite.check_now()?;
+        #[cfg(target_family = "wasm")]
+        invite.check_websocket()?;
+
+        let (done, result) = oneshot::channel();
+        let renewal = Renewal { invite, source: NetworkSource::dialling(sockets), done };
+        self.renewals.send(renewal).await.map_err(|_| Error::ShutDown)?;
+        tasks::answer(&self.renewals, result).await.unwrap_or(Err(Error::ShutDown))
     }
 
     /// Stops, and resolves when the client's thread has ended.
@@ -147,6 +172,11 @@ impl Client {
     }
 }
 
+pub(crate) fn no_shared_invite() -> Error {
+    let reason = "only a client with a shared invite needs another one: remove this call";
+    Error::InvalidCall { call: "set_invite", reason: reason.into() }
+}
+
 /// How long other members may take to accept the client after one has refused it for good.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often to check why no member has accepted the client yet.
@@ -157,10 +187,11 @@ async fn run(
     parts: ClientParts,
     ready: oneshot::Sender<Result<Arc<Shared>>>,
     opened: oneshot::Receiver<()>,
+    renewals: mpsc::Receiver<Renewal>,
     stopped: oneshot::Receiver<()>,
 ) {
     let ClientParts { catalog, identity, target, network_source, request_timeout, token, members_file, .. } = parts;
-    let (network, events) = match open(&identity, &target, network_source).await {
+    let (link, events) = match Link::open(&identity, target, network_source).await {
         Ok(started) => started,
         Err(error) => {
             let _ = ready.send(Err(error));
@@ -170,7 +201,7 @@ async fn run(
     let (local, local_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let (linearizable, linearizable_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let gets = GetQueues { local, linearizable };
-    let shared = Arc::new(Shared::new(network, identity.peer_id(), catalog, target, request_timeout, token, gets));
+    let shared = Arc::new(Shared::new(link, catalog, request_timeout, token, gets));
     tasks::spawn_local(CommandSender::new(Arc::clone(&shared)).run());
     for (linearizable, queue) in [(false, local_gets), (true, linearizable_gets)] {
         let reader = MemberReader { shared: Arc::clone(&shared), linearizable };
@@ -180,27 +211,10 @@ async fn run(
     let _ = ready.send(Ok(Arc::clone(&shared)));
     tokio::select! {
         biased;
-        () = async { let _ = opened.await; member_selector.run().await } => {}
+        () = async { let _ = opened.await; member_selector.run(renewals).await } => {}
         // This also resolves when the last handle is dropped.
         _ = stopped => {}
     }
     shared.close();
     shared.close_session().await;
-}
-
-async fn open(
-    identity: &Identity,
-    target: &ClientTarget,
-    network_source: NetworkSource,
-) -> Result<(Network, mpsc::Receiver<NetworkEvent>)> {
-    // Enough for any limit that the cluster may have.
-    let limits = NetworkLimits::default()
-        .with_payload_bytes_max(Channel::Sync, MESSAGE_BYTES_MAX)
-        .with_payload_bytes_max(Channel::Client, frame_bytes_max(RECORD_BYTES_CEILING + MERGED_BYTES_MAX));
-    let (network, events, driver) = network_source.start(identity, target.members.clone(), None, limits).await?;
-    for (peer, address) in &target.peers {
-        network.add_address(*peer, address.clone());
-    }
-    tasks::spawn_local(driver);
-    Ok((network, events))
 }

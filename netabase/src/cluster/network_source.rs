@@ -27,6 +27,15 @@ impl NetworkSource {
         NetworkSource::Sockets { listen: Vec::new(), sockets }
     }
 
+    /// Returns what another network of the same program needs. `None` if this one is already running.
+    #[cfg(feature = "client")]
+    pub(crate) fn sockets(&self) -> Option<Sockets> {
+        match self {
+            NetworkSource::Sockets { sockets, .. } => Some(sockets.clone()),
+            NetworkSource::Joined(..) => None,
+        }
+    }
+
     /// Starts the network, or returns the one that is already running. The caller must poll the future, which drives it.
     pub(crate) async fn start(
         self,

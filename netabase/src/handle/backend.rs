@@ -62,7 +62,7 @@ pub(crate) trait Backend: Any + Debug + Send + Sync {
 /// A backend with a network.
 pub(crate) trait Running: Backend {
     /// Returns the main network.
-    fn network(&self) -> &Network;
+    fn network(&self) -> Network;
 
     fn event_bus(&self) -> &EventBus<Event>;
 

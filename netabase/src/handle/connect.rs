@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use super::Netabase;
-use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
+use crate::client::{Client, ClientParts, ClientTarget, CopyFiles, erase_copy, no_shared_invite};
 use crate::cluster::{Invite, NetworkSource, Role, request_admission};
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
@@ -140,6 +140,39 @@ impl<S: Schema> Netabase<S> {
             client.shared.set_token(token.into());
         }
     }
+
+    /// Replaces the [shared invite](Self::shared_invite) of this client, before or after it has expired or was revoked. The client
+    /// then connects again, under another [`peer_id`](Self::peer_id). Calls and watches continue as after a lost connection.
+    ///
+    /// Needs no connection, and does not wait for one. Does nothing if the client has this invite already. Pass the new invite to
+    /// the next [`connect`](Self::connect), too.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the invite may be replaced. The call can be repeated.
+    ///
+    /// # Errors
+    /// The client keeps its invite after each of these:
+    /// - [`Error::InvalidInvite`] if the new one is expired, not shared, or for another cluster.
+    /// - [`Error::InvalidCall`] if this is no client with a shared invite.
+    pub async fn set_invite(&self, invite: Invite) -> Result<()> {
+        self.origin.backend().as_client().ok_or_else(no_shared_invite)?.set_invite(invite).await
+    }
+
+    /// Deletes the copy in this [`data_dir`](Connect::data_dir) with **its unsent and its refused writes**, and the key of its
+    /// client. Call it at a logout, after [`shutdown`](Self::shutdown). [`scopes`](Self::scopes) shows what is unsent.
+    ///
+    /// The directory remains, with the empty file `lock` and your own files. The next `connect` with it is a first start, for any user.
+    /// Does nothing if there is no copy. The bytes are not overwritten, so only [an encrypted disk](crate::docs::encryption) protects
+    /// them from recovery tools.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the copy may be deleted. The call can be repeated.
+    ///
+    /// # Errors
+    /// [`Error::DataDirectory`] if the directory is in use, belongs to a node, or has a copy that cannot be opened. Nothing is deleted then.
+    pub async fn erase_copy(data_dir: impl AsRef<Path>) -> Result<()> {
+        erase_copy(data_dir.as_ref()).await
+    }
 }
 
 impl<S: Schema> Connect<S> {
@@ -167,7 +200,7 @@ impl<S: Schema> Connect<S> {
     /// browser keeps for the page, and the code must run in a dedicated worker.
     ///
     /// Only the first start needs a member. Later ones return at once, also if the invite has expired or no member is reachable.
-    /// But a device with a shared invite syncs only while that is valid.
+    /// But a device with a shared invite syncs only while that is valid: [renew it](Netabase::set_invite).
     /// The directory also stores the key of the client.
     ///
     /// ```

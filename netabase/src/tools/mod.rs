@@ -165,7 +165,7 @@ impl Inspector {
     /// # Errors
     /// As for [`invite`](Self::invite).
     pub async fn revoke(&self, invite: &Invite) -> Result<()> {
-        invite.check_cluster(self.client()?.target.cluster)?;
+        invite.check_cluster(self.client()?.target().cluster)?;
         self.manage(AdminRequest::Revoke { invite: invite.hash()? }, None).await
     }
 

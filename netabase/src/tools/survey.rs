@@ -37,8 +37,8 @@ pub(super) struct SurveyedNode {
 impl Survey {
     pub(super) async fn of_client(client: &Shared, connect_by: Instant) -> Result<Self> {
         let welcome = client.greet().await?;
-        let nodes = ask_all(&client.network, welcome.members, &welcome.voters, connect_by).await?;
-        Ok(Survey { cluster: client.target.cluster, nodes })
+        let nodes = ask_all(&client.network(), welcome.members, &welcome.voters, connect_by).await?;
+        Ok(Survey { cluster: client.target().cluster, nodes })
     }
 
     pub(super) async fn of_node(node: &Node) -> Result<Self> {

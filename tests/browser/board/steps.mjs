@@ -52,6 +52,30 @@ async function askForBoard(board) {
     }
 }
 
+/** Runs in a page. Returns the errors of the calls that must fail, and the scopes that the next user finds. */
+async function bindAndErase() {
+    const [{ connect, eraseCopy }, { currentLogin }] = await Promise.all([import("./index.js"), import("./login.js")]);
+    const { token, invite } = currentLogin();
+    const open = (user) => connect(invite, { token, name: "bound", scoped: true, user, acceptRestoredCluster: true });
+    const errorOf = (call) => call.then(() => null, String);
+
+    let db = await open("bob");
+    await db.subscribe("bob/Private");
+    await db.setInvite(invite);
+    const badInvite = await errorOf(db.setInvite("none"));
+    const inOtherTab = await errorOf(open("ada"));
+    db.close();
+    const afterClose = await errorOf(open("ada"));
+
+    db = await open("bob");
+    await eraseCopy("bound");
+    const closed = await errorOf(db.scopes());
+    db = await open("ada");
+    const scopes = await db.scopes();
+    db.close();
+    return { inOtherTab, afterClose, closed, scopes, badInvite };
+}
+
 const steps = {
     async "a login needs the password, and the name is no token"() {
         [ada, bob] = [await Tab.open(browsers.ada, url), await Tab.open(browsers.bob, url)];
@@ -209,6 +233,25 @@ const steps = {
         await ada.shows("#boards a", "Private");
         await eventually(async () => (await ada.texts(CARDS)).includes(SECRETS.bob), true);
         assert.deepEqual(await storedBoards(ada), ["bob/Private"]);
+    },
+
+    async "a copy belongs to its user until it is erased"() {
+        const { inOtherTab, afterClose, closed, scopes, badInvite } = await ada.run(bindAndErase);
+        assert.match(inOtherTab, /another user/);
+        assert.match(afterClose, /another user/);
+        assert.match(badInvite, /invite/);
+        assert.match(closed, /erased/);
+        assert.deepEqual(scopes, []);
+    },
+
+    async "a refused write can be made again"() {
+        const card = { board: "bob/Private", id: "long", column: "Todo", text: "long ".repeat(50), likes: 0 };
+        const refusedIds = async () => (await refusedWrites(ada)).filter(({ key }) => key[1] === "long").map(({ id }) => id);
+        await ada.withDatabase((db, card) => db.put("card", card), card);
+        await eventually(async () => (await refusedIds()).length, 1);
+        const [first] = await refusedIds();
+        await ada.withDatabase((db, id) => db.retryRefusedWrite(id), first);
+        await eventually(async () => (await refusedIds()).map((id) => id > first), [true]);
     },
 };
 

@@ -19,11 +19,12 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("Store", "open open_in_browser"),
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
+    ("Netabase", "set_invite erase_copy"),
     ("Netabase", "invite shared_invite revoke remove_member check_upgrade finish_upgrade"),
     ("Netabase", "backup backup_to restore restore_from audit content_hash state_hash"),
     ("Netabase", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
-    ("JsonRecords", "set_token sync_progress"),
+    ("JsonRecords", "set_token set_invite sync_progress"),
     // They use the DHT, which needs real sockets.
     ("Netabase", "publisher_id published_by start_providing stop_providing providers"),
     // Locks and sequences are built on updates and transactions. The simulation `locks` checks them.

@@ -72,7 +72,7 @@ pub struct Directory {
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub const EVENTUAL: &str = "eventual.redb";
-const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
+pub const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
 pub const LOG: &str = "log.redb";
 pub const JOURNAL: &str = "log.journal";
 pub const REDB: &str = "store.redb";

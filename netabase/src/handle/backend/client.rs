@@ -76,8 +76,8 @@ impl Backend for ClientBackend {
 }
 
 impl Running for ClientBackend {
-    fn network(&self) -> &Network {
-        &self.client.shared.network
+    fn network(&self) -> Network {
+        self.client.shared.network()
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

@@ -83,8 +83,8 @@ impl Backend for MemberBackend {
 }
 
 impl Running for MemberBackend {
-    fn network(&self) -> &Network {
-        &self.node.network
+    fn network(&self) -> Network {
+        self.node.network.clone()
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

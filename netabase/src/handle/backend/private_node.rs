@@ -35,8 +35,8 @@ impl Backend for PrivateNode {
 }
 
 impl Running for PrivateNode {
-    fn network(&self) -> &Network {
-        &self.network
+    fn network(&self) -> Network {
+        self.network.clone()
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::{JsonRecords, invalid};
+use crate::client::no_shared_invite;
+use crate::cluster::Invite;
 use crate::error::{Error, Result};
 use crate::eventual::{Refused, ScopeState};
 use crate::handle::scopes::device;
@@ -15,6 +17,17 @@ impl JsonRecords {
         if let Some(client) = self.backend.as_client() {
             client.shared.set_token(token.into());
         }
+    }
+
+    /// Replaces the shared invite of this client, as [`Netabase::set_invite`](crate::Netabase::set_invite) does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the invite may be replaced. The call can be repeated.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::set_invite`](crate::Netabase::set_invite).
+    pub async fn set_invite(&self, invite: Invite) -> Result<()> {
+        self.backend.as_client().ok_or_else(no_shared_invite)?.set_invite(invite).await
     }
 
     /// Lets this device store the records of a scope, as [`Netabase::subscribe`](crate::Netabase::subscribe) does.

@@ -17,7 +17,7 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
     let member = |(peer_id, role)| MemberStatus {
         peer_id,
         role,
-        connected: client.network.is_connected(peer_id),
+        connected: client.network().is_connected(peer_id),
         applied_round: None,
         protocol_level: None,
     };
@@ -45,6 +45,6 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
                 stuck: None,
             })
             .collect(),
-        ..Status::empty(client.peer_id, client.target.cluster, role, level)
+        ..Status::empty(client.network().peer_id(), client.target().cluster, role, level)
     })
 }

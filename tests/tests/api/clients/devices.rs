@@ -1,11 +1,12 @@
-//! The directory of a device, with real invites: its user, an invite that expires, and a restored cluster.
+//! The directory of a device, with real invites: its user, an invite that expires, a restored cluster, and a logout.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use netabase::{Connect, Error, Invite, Netabase, Record as _, Result, Role, ScopeState};
-use netabase_tests::boards::{Boards, Note};
-use netabase_tests::wait_until;
+use netabase::{Change, Connect, Error, Invite, Netabase, Record as _, Result, Role, ScopeState};
+use netabase_tests::boards::{Boards, Grant, Note};
+use netabase_tests::{next_change, wait_until};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -69,11 +70,75 @@ async fn a_device_names_its_expired_invite_and_continues_with_a_new_one() -> Res
     let db = device(path, &short).await?;
     wait_for_state(&db, |state| matches!(state, ScopeState::Blocked { reason } if reason.contains("expired"))).await;
     db.put_record(Note::of("team", 1, "hello")).await?;
-    db.shutdown().await?;
 
-    let db = device(path, &node.shared_invite(Role::Client, DAY).await?).await?;
+    db.set_invite(node.shared_invite(Role::Client, DAY).await?).await?;
     wait_for_state(&db, |state| *state == ScopeState::Synced).await;
     assert_eq!(node.count(Note::all()).await?, 1);
     db.shutdown().await?;
+    node.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_keeps_its_watch_across_invites_and_refuses_unusable_ones() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let node = start_node(&directory.path().join("node")).await?;
+    let other = start_node(&directory.path().join("other")).await?;
+    let first = node.shared_invite(Role::Client, DAY).await?;
+    let db = Netabase::<Boards>::connect(first.clone()).await?;
+    let mut changes = db.watch(Grant::all()).await?;
+    let mut write_and_watch = async |user: &str| -> Result<()> {
+        db.put_record(Grant::of(user, "team", true)).await?;
+        let change = next_change(&mut changes).await?;
+        assert!(matches!(&change, Change::Put { record, .. } if record.user == user), "{change:?}");
+        Ok(())
+    };
+
+    for unusable in [node.invite(Role::Client).await?, other.shared_invite(Role::Client, DAY).await?] {
+        let refused = db.set_invite(unusable).await;
+        assert!(matches!(refused, Err(Error::InvalidInvite { .. })), "{refused:?}");
+    }
+    let refused = node.set_invite(first.clone()).await;
+    assert!(matches!(refused, Err(Error::InvalidCall { .. })), "{refused:?}");
+    write_and_watch("ada").await?;
+
+    db.set_invite(node.shared_invite(Role::Client, DAY).await?).await?;
+    node.revoke(&first).await?;
+    write_and_watch("bob").await?;
+
+    db.shutdown().await?;
+    other.shutdown().await?;
+    node.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasing_deletes_a_copy_and_nothing_else() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    let node = start_node(&path.join("node")).await?;
+    let invite = node.shared_invite(Role::Client, DAY).await?;
+    let db = device(path, &invite).user("ada").await?;
+    db.subscribe("team").await?;
+    db.put_record(Note::of("team", 1, "secret")).await?;
+    wait_for_state(&db, |state| *state == ScopeState::Synced).await;
+    db.shutdown().await?;
+
+    std::fs::write(path.join("device/settings"), "of the app").expect("the directory is writable");
+    for name in ["device", "device", "missing"] {
+        Netabase::<Boards>::erase_copy(path.join(name)).await?;
+    }
+    let files = std::fs::read_dir(path.join("device")).expect("the directory remains");
+    let files: BTreeSet<_> = files.map(|file| file.expect("an entry").file_name()).collect();
+    assert_eq!(files, BTreeSet::from(["lock".into(), "settings".into()]));
+    assert!(!path.join("missing").exists());
+
+    let db = device(path, &invite).user("bob").await?;
+    assert_eq!(db.count(Note::all()).await?, 0);
+    db.shutdown().await?;
+
+    node.shutdown().await?;
+    let refused = Netabase::<Boards>::erase_copy(path.join("node")).await;
+    assert!(matches!(&refused, Err(Error::DataDirectory { reason }) if reason.contains("no copy")), "{refused:?}");
+    let node = start_node(&path.join("node")).await?;
+    assert_eq!(node.count(Note::all()).await?, 1);
     node.shutdown().await
 }

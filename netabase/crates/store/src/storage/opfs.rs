@@ -37,11 +37,7 @@ pub async fn open(name: &str) -> Result<RedbEngine> {
     let directory = private_directory().await?;
     let file = lock(&directory, name).await?;
     let marker = format!("{name}.unfinished");
-    let is_marked = match file_handle(&directory, &marker, false).await {
-        Ok(_) => true,
-        Err(error) if name_of(&error) == "NotFoundError" => false,
-        Err(error) => return Err(unusable(&error)),
-    };
+    let is_marked = exists(&marker).await?;
     let is_empty = file.len().map_err(failed)? == 0;
     let is_unfinished = is_empty || is_marked && !file.has_magic().map_err(failed)?;
     if is_unfinished {
@@ -50,9 +46,23 @@ pub async fn open(name: &str) -> Result<RedbEngine> {
     }
     let engine = RedbEngine::open_backend(file).map_err(StoreError::into_error)?;
     if is_unfinished || is_marked {
-        JsFuture::from(directory.remove_entry(&marker)).await.map_err(|error| unusable(&error))?;
+        remove(&marker).await?;
     }
     Ok(engine)
+}
+
+pub async fn exists(name: &str) -> Result<bool> {
+    match file_handle(&private_directory().await?, name, false).await {
+        Ok(_) => Ok(true),
+        Err(error) if name_of(&error) == "NotFoundError" => Ok(false),
+        Err(error) => Err(unusable(&error)),
+    }
+}
+
+/// Deletes a file that no worker has open.
+pub async fn remove(name: &str) -> Result<()> {
+    let removed = private_directory().await?.remove_entry(name);
+    JsFuture::from(removed).await.map(drop).map_err(|error| unusable(&error))
 }
 
 /// Returns the directory that belongs to the origin of this page.

@@ -1,0 +1,63 @@
+//! Deletes the files of a copy.
+
+use std::path::Path;
+
+use super::CopyFiles;
+#[cfg(feature = "native")]
+use crate::directory::{Directory, EVENTUAL, EVENTUAL_COMPACT, sync_directory, wait_until_unlocked};
+use crate::error::{Error, Result};
+#[cfg(feature = "native")]
+use crate::network::{Identity, IdentityInternal as _};
+#[cfg(target_family = "wasm")]
+use crate::storage::opfs;
+
+/// Does nothing if the directory has no eventually consistent records.
+#[cfg(feature = "native")]
+pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
+    use crate::directory::{Disk as _, wait_until_closed};
+    use crate::error::ErrorInternal as _;
+
+    let records = path.join(EVENTUAL);
+    if !records.try_exists().map_err(|error| Error::storage(format!("`{}` cannot be read", path.display()), error))? {
+        return Ok(());
+    }
+
+    wait_until_unlocked(path).await;
+    let directory = Directory::open(path, crate::storage::CACHE_BYTES)?;
+    check_is_copy(path, CopyFiles::is_copy(directory.open_eventual_store()?)?)?;
+
+    // The records go last, so that a repeated call finds them after an interruption.
+    for name in [EVENTUAL_COMPACT, Identity::FILE, EVENTUAL] {
+        directory.remove(name)?;
+    }
+    sync_directory(path)?;
+
+    let disk_full_policy = directory.disk_full_policy();
+    drop(directory);
+    wait_until_closed(&disk_full_policy).await;
+    Ok(())
+}
+
+/// Does nothing if the browser has no such file.
+#[cfg(target_family = "wasm")]
+pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
+    let path = path.to_owned();
+    // In a task of its own, since the objects of the browser are not `Send`.
+    let erase = async move {
+        let name = path.to_string_lossy();
+        if !opfs::exists(&name).await? {
+            return Ok(());
+        }
+        check_is_copy(&path, CopyFiles::is_copy(std::sync::Arc::new(opfs::open(&name).await?))?)?;
+        opfs::remove(&name).await
+    };
+    crate::tasks::spawn(erase).await.unwrap_or(Err(Error::ShutDown))
+}
+
+fn check_is_copy(path: &Path, is_copy: bool) -> Result<()> {
+    if is_copy {
+        return Ok(());
+    }
+    let reason = format!("`{}` has no copy of a client, so nothing was erased: check the path", path.display());
+    Err(Error::DataDirectory { reason })
+}
