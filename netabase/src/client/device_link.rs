@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libp2p::PeerId;
 
 use super::ask::into_error;
 use super::failure::RequestFailure;
@@ -42,6 +43,10 @@ impl MemberLink for DeviceLink {
 
     async fn left(&self, member: CurrentMember) {
         self.0.left(member).await;
+    }
+
+    fn peer_id(&self, member: CurrentMember) -> PeerId {
+        member.peer
     }
 
     fn level(&self, member: CurrentMember) -> Level {

@@ -67,6 +67,10 @@ impl DeviceUser for User<'_> {
         self.client.access.write_rule_reads(record)
     }
 
+    fn older_version(&self, record: RecordId) -> Option<u8> {
+        self.client.older_versions.as_ref()?.get(&record).copied()
+    }
+
     fn rights(&self) -> Rights {
         self.client.access.rights()
     }

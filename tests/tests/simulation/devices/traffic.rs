@@ -5,6 +5,7 @@ use std::time::Duration;
 use netabase::testing::{Cluster, Device};
 use netabase::{Record as _, Result, ScopeState};
 use netabase_tests::boards::{Boards, Card, Note};
+use netabase_tests::wait_until;
 use tokio::time::{Instant, sleep};
 
 use super::{TEAM, card, letters, simulate, start, states, stored, synced};
@@ -118,6 +119,50 @@ fn a_device_syncs_with_a_round_trip_of_three_seconds() {
         cluster.node(0).put_record(card(2, "from the ground")).await?;
         synced(&db, &cluster.node(0), 60).await?;
         assert_eq!(db.count(Card::all()).await?, 2);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_device_reports_the_progress_of_a_large_scope() {
+    simulate(async |mut random| {
+        let cluster = Cluster::<Boards>::start(1).await?;
+        let notes: Vec<Note> = (0..100).map(|id| Note::of(TEAM, id, &letters(500, &mut random))).collect();
+        cluster.node(0).put_records(notes).await?;
+        set_round_trip(&cluster, ROUND_TRIP);
+        let db = start(&cluster, &Device::default()).await?;
+
+        wait_until(async || db.sync_progress().is_some()).await;
+        let first = db.sync_progress().expect("it has begun");
+        assert!(0 < first.done && first.done < first.total, "{first:?}");
+
+        synced(&db, &cluster.node(0), 30).await?;
+        let last = db.sync_progress().expect("it is kept");
+        assert_eq!((last.done, last.peer), (first.total, cluster.peer_id(0)));
+        assert!(last.bytes > 50_000, "{last:?}");
+        Ok(())
+    });
+}
+
+/// Regression test: each comparison between two nodes timed out after two seconds, so they never fetched.
+#[test]
+fn members_and_copies_catch_up_with_a_round_trip_of_three_seconds() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(2).await?;
+        let device = Device::default();
+        let copy = cluster.start_copy(&device).await?;
+        cluster.take_offline(&device);
+        cluster.partition([&[0], &[1]]);
+        copy.put_record(card(1, "from orbit")).await?;
+        cluster.node(0).put_record(card(2, "from the ground")).await?;
+        sleep(Duration::from_secs(15)).await;
+
+        set_round_trip(&cluster, Duration::from_secs(3));
+        cluster.heal();
+        sleep(Duration::from_secs(60)).await;
+        for db in [cluster.node(0), cluster.node(1), copy] {
+            assert_eq!(db.count(Card::all()).await?, 2);
+        }
         Ok(())
     });
 }

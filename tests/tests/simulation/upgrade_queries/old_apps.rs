@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{Error, Record, Schema};
-use netabase_tests::wait_until;
+use netabase::{Change, Error, Record, Schema, ScopeState};
+use netabase_tests::{next_change, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::sleep;
@@ -137,6 +137,102 @@ fn an_old_app_keeps_writing_and_leaves_the_new_field() {
         wait_for_count(&db, 2).await;
         let task = db.get_record::<Task>((1, 1)).await?.expect("it exists");
         assert_eq!((&*task.title, task.due), ("sell", Some(9)));
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: a record vanished from an old app when it got a value in a new field.
+#[test]
+fn an_old_app_reads_and_changes_a_record_with_a_new_field() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<DueTask>::start(1).await?;
+        let db = cluster.node(0);
+        let due_task = |id, title: &str| DueTask { team: 1, id, title: title.into(), legacy: 7, due: Some(9) };
+        db.put_records([due_task(1, "buy"), due_task(2, "buy"), due_task(3, "buy")]).await?;
+        let device = Device::default();
+        let phone = cluster.start_device_with::<OldTask>(&device, "").await?;
+        phone.subscribe(1_u64).await?;
+        wait_for_count(&phone, 3).await;
+
+        let mut changes = phone.watch(OldTask::all()).await?;
+        phone.update_record::<OldTask>((1, 1), |task| task.title = "sell".into()).await?;
+        wait_until(async || db.get_record((1, 1)).await.is_ok_and(|task| task == Some(due_task(1, "sell")))).await;
+        db.put_record(due_task(4, "rest")).await?;
+        let mut shown = Vec::new();
+        while shown.last() != Some(&Some(old_task(4, "rest"))) {
+            shown.push(match next_change(&mut changes).await? {
+                Change::Put { record, .. } => Some(record),
+                Change::Remove { .. } => None,
+            });
+        }
+        assert!(!shown.contains(&None), "the record must stay during its upload: {shown:?}");
+
+        // The app is updated before it has sent this write.
+        cluster.take_offline(&device);
+        phone.put_record(old_task(2, "lend")).await?;
+        phone.shutdown().await?;
+        let phone = cluster.start_device_with::<DueTask>(&device, "").await?;
+        let expected = [due_task(1, "sell"), due_task(2, "lend"), due_task(3, "buy"), due_task(4, "rest")];
+        assert_eq!(phone.query(DueTask::all()).await?, expected);
+
+        cluster.heal();
+        wait_until(async || db.query(DueTask::all()).await.is_ok_and(|tasks| tasks == expected)).await;
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: a new field in an agreed type, such as that of the rights, ended the sync of all old apps.
+#[test]
+fn an_old_app_keeps_its_scopes_after_the_switch_of_an_agreed_type() {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "right")]
+    struct OldRight {
+        #[netabase(key)]
+        user: u64,
+    }
+
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    struct Right {
+        #[netabase(key)]
+        user: u64,
+        #[netabase(since = 2)]
+        is_admin: bool,
+    }
+
+    #[derive(NetabaseSchema)]
+    enum Old {
+        Task(OldTask),
+        Right(OldRight),
+    }
+
+    #[derive(NetabaseSchema)]
+    enum New {
+        Task(OldTask),
+        Right(Right),
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<Old>().await?;
+        let device = Device::default();
+        let phone = cluster.start_device(&device, "").await?;
+        phone.subscribe(1_u64).await?;
+        let has_state = async |state| phone.scopes::<u64>().await.is_ok_and(|scopes| scopes[0].state == state);
+
+        let db = upgrade::<_, New>(&mut cluster, 0).await?;
+        db.finish_upgrade().await?;
+        db.put_record(Right { user: 1, is_admin: true }).await?;
+        wait_until(async || phone.count(OldRight::all()).await.is_err()).await;
+        let read = phone.get_record::<OldRight>(1).await.map(drop);
+        for refused in [read, phone.put_record(OldRight { user: 1 }).await.map(drop)] {
+            assert!(matches!(refused, Err(Error::SchemaMismatch { .. })), "{refused:?}");
+        }
+
+        phone.put_record(old_task(1, "buy")).await?;
+        wait_until(async || has_state(ScopeState::Synced).await).await;
+        assert_eq!(db.count(OldTask::all()).await?, 1);
+
+        cluster.take_offline(&device);
+        wait_until(async || has_state(ScopeState::Offline).await).await;
         cluster.shutdown().await
     });
 }

@@ -23,7 +23,9 @@ pub fn as_written<R: Rows + ?Sized>(
     }
 
     let row = rows.get(&layout::timestamp_key(record, key))?;
-    let written = row.as_deref().and_then(layout::written_value);
+    // A device can show a record whose written value only a later program reads.
+    let is_readable = |plain: &&[u8]| plain.first() <= Some(&newest.version);
+    let written = row.as_deref().and_then(layout::written_value).filter(is_readable);
     Ok(written.map_or_else(|| stored.clone(), |plain| newest.with_plain(&stored, plain)))
 }
 

@@ -33,6 +33,7 @@ use super::peers::Peers;
 use super::progress::Progress;
 use super::pushed::Pushed;
 use super::pushing::Pushing;
+use super::round_trips::RoundTrips;
 use super::row::{Row, Vector, VectorHash};
 use super::schemas::Pushers;
 use super::scopes::{MemberLink, States, follow, report};
@@ -41,15 +42,13 @@ use crate::collections::HashMap;
 use crate::error::{Error, Result};
 use crate::eventual::SyncEvents;
 use crate::level::Level;
-use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply, RequestError};
+use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply};
 use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
 use crate::tasks::{self, Thread};
 
 const LOG_TARGET: &str = "netabase::eventual::exchange";
 
-/// How long a peer may be silent before it answers a comparison. Short, since this node asks no other peer in the meantime.
-const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node may be silent before it answers a message with rows.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How long the view of a fetch is kept after its last page has crossed the link.
@@ -73,6 +72,7 @@ pub(super) struct ExchangeParts {
     pub(super) records: EventualRecords,
     pub(super) pushers: Pushers,
     pub(super) pushing: Pushing,
+    pub(super) round_trips: RoundTrips,
     pub(super) audited_revivals: Arc<AuditedRevivals>,
     /// Locked by each audit that reads on another thread.
     pub(super) reads: Arc<RwLock<()>>,
@@ -337,9 +337,8 @@ impl ExchangeParts {
 
     /// Sends a small request. It does not wait long behind a large message, since this node asks no other peer meanwhile.
     pub(super) async fn compare(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
-        let payload = self.encode(request)?;
-        let answer = time::timeout(SILENCE_MAX, self.request(peer, &payload, COMPARE_TIMEOUT)).await;
-        answer.map_err(|_| RequestError::Timeout)?
+        let answer = self.round_trips.request(&self.network, peer, self.encode(request)?).await?;
+        codec::decode(&answer).map_err(|_| FetchError::Invalid)
     }
 
     pub(super) async fn request(

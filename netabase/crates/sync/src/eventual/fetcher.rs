@@ -39,8 +39,6 @@ const RETRY_TIME: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a peer is not asked again after a fetch that brought nothing new, although the peer sent rows.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
-/// How long a client may be silent before it sends a page. Short, since this node fetches from one peer at a time.
-const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How often refused rows are reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -54,8 +52,8 @@ enum Fetched {
 
 impl ExchangeParts {
     fn report_progress(&self, progress: Option<SyncProgress>) {
-        if let Some(SyncProgress { peer, done, total, bytes }) = progress {
-            self.event_bus.publish(SyncEvent::SyncProgressed { peer, done, total, bytes });
+        if let Some(progress) = progress {
+            self.event_bus.publish(progress.into_event());
         }
     }
 
@@ -276,7 +274,8 @@ impl ExchangeParts {
     /// Requests a page. If the connection is lost in the middle of a fetch, repeats the request for a while.
     async fn request_page(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
         let is_first = !matches!(request, Request::Continue { .. });
-        let silence_max = if self.peers.is_client(peer) { CLIENT_SILENCE_MAX } else { SILENCE_MAX };
+        // A client often vanishes, and this node fetches from one peer at a time.
+        let silence_max = if self.peers.is_client(peer) { self.round_trips.patience(peer) } else { SILENCE_MAX };
         let (payload, began) = (self.encode(request)?, Instant::now());
         loop {
             match self.request(peer, &payload, silence_max).await {

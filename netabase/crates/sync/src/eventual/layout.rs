@@ -26,6 +26,7 @@
 //! uploaded     [0x1c][writer BE8][sequence BE8]      -> codec(Mark)                 this device has made that write
 //! since        [0x1c]                                -> [round BE8]                 earlier uploads have no such row
 //! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
+//! later write  [0x1f][RecordId BE4][key]             -> codec(LaterWrite)           only on a device with an old app
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -60,6 +61,7 @@ const SPACE_REFUSED: u8 = 0x1a;
 const SPACE_CHECKSUM: u8 = 0x1b;
 const SPACE_UPLOADED: u8 = 0x1c;
 const SPACE_STUCK: u8 = 0x1e;
+const SPACE_LATER_WRITE: u8 = 0x1f;
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]
@@ -121,6 +123,15 @@ pub(super) fn stuck_prefix() -> [u8; 1] {
     [SPACE_STUCK]
 }
 
+/// [`split_timestamp_key`] also splits this key.
+pub(super) fn later_write_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_LATER_WRITE, record, &[key])
+}
+
+pub(super) fn later_write_prefix() -> [u8; 1] {
+    [SPACE_LATER_WRITE]
+}
+
 pub(super) fn write_key(writer: WriterId, sequence: u64) -> Bytes {
     position_key(SPACE_WRITE, writer, sequence)
 }
@@ -156,11 +167,6 @@ fn position_key(space: u8, writer: WriterId, sequence: u64) -> Bytes {
 pub(super) fn split_write_key(row_key: &[u8]) -> Option<(WriterId, u64)> {
     let (writer, sequence) = split_number(row_key.get(1..)?)?;
     Some((WriterId(writer), u64::from_be_bytes(sequence.try_into().ok()?)))
-}
-
-/// The end of all write rows.
-pub(super) fn write_end() -> [u8; 1] {
-    [SPACE_WRITE + 1]
 }
 
 pub(super) fn write_value(record: RecordId, key: &[u8]) -> Bytes {

@@ -55,6 +55,7 @@ mod rights;
 mod scope_pages;
 mod scope_sizes;
 mod scope_writers;
+mod spans;
 mod stored;
 mod stuck;
 mod tombstones;
@@ -95,6 +96,7 @@ pub use self::removal::REMOVAL_KEYS_MAX;
 pub use self::rights::{Rights, UserRights};
 pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
 pub(crate) use self::scope_writers::CopyRole;
+pub(super) use self::stored::stored_contribution;
 use self::stuck::{META_MARKED, can_be_stuck, log_stuck};
 pub use self::stuck::{check_not_stuck, stuck_records};
 #[cfg(any(test, feature = "testing"))]

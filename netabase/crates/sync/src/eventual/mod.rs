@@ -50,6 +50,7 @@ mod pushes;
 mod pushing;
 mod retired;
 mod rollout;
+mod round_trips;
 mod row;
 mod schemas;
 mod scopes;

@@ -140,10 +140,9 @@ impl RowPatch {
     fn apply(&self, row: &mut Row, base_sequence: u64, base: &Bytes, bytes_max: usize) -> Option<usize> {
         let changes = match row.author {
             None if base_sequence != self.check => None,
-            None => self.patch.apply(base, bytes_max),
             // The receiver may have the result already, from its own upload or from another member.
             Some((_, sequence)) if sequence == base_sequence => Some(base.clone()),
-            Some(_) => self.patch.apply(base, bytes_max),
+            _ => self.patch.apply(base, bytes_max),
         }?;
         if changes.len() > bytes_max || row.author.is_some() && hash(&changes) != self.check {
             return None;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+use super::SyncEvent;
 use super::row::Vector;
 use crate::tasks::time::{self, Instant};
 
@@ -26,6 +27,13 @@ pub struct SyncProgress {
     pub total: u64,
     /// The approximate size of the records that have arrived, without those before a restart.
     pub bytes: u64,
+}
+
+impl SyncProgress {
+    pub(super) fn into_event(self) -> SyncEvent {
+        let SyncProgress { peer, done, total, bytes } = self;
+        SyncEvent::SyncProgressed { peer, done, total, bytes }
+    }
 }
 
 /// The last fetch that had several pages.
@@ -67,9 +75,15 @@ impl Progress {
 
     /// Records the last page of any fetch, and the vector that this node adopts. Returns the progress if the long one is over.
     pub(super) fn on_last_page(&self, adopted: &Vector, bytes: u64) -> Option<SyncProgress> {
+        let is_over = self.lock().as_ref().is_some_and(|fetch| adopted.covers_all(&fetch.goal));
+        if is_over { self.end(bytes) } else { None }
+    }
+
+    /// Ends the long fetch with a page of this size. Returns its progress, unless it was over already.
+    pub(super) fn end(&self, bytes: u64) -> Option<SyncProgress> {
         let mut last = self.lock();
-        let LongFetch { progress, goal, .. } = last.as_mut()?;
-        (progress.done < progress.total && adopted.covers_all(goal)).then(|| {
+        let progress = &mut last.as_mut()?.progress;
+        (progress.done < progress.total).then(|| {
             *progress = SyncProgress { done: progress.total, bytes: progress.bytes + bytes, ..*progress };
             *progress
         })

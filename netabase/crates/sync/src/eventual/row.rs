@@ -287,6 +287,11 @@ impl Vector {
         raised
     }
 
+    /// Lets this vector cover everything that the other one covers.
+    pub(super) fn raise_all(&mut self, other: &Vector) {
+        other.iter().for_each(|(writer, sequence)| _ = self.raise(writer, sequence));
+    }
+
     /// Sets the sequence of a writer, also to a lower one.
     pub(super) fn set(&mut self, writer: WriterId, sequence: u64) {
         self.0.remove(&writer);

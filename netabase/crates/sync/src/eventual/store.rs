@@ -144,6 +144,7 @@ impl EventualStore {
                 records: exchanged.records.clone(),
                 pushers: Default::default(),
                 pushing: Default::default(),
+                round_trips: Default::default(),
                 audited_revivals: Arc::clone(&exchanged.audited_revivals),
                 reads: Arc::default(),
                 row_check: Default::default(),
@@ -156,8 +157,9 @@ impl EventualStore {
 
     /// Opens the records of a device, and starts to exchange its scopes through `link`.
     pub fn open_device(parts: EventualParts, link: impl MemberLink + Send + 'static) -> Result<Arc<Self>> {
-        let states = Arc::new(States::new(Arc::clone(&parts.event_bus)));
+        let event_bus = Arc::clone(&parts.event_bus);
         Self::start(parts, CopyRole::Device, |exchanged, _, _| {
+            let states = Arc::new(States::new(Arc::clone(&exchanged.progress), event_bus));
             exchanged.device_states = Some(Arc::clone(&states));
             Exchange::open_device(link, exchanged.records.clone(), states)
         })

@@ -103,7 +103,8 @@ impl RecordVtable {
         }
     }
 
-    fn plain_in(&self, plain: &[u8], version: u8) -> Option<Vec<u8>> {
+    /// Like [`in_version`](Self::in_version), for a value without its merged fields.
+    pub fn plain_in(&self, plain: &[u8], version: u8) -> Option<Vec<u8>> {
         let mut value = self.decodable(plain)?;
         if *value.first()? < version {
             value = (self.at(version)?.convert)(&value).ok()?;

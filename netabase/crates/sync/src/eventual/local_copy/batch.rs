@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::device::decisions::settle;
 use super::device::download::{compare_names, receive_scope};
+use super::device::later_writes::fetch_unknown_forms;
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
@@ -29,7 +30,7 @@ use crate::error::{Error, Result};
 use crate::eventual::layout;
 use crate::eventual::message::Page;
 use crate::eventual::row::{Row, Vector, WritePosition};
-use crate::eventual::scopes::{Decided, ScopeId, ScopeNames, ScopePage, Upload};
+use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
 use crate::schema::{Plan, RecordVtable};
 
 /// Changes that become visible and durable together.
@@ -194,8 +195,13 @@ impl<'c> Batch<'c> {
         scope: ScopeId,
         above: &Vector,
         page: ScopePage,
+        forms: &EarlierForms,
     ) -> Result<Result<(), RefusedRow>> {
-        receive_scope(&mut self.parts, self.subscriber, scope, above, page)
+        receive_scope(&mut self.parts, self.subscriber, scope, above, page, forms)
+    }
+
+    pub(in crate::eventual) fn fetch_unknown_forms(&mut self) -> Result<()> {
+        fetch_unknown_forms(&mut self.parts, self.subscriber)
     }
 
     pub(in crate::eventual) fn compare_names(
@@ -207,8 +213,13 @@ impl<'c> Batch<'c> {
         compare_names(&mut self.parts, self.subscriber, scope, from, names)
     }
 
-    pub(in crate::eventual) fn settle(&mut self, upload: &Upload, decided: Decided) -> Result<()> {
-        settle(&mut self.parts, self.subscriber, upload, decided)
+    pub(in crate::eventual) fn settle(
+        &mut self,
+        upload: &Upload,
+        decided: Decided,
+        forms: &EarlierForms,
+    ) -> Result<()> {
+        settle(&mut self.parts, self.subscriber, upload, decided, forms)
     }
 
     pub(in crate::eventual) fn recover(&mut self, scope: ScopeId, theirs: &Vector, gives_up: bool) -> Result<Recovery> {

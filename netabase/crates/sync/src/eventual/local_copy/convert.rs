@@ -10,6 +10,7 @@
 
 use bytes::Bytes;
 
+use super::device::later_writes::change_program;
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::pages::read_content;
@@ -82,15 +83,19 @@ pub(super) fn convert_rows(
     after: Option<&Bytes>,
 ) -> Result<Option<Bytes>> {
     let (rows, next) = next_rows(draft.rows(), &layout::timestamp_key(record, &[]), after)?;
+    let is_device = draft.rows().scan_prefix(&layout::subscription_prefix())?.next().is_some();
     let mut bytes = 0;
     for (row_key, row) in rows {
         let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
         let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
         let content = read_content(draft.rows(), record, &key, &write)?;
+        let completed = if is_device { change_program(draft, record, &key, &write, &content)? } else { None };
         if content == Content::Removal {
             continue;
         }
 
+        let is_changed = completed.is_some();
+        let content = completed.unwrap_or(content);
         let was_shown = draft.remove_record_row(record, &key)?;
         let mut effect = Effect::of_content(draft, record, &key, &content)?;
         if was_shown {
@@ -100,7 +105,11 @@ pub(super) fn convert_rows(
         count_unread(draft, record, None, effect.original.as_ref())?;
 
         let row = Row::new(record, key, write.timestamp, write.sequence, content);
-        writes.store_keeping_checksum(draft, &row, Some(write), effect)?;
+        if is_changed {
+            writes.store(draft, &row, Some(write), effect)?;
+        } else {
+            writes.store_keeping_checksum(draft, &row, Some(write), effect)?;
+        }
         bytes += row.bytes();
         if bytes >= STEP_BYTES {
             return Ok(Some(row_key));

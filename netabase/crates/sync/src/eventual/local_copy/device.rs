@@ -8,6 +8,7 @@
 
 pub(super) mod decisions;
 pub(super) mod download;
+pub(super) mod later_writes;
 pub(super) mod recovery;
 pub(super) mod refused;
 pub(super) mod subscriber;

@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
 use super::join::Join;
 use super::stuck::new_stuck_mark;
@@ -70,7 +71,8 @@ impl Effect {
     ) -> Result<Self> {
         let program = draft.program();
         let mut stuck = None;
-        if let Some(value) = value.filter(|_| !program.needs_other_program(record, content.value())) {
+        let to_read = content.value().map(|written| value_to_read(draft, record, key, written)).transpose()?;
+        if let Some(value) = value.filter(|_| !program.needs_other_program(record, to_read.as_ref())) {
             let write = Write::Put { record, value };
             let (changes, outcome) = program.changes_of(rows, &write, draft.round())?;
             let is_stored = outcome.is_ok() && changes.change.as_ref().is_some_and(|change| change.key == *key);
@@ -104,6 +106,7 @@ pub(super) fn use_written_values(draft: &CopyDraft<'_>, change: &mut Change, ori
             *before = written;
         }
     }
+    let original = original.filter(|original| !draft.program().has_later_version(change.record, original));
     if let Some((after, original)) = change.after.as_mut().zip(original) {
         *after = vtable.with_plain(after, original);
     }
@@ -120,9 +123,10 @@ pub(super) fn hide(draft: &CopyDraft<'_>, record: RecordId, key: &Bytes) -> Resu
 /// Returns the value of a write with the stored contributions. `None` if it has none that fits the record type.
 fn joined_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], content: &Content) -> Result<Option<Bytes>> {
     Ok(match (content, draft.program().merged_fields(record)) {
-        (Content::Record(value), None) => Some(value.clone()),
+        (Content::Record(value), None) => Some(value_to_read(draft, record, key, value)?),
         (Content::PlainFields { generation, value }, Some(fields)) => {
-            Join::load(draft.rows(), fields, record, key, *generation)?.fields.value(value).ok()
+            let plain = value_to_read(draft, record, key, value)?;
+            Join::load(draft.rows(), fields, record, key, *generation)?.fields.value(&plain).ok()
         }
         _ => None,
     })

@@ -8,19 +8,14 @@
 //! - Nothing is removed before all pages have arrived. `local_copy/finish.rs` then removes the records and adopts the vector.
 //! - This node drops no tombstones during a session: an earlier write to the same key might follow.
 
-use std::ops::Bound;
-
-use bytes::Bytes;
-
 use super::finish::Finish;
 use super::parts::Parts;
 use super::received::{RefusedRow, RowOutcome, lacks, merge_row};
-use super::stored::damaged;
+use super::spans::{Span, find_unnamed};
 use super::writes::Writes;
 use crate::error::Result;
-use crate::eventual::layout;
 use crate::eventual::message::{Page, SessionStart, Then, WriteRange};
-use crate::eventual::row::{Row, Vector, WritePosition, WriterId};
+use crate::eventual::row::{Row, Vector, WritePosition};
 use crate::storage::Rows;
 
 /// The result of storing a page.
@@ -177,28 +172,15 @@ impl Fetch {
 
     /// Adds the rows of this node that the page should name, but does not.
     fn find_missing(&mut self, rows: &dyn Rows, page: &Page) -> Result<()> {
-        let sent = page.rows.iter().map(|row| (row.timestamp.writer, row.sequence, row.sequence));
-        let known_ranges = page.known_ranges.iter().map(|range| (range.writer, range.first, range.last));
-        let mut named: Vec<(WriterId, u64, u64)> = sent.chain(known_ranges).collect();
-        named.sort_unstable();
+        let range_of = |row: &Row| WriteRange { writer: row.timestamp.writer, first: row.sequence, last: row.sequence };
+        let mut named: Vec<WriteRange> = page.rows.iter().map(range_of).chain(page.known_ranges.clone()).collect();
+        named.sort_unstable_by_key(|range| (range.writer, range.first, range.last));
 
-        // Only the last range that starts at or before a write can contain it.
-        let is_named = |(writer, sequence): WritePosition| {
-            let after = named.partition_point(|(named_writer, first, _)| (*named_writer, *first) <= (writer, sequence));
-            after.checked_sub(1).is_some_and(|last| named[last].0 == writer && sequence <= named[last].2)
-        };
-
-        let start = layout::write_key(self.next.0, self.next.1);
-        let end = match page.then {
-            Then::Continue((writer, sequence)) => layout::write_key(writer, sequence),
-            Then::Adopt(_) => Bytes::copy_from_slice(&layout::write_end()),
-        };
-        for row in rows.scan(Bound::Included(&start), Bound::Excluded(&end), false)? {
-            let position = layout::split_write_key(&row?.0).ok_or_else(damaged)?;
-            if !is_named(position) {
-                WriteRange::extend(&mut self.missing, position);
-            }
-        }
+        let end = if let Then::Continue(end) = page.then { Some(end) } else { None };
+        find_unnamed(rows, [Span::of_all(self.next)], end, &named, |(position, ..)| {
+            WriteRange::extend(&mut self.missing, position);
+            true
+        })?;
         Ok(())
     }
 

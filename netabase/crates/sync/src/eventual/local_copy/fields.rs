@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::draft::CopyDraft;
 use super::pages::read_content;
 use super::program::Program;
-use super::stored::stored_times;
+use super::stored::{stored_times, stored_value};
 use crate::error::Result;
 use crate::eventual::field_times::{FieldId, FieldTimes};
 use crate::eventual::row::{Content, CurrentWrite, DroppedTombstones, HybridTime, Row, Timestamp};
@@ -35,7 +35,7 @@ pub(super) fn times_after(
 ) -> Result<Option<FieldTimes>> {
     let Some((replaced, change)) = replaced.zip(change) else { return Ok(None) };
     let Some(changed) = changed_fields(draft.program(), change) else { return Ok(None) };
-    let Some(mut times) = times_of(draft, change.record, replaced)? else { return Ok(None) };
+    let Some(mut times) = known_times(draft, change.record, replaced)? else { return Ok(None) };
 
     changed.for_each(|field| times.set(field, time));
     Ok(Some(times))
@@ -66,6 +66,21 @@ pub(super) fn times_of(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentW
     Ok(Some(stored.unwrap_or(FieldTimes::all(write.timestamp.time))))
 }
 
+/// Like `times_of`, for a value that an old app makes from the earlier form of a write. That value lacks the new fields, so it must not
+/// claim their times.
+fn known_times(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentWrite) -> Result<Option<FieldTimes>> {
+    let times = times_of(draft, record, write)?;
+    let fields = draft.program().separate_fields(record).filter(|_| draft.program().is_too_new(record, write));
+    Ok(times.map(|times| fields.map(|fields| times.within(fields.names, write.timestamp.time)).unwrap_or(times)))
+}
+
+/// Returns the plain fields that a device shows in the place of a write that its app cannot read.
+fn earlier_form(draft: &CopyDraft<'_>, row: &Row, write: &CurrentWrite) -> Result<Option<Bytes>> {
+    let vtable = draft.program().catalog().record(row.record).filter(|_| draft.program().is_too_new(row.record, write));
+    let Some(vtable) = vtable else { return Ok(None) };
+    Ok(stored_value(draft.rows(), row.record, &row.key)?.map(|shown| shown.slice_ref(vtable.plain(&shown))))
+}
+
 /// Returns the write that replaces both a received write and the stored one. This node must give it a number of its own.
 /// `None` if the later one wins as it is: it has all changes, or the two cannot be combined.
 pub(super) fn combination(
@@ -77,10 +92,16 @@ pub(super) fn combination(
     let program = draft.program();
     let record = row.record;
     let is_comparable = row.content.value().is_some() && row.content.generation() == stored.generation;
-    let Some(stored_times) = times_of(draft, record, stored)?.filter(|_| is_comparable) else { return Ok(None) };
+    if !is_comparable || program.separate_fields(record).is_none() {
+        return Ok(None);
+    }
 
-    let times = valid_times(row).cloned().unwrap_or(FieldTimes::all(row.timestamp.time));
     let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
+    let form = earlier_form(draft, row, stored)?.filter(|_| is_later);
+    let stored_times =
+        if form.is_some() { known_times(draft, record, stored) } else { times_of(draft, record, stored) };
+    let Some(stored_times) = stored_times? else { return Ok(None) };
+    let times = valid_times(row).cloned().unwrap_or(FieldTimes::all(row.timestamp.time));
     let (later_times, earlier_times) = if is_later { (times, stored_times) } else { (stored_times, times) };
 
     // Say the later write has set `title` at 9 and `done` at 2. If the earlier one has set `done` at 5, the joined times
@@ -92,10 +113,9 @@ pub(super) fn combination(
     }
 
     let stored = read_content(draft.rows(), record, &row.key, stored)?;
-    let Some((stored, received)) = stored.value().zip(row.content.value()) else { return Ok(None) };
+    let Some((stored, received)) = form.as_ref().or(stored.value()).zip(row.content.value()) else { return Ok(None) };
     let (later, earlier) = if is_later { (received, stored) } else { (stored, received) };
 
-    let is_newer = |value: &Bytes| value.first() > program.catalog().record(record).map(|vtable| &vtable.version);
     let is_readable = |value: &Bytes| !program.needs_other_program(record, Some(value));
     let written = match (is_readable(later), is_readable(earlier)) {
         (true, true) => {
@@ -103,7 +123,7 @@ pub(super) fn combination(
             combine(program, record, [later, earlier], is_taken).map(|value| (value, joined_times))
         }
         // Only a newer program can combine them. It must still get the earlier write.
-        (false, true) if is_newer(later) => Some((earlier.clone(), earlier_times)),
+        (false, true) if program.has_later_version(record, later) => Some((earlier.clone(), earlier_times)),
         _ => None,
     };
     let Some((value, times)) = written else { return Ok(None) };

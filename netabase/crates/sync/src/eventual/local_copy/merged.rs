@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::folds::Folds;
@@ -162,7 +163,7 @@ impl Merges {
 
         let mut effect = match self.recent_joins.take(record, &key, write.generation) {
             Some(mut join) => {
-                let value = join.fields.value(plain).ok();
+                let value = join.fields.value(&value_to_read(draft, record, &key, plain)?).ok();
                 if value.is_some() {
                     self.put_join(record, &key, join);
                 }

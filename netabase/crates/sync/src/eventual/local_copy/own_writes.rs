@@ -13,7 +13,7 @@ use super::parts::Parts;
 use super::rights::User;
 use super::stored::{damaged, stored_value};
 use super::stuck::stuck_mark;
-use super::unread::refuse_unread;
+use super::unread::{count_unread, refuse_unread};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row};
@@ -68,12 +68,12 @@ fn has_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], value: &Bytes)
 pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Outcome> {
     let Parts { draft, writes, own, .. } = parts;
     let record = write.record();
-    let replaced = match draft.program().key_of(write) {
-        Some(key) => draft.current(record, &key)?,
-        None => None,
-    };
-    if let Some(refusal) = refuse_unread(draft.program(), record, replaced.as_ref()) {
-        return Ok(Err(refusal));
+    let mut replaced = None;
+    if let Some(key) = draft.program().key_of(write) {
+        replaced = draft.current(record, &key)?;
+        if let Some(refusal) = refuse_unread(draft, record, &key, replaced.as_ref())? {
+            return Ok(Err(refusal));
+        }
     }
 
     let (changes, outcome) = draft.changes_of(write)?;
@@ -98,6 +98,7 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     let time = next_time(draft, writes, record, replaced.as_ref());
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?;
     let row = own.next_row(draft, writes, record, key, time, content)?;
+    count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
     own.store(draft, writes, Row { field_times, ..row }, Effect::new(changes, value))?;
     Ok(outcome)
 }
@@ -128,7 +129,7 @@ fn write_merged(
         return Ok(Err(Refusal::NotAllowed { record }));
     }
     let replaced = draft.current(record, &key)?;
-    if let Some(refusal) = refuse_unread(draft.program(), record, replaced.as_ref()) {
+    if let Some(refusal) = refuse_unread(draft, record, &key, replaced.as_ref())? {
         return Ok(Err(refusal));
     }
     if matches!(write, Write::Insert { .. }) && stuck_mark(draft, record, &key)?.is_some() {
@@ -201,6 +202,7 @@ fn write_merged(
 
     if !keeps_plain {
         let row = own.next_row(draft, writes, record, key, time, Content::PlainFields { generation, value: plain })?;
+        count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
         own.store(draft, writes, Row { field_times, ..row }, effect)?;
     }
     Ok(outcome)

@@ -1,11 +1,10 @@
-//! The pages that this node sends to one that lacks writes. All pages of a session come from one view.
-
-use std::ops::Bound;
+//! The pages that this node sends to a peer that lacks writes. All pages of a session come from one view.
 
 use bytes::Bytes;
 
 use super::checksums::has_changed;
 use super::in_order::InOrder;
+use super::spans::Span;
 use super::stored::{contribution_at, current_write, damaged, stored_times};
 use crate::error::Result;
 use crate::eventual::layout;
@@ -72,33 +71,68 @@ pub(in crate::eventual) fn page(
     from: WritePosition,
     bytes_max: usize,
 ) -> Result<Page> {
-    let (mut rows, mut known_ranges, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let Part { rows, known_ranges, next } = read_part(view, [Span::of_all(from)], above, is_complete, bytes_max)?;
+    let then = match next {
+        Some(next) => Then::Continue(next),
+        None => Then::Adopt(load_vector(view)?),
+    };
+    Ok(Page { start: None, rows, known_ranges, then })
+}
+
+/// The contents of a page, for a node or a device.
+#[derive(Default)]
+pub(super) struct Part {
+    pub(super) rows: Vec<Row>,
+    /// The writes that the receiver has got earlier.
+    pub(super) known_ranges: Vec<WriteRange>,
+    /// The first write that did not fit.
+    pub(super) next: Option<WritePosition>,
+}
+
+/// Reads the first rows in the spans that the vector `above` does not cover. If it `names_known` ones, it lists the others.
+pub(super) fn read_part(
+    view: &View,
+    spans: impl IntoIterator<Item = Span>,
+    above: &Vector,
+    names_known: bool,
+    bytes_max: usize,
+) -> Result<Part> {
+    let mut part = Part::default();
+    let mut bytes = 0;
     let mut reader = RowReader::new(view)?;
-    let mut start = Bound::Included(layout::write_key(from.0, from.1));
-    'scan: loop {
-        for row in view.scan(start.as_ref().map(|key| &key[..]), Bound::Excluded(&layout::write_end()), false)? {
-            let (row_key, target) = row?;
-            let (writer, sequence) = layout::split_write_key(&row_key).ok_or_else(damaged)?;
-            let is_covered = above.covers(writer, sequence);
-            if is_covered && !is_complete {
-                // Skip all covered writes of this writer at once.
-                start = Bound::Excluded(layout::write_key(writer, above.get(writer)));
-                continue 'scan;
+    for mut span in spans {
+        'scan: while span.first <= span.last {
+            for write in span.writes(view)? {
+                let (position @ (writer, sequence), record, key) = write?;
+                let is_known = above.covers(writer, sequence);
+                if is_known && !names_known {
+                    // Skip all known writes of this writer at once.
+                    let Some(next) = write_after((writer, above.get(writer))) else { break 'scan };
+                    span.first = next;
+                    continue 'scan;
+                }
+                if bytes >= bytes_max {
+                    return Ok(Part { next: Some(position), ..part });
+                }
+
+                // If the disk has lost a row, an audit restores it, also on the other node.
+                if is_known {
+                    bytes += WriteRange::extend(&mut part.known_ranges, position);
+                } else if let Some(row) = reader.read(position, record, key)? {
+                    bytes += row.bytes();
+                    part.rows.push(row);
+                }
             }
-            if bytes >= bytes_max {
-                return Ok(Page { start: None, rows, known_ranges, then: Then::Continue((writer, sequence)) });
-            }
-            if is_covered {
-                bytes += WriteRange::extend(&mut known_ranges, (writer, sequence));
-                continue;
-            }
-            let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
-            // The disk has lost or damaged it. An audit restores it, also on the other node.
-            let Some(row) = reader.read((writer, sequence), record, key)? else { continue };
-            bytes += row.bytes();
-            rows.push(row);
+            break;
         }
-        return Ok(Page { start: None, rows, known_ranges, then: Then::Adopt(load_vector(view)?) });
+    }
+    Ok(part)
+}
+
+fn write_after((writer, sequence): WritePosition) -> Option<WritePosition> {
+    match sequence.checked_add(1) {
+        Some(next) => Some((writer, next)),
+        None => Some((WriterId(writer.0.checked_add(1)?), 0)),
     }
 }
 

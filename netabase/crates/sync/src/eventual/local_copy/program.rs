@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::command::{Outcome, Write};
 use crate::error::Result;
+use crate::eventual::row::CurrentWrite;
 use crate::eventual::scopes::ScopeId;
 use crate::machine::{Versions, WriteRules};
 use crate::schema::merge::{JoinedFields, NewMergedFields, SeparateFields};
@@ -63,6 +64,16 @@ impl Program {
     /// Returns the scope of a record. `None` if its type has no scopes in this program.
     pub(super) fn scope_of(&self, record: RecordId, key: &[u8]) -> Option<ScopeId> {
         self.catalog.record(record)?.scope_of(key).map(ScopeId::of)
+    }
+
+    /// Returns whether this program has the record type, but only earlier versions than that of a value.
+    pub(super) fn has_later_version(&self, record: RecordId, value: &[u8]) -> bool {
+        self.catalog.record(record).is_some_and(|vtable| value.first() > Some(&vtable.version))
+    }
+
+    /// The same for the value of a stored write.
+    pub(super) fn is_too_new(&self, record: RecordId, write: &CurrentWrite) -> bool {
+        write.original.as_ref().is_some_and(|written| self.has_later_version(record, written))
     }
 
     /// Whether this program does not know the record type or the version of a value, or would lose a part of it.

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::device::subscription::combines_with;
+use super::device::subscription::is_unsent;
+use super::device::uploaded::is_marked;
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fields::combination;
@@ -11,6 +12,7 @@ use super::merged::{Merges, check_size};
 use super::own_writers::OwnWriters;
 use super::parts::Parts;
 use super::program::Program;
+use super::scope_writers::CopyRole;
 use super::unread::count_unread;
 use super::writes::Writes;
 use crate::error::Result;
@@ -51,7 +53,7 @@ pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
     if let Some(stored) = &replaced {
         note_revival(draft, writes, row, stored);
         if let Some(combination) = combination(draft, writes.dropped(), row, stored)?
-            && combines_with(draft, writes.scopes().role(), row, stored)?
+            && may_combine(draft, writes, row, stored)?
         {
             return store_as_own(parts, combination, Some(stored));
         }
@@ -72,6 +74,14 @@ pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
     writes.store(draft, row, replaced, effect)?;
     own.move_into_scope(draft, writes, row.record, &row.key, row.position())?;
     Ok(RowOutcome::Stored)
+}
+
+/// A device combines only its own writes, and leaves the others to the members. If those have lost an uploaded one, the
+/// combination is the only row that keeps its changes.
+fn may_combine(draft: &CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) -> Result<bool> {
+    Ok(writes.scopes().role() != CopyRole::Device
+        || is_marked(draft.rows(), stored.position())?
+        || is_unsent(draft, row.record, &row.key, stored)?)
 }
 
 /// Stores the content of a row at its time as the next write of this node.

@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 
-use super::pages::RowReader;
+use super::pages::{Part, read_part};
 use super::scope_writers::declarations;
-use super::stored::{damaged, writes_from};
+use super::spans::Span;
+use super::stored::damaged;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::message::WriteRange;
 use crate::eventual::row::{Vector, WritePosition, WriterId};
 use crate::eventual::scopes::{ScopeId, ScopeNames, ScopePage};
-use crate::schema::RecordId;
 use crate::storage::{Rows, View};
 
 /// Returns the part of the vector with the writers of a scope.
@@ -40,30 +39,21 @@ pub(in crate::eventual) fn scope_page(
     above: &Vector,
     bytes_max: usize,
 ) -> Result<ScopePage> {
-    let (vector, mut reader) = (scope_vector(view, scope)?, RowReader::new(view)?);
+    let vector = scope_vector(view, scope)?;
     let dropped = sequences(view, vector.iter().map(|(writer, _)| writer), layout::dropped_key)?;
     let dropped = if above.covers_all(&dropped) { Vector::default() } else { dropped };
-    let (mut rows, mut bytes, mut covered) = (Vec::new(), 0, Vector::default());
-    for (writer, last) in vector.iter() {
-        for write in writes_from(view, (writer, above.get(writer).saturating_add(1)))? {
-            let (position, record, key) = write?;
-            if position.1 > last {
-                break;
-            }
-            if bytes >= bytes_max {
-                covered.raise(writer, position.1 - 1);
-                return Ok(ScopePage { rows, covered, is_last: false, dropped });
-            }
-            if record != RecordId::SCOPES
-                && let Some(row) = reader.read(position, record, key)?
-            {
-                bytes += row.bytes();
-                rows.push(row);
-            }
-        }
-        covered.raise(writer, last);
-    }
-    Ok(ScopePage { rows, covered, is_last: true, dropped })
+
+    // The first write of a writer is its declaration, which a device does not need.
+    let spans = vector.iter().map(|last| Span { first: (last.0, above.get(last.0).max(1).saturating_add(1)), last });
+    let Part { rows, next, .. } = read_part(view, spans, above, false, bytes_max)?;
+
+    let Some((next_writer, next_sequence)) = next else {
+        return Ok(ScopePage { rows, covered: vector, is_last: true, dropped });
+    };
+    let mut covered = Vector::default();
+    vector.iter().filter(|(writer, _)| *writer < next_writer).for_each(|(writer, last)| covered.set(writer, last));
+    covered.set(next_writer, next_sequence - 1);
+    Ok(ScopePage { rows, covered, is_last: false, dropped })
 }
 
 /// Names the rows of a scope, from this write on.
@@ -73,15 +63,7 @@ pub(in crate::eventual) fn scope_names(
     from: WritePosition,
     bytes_max: usize,
 ) -> Result<ScopeNames> {
-    let (vector, mut ranges, mut bytes) = (scope_vector(view, scope)?, Vec::new(), 0);
-    for (writer, _) in vector.clone().iter().filter(|(writer, _)| *writer >= from.0) {
-        for write in writes_from(view, from.max((writer, 0)))? {
-            let (position, ..) = write?;
-            if bytes >= bytes_max {
-                return Ok(ScopeNames { ranges, next: Some(position), vector });
-            }
-            bytes += WriteRange::extend(&mut ranges, position);
-        }
-    }
-    Ok(ScopeNames { ranges, next: None, vector })
+    let vector = scope_vector(view, scope)?;
+    let Part { known_ranges, next, .. } = read_part(view, Span::of_vector(&vector, from), &vector, true, bytes_max)?;
+    Ok(ScopeNames { ranges: known_ranges, next, vector })
 }

@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::spans::Span;
 use crate::error::{Error, Result};
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
@@ -27,7 +28,7 @@ pub(super) fn damaged() -> Error {
 }
 
 /// Returns the contribution of a writer to a record, and its sequence.
-pub(super) fn stored_contribution(
+pub(in crate::eventual) fn stored_contribution(
     rows: &dyn Rows,
     record: RecordId,
     key: &[u8],
@@ -88,16 +89,8 @@ pub(super) fn stored_times(rows: &dyn Rows, (writer, sequence): WritePosition) -
 pub(super) type StoredWrite = (WritePosition, RecordId, Bytes);
 
 /// Returns the stored writes of a writer, from this one on.
-pub(super) fn writes_from(
-    rows: &dyn Rows,
-    (writer, first): WritePosition,
-) -> Result<impl Iterator<Item = Result<StoredWrite>>> {
-    let (first, last) = (layout::write_key(writer, first), layout::write_key(writer, u64::MAX));
-    Ok(rows.scan(Bound::Included(&first), Bound::Included(&last), false)?.map(|row| {
-        let (row_key, target) = row?;
-        let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
-        Ok((layout::split_write_key(&row_key).ok_or_else(damaged)?, record, key))
-    }))
+pub(super) fn writes_from(rows: &dyn Rows, first: WritePosition) -> Result<impl Iterator<Item = Result<StoredWrite>>> {
+    Span { first, last: (first.0, u64::MAX) }.writes(rows)
 }
 
 /// Returns the contributions to all generations of a record, each with its writer and sequence.

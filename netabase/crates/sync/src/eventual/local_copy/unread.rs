@@ -11,6 +11,7 @@
 
 use bytes::Bytes;
 
+use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
 use super::program::Program;
 use super::stored::damaged;
@@ -34,15 +35,28 @@ pub(in crate::eventual) fn load_unread(view: &View) -> Result<u64> {
 
 /// Returns the refusal if a write of this node would replace a record that only another program can read, or a write
 /// after which there is no later time.
-pub(super) fn refuse_unread(program: &Program, record: RecordId, replaced: Option<&CurrentWrite>) -> Option<Refusal> {
-    if replaced?.timestamp.time == HybridTime::MAX {
+pub(super) fn refuse_unread(
+    draft: &CopyDraft<'_>,
+    record: RecordId,
+    key: &[u8],
+    replaced: Option<&CurrentWrite>,
+) -> Result<Option<Refusal>> {
+    let Some(replaced) = replaced else { return Ok(None) };
+    if replaced.timestamp.time == HybridTime::MAX {
         let reason = "a faulty node stored this record with the greatest possible time, so no write can replace it: use \
                       another key";
-        return Some(Refusal::undecodable(record, reason.to_owned()));
+        return Ok(Some(Refusal::undecodable(record, reason.to_owned())));
     }
 
-    let original = replaced?.original.as_ref();
-    let original = original.filter(|original| program.needs_other_program(record, Some(original)))?;
+    let Some(original) = &replaced.original else { return Ok(None) };
+    Ok(refusal_of_value(draft.program(), record, &value_to_read(draft, record, key, original)?))
+}
+
+fn refusal_of_value(program: &Program, record: RecordId, original: &Bytes) -> Option<Refusal> {
+    if !program.needs_other_program(record, Some(original)) {
+        return None;
+    }
+
     let vtable = program.catalog().record(record)?;
     let theirs = *original.first()?;
     let ours = vtable.version;

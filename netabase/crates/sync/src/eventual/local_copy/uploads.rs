@@ -83,14 +83,18 @@ fn decide_upload(
             decisions.push(Some(Decision { refusal: Some(refusal), slots: vec![Slot::Empty; rows.len()] }));
             continue;
         }
+        // Another member may have stored the record in a version that this one gets only with its upgrade.
+        let Row { record, ref key, .. } = rows[0];
+        let is_too_new =
+            parts.draft.current(record, key)?.is_some_and(|write| parts.draft.program().is_too_new(record, &write));
         let awaits_upgrade =
             |row: &Row| row.content.value().and_then(|value| value.first()) > rules.accepted_versions.get(&row.record);
-        if rows.iter().any(|row| row.timestamp.time > future || awaits_upgrade(row)) {
+        if rows.iter().any(|row| row.timestamp.time > future || awaits_upgrade(row)) || is_too_new {
             decisions.push(None);
             continue;
         }
 
-        let before = stored_value(parts.draft.rows(), rows[0].record, &rows[0].key)?;
+        let before = stored_value(parts.draft.rows(), record, key)?;
         *work_bytes += before.as_ref().map_or(0, Bytes::len);
         let removes_nothing = before.is_none() && rows.iter().any(|row| row.content == Content::Removal);
         let refusal = match accept(parts, user, rows, before, &upload.scope, rules) {
@@ -160,7 +164,7 @@ fn accept(
         check_content(&parts.draft, row, rules.record_bytes_max)?;
     }
     let stored = parts.draft.current(record, key)?;
-    if let Some(refusal) = refuse_unread(program, record, stored.as_ref()) {
+    if let Some(refusal) = refuse_unread(&parts.draft, record, key, stored.as_ref())? {
         return Err(invalid(refusal.into_error(program.catalog())).into());
     }
 

@@ -300,6 +300,7 @@ pub(super) fn erase_record(
 ) -> Result<usize> {
     let mut changes = without_write(hide(draft, record, key)?, record, key, write);
     changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
+    changes.remove(layout::later_write_key(record, key));
     if may_have_mark(draft.program(), record) {
         changes.remove(layout::stuck_key(record, key));
     }

@@ -62,6 +62,11 @@ impl Contacts {
         later.chain(self.iter().filter(move |(id, _)| Some(**id) <= last))
     }
 
+    /// Returns whether the member has answered for each scope, and has no further page.
+    pub(super) fn are_fetched(&self) -> bool {
+        self.0.values().all(|contact| contact.standing.is_some() && !contact.must_fetch())
+    }
+
     pub(super) fn get_mut(&mut self, scope: ScopeId) -> Option<&mut Contact> {
         self.0.get_mut(&scope)
     }
@@ -152,7 +157,7 @@ impl Contact {
 
         let theirs = &page.covered;
         let mut own = self.vector.clone();
-        theirs.iter().for_each(|(writer, sequence)| _ = own.raise(writer, sequence));
+        own.raise_all(theirs);
         self.standing = Some(Standing::of(theirs));
         self.fetched = Some([theirs, &own].map(Standing::of));
 

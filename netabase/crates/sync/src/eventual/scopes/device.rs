@@ -11,6 +11,7 @@ use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, refused_after, subscriptions, to_store_again};
+use crate::eventual::progress::{Progress, SyncProgress};
 use crate::eventual::row::Vector;
 use crate::eventual::{SyncEvent, SyncEvents, WriteRefusal};
 use crate::schema::RecordId;
@@ -61,12 +62,20 @@ pub(super) struct Report {
 #[derive(Debug)]
 pub(in crate::eventual) struct States {
     reports: Mutex<Arc<BTreeMap<ScopeId, Report>>>,
+    progress: Arc<Progress>,
     event_bus: Arc<dyn SyncEvents>,
 }
 
 impl States {
-    pub(in crate::eventual) fn new(event_bus: Arc<dyn SyncEvents>) -> Self {
-        States { reports: Mutex::default(), event_bus }
+    pub(in crate::eventual) fn new(progress: Arc<Progress>, event_bus: Arc<dyn SyncEvents>) -> Self {
+        States { reports: Mutex::default(), progress, event_bus }
+    }
+
+    /// Lets `update` change the progress, and publishes its result.
+    pub(super) fn report_progress(&self, update: impl FnOnce(&Progress) -> Option<SyncProgress>) {
+        if let Some(progress) = update(&self.progress) {
+            self.event_bus.publish(progress.into_event());
+        }
     }
 
     /// Replaces all states. A scope without one is offline.

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
-use super::ScopeId;
+use libp2p::PeerId;
+
 use super::contact::{Contacts, Turn};
 use super::member::{Member, MemberLink, invalid};
-use super::message::{Answer, Request, ScopePage, Wanted};
+use super::message::{Answer, Answered, EarlierForms, Request, ScopePage, Wanted};
+use super::progress::LongDownloads;
+use super::{ScopeId, States};
 use crate::error::{Error, Result};
-use crate::eventual::local_copy::Batch;
+use crate::eventual::EventualRecords;
+use crate::eventual::local_copy::{Batch, stored_contribution};
 use crate::eventual::patches::{RESTORED_BYTES_MAX, RowPatches};
-use crate::eventual::row::{Row, Vector, WriterId};
+use crate::eventual::row::Vector;
 use crate::eventual::session::Pace;
-use crate::eventual::{EventualRecords, layout};
 use crate::storage::Rows;
 use crate::tasks::time::Instant;
 
@@ -26,6 +29,7 @@ pub(super) struct Downloads<'d> {
     answered: usize,
     /// `false` after a patch that this device could not apply.
     takes_patches: bool,
+    long: LongDownloads,
 }
 
 /// A page, and the vector for which the member has read it.
@@ -33,11 +37,19 @@ struct Fetched {
     scope: ScopeId,
     above: Vector,
     page: ScopePage,
+    forms: EarlierForms,
 }
 
 impl<'d> Downloads<'d> {
     pub(super) fn new(records: &'d EventualRecords) -> Self {
-        Downloads { records, pace: Pace::new(), last: None, answered: 0, takes_patches: true }
+        Downloads {
+            records,
+            pace: Pace::new(),
+            last: None,
+            answered: 0,
+            takes_patches: true,
+            long: LongDownloads::default(),
+        }
     }
 
     /// Fetches and stores a page of the next scopes.
@@ -62,7 +74,9 @@ impl<'d> Downloads<'d> {
 
         let mut turn = Turn::Asked;
         let mut fetched = Vec::new();
-        for ((scope, Wanted { above, .. }), answer) in ids.into_iter().zip(scopes).zip(answers) {
+        for ((scope, Wanted { above, .. }), Answered { answer, forms, goal }) in
+            ids.into_iter().zip(scopes).zip(answers)
+        {
             let page = match answer {
                 Answer::Page(page) => Some(page),
                 Answer::PatchedPage(page, patches) => restore(page, &patches, &self.records.view()),
@@ -77,9 +91,15 @@ impl<'d> Downloads<'d> {
                 break;
             };
             self.last = Some(scope);
-            fetched.push(Fetched { scope, above, page });
+            self.long.on_page(scope, &above, &page, &goal);
+            fetched.push(Fetched { scope, above, page, forms });
         }
         self.store(contacts, fetched).await.map(|()| turn)
+    }
+
+    /// Must be called when the contacts have the stored pages.
+    pub(super) fn report_progress(&mut self, member: PeerId, contacts: &Contacts, states: &States) {
+        states.report_progress(|progress| self.long.report(progress, member, contacts.are_fetched()));
     }
 
     async fn store(&self, contacts: &mut Contacts, fetched: Vec<Fetched>) -> Result<()> {
@@ -90,8 +110,8 @@ impl<'d> Downloads<'d> {
 
         let store_all = move |batch: &mut Batch<'_>| {
             let mut first_refused = None;
-            for Fetched { scope, above, page } in fetched {
-                first_refused = first_refused.or(batch.receive_scope(scope, &above, page)?.err());
+            for Fetched { scope, above, page, forms } in fetched {
+                first_refused = first_refused.or(batch.receive_scope(scope, &above, page, &forms)?.err());
             }
             Ok(first_refused)
         };
@@ -145,15 +165,13 @@ fn restore(mut page: ScopePage, patches: &RowPatches, stored: &dyn Rows) -> Opti
         if patch.restore(row, stored, RESTORED_BYTES_MAX).is_none() {
             // The user of this device may have typed on, so that its own row is no longer needed.
             let (author, sequence) = row.author();
-            stored_sequence(stored, row, author).filter(|stored| *stored > sequence)?;
+            let (stored_sequence, _) = stored_contribution(stored, row.record, &row.key, author).ok()??;
+            if stored_sequence <= sequence {
+                return None;
+            }
             replaced.push(row.position());
         }
     }
     page.rows.retain(|row| !replaced.contains(&row.position()));
     Some(page)
-}
-
-fn stored_sequence(stored: &dyn Rows, row: &Row, author: WriterId) -> Option<u64> {
-    let row_key = layout::contribution_key(row.record, &row.key, author);
-    layout::split_contribution_row(&row_key, &stored.get(&row_key).ok()??).map(|(_, sequence, _)| sequence)
 }

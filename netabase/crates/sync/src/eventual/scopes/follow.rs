@@ -56,6 +56,11 @@ async fn sync_with<L: MemberLink>(
     states: &States,
     undecided: &mut BTreeMap<ScopeId, Undecided>,
 ) -> Result<()> {
+    // An earlier member may have had the old program.
+    if member.takes_differences() {
+        records.change(|batch| batch.fetch_unknown_forms()).await?;
+    }
+
     let mut contacts = Contacts::default();
     let mut comparisons = Comparisons::new(records);
     let mut downloads = Downloads::new(records);
@@ -65,6 +70,7 @@ async fn sync_with<L: MemberLink>(
         rounds.mark_unchanged();
         let now = Instant::now();
         contacts.load(&records.durable_view())?;
+        downloads.report_progress(member.peer_id(), &contacts, states);
         states.set(contacts.reports(now));
         comparisons.renew(&member, &contacts);
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
+use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-use super::message::{AHEAD_MS_MAX, Answer, REQUEST_SCOPES_MAX, Request};
+use super::message::{AHEAD_MS_MAX, Answer, Answered, REQUEST_SCOPES_MAX, Request};
 use super::second_level;
 use crate::error::{Error, Result};
 use crate::eventual::row::HybridTime;
@@ -26,6 +27,8 @@ pub trait MemberLink {
 
     /// Resolves when the client has left this member.
     async fn left(&self, member: Self::Member);
+
+    fn peer_id(&self, member: Self::Member) -> PeerId;
 
     /// Returns the protocol level that the device has in common with a member.
     fn level(&self, member: Self::Member) -> Level;
@@ -47,6 +50,10 @@ pub(super) struct Member<'l, L: MemberLink> {
 impl<'l, L: MemberLink> Member<'l, L> {
     pub(super) fn new(link: &'l L, member: L::Member) -> Self {
         Member { link, member, clock: (0, Instant::now()) }
+    }
+
+    pub(super) fn peer_id(&self) -> PeerId {
+        self.link.peer_id(self.member)
     }
 
     /// Returns whether the member takes the changes to a list, and patches.
@@ -86,11 +93,12 @@ impl<'l, L: MemberLink> Member<'l, L> {
     }
 
     /// Sends a request with many scopes, and returns the answers for the first ones.
-    pub(super) async fn ask_many(&self, request: Request) -> Result<Vec<Answer>> {
+    pub(super) async fn ask_many(&self, request: Request) -> Result<Vec<Answered>> {
         if self.takes_differences() {
             return self.ask(&request, Duration::ZERO).await;
         }
-        Ok(vec![self.ask(&second_level::lower(request).ok_or_else(invalid)?, Duration::ZERO).await?])
+        let answer: Answer = self.ask(&second_level::lower(request).ok_or_else(invalid)?, Duration::ZERO).await?;
+        Ok(vec![answer.into()])
     }
 }
 

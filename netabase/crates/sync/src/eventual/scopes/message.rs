@@ -1,5 +1,7 @@
 //! The messages between a device and a member.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -28,9 +30,9 @@ pub enum Request {
     Upload(Upload),
     /// Like `Compare`, with the changes to the scopes of the last such request. From protocol level 3 on, as are the next ones.
     CompareAgain { changes: ListChanges, wait_ms: u32 },
-    /// Asks for a page of each scope. The answer is a list, which ends when the pages have reached `bytes_max` together.
+    /// Asks for a page of each scope. The answer is a list of `Answered`, which ends when the pages have reached `bytes_max` together.
     FetchMany { scopes: Vec<Wanted>, bytes_max: u32, takes_patches: bool },
-    /// The answer is a list. The positions of the patches count through the rows of all records in their upload.
+    /// The answer is such a list, too. The positions of the patches count through the rows of all records in their upload.
     UploadMany(Vec<(Upload, RowPatches)>),
 }
 
@@ -73,6 +75,24 @@ pub enum Answer {
     /// The member lacks the list or the contribution from which the request has the difference: send it whole.
     UnknownBase,
 }
+
+/// The answer for one scope of a request with many.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Answered {
+    pub(super) answer: Answer,
+    pub(super) forms: EarlierForms,
+    /// The vector of the scope, if this is a page and further ones follow.
+    pub(super) goal: Vector,
+}
+
+impl From<Answer> for Answered {
+    fn from(answer: Answer) -> Self {
+        Answered { answer, forms: EarlierForms::new(), goal: Vector::default() }
+    }
+}
+
+/// The plain fields of the writes that a device cannot read, in its own version. `None` if they have no form there.
+pub(in crate::eventual) type EarlierForms = BTreeMap<WritePosition, Option<Bytes>>;
 
 /// What a device assumes about a scope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,13 +138,6 @@ pub struct ScopeNames {
     pub(in crate::eventual) vector: Vector,
 }
 
-impl ScopeNames {
-    pub(in crate::eventual) fn contains(&self, (writer, sequence): WritePosition) -> bool {
-        let after = self.ranges.partition_point(|range| (range.writer, range.first) <= (writer, sequence));
-        self.ranges[..after].last().is_some_and(|range| range.writer == writer && sequence <= range.last)
-    }
-}
-
 /// Unsent writes of a device.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Upload {
@@ -139,7 +152,7 @@ pub struct Upload {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Decided {
-    /// For the first records of the upload. `None` if the member lacks writes, or if a row is from the future or has a later version.
+    /// For the first records of the upload. `None` if the member lacks writes, or if a row is from the future, or it or its record has a later version.
     pub decisions: Vec<Option<Decision>>,
     /// The vector of the scope afterwards.
     pub(in crate::eventual) vector: Vector,

@@ -6,15 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use libp2p::PeerId;
 
+use super::earlier_forms::earlier_forms;
 use super::lists::{self, KeptLists};
-use super::message::{Answer, Known, REQUEST_SCOPES_MAX, Request, Standing, UPLOAD_ROWS_MAX, Upload, Wanted};
+use super::message::{Answer, Answered, Known, REQUEST_SCOPES_MAX, Request, Standing, UPLOAD_ROWS_MAX, Upload, Wanted};
 use super::{ScopeId, second_level};
 use crate::clock;
 use crate::error::Result;
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Rights, UploadRules, scope_names, scope_page, scope_vector};
 use crate::eventual::patches::{RESTORED_BYTES_MAX, RecentContributions, RowPatches};
-use crate::eventual::row::Row;
+use crate::eventual::row::{Row, Vector};
 use crate::eventual::session::PAGE_BYTES_MAX;
 use crate::schema::{RecordId, codec};
 use crate::sync::lock;
@@ -59,6 +60,9 @@ pub trait DeviceUser {
     /// Returns whether the write rule of a record type reads agreed records.
     fn write_rule_reads(&self, record: RecordId) -> bool;
 
+    /// Returns the version of a record type in the app, if this member has a later one.
+    fn older_version(&self, record: RecordId) -> Option<u8>;
+
     fn rights(&self) -> Rights;
 
     fn upload_rules(&self, access: ScopeAccess) -> UploadRules;
@@ -83,33 +87,39 @@ pub async fn serve_device(records: &EventualRecords, user: &impl DeviceUser, req
     let expects_list = matches!(decoded, Request::FetchMany { .. } | Request::UploadMany(_));
     let limited = |bytes_max: u32| (bytes_max as usize).clamp(1, PAGE_BYTES_MAX);
 
-    let answers = match second_level::raise(decoded) {
+    let mut answers: Vec<Answered> = match second_level::raise(decoded) {
         Request::Compare { scopes, wait_ms } if lists::is_bounded(&scopes) => {
-            vec![compare(records, user, &scopes, wait_ms).await?]
+            vec![compare(records, user, &scopes, wait_ms).await?.into()]
         }
         Request::CompareAgain { changes, wait_ms } if changes.is_bounded() => {
             let scopes = lock(&records.served.lists).change(Instant::now(), user.device(), changes);
             match scopes {
-                Some(scopes) => vec![compare(records, user, &scopes, wait_ms).await?],
-                None => vec![Answer::UnknownBase],
+                Some(scopes) => vec![compare(records, user, &scopes, wait_ms).await?.into()],
+                None => vec![Answer::UnknownBase.into()],
             }
         }
         Request::FetchMany { scopes, bytes_max, takes_patches } if scopes.len() <= REQUEST_SCOPES_MAX => {
             pages(records, user, &scopes, limited(bytes_max), takes_patches)?
         }
-        Request::Names { scope, .. } if !may_read(user, &scope) => vec![Answer::Unavailable],
+        Request::Names { scope, .. } if !may_read(user, &scope) => vec![Answer::Unavailable.into()],
         Request::Names { scope, from, bytes_max } => {
-            vec![Answer::Names(scope_names(&records.durable_view(), ScopeId::of(&scope), from, limited(bytes_max))?)]
+            let names = scope_names(&records.durable_view(), ScopeId::of(&scope), from, limited(bytes_max))?;
+            vec![Answer::Names(names).into()]
         }
-        Request::UploadMany(uploads) if are_bounded(&uploads) => decide(records, user, uploads, request.len()).await?,
+        Request::UploadMany(uploads) if are_bounded(&uploads) => {
+            decide(records, user, uploads, request.len()).await?.into_iter().map(Answered::from).collect()
+        }
         _ => return Ok(None),
     };
 
-    let encoded = match &answers[..] {
-        [answer] if !expects_list => codec::encode(answer),
-        _ => codec::encode(&answers),
-    };
-    Ok(encoded.ok().map(Bytes::from))
+    if !expects_list {
+        return Ok(answers.first().and_then(|only| codec::encode(&only.answer).ok()).map(Bytes::from));
+    }
+
+    for Answered { answer, forms, .. } in &mut answers {
+        *forms = earlier_forms(records.catalog(), answer, |record| user.older_version(record));
+    }
+    Ok(codec::encode(&answers).ok().map(Bytes::from))
 }
 
 fn may_read(user: &impl DeviceUser, scope: &[u8]) -> bool {
@@ -130,7 +140,7 @@ fn pages(
     scopes: &[Wanted],
     mut bytes_left: usize,
     takes_patches: bool,
-) -> Result<Vec<Answer>> {
+) -> Result<Vec<Answered>> {
     let view = records.durable_view();
     let mut answers = Vec::new();
     for Wanted { scope, above } in scopes {
@@ -138,7 +148,7 @@ fn pages(
             break;
         }
         if !may_read(user, scope) {
-            answers.push(Answer::Unavailable);
+            answers.push(Answer::Unavailable.into());
             continue;
         }
 
@@ -149,7 +159,9 @@ fn pages(
 
         let has = |(writer, sequence)| takes_patches && above.covers(writer, sequence);
         let patches = lock(&records.served.sent).shorten_all(&mut page.rows, has);
-        answers.push(if patches.is_empty() { Answer::Page(page) } else { Answer::PatchedPage(page, patches) });
+        let goal = if page.is_last { Vector::default() } else { scope_vector(&view, ScopeId::of(scope))? };
+        let answer = if patches.is_empty() { Answer::Page(page) } else { Answer::PatchedPage(page, patches) };
+        answers.push(Answered { goal, ..answer.into() });
     }
     Ok(answers)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::ScopeId;
 use super::contact::{Contact, Contacts, Turn, Undecided};
 use super::member::{Member, MemberLink, invalid};
-use super::message::{Answer, Request, Standing, Upload};
+use super::message::{Answer, Answered, Request, Standing, Upload};
 use crate::error::Result;
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, Subscription};
@@ -60,7 +60,7 @@ impl<'u> Uploads<'u> {
         let now = Instant::now();
         let mut turn = Turn::Asked;
         let mut settled = Vec::new();
-        for (upload, answer) in uploads.into_iter().zip(answers) {
+        for (upload, Answered { answer, forms, .. }) in uploads.into_iter().zip(answers) {
             let scope = ScopeId::of(&upload.scope);
             let contact = contacts.get_mut(scope).ok_or_else(invalid)?;
             match answer {
@@ -70,7 +70,7 @@ impl<'u> Uploads<'u> {
                     member.set_clock(decided.now_ms);
                     self.undecided.entry(scope).or_default().note(now, &upload, &decided);
                     contact.standing = Some(Standing::of(&decided.vector));
-                    settled.push((upload, decided));
+                    settled.push((upload, decided, forms));
                 }
                 Answer::Later { reason, wait_ms } => {
                     contact.delay_upload(now + Duration::from_millis(wait_ms.into()), Some(reason));
@@ -81,7 +81,7 @@ impl<'u> Uploads<'u> {
         }
 
         let settle_all = |batch: &mut Batch<'_>| {
-            settled.into_iter().try_for_each(|(upload, decided)| batch.settle(&upload, decided))
+            settled.into_iter().try_for_each(|(upload, decided, forms)| batch.settle(&upload, decided, &forms))
         };
         self.records.change(settle_all).await.map(|()| turn)
     }
@@ -92,6 +92,13 @@ impl<'u> Uploads<'u> {
         let ready = contacts.after(self.last).filter(|(_, contact)| contact.may_upload(now));
         let ready: Vec<ScopeId> = ready.map(|(id, _)| *id).collect();
 
+        // A later version than that of this app is from a write that the members have lost. They judge it themselves.
+        let catalog = self.records.catalog();
+        let must_wait = |record, version| {
+            let is_own = catalog.record(record).is_some_and(|vtable| version <= vtable.version);
+            is_own && Some(version) > member.accepted_version(record)
+        };
+
         let mut uploads = Vec::new();
         let mut bytes_left = self.pace.next_bytes();
         for scope in ready {
@@ -100,15 +107,7 @@ impl<'u> Uploads<'u> {
             }
 
             let undecided = self.undecided.entry(scope).or_default();
-            let accepted_version = |record| member.accepted_version(record);
-            match Subscription::upload(
-                &view,
-                scope,
-                undecided.records(),
-                bytes_left,
-                member.time_max(),
-                accepted_version,
-            )? {
+            match Subscription::upload(&view, scope, undecided.records(), bytes_left, member.time_max(), must_wait)? {
                 Some(mut upload) => {
                     if undecided.insists(now) {
                         upload.above = Vector::default();

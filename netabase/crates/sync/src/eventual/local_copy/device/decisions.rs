@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::later_writes;
 use super::refused::{hand_over, hand_over_if_hidden};
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
@@ -10,8 +11,8 @@ use super::uploaded::mark_uploaded;
 use crate::error::Result;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{Replaced, check_row_size, prepare_row};
-use crate::eventual::row::Row;
-use crate::eventual::scopes::{Decided, Decision, ScopeId, Slot, Upload};
+use crate::eventual::row::{HybridTime, Row};
+use crate::eventual::scopes::{Decided, Decision, EarlierForms, ScopeId, Slot, Upload};
 
 /// Applies the decisions of a member about an upload.
 pub(in crate::eventual::local_copy) fn settle(
@@ -19,6 +20,7 @@ pub(in crate::eventual::local_copy) fn settle(
     subscriber: &mut Subscriber,
     upload: &Upload,
     decided: Decided,
+    forms: &EarlierForms,
 ) -> Result<()> {
     let scope = ScopeId::of(&upload.scope);
     let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(()) };
@@ -49,10 +51,9 @@ pub(in crate::eventual::local_copy) fn settle(
 
         for (row, slot) in sent.iter().zip(slots) {
             let is_unsent = unsent.iter().any(|unsent| unsent.position() == row.position());
-            // Another row with field times may be a combination that has the changes of this one.
             let is_own = match &slot {
                 Slot::Sent(_) => true,
-                Slot::Other(other) => !is_refused && other.field_times.is_some(),
+                Slot::Other(other) => !is_refused && may_stem_from(other, row),
                 Slot::Empty => false,
             };
             let replacement = match slot {
@@ -76,9 +77,9 @@ pub(in crate::eventual::local_copy) fn settle(
             if is_unsent {
                 subscription.handed_over.remove(&row.position());
                 if let Some(replacement) = replacement.as_ref().filter(|_| !is_refused) {
-                    hand_over_if_hidden(parts, &mut subscription, replacement)?;
+                    hand_over_if_hidden(parts, &mut subscription, replacement, forms)?;
                 }
-                replace_row(parts, row, replacement)?;
+                replace_row(parts, row, replacement, forms)?;
             }
             let secret = upload.secrets.iter().find(|secret| secret.writer(scope) == row.timestamp.writer);
             if let Some((position, secret)) = position.zip(secret).filter(|_| is_own) {
@@ -96,13 +97,26 @@ pub(in crate::eventual::local_copy) fn settle(
     subscriber.store(parts, subscription)
 }
 
+/// Returns whether a member may have made its row from an uploaded one: by a combination, with fields that the app lacks, or at
+/// another time.
+fn may_stem_from(theirs: &Row, sent: &Row) -> bool {
+    let has_kept_time = [theirs.timestamp.time, HybridTime::default()].contains(&sent.timestamp.time);
+    theirs.field_times.is_some() || has_kept_time || theirs.content == sent.content
+}
+
 /// Replaces what is stored in the place of a row, also by one with a lower rank.
-pub(super) fn replace_row(parts: &mut Parts<'_>, stored: &Row, replacement: Option<Row>) -> Result<()> {
+pub(super) fn replace_row(
+    parts: &mut Parts<'_>,
+    stored: &Row,
+    replacement: Option<Row>,
+    forms: &EarlierForms,
+) -> Result<()> {
     let Parts { draft, writes, merges, .. } = parts;
     let Some(row) = replacement.filter(|row| check_row_size(draft.program(), row).is_ok()) else {
         return erase_write(draft, merges, stored.position(), stored.record, &stored.key).map(drop);
     };
 
+    later_writes::note(draft, &row, forms)?;
     let replaced = writes.replaced_by(draft, stored)?;
     let mut effect = prepare_row(draft, writes, merges, &row, Replaced::of(replaced.as_ref()))?;
     effect.skip_if_unchanged();

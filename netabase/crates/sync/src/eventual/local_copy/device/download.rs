@@ -1,16 +1,21 @@
 //! Stores the pages of a scope on a device, and removes the rows whose tombstones the device has missed.
 
+use std::collections::BTreeMap;
+
 use super::decisions::replace_row;
+use super::later_writes::note_received;
 use super::refused::hand_over_if_hidden;
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
+use super::uploaded::mark_uploaded;
 use crate::error::Result;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{RefusedRow, RowOutcome, adopt, merge_row};
-use crate::eventual::local_copy::stored::{STEP_ROWS, writes_from};
-use crate::eventual::row::{Content, Row, Vector, WritePosition};
-use crate::eventual::scopes::{ScopeId, ScopeNames, ScopePage};
+use crate::eventual::local_copy::spans::{Span, find_unnamed};
+use crate::eventual::local_copy::stored::STEP_ROWS;
+use crate::eventual::row::{Content, Row, Vector, WritePosition, WriterId};
+use crate::eventual::scopes::{EarlierForms, ScopeId, ScopeNames, ScopePage, WriterSecret};
 
 /// Stores a page that a member has read for the vector `above`. Does nothing if the scope was cleared since.
 pub(in crate::eventual::local_copy) fn receive_scope(
@@ -19,6 +24,7 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     scope: ScopeId,
     above: &Vector,
     page: ScopePage,
+    forms: &EarlierForms,
 ) -> Result<Result<(), RefusedRow>> {
     let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(Ok(())) };
     if subscription.is_clearing() || subscription.is_leaving || !parts.writes.vector().covers_all(above) {
@@ -27,25 +33,30 @@ pub(in crate::eventual::local_copy) fn receive_scope(
 
     // A device without rows of the scope needs none of its tombstones.
     if !subscription.writers.is_empty() {
-        for (writer, sequence) in page.dropped.iter() {
-            subscription.missed.raise(writer, sequence);
-        }
+        subscription.missed.raise_all(&page.dropped);
     }
     subscription.writers.extend(page.covered.iter().map(|(writer, _)| writer));
     for row in &page.rows {
         if !parts.writes.covers(row) && is_later(&parts.draft, row)? {
-            hand_over_if_hidden(parts, &mut subscription, row)?;
+            hand_over_if_hidden(parts, &mut subscription, row, forms)?;
         }
         if !parts.writes.covers(row) {
-            renumber(parts, &mut subscription, row)?;
+            renumber(parts, &mut subscription, row, forms)?;
         }
     }
+    let secrets: BTreeMap<WriterId, WriterSecret> =
+        subscription.secrets.iter().map(|it| (it.writer(scope), *it)).collect();
     // First, since a combination with an unsent write adds a writer to it.
     subscriber.store(parts, subscription)?;
 
     for row in &page.rows {
-        if let RowOutcome::Refused(refused) = merge_row(parts, row)? {
-            return Ok(Err(refused));
+        note_received(parts, row, forms)?;
+        let replaced = if secrets.is_empty() { None } else { parts.writes.replaced_by(&parts.draft, row)? };
+        match (merge_row(parts, row)?, replaced.and_then(|write| secrets.get(&write.timestamp.writer))) {
+            (RowOutcome::Refused(refused), _) => return Ok(Err(refused)),
+            // No answer to an upload will mark this row, although it has taken the place of an unsent write.
+            (RowOutcome::Stored, Some(secret)) => mark_uploaded(&mut parts.draft, row.position(), *secret)?,
+            _ => {}
         }
     }
     adopt(&mut parts.draft, parts.writes, parts.own, &page.covered);
@@ -54,22 +65,19 @@ pub(in crate::eventual::local_copy) fn receive_scope(
 
 /// Replaces a write that the member lacks by the same one under another number: its device has uploaded it again. By rank, the
 /// lost one could stay.
-fn renumber(parts: &mut Parts<'_>, subscription: &mut Subscription, row: &Row) -> Result<()> {
+fn renumber(parts: &mut Parts<'_>, subscription: &mut Subscription, row: &Row, forms: &EarlierForms) -> Result<()> {
     let Some(stored) = parts.writes.replaced_by(&parts.draft, row)? else { return Ok(()) };
     let is_same = match row.content {
         Content::Contribution(_) => row.author.is_some() && row.author == stored.author,
         _ => row.timestamp.time == stored.timestamp.time,
     };
-    let (writer, sequence) = stored.position();
-    if !is_same || stored.rank() <= row.rank() || !subscription.writers.contains(&writer) {
+    if !is_same || stored.rank() <= row.rank() || !subscription.writers.contains(&stored.timestamp.writer) {
         return Ok(());
     }
 
     // If the member gets the first number after all, it must send it again.
-    let mut lowered = subscription.vector(parts.draft.rows())?;
-    lowered.set(writer, lowered.get(writer).min(sequence.saturating_sub(1)));
-    subscription.lower_vector(parts, &lowered);
-    replace_row(parts, row, Some(row.clone()))
+    subscription.fetch_again(parts, [stored.position()])?;
+    replace_row(parts, row, Some(row.clone()), forms)
 }
 
 /// Returns whether a row will replace the current write to a record with merged fields.
@@ -90,23 +98,12 @@ pub(in crate::eventual::local_copy) fn compare_names(
     let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(None) };
 
     let mut unnamed = Vec::new();
-    let mut next = names.next;
-    'writers: for writer in subscription.writers.range(from.0..) {
-        for write in writes_from(parts.draft.rows(), from.max((*writer, 0)))? {
-            let write = write?;
-            let position = write.0;
-            if names.next.is_some_and(|end| position >= end) {
-                break 'writers;
-            }
-            if unnamed.len() == STEP_ROWS {
-                next = Some(position);
-                break 'writers;
-            }
-            if names.vector.covers(position.0, position.1) && !names.contains(position) {
-                unnamed.push(write);
-            }
-        }
-    }
+    let spans = Span::of_vector(&names.vector, from);
+    let has_room = |write| {
+        unnamed.push(write);
+        unnamed.len() < STEP_ROWS
+    };
+    let next = find_unnamed(parts.draft.rows(), spans, names.next, &names.ranges, has_room)?.or(names.next);
 
     for (position, record, key) in unnamed {
         erase_write(&mut parts.draft, parts.merges, position, record, &key)?;

@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::later_writes::hides_record;
 use super::subscription::Subscription;
 use super::unsent::unsent_rows;
 use crate::error::Result;
@@ -13,12 +14,14 @@ use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
 use crate::eventual::row::{Content, Row};
-use crate::eventual::scopes::Refused;
+use crate::eventual::scopes::{EarlierForms, Refused};
 use crate::schema::{Catalog, RecordId, codec, merge};
 use crate::storage::Rows;
 
 /// The ids of a batch begin at its round times this. So an id is not used again after its write was dismissed.
 const IDS_PER_ROUND: u64 = 1 << 12;
+
+const UNREADABLE: &str = "a newer program has stored this record with a value that this one lacks: update this program";
 
 /// Returns the refused writes with a greater id, oldest first.
 pub(in crate::eventual) fn refused_after(rows: &dyn Rows, id: u64) -> Result<impl Iterator<Item = Result<Refused>>> {
@@ -62,11 +65,21 @@ fn next_id(draft: &CopyDraft<'_>) -> Result<u64> {
     Ok(last_id.map_or(first_id, |last_id| last_id + 1))
 }
 
-/// Hands the unsent contributions to a record to the app if this row, which is stored next, ends their generation. Afterwards
-/// they could not be shown. They stay unsent: the answer of a member restores the contributions that they have replaced.
-pub(super) fn hand_over_if_hidden(parts: &mut Parts<'_>, subscription: &mut Subscription, row: &Row) -> Result<()> {
+/// Hands the unsent contributions to a record to the app if this row, which is stored next, ends their generation or cannot be read.
+/// Afterwards they could not be shown. They stay unsent: the answer of a member restores the contributions that they have replaced.
+pub(super) fn hand_over_if_hidden(
+    parts: &mut Parts<'_>,
+    subscription: &mut Subscription,
+    row: &Row,
+    forms: &EarlierForms,
+) -> Result<()> {
     let shown = parts.draft.current(row.record, &row.key)?.and_then(|write| write.generation);
-    let Some(ended) = shown.filter(|_| row.author.is_none() && shown != row.content.generation()) else {
+    let Some(ended) = shown.filter(|_| row.author.is_none()) else { return Ok(()) };
+    let reason = if shown != row.content.generation() {
+        WriteRefusal::Removed
+    } else if hides_record(&parts.draft, row, forms)? {
+        WriteRefusal::Invalid { reason: UNREADABLE.to_owned() }
+    } else {
         return Ok(());
     };
 
@@ -77,7 +90,7 @@ pub(super) fn hand_over_if_hidden(parts: &mut Parts<'_>, subscription: &mut Subs
 
     if unsent.iter().any(|unsent| !subscription.handed_over.contains(&unsent.position())) {
         subscription.handed_over.extend(unsent.iter().map(Row::position));
-        hand_over(parts, row.record, &row.key, WriteRefusal::Removed)?;
+        hand_over(parts, row.record, &row.key, reason)?;
     }
     Ok(())
 }

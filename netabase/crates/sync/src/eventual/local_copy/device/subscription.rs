@@ -13,9 +13,9 @@ use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::scope_pages::sequences;
 use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::{StoredWrite, damaged, writes_from};
-use crate::eventual::row::{CurrentWrite, Row, Vector, WritePosition, WriterId};
+use crate::eventual::row::{CurrentWrite, Vector, WritePosition, WriterId};
 use crate::eventual::scopes::{ScopeId, WriterSecret};
-use crate::schema::codec;
+use crate::schema::{RecordId, codec};
 use crate::storage::Rows;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +68,7 @@ impl Subscription {
 
     /// Raises the vector of the scope to all writes of members that this device has.
     pub(in crate::eventual) fn with_settled(&self, mut vector: Vector) -> Vector {
-        self.settled.iter().for_each(|(writer, sequence)| _ = vector.raise(writer, sequence));
+        vector.raise_all(&self.settled);
         vector
     }
 
@@ -82,6 +82,20 @@ impl Subscription {
                 parts.writes.lower(&mut parts.draft, *writer, to.get(*writer));
             }
         }
+    }
+
+    /// Lowers the vector of the scope, so that the members send these writes again.
+    pub(super) fn fetch_again(
+        &mut self,
+        parts: &mut Parts<'_>,
+        positions: impl IntoIterator<Item = WritePosition>,
+    ) -> Result<()> {
+        let mut lowered = self.vector(parts.draft.rows())?;
+        for (writer, sequence) in positions {
+            lowered.set(writer, lowered.get(writer).min(sequence.saturating_sub(1)));
+        }
+        self.lower_vector(parts, &lowered);
+        Ok(())
     }
 
     pub(super) fn writers_of(&self, secrets: &[WriterSecret]) -> Vec<WriterId> {
@@ -151,19 +165,14 @@ pub(in crate::eventual::local_copy) fn add_secret(
     subscription.save(draft)
 }
 
-/// Returns whether this copy may combine a received write with the stored one. A device does so only for an unsent one:
-/// the members combine the others.
-pub(in crate::eventual::local_copy) fn combines_with(
+/// Returns whether the current write to a key is one of this device, about which no member has decided.
+pub(in crate::eventual::local_copy) fn is_unsent(
     draft: &CopyDraft<'_>,
-    role: CopyRole,
-    row: &Row,
-    stored: &CurrentWrite,
+    record: RecordId,
+    key: &[u8],
+    write: &CurrentWrite,
 ) -> Result<bool> {
-    if role != CopyRole::Device {
-        return Ok(true);
-    }
-
-    let Some(scope) = draft.program().scope_of(row.record, &row.key) else { return Ok(false) };
+    let Some(scope) = draft.program().scope_of(record, key) else { return Ok(false) };
     let Some(subscription) = Subscription::load(draft.rows(), scope)? else { return Ok(false) };
-    Ok(subscription.writers_of(&subscription.secrets).contains(&stored.timestamp.writer))
+    Ok(subscription.writers_of(&subscription.secrets).contains(&write.timestamp.writer))
 }

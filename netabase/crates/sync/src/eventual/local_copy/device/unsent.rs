@@ -52,14 +52,14 @@ pub(super) fn first_part(mut unsent: Vec<Row>) -> Vec<Row> {
 
 impl Subscription {
     /// Returns the first records with unsent writes, apart from `skipped`. `None` if there are none. Rows later than `time_max` are sent without a
-    /// time, so that a clock that is ahead loses no write. A record waits while the member lacks the version of its value.
+    /// time, so that a clock that is ahead loses no write. A record is left out if the version of its value `must_wait`.
     pub(in crate::eventual) fn upload(
         rows: &dyn Rows,
         scope: ScopeId,
         skipped: &BTreeSet<(RecordId, Bytes)>,
         bytes_max: usize,
         time_max: HybridTime,
-        accepted_version: impl Fn(RecordId) -> Option<u8>,
+        must_wait: impl Fn(RecordId, u8) -> bool,
     ) -> Result<Option<Upload>> {
         let Some(subscription) = Subscription::load(rows, scope)?.filter(|it| !it.is_clearing()) else {
             return Ok(None);
@@ -74,7 +74,7 @@ impl Subscription {
             if seen.insert((record, key.clone())) {
                 let mut unsent = first_part(unsent_rows(rows, record, &key, &own)?);
                 let version = unsent.iter().find_map(|row| row.content.value()?.first().copied());
-                if version.is_some() && version > accepted_version(record) {
+                if version.is_some_and(|version| must_wait(record, version)) {
                     continue;
                 }
                 for row in unsent.iter_mut().filter(|row| row.timestamp.time > time_max) {

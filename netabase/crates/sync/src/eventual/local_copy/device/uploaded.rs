@@ -36,6 +36,10 @@ pub(super) fn mark_uploaded(draft: &mut CopyDraft<'_>, position: WritePosition, 
     Ok(())
 }
 
+pub(in crate::eventual::local_copy) fn is_marked(rows: &dyn Rows, position: WritePosition) -> Result<bool> {
+    Ok(rows.get(&layout::uploaded_key(position))?.is_some())
+}
+
 /// Adds the changes for the mark of a write that this row replaces.
 pub(in crate::eventual::local_copy) fn pass_mark_on(
     rows: &dyn Rows,
@@ -45,8 +49,8 @@ pub(in crate::eventual::local_copy) fn pass_mark_on(
 ) -> Result<()> {
     let Some(mark) = rows.get(&layout::uploaded_key(replaced))? else { return Ok(()) };
     changes.remove(layout::uploaded_key(replaced));
-    // Only its author replaces a contribution.
-    if !matches!(row.content, Content::Contribution(_)) {
+    // A new contribution of this device has all changes of the marked one, and is unsent itself.
+    if !matches!(row.content, Content::Contribution(_)) || row.author.is_some() {
         changes.put(layout::uploaded_key(row.position()), mark);
     }
     Ok(())

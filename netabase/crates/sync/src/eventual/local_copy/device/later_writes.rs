@@ -1,0 +1,212 @@
+//! Lets an old app read the records that a newer program has written.
+//!
+//! ```text
+//! written in version 2   { title: "Buy", due: 7 }   stays in the timestamp row, for the next app
+//! its earlier form       { title: "Buy" }           comes from the member, and is shown
+//! ```
+//! The app may replace such a record. The member then adds the fields that the app lacks. If the app is updated before that upload,
+//! the new program adds them, since the member then takes its writes as complete.
+//!
+//! Invariant: a record has a [`LaterWrite`] only if the last write of a member to it has a later version than this program.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::subscriber::Subscriber;
+use super::subscription::{Subscription, is_unsent};
+use crate::error::Result;
+use crate::eventual::layout;
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::effect::Effect;
+use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::stored::damaged;
+use crate::eventual::row::{Content, CurrentWrite, Row, WritePosition};
+use crate::eventual::scopes::{EarlierForms, ScopeId};
+use crate::schema::{RecordId, codec};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct LaterWrite {
+    /// The plain fields as they were written.
+    written: Bytes,
+    /// The version of the program that could not read them.
+    reader: u8,
+    form: Form,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Form {
+    /// No member has converted the value for this program yet.
+    Unknown,
+    /// The value has no form in the version of this program, for example because of a new variant.
+    Missing,
+    Converted(Bytes),
+}
+
+impl LaterWrite {
+    fn load(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Option<LaterWrite>> {
+        let row = draft.rows().get(&layout::later_write_key(record, key))?;
+        row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
+    }
+
+    /// Returns `None` if this program has the version of the content.
+    fn of(draft: &CopyDraft<'_>, record: RecordId, content: &Content, form: Form) -> Option<LaterWrite> {
+        let written = content.value().filter(|value| draft.program().has_later_version(record, value))?;
+        let reader = draft.program().catalog().record(record)?.version;
+        Some(LaterWrite { written: written.clone(), reader, form })
+    }
+}
+
+fn store(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8], later: Option<&LaterWrite>) -> Result<()> {
+    let row = later.map(codec::encode).transpose().map_err(|_| damaged())?;
+    draft.set_row(layout::later_write_key(record, key), row.map(Bytes::from));
+    Ok(())
+}
+
+/// Returns the plain fields that this program reads in the place of the written ones.
+pub(in crate::eventual::local_copy) fn value_to_read(
+    draft: &CopyDraft<'_>,
+    record: RecordId,
+    key: &[u8],
+    written: &Bytes,
+) -> Result<Bytes> {
+    if draft.program().has_later_version(record, written)
+        && let Some(later) = LaterWrite::load(draft, record, key)?.filter(|later| later.written == *written)
+        && let Form::Converted(form) = later.form
+    {
+        return Ok(form);
+    }
+    Ok(written.clone())
+}
+
+/// Returns whether this program will no longer show a record after this row is stored.
+pub(super) fn hides_record(draft: &CopyDraft<'_>, row: &Row, forms: &EarlierForms) -> Result<bool> {
+    let Some(written) = row.content.value() else { return Ok(false) };
+    let to_read = value_to_read(draft, row.record, &row.key, written)?;
+    let has_form = forms.get(&row.position()).is_some_and(Option::is_some);
+    Ok(!has_form && draft.program().has_later_version(row.record, &to_read))
+}
+
+/// Must be called before the row of a page is merged.
+pub(super) fn note_received(parts: &mut Parts<'_>, row: &Row, forms: &EarlierForms) -> Result<()> {
+    let Parts { draft, writes, .. } = parts;
+    let Row { record, ref key, .. } = *row;
+    let is_later = row.content.value().is_some_and(|value| draft.program().has_later_version(record, value));
+    if writes.covers(row) || !is_later && LaterWrite::load(draft, record, key)?.is_none() {
+        return Ok(());
+    }
+
+    let current = draft.current(record, key)?;
+    if let Some(current) = &current
+        && current.rank() > row.rank()
+        && !is_unsent(draft, record, key, current)?
+    {
+        return Ok(());
+    }
+    note(draft, row, forms)?;
+
+    // The merge skips a write that was fetched again for its form.
+    if let Some(current) = current.filter(|current| current.position() == row.position()) {
+        let mut effect = Effect::of_content(draft, record, key, &row.content)?;
+        effect.skip_if_unchanged();
+        writes.store_keeping_checksum(draft, row, Some(current), effect)?;
+    }
+    Ok(())
+}
+
+/// Records that this row is the last write of a member to its record. Must be called before it is stored.
+pub(super) fn note(draft: &mut CopyDraft<'_>, row: &Row, forms: &EarlierForms) -> Result<()> {
+    if matches!(row.content, Content::Contribution(_)) {
+        return Ok(());
+    }
+
+    let known = LaterWrite::load(draft, row.record, &row.key)?;
+    let form = match (forms.get(&row.position()), &known) {
+        (Some(form), _) => form.clone().map_or(Form::Missing, Form::Converted),
+        (None, Some(known)) if row.content.value() == Some(&known.written) => known.form.clone(),
+        (None, _) => Form::Unknown,
+    };
+
+    let later = LaterWrite::of(draft, row.record, &row.content, form);
+    if later == known { Ok(()) } else { store(draft, row.record, &row.key, later.as_ref()) }
+}
+
+/// Lowers the vectors, so that the next member sends the writes again whose form is unknown.
+pub(in crate::eventual::local_copy) fn fetch_unknown_forms(
+    parts: &mut Parts<'_>,
+    subscriber: &mut Subscriber,
+) -> Result<()> {
+    let mut unknown: BTreeMap<ScopeId, Vec<WritePosition>> = BTreeMap::new();
+    for row in parts.draft.rows().scan_prefix(&layout::later_write_prefix())? {
+        let (row_key, row) = row?;
+        let (record, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
+        let later: LaterWrite = codec::decode(&row).map_err(|_| damaged())?;
+        if later.form == Form::Unknown
+            && let Some(scope) = parts.draft.program().scope_of(record, &key)
+            && let Some(write) = parts.draft.current(record, &key)?
+        {
+            unknown.entry(scope).or_default().push(write.position());
+        }
+    }
+
+    for (scope, positions) in unknown {
+        let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { continue };
+        subscription.fetch_again(parts, positions)?;
+        subscriber.store(parts, subscription)?;
+    }
+    Ok(())
+}
+
+/// Prepares the current write to a record for another program. Returns its new content if the previous program has made it
+/// without the fields that this one has.
+pub(in crate::eventual::local_copy) fn change_program(
+    draft: &mut CopyDraft<'_>,
+    record: RecordId,
+    key: &[u8],
+    write: &CurrentWrite,
+    content: &Content,
+) -> Result<Option<Content>> {
+    // An old form would lack fields that this program has, and its next write would then reset them.
+    if let Some(later) = LaterWrite::of(draft, record, content, Form::Unknown) {
+        return store(draft, record, key, Some(&later)).map(|()| None);
+    }
+
+    let Some(replaced) = LaterWrite::load(draft, record, key)? else { return Ok(None) };
+    store(draft, record, key, None)?;
+    if content.value() == Some(&replaced.written) || !is_unsent(draft, record, key, write)? {
+        return Ok(None);
+    }
+    Ok(with_fields_of(draft, record, content, &replaced))
+}
+
+fn with_fields_of(draft: &CopyDraft<'_>, record: RecordId, own: &Content, replaced: &LaterWrite) -> Option<Content> {
+    let program = draft.program();
+    let vtable = program.catalog().record(record)?;
+    let ours = program.with_merged_fields(record, own.value()?)?;
+    let theirs = program.with_merged_fields(record, &replaced.written)?;
+
+    let complete = vtable.with_unseen_parts(&ours, &theirs, replaced.reader)?;
+    let value = complete.slice_ref(vtable.plain(&complete));
+    Some(match own.generation() {
+        Some(generation) => Content::PlainFields { generation, value },
+        None => Content::Record(value),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of these rows.
+    #[test]
+    fn stored_later_writes_stay_valid() {
+        assert_eq!(layout::later_write_key(RecordId(2), &[3])[..], [0x1f, 0, 0, 0, 2, 3]);
+
+        let converted = Form::Converted(Bytes::from_static(&[1]));
+        for (end, form) in [(&[0][..], Form::Unknown), (&[1], Form::Missing), (&[2, 1, 1], converted)] {
+            let stored = codec::decode::<LaterWrite>(&[&[2, 2, 7, 1], end].concat()).expect("a later write");
+            assert_eq!(stored, LaterWrite { written: Bytes::from_static(&[2, 7]), reader: 1, form });
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Converts the rows in an answer for a device with an old app. `local_copy/device/later_writes.rs` has the other side.
+
+use super::message::{Answer, EarlierForms, Slot};
+use crate::eventual::row::Row;
+use crate::schema::{Catalog, RecordId};
+
+/// A larger record is not converted, since the answer must have room for both forms.
+const FORM_BYTES_MAX: usize = 4 << 20;
+
+/// Returns the forms of the rows that the device cannot read, but this member can.
+pub(super) fn earlier_forms(
+    catalog: &Catalog,
+    answer: &Answer,
+    older_version: impl Fn(RecordId) -> Option<u8>,
+) -> EarlierForms {
+    let form_of = |row: &Row| {
+        let reader = older_version(row.record)?;
+        let vtable = catalog.record(row.record)?;
+        let written = row.content.value()?;
+        if !(reader + 1..=vtable.version).contains(written.first()?) {
+            return None;
+        }
+
+        let form = vtable.plain_in(written, reader).filter(|form| form.len() <= FORM_BYTES_MAX);
+        Some((row.position(), form.map(Into::into)))
+    };
+
+    match answer {
+        Answer::Page(page) | Answer::PatchedPage(page, _) => page.rows.iter().filter_map(form_of).collect(),
+        Answer::Decided(decided) => {
+            let slots = decided.decisions.iter().flatten().flat_map(|decision| &decision.slots);
+            slots.filter_map(|slot| if let Slot::Other(row) = slot { form_of(row) } else { None }).collect()
+        }
+        _ => EarlierForms::new(),
+    }
+}
