@@ -15,6 +15,7 @@
 mod call;
 mod checker;
 mod coverage;
+mod devices;
 mod generate;
 mod observers;
 mod reference;

@@ -1,18 +1,14 @@
 //! The members lose writes that devices have got.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Device, Simulation, Unsynced, note};
-use netabase::{Netabase, Record as _, Result, ScopeState};
+use netabase::testing::{Cluster, Device};
+use netabase::{Record as _, ScopeState};
 use netabase_tests::boards::{Boards, Card, Note};
 use netabase_tests::wait_until;
 use tokio::time::sleep;
 
 use super::{TEAM, card, simulate, start, states, stored, synced};
-
-/// Longer than a device waits for the writes of others.
-const PATIENCE_S: u64 = 700;
 
 #[test]
 fn a_device_uploads_again_what_a_member_has_lost_with_its_disk() {
@@ -129,74 +125,4 @@ fn changes_that_build_on_each_other_return_together() {
         }
         Ok(())
     });
-}
-
-/// Each write is a new note, or a mark on a card that is never removed. So no later write replaces it.
-#[test]
-fn each_write_of_a_device_survives_random_restores_or_is_handed_back() {
-    Simulation::seeds(1).time_limit(Duration::from_secs(3_600)).run(async |mut random| -> Result<()> {
-        let mut cluster = Cluster::<Boards>::start(1).await?;
-        cluster.node(0).put_record(Card::of(TEAM, 0)).await?;
-        let devices = [(); 3].map(|()| Device::default());
-        let mut dbs = Vec::new();
-        for device in &devices {
-            dbs.push(start(&cluster, device).await?);
-            synced(&dbs[dbs.len() - 1], &cluster.node(0), 30).await?;
-        }
-
-        let mut backup = None;
-        let (mut notes, mut marks) = (BTreeSet::new(), BTreeSet::new());
-        for step in 0..60 {
-            let (at, kind) = (random.index(devices.len()), random.index(16));
-            note(format_args!("step {step} of kind {kind} on device {at}"));
-            match kind {
-                0 | 1 => {
-                    cluster.stop(0).await?;
-                    match backup.take() {
-                        None => backup = Some(cluster.copy_directory(0)),
-                        Some(backup) => cluster.put_back(0, backup),
-                    }
-                    cluster.restart(0).await?;
-                }
-                2 => restart(&cluster, &devices[at], &mut dbs[at]).await?,
-                3 => cluster.take_offline(&devices[at]),
-                4 => cluster.heal(),
-                5..9 => {
-                    dbs[at].put_record(Note::of(TEAM, step, "new")).await?;
-                    notes.insert(step);
-                }
-                _ => {
-                    let marked = dbs[at].update_record::<Card>((TEAM, 0), move |card| card.mark(step)).await?;
-                    marks.extend(marked.map(|_| step));
-                }
-            }
-            let pause_max = Duration::from_millis([1, 100, 4_000][random.index(3)]);
-            sleep(random.duration(Duration::ZERO..pause_max)).await;
-        }
-
-        cluster.heal();
-        let mut handed_back = BTreeSet::new();
-        for db in dbs.iter().chain(&dbs) {
-            synced(db, &cluster.node(0), PATIENCE_S).await?;
-            let cards = db.refused_writes::<Card>().await?.into_iter().filter_map(|write| write.record);
-            cards.for_each(|card| handed_back.extend(card.marks.iter().copied()));
-        }
-
-        let card = stored(&cluster.node(0), 0).await?;
-        marks.retain(|mark| !card.marks.contains(mark) && !handed_back.contains(mark));
-        assert_eq!(marks, BTreeSet::new(), "these marks are lost");
-        assert_eq!(card.count.value(), card.marks.len() as i64, "{card:?}");
-        assert_eq!(
-            cluster.node(0).query(Note::all()).await?.iter().map(|note| note.id).collect::<BTreeSet<_>>(),
-            notes
-        );
-        Ok(())
-    });
-}
-
-async fn restart(cluster: &Cluster<Boards>, device: &Device, db: &mut Netabase<Boards>) -> Result<()> {
-    device.cut_power(Unsynced::Lost);
-    db.clone().shutdown().await?;
-    *db = start(cluster, device).await?;
-    Ok(())
 }

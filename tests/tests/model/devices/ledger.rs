@@ -1,0 +1,92 @@
+//! The acknowledged writes, and what the members must have of them at the end. A later write has a greater number.
+
+use super::programs::{HandedBack, Key, Records, Shown, Write};
+use crate::Checked;
+
+#[derive(Debug)]
+struct Entry {
+    number: u64,
+    /// `None` for a member, whose writes a restore may undo.
+    device: Option<usize>,
+    write: Write,
+    record: Shown,
+}
+
+/// What a later write replaces.
+#[derive(PartialEq)]
+enum Register {
+    Note(Key),
+    Title(Key),
+    Due(Key),
+}
+
+impl Entry {
+    fn register(&self) -> Option<Register> {
+        match self.write {
+            Write::PutNote(key) | Write::RemoveNote(key) => Some(Register::Note(key)),
+            Write::SetTitle(key) => Some(Register::Title(key)),
+            Write::SetDue(key) => Some(Register::Due(key)),
+            Write::Mark(_) | Write::CopyCard { .. } => None,
+        }
+    }
+
+    /// Returns whether its record shows this write. `None` is a removed record.
+    fn is_in(&self, record: Option<&Shown>) -> bool {
+        let Some(record) = record else { return matches!(self.write, Write::RemoveNote(_)) };
+        match self.write {
+            Write::RemoveNote(_) => false,
+            // The write of an old app keeps the field that it lacks.
+            Write::PutNote(_) => {
+                record.title == self.number && self.record.due.is_none_or(|due| record.due == Some(due))
+            }
+            Write::SetTitle(_) => record.title == self.number,
+            Write::SetDue(_) => record.due == Some(self.number),
+            Write::Mark(_) => record.marks.contains(&self.number),
+            Write::CopyCard { .. } => *record == self.record,
+        }
+    }
+
+    fn is_stored(&self, records: &Records) -> bool {
+        self.is_in(match self.write {
+            Write::PutNote(key) | Write::RemoveNote(key) => records.notes.get(&key),
+            Write::SetTitle(key) | Write::SetDue(key) | Write::Mark(key) | Write::CopyCard { to: key, .. } => {
+                records.cards.get(&key)
+            }
+        })
+    }
+
+    fn is_handed_back(&self, handed_back: &HandedBack) -> bool {
+        let (refused, key) = match self.write {
+            Write::PutNote(key) | Write::RemoveNote(key) => (&handed_back.notes, key),
+            Write::SetTitle(key) | Write::SetDue(key) | Write::Mark(key) | Write::CopyCard { to: key, .. } => {
+                (&handed_back.cards, key)
+            }
+        };
+        refused.iter().any(|(of, record)| *of == key && self.is_in(record.as_ref()))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Ledger(Vec<Entry>);
+
+impl Ledger {
+    pub(super) fn add(&mut self, number: u64, device: Option<usize>, write: Write, record: Shown) {
+        self.0.push(Entry { number, device, write, record });
+    }
+
+    /// `handed_back` has the refused writes of each device.
+    pub(super) fn check(&self, on_members: &Records, handed_back: &[HandedBack]) -> Checked {
+        for (at, entry) in self.0.iter().enumerate() {
+            let Some(device) = entry.device else { continue };
+            let replaces = |later: &&Entry| entry.register().is_some() && later.register() == entry.register();
+            let mut successors = [entry].into_iter().chain(self.0[at + 1..].iter().filter(replaces));
+            if !successors.any(|write| write.is_stored(on_members) || write.is_handed_back(&handed_back[device])) {
+                return Err(format!(
+                    "{entry:?} is lost: the members have {on_members:?}, and the apps {handed_back:?}"
+                )
+                .into());
+            }
+        }
+        Ok(())
+    }
+}
