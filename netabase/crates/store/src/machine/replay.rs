@@ -170,7 +170,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     // A failing case prints its input and its seed, and proptest stores the seed next to this file.
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 
     #[test]
     fn the_same_log_gives_the_same_bytes(

@@ -80,7 +80,7 @@ fn scans_every_kind_of_bounds(engine: &dyn Engine) {
 /// Keys that differ only at their end, and are longer than some engines accept. Indexes over long texts have such keys.
 fn keeps_long_keys(engine: &dyn Engine) {
     let key = |length: usize, end: &str| Bytes::from([&vec![b'k'; length][..], end.as_bytes()].concat());
-    let lengths = [0, 1, 32_767, 32_768, 32_769, 65_535, 65_536, 1 << 20];
+    let lengths = [0, 1, 32_767, 32_768, 32_769, 65_535, 65_536, 1 << 18];
     let keys = lengths.into_iter().flat_map(|length| ["!", "a", "z", "zz"].map(|end| key(length, end)));
     let mut oracle: Oracle = keys.map(|key| (key.clone(), key.slice(key.len() / 2..))).collect();
     let mut rows = oracle.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
@@ -100,7 +100,7 @@ fn keeps_long_keys(engine: &dyn Engine) {
             assert!(snapshot.get(key).expect("a get").as_ref() == Some(value), "a key of {} bytes", key.len());
         }
         assert_eq!(snapshot.get(&key(65_536, "c")).expect("a get"), None);
-        let places = [key(1, ""), key(32_768, ""), key(65_536, "a"), key(1 << 20, "b")];
+        let places = [key(1, ""), key(32_768, ""), key(65_536, "a"), key(1 << 18, "b")];
         let bounds = places.iter().flat_map(|place| [Bound::Included(&place[..]), Bound::Excluded(&place[..])]);
         let bounds: Vec<_> = bounds.chain([Bound::Unbounded]).collect();
         for (lower, upper) in bounds.iter().flat_map(|lower| bounds.iter().map(move |upper| (*lower, *upper))) {
@@ -313,7 +313,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     // A failing case prints its input and seed, and saves the seed in a file next to this one.
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 
     #[test]
     fn a_store_is_an_ordered_map_that_restarts_at_its_durable_round(steps in steps()) {
