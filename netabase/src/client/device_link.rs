@@ -15,6 +15,7 @@ use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
 use crate::level::Level;
 use crate::schema::RecordId;
+use crate::sync::lock;
 use crate::tasks::time;
 
 /// How long a member may be silent before it answers.
@@ -30,9 +31,11 @@ impl MemberLink for DeviceLink {
     async fn member(&self) -> Result<CurrentMember> {
         // A refused token does not end the search for a member, since the app can renew it.
         let Ok(member) = time::timeout(SEARCH_TIME, self.0.member_for_scopes()).await else {
-            // The members close the connections of an expired shared invite before any answer.
-            self.0.target().shared_until_ms.map_or(Ok(()), Invite::check_expiry_now)?;
-            return Err(self.0.submitter.unavailable_error().unwrap_or(Error::ConnectionLost));
+            // The members close the connections of an expired or revoked invite before any answer.
+            let target = self.0.target();
+            target.shared_until_ms.map_or(Ok(()), Invite::check_expiry_now)?;
+            let closed = || lock(&self.0.closed_connections).error(time::now(), target.members.len());
+            return Err(self.0.submitter.unavailable_error().or_else(closed).unwrap_or(Error::ConnectionLost));
         };
         let member = member?;
         if self.0.network().level_with(member.peer) == Some(Level::FIRST) {

@@ -26,6 +26,7 @@ use crate::collections::HashSet;
 use crate::error::Error;
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 use crate::{entropy, tasks};
 
@@ -162,7 +163,12 @@ impl MemberSelector {
                     tokio::select! {
                         biased;
                         () = time::sleep(pause.mul_f64(jitter)) => {}
-                        open = wait_for_event(&mut self.events, is_connection) => if !open { return },
+                        open = wait_for_event(&mut self.events, is_connection) => {
+                            if !open {
+                                return;
+                            }
+                            lock(&self.shared.closed_connections).on_connection(Instant::now());
+                        }
                     }
                     pause = (2 * pause).min(PAUSE_MAX);
                 }

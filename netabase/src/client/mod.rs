@@ -19,6 +19,7 @@
 //! - A member may lose everything that it keeps for this client. Then reads start over and transactions run again.
 
 mod ask;
+mod closed_connections;
 mod command_sender;
 mod copy;
 mod device_link;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use libp2p::PeerId;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
+use super::closed_connections::ClosedConnections;
 use super::copy::KnownCluster;
 use super::failure::ReadFailure;
 use super::link::Link;
@@ -68,6 +69,7 @@ pub(crate) struct Shared {
     pub(super) older_members: OlderMembers,
     /// Why the members refuse the schema of this device, while it greets them with only the record types of its copy.
     mismatch: Mutex<Option<ErrorFactory>>,
+    pub(super) closed_connections: Mutex<ClosedConnections>,
     /// Notified when the member could not pass commands on, because it knows no leader.
     pub(super) leader_missing: Notify,
     /// The client's copy of the eventually consistent records, if it keeps one.
@@ -98,6 +100,7 @@ impl Shared {
             eventual: Mutex::default(),
             older_members: OlderMembers::default(),
             mismatch: Mutex::default(),
+            closed_connections: Mutex::default(),
             leader_missing: Notify::new(),
             copy: OnceLock::new(),
             event_bus: EventBus::new(),
@@ -120,6 +123,7 @@ impl Shared {
 
     pub(super) fn replace_link(&self, link: Link) {
         *lock(&self.link) = link;
+        lock(&self.closed_connections).clear();
     }
 
     /// Returns the greatest round that the handle has seen.
@@ -226,6 +230,7 @@ impl Shared {
 
     /// Updates the state after a member has accepted this client.
     pub(super) fn on_welcome(&self, welcome: &Welcome) {
+        lock(&self.closed_connections).clear();
         let bytes_max = usize::try_from(welcome.record_bytes_max).unwrap_or(usize::MAX);
         self.record_bytes_max.store(bytes_max, Ordering::Relaxed);
         lock(&self.active).clone_from(&welcome.active);

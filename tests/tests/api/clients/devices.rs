@@ -78,6 +78,27 @@ async fn a_device_names_its_expired_invite_and_continues_with_a_new_one() -> Res
     node.shutdown().await
 }
 
+/// Regression: the device was `Offline`, since a node closes the connections of such an invite without an answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_device_that_starts_with_a_revoked_invite_is_blocked() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    let node = start_node(&path.join("node")).await?;
+    let invite = node.shared_invite(Role::Client, DAY).await?;
+    let db = device(path, &invite).await?;
+    db.subscribe("team").await?;
+    db.shutdown().await?;
+
+    node.revoke(&invite).await?;
+    let db = device(path, &invite).await?;
+    wait_for_state(&db, |state| matches!(state, ScopeState::Blocked { reason } if reason.contains("revoked"))).await;
+
+    db.set_invite(node.shared_invite(Role::Client, DAY).await?).await?;
+    wait_for_state(&db, |state| *state == ScopeState::Synced).await;
+    db.shutdown().await?;
+    node.shutdown().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_keeps_its_watch_across_invites_and_refuses_unusable_ones() -> Result<()> {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -181,6 +181,36 @@ fn an_old_app_reads_and_changes_a_record_with_a_new_field() {
     });
 }
 
+/// Regression: the scope was `Synced` without the record.
+#[test]
+fn an_old_app_at_an_old_member_reports_the_records_that_it_lacks() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<OldTask>::start(3).await?;
+        cluster.change_schema::<DueTask>()?;
+        cluster.stop(0).await?;
+        cluster.restart(0).await?;
+        let db = cluster.node_with::<DueTask>(0);
+        db.put_record(DueTask { team: 1, id: 1, due: Some(9), ..DueTask::default() }).await?;
+        for host in [1, 2] {
+            wait_until(async || cluster.node(host).status().await.is_ok_and(|it| it.unread_records == 1)).await;
+        }
+        cluster.stop(0).await?;
+
+        let phone = cluster.start_device_with::<OldTask>(&Device::default(), "").await?;
+        phone.subscribe(1_u64).await?;
+        let state = async || phone.scopes::<u64>().await.expect("the device runs").remove(0).state;
+        wait_until(async || matches!(state().await, ScopeState::Blocked { reason } if reason.contains("update"))).await;
+
+        for host in [1, 2] {
+            cluster.stop(host).await?;
+            cluster.restart(host).await?;
+        }
+        wait_until(async || state().await == ScopeState::Synced).await;
+        assert_eq!(phone.count(OldTask::all()).await?, 1);
+        cluster.shutdown().await
+    });
+}
+
 /// Regression: a new field in an agreed type, such as that of the rights, ended the sync of all old apps.
 #[test]
 fn an_old_app_keeps_its_scopes_after_the_switch_of_an_agreed_type() {

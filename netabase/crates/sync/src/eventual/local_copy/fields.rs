@@ -75,7 +75,7 @@ fn known_times(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentWrite) ->
 }
 
 /// Returns the plain fields that a device shows in the place of a write that its app cannot read.
-fn earlier_form(draft: &CopyDraft<'_>, row: &Row, write: &CurrentWrite) -> Result<Option<Bytes>> {
+fn shown_instead(draft: &CopyDraft<'_>, row: &Row, write: &CurrentWrite) -> Result<Option<Bytes>> {
     let vtable = draft.program().catalog().record(row.record).filter(|_| draft.program().is_too_new(row.record, write));
     let Some(vtable) = vtable else { return Ok(None) };
     Ok(stored_value(draft.rows(), row.record, &row.key)?.map(|shown| shown.slice_ref(vtable.plain(&shown))))
@@ -97,7 +97,7 @@ pub(super) fn combination(
     }
 
     let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
-    let form = earlier_form(draft, row, stored)?.filter(|_| is_later);
+    let form = if is_later { shown_instead(draft, row, stored)? } else { None };
     let stored_times =
         if form.is_some() { known_times(draft, record, stored) } else { times_of(draft, record, stored) };
     let Some(stored_times) = stored_times? else { return Ok(None) };

@@ -22,6 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(5 * 60);
 const RECOVERY_DELAY: Duration = Duration::from_secs(5);
 const MEMBER_LACKS_WRITES: &str = "the member lacks writes that this device has: wait. The device uploads its own ones again, and \
                                    drops those of others after 5 minutes";
+const MEMBER_CANNOT_CONVERT: &str = "a newer program has written records that neither this app nor its member can read: update \
+                                     the nodes. The other records still sync";
 
 /// What a step of a device has done.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,6 +106,8 @@ pub(super) struct Contact {
     /// When the next upload may be sent, and why not earlier.
     upload_at: Option<(Instant, Option<String>)>,
     behind: Option<Behind>,
+    /// Whether the member has sent a write that this app cannot read, without its earlier form.
+    pub(super) lacks_forms: bool,
 }
 
 /// The last page has shown that the member lacks writes that this device has.
@@ -217,6 +221,7 @@ impl Contact {
             (Standing::Blocked(reason), _) => ScopeState::Blocked { reason: reason.clone() },
             (_, Some((at, Some(reason)))) if *at > now => ScopeState::Blocked { reason: reason.clone() },
             _ if self.current_behind().is_some() => ScopeState::Blocked { reason: MEMBER_LACKS_WRITES.to_owned() },
+            _ if self.lacks_forms => ScopeState::Blocked { reason: MEMBER_CANNOT_CONVERT.to_owned() },
             _ if is_complete => ScopeState::Synced,
             _ => ScopeState::Syncing,
         })

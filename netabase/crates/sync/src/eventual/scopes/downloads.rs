@@ -5,6 +5,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::contact::{Contacts, Turn};
+use super::earlier_forms::lacks_form;
 use super::member::{Member, MemberLink, invalid};
 use super::message::{Answer, Answered, EarlierForms, Request, ScopePage, Wanted};
 use super::progress::LongDownloads;
@@ -104,8 +105,10 @@ impl<'d> Downloads<'d> {
 
     async fn store(&self, contacts: &mut Contacts, fetched: Vec<Fetched>) -> Result<()> {
         // If the pages cannot be stored, the work with this member ends, and so do its contacts.
-        for Fetched { scope, page, .. } in &fetched {
-            contacts.get_mut(*scope).ok_or_else(invalid)?.on_page(Instant::now(), page);
+        for Fetched { scope, page, forms, .. } in &fetched {
+            let contact = contacts.get_mut(*scope).ok_or_else(invalid)?;
+            contact.on_page(Instant::now(), page);
+            contact.lacks_forms |= page.rows.iter().any(|row| lacks_form(self.records.catalog(), row, forms));
         }
 
         let store_all = move |batch: &mut Batch<'_>| {

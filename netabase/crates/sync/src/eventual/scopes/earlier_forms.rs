@@ -34,3 +34,10 @@ pub(super) fn earlier_forms(
         _ => EarlierForms::new(),
     }
 }
+
+/// Returns whether neither the app of this device nor the member that has sent these forms can read the row.
+pub(super) fn lacks_form(catalog: &Catalog, row: &Row, forms: &EarlierForms) -> bool {
+    let written = row.content.value().and_then(|value| value.first());
+    let is_later = catalog.record(row.record).is_some_and(|vtable| written > Some(&vtable.version));
+    is_later && !forms.contains_key(&row.position())
+}
