@@ -18,10 +18,11 @@ fn check(simulation: Simulation) {
 }
 
 /// In 10, a page replaces an unsent contribution before a restore. In 29, a member with the old program cannot read an uploaded
-/// record. In 403310042, an old app must combine its lost write with one that it cannot read.
+/// record. In 403310042, an old app must combine its lost write with one that it cannot read. In 757 and 1434, it repeats the lost write
+/// of a newer program. In 954, a restore loses the write that has overruled an upload.
 #[test]
 fn the_seeds_that_have_found_faults_pass() {
-    [10, 29, 403_310_042].map(Simulation::of_seed).into_iter().for_each(check);
+    [10, 29, 757, 954, 1_434, 403_310_042].map(Simulation::of_seed).into_iter().for_each(check);
 }
 
 #[test]

@@ -176,7 +176,10 @@ fn accept(
         return Err(WriteRefusal::ReadOnly.into());
     }
 
-    if let Some((row, version)) = accepted.write.as_mut().zip(rules.older_versions.get(&record)) {
+    // After a loss, an old app may repeat the write of a newer program, which has all fields.
+    let sent_version = rows.iter().find_map(|row| row.content.value()?.first());
+    let older_version = rules.older_versions.get(&record).filter(|version| sent_version <= Some(version));
+    if let Some((row, version)) = accepted.write.as_mut().zip(older_version) {
         keep_unseen_fields(&parts.draft, row, PartialView::OlderProgram(*version))?;
     }
 

@@ -11,7 +11,7 @@ use super::uploaded::mark_uploaded;
 use crate::error::Result;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{Replaced, check_row_size, prepare_row};
-use crate::eventual::row::{HybridTime, Row};
+use crate::eventual::row::Row;
 use crate::eventual::scopes::{Decided, Decision, EarlierForms, ScopeId, Slot, Upload};
 
 /// Applies the decisions of a member about an upload.
@@ -51,11 +51,8 @@ pub(in crate::eventual::local_copy) fn settle(
 
         for (row, slot) in sent.iter().zip(slots) {
             let is_unsent = unsent.iter().any(|unsent| unsent.position() == row.position());
-            let is_own = match &slot {
-                Slot::Sent(_) => true,
-                Slot::Other(other) => !is_refused && may_stem_from(other, row),
-                Slot::Empty => false,
-            };
+            // Another row has the changes of the sent one, or has overruled it. So it must return if the members lose it.
+            let is_own = matches!(slot, Slot::Sent(_)) || !is_refused;
             let replacement = match slot {
                 Slot::Sent(position) => {
                     accepted.insert(position);
@@ -95,13 +92,6 @@ pub(in crate::eventual::local_copy) fn settle(
         }
     }
     subscriber.store(parts, subscription)
-}
-
-/// Returns whether a member may have made its row from an uploaded one: by a combination, with fields that the app lacks, or at
-/// another time.
-fn may_stem_from(theirs: &Row, sent: &Row) -> bool {
-    let has_kept_time = [theirs.timestamp.time, HybridTime::default()].contains(&sent.timestamp.time);
-    theirs.field_times.is_some() || has_kept_time || theirs.content == sent.content
 }
 
 /// Replaces what is stored in the place of a row, also by one with a lower rank.

@@ -97,10 +97,11 @@ pub(super) fn note_received(parts: &mut Parts<'_>, row: &Row, forms: &EarlierFor
         return Ok(());
     }
 
+    // An unsent write of this app replaces the row. But one that it only repeats after a loss is still shown in its own form.
     let current = draft.current(record, key)?;
     if let Some(current) = &current
         && current.rank() > row.rank()
-        && !is_unsent(draft, record, key, current)?
+        && (draft.program().is_too_new(record, current) || !is_unsent(draft, record, key, current)?)
     {
         return Ok(());
     }
