@@ -33,7 +33,8 @@ impl ClosedConnections {
     pub(super) fn error(&self, now: Instant, members: usize) -> Option<Error> {
         // Each member has had one connection that may still be open.
         let closed = self.recent(now).saturating_sub(u32::try_from(members).unwrap_or(u32::MAX));
-        let reason = "the members close the connections of this client: if its invite was revoked, use a new one";
+        let reason = "the members close the connections of this client, so its invite was revoked or the cluster was recovered: \
+                      use a new invite";
         (closed >= SUSPICIOUS_COUNT).then(|| Error::Network { reason: reason.to_owned() })
     }
 

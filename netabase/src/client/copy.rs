@@ -120,15 +120,20 @@ impl CopyFiles {
         Ok(CopyFiles { is_scoped, ..self })
     }
 
-    /// Binds the copy to this user. Fails if an earlier start has named another one.
+    /// Binds the copy to this user. Fails if an earlier start has named another one, and has succeeded.
     pub(crate) fn of_user(self, user: Option<&str>) -> Result<Self> {
         let mut store = Store::open(Arc::clone(&self.engine))?;
-        let user = user.map(|user| Bytes::copy_from_slice(blake3::hash(user.as_bytes()).as_bytes()));
-        let reason = match (store.meta(META_USER)?, user) {
-            (None, Some(user)) => return store.set_meta(META_USER, user).map(|()| self),
-            (Some(_), None) => "its copy belongs to a user: call `user`, or use another directory",
-            (bound, user) if bound != user => "its copy belongs to another user: use another directory for this one",
-            _ => return Ok(self),
+        let user =
+            user.map(|user| Bytes::copy_from_slice(blake3::hash(user.as_bytes()).as_bytes())).unwrap_or_default();
+        let bound = store.meta(META_USER)?.unwrap_or_default();
+        let reason = if bound == user {
+            return Ok(self);
+        } else if bound.is_empty() || self.known.is_none() {
+            return store.set_meta(META_USER, user).map(|()| self);
+        } else if user.is_empty() {
+            "its copy belongs to a user: call `user`, or use another directory"
+        } else {
+            "its copy belongs to another user: use another directory for this one"
         };
         Err(Error::DataDirectory { reason: reason.into() })
     }

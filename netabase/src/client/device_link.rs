@@ -14,6 +14,7 @@ use crate::cluster::client_message::{Request, ServerError};
 use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
 use crate::level::Level;
+use crate::network::ClusterId;
 use crate::schema::RecordId;
 use crate::sync::lock;
 use crate::tasks::time;
@@ -46,6 +47,10 @@ impl MemberLink for DeviceLink {
 
     async fn left(&self, member: CurrentMember) {
         self.0.left(member).await;
+    }
+
+    fn cluster(&self) -> ClusterId {
+        self.0.target().cluster
     }
 
     fn peer_id(&self, member: CurrentMember) -> PeerId {

@@ -172,7 +172,7 @@ impl Shared {
     }
 
     /// Returns `false` if the current member is known to have a lower protocol level.
-    pub(super) fn member_supports(&self, level: Level) -> bool {
+    pub(crate) fn member_supports(&self, level: Level) -> bool {
         let ConnectionState::At(member) = *self.connection.borrow() else { return true };
         self.network().level_with(member.peer).is_none_or(|supported| supported >= level)
     }

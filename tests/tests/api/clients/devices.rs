@@ -27,6 +27,10 @@ async fn a_device_continues_with_a_restored_cluster_and_keeps_its_user() -> Resu
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path();
     let node = start_node(&path.join("first")).await?;
+    let expired = node.shared_invite(Role::Client, Duration::from_secs(1)).await?;
+    wait_until(async || expired.expires_at() < std::time::SystemTime::now()).await;
+    assert!(device(path, &expired).user("bob").await.is_err(), "a failed start binds no user");
+
     let invite = node.shared_invite(Role::Client, DAY).await?;
     let db = device(path, &invite).user("ada").await?;
     db.subscribe("team").await?;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device};
-use netabase::{Record as _, ScopeState};
-use netabase_tests::boards::{Boards, Card, Note};
+use netabase::{Record as _, ScopeState, WriteRefusal};
+use netabase_tests::boards::{Boards, Card, Grant, Note, rules};
 use netabase_tests::wait_until;
 use tokio::time::sleep;
 
@@ -74,7 +74,11 @@ fn a_device_reports_the_lost_writes_of_others_and_then_returns_to_the_records_of
         assert!(matches!(&states(&db).await?[0], ScopeState::Blocked { reason } if reason.contains("lacks writes")));
         assert_eq!((db.count(Note::all()).await?, cluster.node(0).count(Note::all()).await?), (1_101, 2));
 
-        sleep(Duration::from_secs(240)).await;
+        // A restart does not prolong the wait.
+        sleep(Duration::from_secs(200)).await;
+        db.shutdown().await?;
+        let db = start(&cluster, &device).await?;
+        sleep(Duration::from_secs(40)).await;
         synced(&db, &cluster.node(0), 60).await?;
         assert_eq!(db.query(Note::all()).await?, [Note::of(TEAM, 0, "in the backup"), Note::of(TEAM, 2_000, "unsent")]);
         let refused = db.refused_writes::<Card>().await?.into_iter().map(|write| write.record);
@@ -123,6 +127,49 @@ fn changes_that_build_on_each_other_return_together() {
             assert_eq!(db.query(Card::all()).await?, before);
             assert_eq!(db.refused_writes::<Card>().await?, []);
         }
+        Ok(())
+    });
+}
+
+/// Regression: the device removed the denied scope, and with it the last copy of its write.
+#[test]
+fn the_app_gets_its_writes_back_if_the_cluster_has_also_lost_its_right() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(2).client_rules(rules()).await?;
+        cluster.stop(1).await?;
+        cluster.stop(0).await?;
+        let backup = cluster.copy_directory(0);
+        cluster.restart_together(&[0, 1]).await?;
+
+        let device = Device::default();
+        cluster.node(0).put_record(Grant::of("ada", TEAM, true)).await?;
+        cluster.node(0).put_record(Note::of(TEAM, 1, "of the node")).await?;
+        let db = start(&cluster, &device).await?;
+        db.put_record(card(1, "mine")).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        db.shutdown().await?;
+
+        cluster.stop(1).await?;
+        cluster.stop(0).await?;
+        cluster.put_back(0, backup);
+        cluster.recover_alone(0).await?;
+        let db = start(&cluster, &device).await?;
+        wait_until(async || db.count(Note::all()).await.is_ok_and(|count| count == 0)).await;
+        let refused = db.refused_writes::<Card>().await?;
+        let [write] = &refused[..] else { panic!("{refused:?}") };
+        assert_eq!((&write.record, &write.reason), (&Some(card(1, "mine")), &WriteRefusal::Denied));
+        assert_eq!(db.refused_writes::<Note>().await?, []);
+
+        cluster.node(0).put_record(Grant::of("ada", TEAM, true)).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        db.retry_refused_write(write.id).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        assert_eq!(stored(&cluster.node(0), 1).await?, card(1, "mine"));
+
+        // The cluster has all writes again, so a later denial hands none back.
+        cluster.node(0).remove_record::<Grant>(("ada", TEAM)).await?;
+        wait_until(async || db.count(Card::all()).await.is_ok_and(|count| count == 0)).await;
+        assert_eq!(db.refused_writes::<Card>().await?, []);
         Ok(())
     });
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{Change, Error, Record, Schema, ScopeState};
+use netabase::{Change, ClientRules, Error, Record, Schema, ScopeAccess, ScopeState};
 use netabase_tests::{next_change, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -50,6 +50,21 @@ struct DueTask {
     legacy: u64,
     #[netabase(since = 2)]
     due: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "task", consistency = "eventual")]
+struct ColouredTask {
+    #[netabase(key, scope)]
+    team: u64,
+    #[netabase(key)]
+    id: u64,
+    title: String,
+    legacy: u64,
+    #[netabase(since = 2)]
+    due: Option<u64>,
+    #[netabase(since = 3)]
+    colour: u8,
 }
 
 fn old_task(id: u64, title: &str) -> OldTask {
@@ -177,6 +192,39 @@ fn an_old_app_reads_and_changes_a_record_with_a_new_field() {
 
         cluster.heal();
         wait_until(async || db.query(DueTask::all()).await.is_ok_and(|tasks| tasks == expected)).await;
+        cluster.shutdown().await
+    });
+}
+
+/// Regression: both writes reset `due`.
+#[test]
+fn the_unsent_and_refused_writes_of_an_old_app_keep_a_field_that_its_update_has() {
+    Simulation::seeds(1).run(async |_| {
+        let rules = ClientRules::new(|token: &str| Some(token == "admin"))
+            .allow_scopes(|_: &bool, _: &u64, _: &_| Ok(ScopeAccess::Write))
+            .allow_writes(|is_admin: &bool, _, _: Option<&ColouredTask>| *is_admin);
+        let mut cluster = Cluster::<ColouredTask>::start(1).client_rules(rules).await?;
+        let db = cluster.node(0);
+        let task =
+            |id, title: &str| ColouredTask { team: 1, id, title: title.into(), legacy: 7, due: Some(9), colour: 3 };
+        db.put_records([task(1, "buy"), task(2, "buy")]).await?;
+
+        let device = Device::default();
+        let phone = cluster.start_device_with::<OldTask>(&device, "guest").await?;
+        phone.subscribe(1_u64).await?;
+        wait_for_count(&phone, 2).await;
+        phone.put_record(old_task(1, "refused")).await?;
+        wait_until(async || phone.refused_writes::<OldTask>().await.is_ok_and(|writes| writes.len() == 1)).await;
+        cluster.take_offline(&device);
+        phone.put_record(old_task(2, "unsent")).await?;
+        phone.shutdown().await?;
+
+        cluster.heal();
+        let phone = cluster.start_device_with::<DueTask>(&device, "admin").await?;
+        wait_for_count(&phone, 2).await;
+        phone.retry_refused_write(phone.refused_writes::<DueTask>().await?[0].id).await?;
+        wait_until(async || phone.scopes::<u64>().await.is_ok_and(|it| it[0].unsent == 0)).await;
+        assert_eq!(db.query(ColouredTask::all()).await?, [task(1, "refused"), task(2, "unsent")]);
         cluster.shutdown().await
     });
 }

@@ -27,6 +27,8 @@
 //! since        [0x1c]                                -> [round BE8]                 earlier uploads have no such row
 //! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
 //! later write  [0x1f][RecordId BE4][key]             -> codec(LaterWrite)           only on a device with an old app
+//! cluster      [0x20]                                -> codec(ClusterId)            with which this device has synced last
+//! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -62,6 +64,7 @@ const SPACE_CHECKSUM: u8 = 0x1b;
 const SPACE_UPLOADED: u8 = 0x1c;
 const SPACE_STUCK: u8 = 0x1e;
 const SPACE_LATER_WRITE: u8 = 0x1f;
+const SPACE_DOUBT: u8 = 0x20;
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]
@@ -146,6 +149,14 @@ pub(super) fn uploaded_key((writer, sequence): WritePosition) -> Bytes {
 
 pub(super) fn uploads_since_key() -> Bytes {
     Bytes::from_static(&[SPACE_UPLOADED])
+}
+
+pub(super) fn synced_cluster_key() -> Bytes {
+    Bytes::from_static(&[SPACE_DOUBT])
+}
+
+pub(super) fn doubt_key(scope: ScopeId) -> Bytes {
+    [&[SPACE_DOUBT][..], &scope.0].concat().into()
 }
 
 pub(super) fn field_times_key(writer: WriterId, sequence: u64) -> Bytes {

@@ -72,6 +72,7 @@ use bytes::Bytes;
 
 pub(super) use self::batch::Batch;
 use self::convert::{Conversion, begin_conversion, convert_rows, remove_index_rows, retry_next};
+pub(super) use self::device::doubts::doubted_since_ms;
 pub(super) use self::device::recovery::Recovery;
 pub(super) use self::device::refused::{refused_after, to_store_again};
 use self::device::subscriber::Subscriber;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::device::decisions::settle;
+use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
 use super::device::later_writes::fetch_unknown_forms;
 use super::device::recovery::{Recovery, recover};
@@ -31,6 +32,7 @@ use crate::eventual::layout;
 use crate::eventual::message::Page;
 use crate::eventual::row::{Row, Vector, WritePosition};
 use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
+use crate::network::ClusterId;
 use crate::schema::{Plan, RecordVtable};
 
 /// Changes that become visible and durable together.
@@ -224,6 +226,14 @@ impl<'c> Batch<'c> {
 
     pub(in crate::eventual) fn recover(&mut self, scope: ScopeId, theirs: &Vector, gives_up: bool) -> Result<Recovery> {
         recover(&mut self.parts, self.subscriber, scope, theirs, gives_up)
+    }
+
+    pub(in crate::eventual) fn note_cluster(&mut self, cluster: ClusterId) -> Result<()> {
+        note_cluster(&mut self.parts.draft, cluster)
+    }
+
+    pub(in crate::eventual) fn end_doubt(&mut self, scope: ScopeId) {
+        end_doubt(&mut self.parts.draft, scope);
     }
 
     pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {

@@ -7,6 +7,7 @@
 //! - No unsent write is removed for another reason without a *refused* row, in the same batch.
 
 pub(super) mod decisions;
+pub(super) mod doubts;
 pub(super) mod download;
 pub(super) mod later_writes;
 pub(super) mod recovery;

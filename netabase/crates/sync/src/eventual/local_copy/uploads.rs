@@ -10,6 +10,7 @@
 //! - No number that a device has chosen enters a vector. So it cannot make the members differ, whatever it sends to each.
 //! - Accepting the same rows again changes no record, also at another member. The exception is a row without a time.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -176,11 +177,9 @@ fn accept(
         return Err(WriteRefusal::ReadOnly.into());
     }
 
-    // After a loss, an old app may repeat the write of a newer program, which has all fields.
-    let sent_version = rows.iter().find_map(|row| row.content.value()?.first());
-    let older_version = rules.older_versions.get(&record).filter(|version| sent_version <= Some(version));
-    if let Some((row, version)) = accepted.write.as_mut().zip(older_version) {
-        keep_unseen_fields(&parts.draft, row, PartialView::OlderProgram(*version))?;
+    let app_version = rules.older_versions.get(&record).copied();
+    if let Some((row, version)) = accepted.write.as_mut().zip(writer_version(rows, app_version, stored.as_ref())) {
+        keep_unseen_fields(&parts.draft, row, PartialView::OlderProgram(version))?;
     }
 
     let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref() };
@@ -226,6 +225,22 @@ fn accept(
         parts.merges.join_later(record, key);
     }
     Ok(())
+}
+
+/// Returns the version of the program that has made the write in these rows, if it lacks fields. `app_version` is that of the app now.
+fn writer_version(rows: &[Row], app_version: Option<u8>, stored: Option<&CurrentWrite>) -> Option<u8> {
+    let app_version = app_version?;
+    let sent_version = *rows.iter().find_map(|row| row.content.value()?.first())?;
+    let stored_version = stored.and_then(|stored| stored.original.as_ref()?.first());
+    // Without an `original`, the record has the version of this member, which is later than that of the app.
+    let is_readable = stored_version.is_some_and(|stored| *stored <= app_version);
+    match sent_version.cmp(&app_version) {
+        // After a loss, an old app may repeat the write of a newer program, which has all fields.
+        Ordering::Greater => None,
+        // An updated app completes the unsent writes of its predecessor, but only from a record that it can read.
+        Ordering::Less if !is_readable => Some(sent_version),
+        Ordering::Less | Ordering::Equal => Some(app_version),
+    }
 }
 
 /// Adds the fields of the stored record that the app on the device lacks. If it cannot see the record at all, its write wins

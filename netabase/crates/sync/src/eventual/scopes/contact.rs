@@ -9,8 +9,9 @@ use super::device::Report;
 use super::member::invalid;
 use super::message::{Answer, Decided, Known, ScopePage, Standing, Upload, Wanted};
 use super::{ScopeId, ScopeState};
+use crate::clock;
 use crate::error::Result;
-use crate::eventual::local_copy::{Recovery, Subscription, subscriptions};
+use crate::eventual::local_copy::{Recovery, Subscription, doubted_since_ms, subscriptions};
 use crate::eventual::row::{Vector, WritePosition};
 use crate::schema::RecordId;
 use crate::storage::Rows;
@@ -20,6 +21,8 @@ use crate::tasks::time::Instant;
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
 /// How long it waits before it uploads its own ones again. Most often, the member has got them from another one by then.
 const RECOVERY_DELAY: Duration = Duration::from_secs(5);
+/// The patience outlasts a restart. But each new member gets at least this time.
+const PATIENCE_WITH_MEMBER: Duration = Duration::from_secs(10);
 const MEMBER_LACKS_WRITES: &str = "the member lacks writes that this device has: wait. The device uploads its own ones again, and \
                                    drops those of others after 5 minutes";
 const MEMBER_CANNOT_CONVERT: &str = "a newer program has written records that neither this app nor its member can read: update \
@@ -45,7 +48,11 @@ impl Contacts {
         for subscription in subscriptions(rows)? {
             let id = subscription.id();
             let vector = subscription.vector(rows)?;
-            self.0.insert(id, Contact { subscription, vector, ..earlier.remove(&id).unwrap_or_default() });
+            let doubted_since_ms = doubted_since_ms(rows, id)?;
+            self.0.insert(
+                id,
+                Contact { subscription, vector, doubted_since_ms, ..earlier.remove(&id).unwrap_or_default() },
+            );
         }
         Ok(())
     }
@@ -106,6 +113,7 @@ pub(super) struct Contact {
     /// When the next upload may be sent, and why not earlier.
     upload_at: Option<(Instant, Option<String>)>,
     behind: Option<Behind>,
+    doubted_since_ms: Option<u64>,
     /// Whether the member has sent a write that this app cannot read, without its earlier form.
     pub(super) lacks_forms: bool,
 }
@@ -175,7 +183,19 @@ impl Contact {
     /// Returns the vector of a member that has been behind for a while, and whether the patience of this device has ended.
     pub(super) fn due_recovery(&self, now: Instant) -> Option<(Vector, bool)> {
         let behind = self.current_behind().filter(|behind| self.is_active() && behind.recovery_at <= now)?;
-        Some((behind.theirs.clone(), now - behind.since >= PATIENCE))
+        Some((behind.theirs.clone(), self.gives_up(now)))
+    }
+
+    /// Returns whether this device has waited long enough for the writes that the member lacks.
+    pub(super) fn gives_up(&self, now: Instant) -> bool {
+        let doubted = Duration::from_millis(self.doubted_since_ms.map_or(0, |since| clock::now_ms().abs_diff(since)));
+        let waited = self.behind.as_ref().map_or(Duration::ZERO, |behind| now - behind.since);
+        waited >= PATIENCE_WITH_MEMBER && waited.max(doubted) >= PATIENCE
+    }
+
+    /// Returns whether the member has just shown that it has all writes of a doubted scope.
+    pub(super) fn has_dispelled_doubt(&self) -> bool {
+        self.doubted_since_ms.is_some() && self.is_active() && !self.may_differ() && self.behind.is_none()
     }
 
     /// After an upload, the vector of the last page is out of date: the member would seem to lack that upload, too.

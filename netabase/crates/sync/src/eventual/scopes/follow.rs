@@ -56,6 +56,8 @@ async fn sync_with<L: MemberLink>(
     states: &States,
     undecided: &mut BTreeMap<ScopeId, Undecided>,
 ) -> Result<()> {
+    let cluster = member.cluster();
+    records.change(move |batch| batch.note_cluster(cluster)).await?;
     // An earlier member may have had the old program.
     if member.takes_differences() {
         records.change(|batch| batch.fetch_unknown_forms()).await?;
@@ -75,6 +77,7 @@ async fn sync_with<L: MemberLink>(
         comparisons.renew(&member, &contacts);
 
         let turn = [
+            uploads.end_doubts(&contacts).await?,
             downloads.fetch(&member, &mut contacts).await?,
             downloads.compare_names(&member, &mut contacts).await?,
             uploads.recover(&mut contacts).await?,

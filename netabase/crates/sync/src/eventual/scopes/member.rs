@@ -13,6 +13,7 @@ use super::second_level;
 use crate::error::{Error, Result};
 use crate::eventual::row::HybridTime;
 use crate::level::Level;
+use crate::network::ClusterId;
 use crate::schema::{RecordId, codec};
 use crate::tasks::time::Instant;
 
@@ -27,6 +28,8 @@ pub trait MemberLink {
 
     /// Resolves when the client has left this member.
     async fn left(&self, member: Self::Member);
+
+    fn cluster(&self) -> ClusterId;
 
     fn peer_id(&self, member: Self::Member) -> PeerId;
 
@@ -50,6 +53,10 @@ pub(super) struct Member<'l, L: MemberLink> {
 impl<'l, L: MemberLink> Member<'l, L> {
     pub(super) fn new(link: &'l L, member: L::Member) -> Self {
         Member { link, member, clock: (0, Instant::now()) }
+    }
+
+    pub(super) fn cluster(&self) -> ClusterId {
+        self.link.cluster()
     }
 
     pub(super) fn peer_id(&self) -> PeerId {

@@ -42,6 +42,21 @@ impl<'u> Uploads<'u> {
         Ok(turn)
     }
 
+    /// Ends the doubt about each scope whose member has all writes of this device. `contacts` must have the stored subscriptions.
+    pub(super) async fn end_doubts(&self, contacts: &Contacts) -> Result<Turn> {
+        let dispelled = contacts.iter().filter(|(_, contact)| contact.has_dispelled_doubt());
+        let scopes: Vec<ScopeId> = dispelled.map(|(scope, _)| *scope).collect();
+        if scopes.is_empty() {
+            return Ok(Turn::Idle);
+        }
+
+        let end_all = |batch: &mut Batch<'_>| {
+            scopes.into_iter().for_each(|scope| batch.end_doubt(scope));
+            Ok(())
+        };
+        self.records.change(end_all).await.map(|()| Turn::Asked)
+    }
+
     /// Sends the next uploads, and applies the decisions of the member.
     pub(super) async fn send<L: MemberLink>(
         &mut self,
@@ -109,7 +124,7 @@ impl<'u> Uploads<'u> {
             let undecided = self.undecided.entry(scope).or_default();
             match Subscription::upload(&view, scope, undecided.records(), bytes_left, member.time_max(), must_wait)? {
                 Some(mut upload) => {
-                    if undecided.insists(now) {
+                    if undecided.insists(now) || contacts.get_mut(scope).is_some_and(|contact| contact.gives_up(now)) {
                         upload.above = Vector::default();
                     }
                     bytes_left = bytes_left.saturating_sub(bytes_of(&upload));

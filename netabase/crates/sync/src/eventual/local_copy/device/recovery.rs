@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use super::doubts::begin_doubt;
 use super::refused::hand_over;
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
@@ -43,6 +44,7 @@ pub(in crate::eventual::local_copy) fn recover(
     gives_up: bool,
 ) -> Result<Recovery> {
     let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(Recovery::Done) };
+    begin_doubt(&mut parts.draft, scope)?;
     if upload_again(parts, &mut subscription, theirs)? {
         subscriber.store(parts, subscription)?;
         return Ok(Recovery::Continues);

@@ -31,15 +31,18 @@ pub(in crate::eventual) fn refused_after(rows: &dyn Rows, id: u64) -> Result<imp
 }
 
 /// Returns a refused write with a value that a put stores as it is shown. Its merged fields get the changes that lead there from
-/// the current record.
+/// the current record. If an earlier app has made it, the fields that this one lacked get their current values.
 pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, refused: Refused) -> Result<Refused> {
-    let fields = catalog.record(refused.record).and_then(|vtable| vtable.merged);
-    let Some((fields, shown)) = fields.zip(refused.value.as_ref()) else { return Ok(refused) };
+    let Some((vtable, shown)) = catalog.record(refused.record).zip(refused.value.as_ref()) else { return Ok(refused) };
     let Some(stored) = stored_value(rows, refused.record, &refused.key)? else { return Ok(refused) };
 
+    let earlier_version = shown.first().filter(|version| **version < vtable.version);
+    let completed = earlier_version.and_then(|version| vtable.with_unseen_parts(shown, &stored, *version));
+    let shown = completed.unwrap_or_else(|| shown.clone());
+
     // The app reports a value that cannot be decoded.
-    let value = merge::as_changes(fields, shown, Some(&stored)).ok().or(refused.value);
-    Ok(Refused { value, ..refused })
+    let changes = vtable.merged.and_then(|fields| merge::as_changes(fields, &shown, Some(&stored)).ok());
+    Ok(Refused { value: changes.or(Some(shown)), ..refused })
 }
 
 /// Keeps a record as it is now for the app, before its unsent writes are undone. Returns the size of its value.

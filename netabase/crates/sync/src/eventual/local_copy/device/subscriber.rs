@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::doubts::{end_doubt, hand_over_uploads};
 use super::refused::hand_over;
 use super::subscription::{Subscription, subscriptions};
 use super::unsent::unsent_rows;
@@ -83,6 +84,7 @@ impl Subscriber {
             self.begin_clearing(parts, &mut subscription);
             if !subscription.is_clearing() {
                 parts.draft.set_row(layout::subscription_key(subscription.id()), None);
+                end_doubt(&mut parts.draft, subscription.id());
                 return Ok(());
             }
         }
@@ -114,6 +116,10 @@ impl Subscriber {
             return Ok(());
         };
 
+        if hand_over_uploads(parts, &subscription)? {
+            return Ok(());
+        }
+
         let own = subscription.writers_of(&subscription.cleared_secrets);
         let mut writes = first_writes(parts.draft.rows(), own.iter().chain(&subscription.cleared_writers))?.into_iter();
         let is_last = writes.len() < STEP_ROWS;
@@ -135,6 +141,7 @@ impl Subscriber {
         if is_last && writes.len() == 0 {
             subscription.cleared_writers.clear();
             subscription.cleared_secrets.clear();
+            end_doubt(&mut parts.draft, subscription.id());
         }
         self.store(parts, subscription)
     }
