@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 use std::mem::discriminant;
+use std::net::SocketAddr;
 
 use serde_json::Value;
 
@@ -38,6 +39,7 @@ enum Comparable {
     Integer(bool, u128),
     Float(f64),
     Position(usize),
+    Address(SocketAddr),
     Text(String),
 }
 
@@ -149,7 +151,11 @@ impl Comparable {
             ValueType::Integer => integer().ok_or_else(|| "an integer".to_owned()),
             ValueType::Float => text.trim().parse().map(Comparable::Float).map_err(|_| "a number".to_owned()),
             ValueType::Text => Ok(Comparable::Text(text.to_owned())),
-            ValueType::Hex => Ok(Comparable::Text(text.trim().replace('-', "").to_ascii_lowercase())),
+            ValueType::Address => {
+                let socket = text.trim().parse().or_else(|_| text.trim().parse().map(|ip| SocketAddr::new(ip, 0)));
+                socket.map(Comparable::Address).map_err(|_| "an address".to_owned())
+            }
+            ValueType::Hex | ValueType::Uuid => Ok(Comparable::Text(text.trim().replace('-', "").to_ascii_lowercase())),
             _ => Ok(match serde_json::from_str::<Value>(text) {
                 Ok(json) => json.as_f64().map_or_else(|| Comparable::Text(json.to_string()), Comparable::Float),
                 Err(_) => Comparable::Text(text.to_owned()),

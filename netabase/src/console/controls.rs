@@ -3,7 +3,7 @@
 
 use maud::{Markup, html};
 
-use super::inputs::{ELEMENTS_MAX, Inputs, Slot, child, label};
+use super::inputs::{ELEMENTS_MAX, Inputs, Slot, child, label, line_hint};
 use super::layout::Site;
 use super::model::Model;
 use super::values::{json_lines, visible, whole};
@@ -81,10 +81,9 @@ impl Controls<'_> {
                 ValueType::Bool => {
                     input.switch id=(id) type="checkbox" name=(name) value="true" checked[text == Some("true")] aria-label=(label);
                 }
-                ValueType::Integer | ValueType::Float | ValueType::Hex => {
+                kind if line_hint(kind).is_some() => {
                     // A control for numbers would round large ones.
-                    @let hint = match of.kind() { ValueType::Integer => "An integer", ValueType::Float => "A number", _ => "Bytes in hex" };
-                    input id=(id) name=(name) value=[text] placeholder=(hint) aria-label=(label) autocomplete="off" autofocus[focus];
+                    input id=(id) name=(name) value=[text] placeholder=[line_hint(kind)] aria-label=(label) autocomplete="off" autofocus[focus];
                 }
                 ValueType::Text => { (self.kept(Slot::Crlf, path)) (self.text_area(Slot::Value, path, text.unwrap_or_default())) }
                 ValueType::List(element) => (self.list(element, path)),

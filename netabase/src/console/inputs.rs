@@ -147,10 +147,7 @@ impl Inputs {
 
     /// Returns whether an ordinary control can hold this value.
     fn fill_control(&mut self, of: &ValueType, path: &str, value: &Value) -> bool {
-        if !matches!(
-            of.kind(),
-            ValueType::Bool | ValueType::Integer | ValueType::Float | ValueType::Text | ValueType::Hex
-        ) {
+        if !matches!(of.kind(), ValueType::Bool | ValueType::Text) && line_hint(of.kind()).is_none() {
             return false;
         }
         let text = plain(value);
@@ -180,7 +177,7 @@ impl Inputs {
             ValueType::Float => float(entered()?.trim()).ok_or_else(|| expected("a number such as 1.5"))?,
             ValueType::Text if self.has(Slot::Crlf, path) => entered()?.replace('\n', "\r\n").into(),
             ValueType::Text => entered()?.into(),
-            ValueType::Hex => entered()?.trim().into(),
+            ValueType::Hex | ValueType::Decimal | ValueType::Uuid | ValueType::Address => entered()?.trim().into(),
             ValueType::List(of) => {
                 let kept = (0..self.length(path)).map(|at| child(path, at)).filter(|it| !self.has(Slot::Dropped, it));
                 kept.map(|path| self.read(of, &path)).collect::<Result<_>>()?
@@ -208,6 +205,18 @@ impl Inputs {
                 return Err(wrong(path, "this field is missing"));
             }
         })
+    }
+}
+
+/// Says what to enter for a type whose control is one line.
+pub(super) fn line_hint(kind: &ValueType) -> Option<&'static str> {
+    match kind {
+        ValueType::Integer => Some("An integer"),
+        ValueType::Float | ValueType::Decimal => Some("A number"),
+        ValueType::Hex => Some("Bytes in hex"),
+        ValueType::Uuid => Some("A UUID"),
+        ValueType::Address => Some("An address"),
+        _ => None,
     }
 }
 

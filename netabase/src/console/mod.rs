@@ -75,7 +75,7 @@ impl Console {
         let secret: [u8; 32] =
             entropy::secret().ok_or_else(|| invalid_token("the system provides no randomness".into()))?;
         let hosts = ["localhost", "127.0.0.1", "[::1]"].map(str::to_owned).into();
-        Ok(Console { inspector, token: HEXLOWER.encode(&secret[..16]), editing: false, hosts })
+        Ok(Console { inspector: inspector.readable(), token: HEXLOWER.encode(&secret[..16]), editing: false, hosts })
     }
 
     /// Returns the token. Open the console with `?token=…`, or enter it on its first page. Treat it like a password.

@@ -32,8 +32,8 @@ use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::read::StoredType;
 use crate::schema::{
-    self, Catalog, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor, key_from_json,
-    key_to_json, unreadable_value,
+    self, Catalog, Descriptor, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor,
+    key_from_json, key_to_json, unreadable_value,
 };
 use crate::tasks;
 
@@ -79,7 +79,10 @@ use crate::tasks;
 /// | `Option` | `null` or the value; `{"some": …}` if the value itself can be `null` |
 /// | integers beyond 2^53, which JavaScript rounds | strings |
 /// | bytes | strings in hex |
+/// | UUIDs and network addresses | their bytes, or after [`readable`](Self::readable) their usual text |
 /// | `Counter`, `Set`, `Text` | a number, an array, a string |
+///
+/// Writes also accept what serde_json writes for the record. They refuse unknown fields, and a decimal number that would be rounded.
 ///
 /// That is for bincode. A record that is [stored as JSON](crate::docs::types) appears as serde_json writes it, and is written as
 /// serde_json reads it. Only its integers beyond 2^53 are strings, except inside tagged enums, `flatten` and `serde_json::Value`.
@@ -112,6 +115,9 @@ use crate::tasks;
 pub struct JsonRecords {
     backend: Arc<dyn Backend>,
     pub(crate) catalog: Catalog,
+    /// Replaces the descriptor of the catalog after [`readable`](Self::readable).
+    readable: Option<Arc<Descriptor>>,
+    ignores_unknown_fields: bool,
     request: Option<RequestId>,
 }
 
@@ -195,6 +201,43 @@ impl JsonRecords {
         JsonRecords { request: Some(RequestId(id)), ..self.clone() }
     }
 
+    /// Shows UUIDs and network addresses as their usual text, as serde_json does, also in keys. Writes accept both forms anyway.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # use serde_json::json;
+    /// #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// struct Host {
+    ///     #[netabase(key)]
+    ///     id: u64,
+    ///     ip: std::net::IpAddr,
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Host>::start().data_dir(directory.path()).await?;
+    /// let records = db.json()?;
+    /// let host = json!({"id": 7, "ip": "192.0.2.1"});
+    /// records.put_record("host", &host).await?;
+    /// assert_eq!(records.readable().get_record("host", &json!(7)).await?, Some(host));
+    /// assert_eq!(records.get_record("host", &json!(7)).await?, Some(json!({"id": 7, "ip": {"V4": "c0000201"}})));
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn readable(&self) -> JsonRecords {
+        JsonRecords { readable: Some(Arc::new(self.catalog.descriptor().readable())), ..self.clone() }
+    }
+
+    /// Lets writes drop the members of a record that are no fields of its type. Otherwise a write refuses them, since they are
+    /// often misspelled fields.
+    #[must_use]
+    pub fn ignoring_unknown_fields(&self) -> JsonRecords {
+        JsonRecords { ignores_unknown_fields: true, ..self.clone() }
+    }
+
     /// Returns the record with this key, as [`Netabase::get_record`] does.
     ///
     /// # Cancel safety
@@ -248,7 +291,7 @@ impl JsonRecords {
     }
 
     pub(crate) fn new(backend: Arc<dyn Backend>, catalog: Catalog) -> Self {
-        JsonRecords { backend, catalog, request: None }
+        JsonRecords { backend, catalog, readable: None, ignores_unknown_fields: false, request: None }
     }
 
     /// Returns the running node or client, which writes and watches need.
@@ -276,7 +319,8 @@ impl JsonRecords {
     }
 
     fn record_type(&self, name: &str) -> Result<RecordType<'_>> {
-        let (id, descriptors) = (RecordId::named(name), self.catalog.descriptor().records());
+        let id = RecordId::named(name);
+        let descriptors = self.readable.as_deref().unwrap_or(self.catalog.descriptor()).records();
         let found = descriptors.iter().find(|descriptor| descriptor.name == name).zip(self.catalog.record(id));
         found
             .map(|(descriptor, vtable)| RecordType { id, vtable, descriptor, shown: self.shown_version(id, vtable) })

@@ -13,6 +13,7 @@
 //! ```
 
 mod openapi;
+mod origins;
 mod problem;
 mod read;
 mod request;
@@ -23,7 +24,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode};
 use axum::routing::{get, post};
 
 use self::problem::Problem;
@@ -44,6 +45,8 @@ pub struct Api {
     has_users: bool,
     writing: bool,
     watches: OpenWatches,
+    further_clients: Vec<Caller>,
+    origins: Vec<HeaderValue>,
 }
 
 impl Api {
@@ -56,6 +59,8 @@ impl Api {
             has_users: false,
             writing: true,
             watches: OpenWatches::default(),
+            further_clients: Vec::new(),
+            origins: Vec::new(),
         }
     }
 
@@ -90,6 +95,23 @@ impl Api {
         Api { writing, ..self }
     }
 
+    /// Lets the pages of this origin use the API, such as `https://app.example.org`. Call it for each origin. By default a browser
+    /// allows only the pages of the API's own origin.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] if this is not a scheme with a host, and optionally a port.
+    pub fn allow_origin(mut self, origin: &str) -> Result<Self> {
+        self.origins.push(origins::parse(origin)?);
+        Ok(self)
+    }
+
+    /// Adds a client of the same cluster for the watches that exceed the 256 of one client. An API on a node needs none.
+    #[must_use]
+    pub fn with_further_client(mut self, records: JsonRecords) -> Self {
+        self.further_clients.push(Caller::unlimited(records));
+        self
+    }
+
     /// Returns the routes, for `Router::nest` or as a whole site.
     ///
     /// # Errors
@@ -100,16 +122,17 @@ impl Api {
             return Err(invalid_token(reason.into()));
         }
         let no_route = |status| Problem::new(status, "no_route", "there is no such route: `openapi.json` lists them");
-        Ok(Router::new()
+        let cors = (!self.origins.is_empty()).then(|| origins::layer(&self.origins));
+        let router = Router::new()
             .route("/openapi.json", get(openapi::document))
             .route("/records/{type}", get(read::page).post(write::create))
-            .route("/records/{type}/{key}", get(read::record).put(write::put).delete(write::remove))
+            .route("/records/{type}/{key}", get(read::record).put(write::put).patch(write::patch).delete(write::remove))
             .route("/count/{type}", get(read::count))
             .route("/watch/{type}", get(watch::watch))
             .route("/transaction", post(write::transaction))
             .method_not_allowed_fallback(async move || no_route(StatusCode::METHOD_NOT_ALLOWED))
-            .fallback(async move || no_route(StatusCode::NOT_FOUND))
-            .with_state(Arc::new(self)))
+            .fallback(async move || no_route(StatusCode::NOT_FOUND));
+        Ok(cors.into_iter().fold(router, Router::layer).with_state(Arc::new(self)))
     }
 
     fn log_in(&self, token: &str) -> Result<Caller, Problem> {

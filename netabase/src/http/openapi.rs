@@ -49,10 +49,10 @@ fn own_schemas() -> Map<String, Value> {
     ]);
     problem["properties"]["operation"] = typed("integer");
     let mut operation = Components::object([
-        ("op", json!({"type": "string", "enum": ["check", "put", "create", "remove"]})),
+        ("op", json!({"type": "string", "enum": ["check", "put", "patch", "create", "remove"]})),
         ("type", typed("string")),
-        ("key", json!({"description": "For `check` and `remove`"})),
-        ("record", json!({"description": "For `put` and `create`"})),
+        ("key", json!({"description": "For `check`, `patch` and `remove`"})),
+        ("record", json!({"description": "For `put` and `create`, and the merge patch for `patch`"})),
         ("if_match", typed(["string", "null"])),
         ("if_none_match", typed(["string", "null"])),
     ]);
@@ -69,7 +69,12 @@ fn routes_of(
     let selecting = |verb, summary| route(verb, summary).with(selection(record_type)).with([stale()]);
     let agreed = |headers: Vec<Value>| headers.into_iter().filter(|_| !record_type.eventual);
     let spelled = if *key == json!({}) { typed("string") } else { key.clone() };
-    let in_path = [parameter("path", "key", spelled, "7, Paris, or a JSON array if it has several fields")];
+    let in_path = [parameter(
+        "path",
+        "key",
+        spelled,
+        "7, Paris, or a JSON array if it has several fields. Write a text that begins with a quote as a JSON string",
+    )];
     let if_none_match = || header("If-None-Match", "`*`, or the ETag that the record must not have");
     let conditions =
         || vec![header("If-Match", "`*`, or the ETag that the record must have"), if_none_match(), idempotency_key()];
@@ -89,10 +94,13 @@ fn routes_of(
     let create = route("create", "Store a new record").with(agreed(vec![idempotency_key()])).takes(new_record);
     let get = route("get", "Read a record").with(in_path.clone()).with([if_none_match(), stale()]);
     let put = route("put", "Store a record").with(in_path.clone()).with(agreed(conditions())).takes(record);
+    let patch = route("patch", "Change some fields of a record").with(in_path.clone()).with(agreed(conditions()));
+    let patch = patch.takes(&json!({"type": "object", "description": "A JSON merge patch (RFC 7396)"}));
     let remove = route("remove", "Remove a record").with(in_path).with(agreed(conditions()));
     let count = selecting("count", "Count the records of a query");
-    let watch = selecting("watch", "Receive the events `record`, `ready`, `change` and `problem`").with([
+    let watch = selecting("watch", "Receive the events `record`, `ready`, `change`, `quiet` and `problem`").with([
         parameter("query", "current", typed("boolean"), "Begin with the current records"),
+        parameter("query", "access_token", typed("string"), "The token, for a client that cannot send a header"),
         header("Last-Event-ID", "Continue after this event"),
     ]);
     let events =
@@ -104,6 +112,7 @@ fn routes_of(
             json!({
                 "get": get.returns_json("200", record.clone()).with_etag().returns("304", json!({"description": "Unchanged"})).0,
                 "put": put.returns_json("200", written(key)).0,
+                "patch": patch.returns_json("200", written(key)).0,
                 "delete": remove.returns("204", json!({"description": "There is no such record any more"})).0,
             }),
         ),
@@ -131,11 +140,13 @@ fn selection(record_type: &JsonType) -> Vec<Value> {
         text("equals", "Only this value, these first fields of several, or these words"),
         text("starts_with", "Only values that begin with this text"),
         text("from", "Only this value and greater ones"),
+        text("above", "Only greater values"),
         text("below", "Only smaller values"),
+        text("through", "Only this value and smaller ones"),
         text("leading", "Only these first fields. The other parameters then apply to the next field"),
     ];
     if !indexes.is_empty() {
-        let conditions = "Conditions on indexes and filters: NAME=VALUE, also with !=, >= and <";
+        let conditions = "Conditions on indexes and filters: NAME=VALUE, also with !=, <, <=, > and >=";
         parameters.extend([
             parameter(
                 "query",
@@ -198,7 +209,7 @@ fn idempotency_key() -> Value {
         "header",
         "Idempotency-Key",
         schema,
-        "A UUID. A repetition with the same one writes nothing, and has the same answer",
+        "A UUID. The write happens once, however often it is sent. A request that has failed can succeed later",
     )
 }
 

@@ -123,6 +123,9 @@ impl From<&Rejection> for Problem {
             Rejection::Unmet(position) => {
                 Problem { operation: Some(*position), ..new(StatusCode::PRECONDITION_FAILED, "condition_failed") }
             }
+            Rejection::Missing(position) => {
+                Problem { operation: Some(*position), ..new(StatusCode::NOT_FOUND, "not_found") }
+            }
             Rejection::OtherKey(_) => new(StatusCode::CONFLICT, "other_key"),
             Rejection::ReusedIdempotencyKey => new(StatusCode::UNPROCESSABLE_ENTITY, "reused_idempotency_key"),
         }

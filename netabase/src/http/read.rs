@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::problem::Problem;
 use super::request::Call;
-use crate::handle::{Condition, JsonEntry, Page};
+use crate::handle::{Condition, JsonEntry, Page, Rejection};
 
 pub(super) async fn record(mut call: Call) -> Result<Response, Problem> {
     call.catch_up().await?;
@@ -19,7 +19,12 @@ pub(super) async fn record(mut call: Call) -> Result<Response, Problem> {
     let (record, tag) = call.caller.get(&call.record_type, &key).await?.ok_or_else(|| {
         Problem::new(StatusCode::NOT_FOUND, "not_found", format!("no `{}` has the key {key}", call.record_type))
     })?;
-    let is_wanted = Condition { if_match: None, ..call.condition() }.holds(Some(tag));
+    let Condition { if_match, if_none_match } = call.condition();
+    if !(Condition { if_match, if_none_match: None }).holds(Some(tag)) {
+        return Err((&Rejection::Unmet(0)).into());
+    }
+
+    let is_wanted = Condition { if_match: None, if_none_match }.holds(Some(tag));
     let headers = [(ETAG, tag.to_string())];
     Ok(if is_wanted {
         (headers, Json(record)).into_response()

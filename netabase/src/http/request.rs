@@ -1,5 +1,6 @@
 //! The parts of a request. Its token is checked before anything else is read.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -25,13 +26,40 @@ pub(super) struct Call {
     /// The parameters that were not taken yet.
     parameters: Vec<(String, String)>,
     headers: HeaderMap,
+    /// Empty if there is none.
+    pub(super) token: String,
 }
 
 impl FromRequestParts<Arc<Api>> for Call {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Call, Problem> {
-        let caller = api.log_in(bearer_token(&parts.headers))?;
+        Call::of(parts, api, bearer_token(&parts.headers).to_owned()).await
+    }
+}
+
+/// A call whose token may also be in the parameter `access_token`, since a browser's `EventSource` sends no headers.
+pub(super) struct WatchCall(pub(super) Call);
+
+impl FromRequestParts<Arc<Api>> for WatchCall {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<WatchCall, Problem> {
+        const PARAMETER: &str = "access_token";
+
+        let parameters = Query::<BTreeMap<String, String>>::try_from_uri(&parts.uri).ok();
+        let token = parameters.and_then(|Query(mut parameters)| parameters.remove(PARAMETER));
+        let token = token.unwrap_or_else(|| bearer_token(&parts.headers).to_owned());
+
+        let mut call = Call::of(parts, api, token).await?;
+        call.take::<String>(PARAMETER, "a token")?;
+        Ok(WatchCall(call))
+    }
+}
+
+impl Call {
+    async fn of(parts: &mut Parts, api: &Arc<Api>, token: String) -> Result<Call, Problem> {
+        let caller = api.log_in(&token)?;
         if !api.writing && !parts.method.is_safe() {
             let detail = "this API only reads: start it with `--edit`, or with `writing(true)`";
             return Err(Problem::new(StatusCode::FORBIDDEN, "not_allowed", detail));
@@ -46,25 +74,13 @@ impl FromRequestParts<Arc<Api>> for Call {
         }
         let Query(parameters) = Query::try_from_uri(&parts.uri).map_err(Problem::invalid)?;
         let (record_type, headers) = (record_type.unwrap_or_default(), parts.headers.clone());
-        Ok(Call { api: Arc::clone(api), caller, record_type, key, parameters, headers })
+        Ok(Call { api: Arc::clone(api), caller, record_type, key, parameters, headers, token })
     }
-}
 
-/// Empty if there is none.
-fn bearer_token(headers: &HeaderMap) -> &str {
-    let parts = headers.get("authorization").and_then(|value| value.to_str().ok()?.split_once(' '));
-    parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map_or("", |(_, token)| token.trim_start())
-}
-
-impl Call {
     /// Checks the token again: it may have expired, or its user may have other rights.
     pub(super) fn renew(&mut self) -> Result<(), Problem> {
-        self.caller = self.api.log_in(self.token())?;
+        self.caller = self.api.log_in(&self.token)?;
         Ok(())
-    }
-
-    pub(super) fn token(&self) -> &str {
-        bearer_token(&self.headers)
     }
 
     pub(super) fn key(&self) -> Result<Value, Problem> {
@@ -117,6 +133,12 @@ impl Call {
         }
         Ok(())
     }
+}
+
+/// Empty if there is none.
+fn bearer_token(headers: &HeaderMap) -> &str {
+    let parts = headers.get("authorization").and_then(|value| value.to_str().ok()?.split_once(' '));
+    parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map_or("", |(_, token)| token.trim_start())
 }
 
 /// A body within the limit of axum. Its media type does not matter, so that `curl -d` works.

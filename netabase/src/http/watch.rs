@@ -14,12 +14,14 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::sse::{Event, Sse};
-use futures::{Stream, stream};
+use axum::response::{IntoResponse, Response};
+use futures::stream;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 use super::problem::Problem;
-use super::request::Call;
+use super::request::{Call, WatchCall};
+use crate::error::Error;
 use crate::handle::{CallerChanges, Cursor};
 use crate::sync::lock;
 
@@ -37,7 +39,7 @@ pub(super) struct OpenWatches(Mutex<Vec<Weak<blake3::Hash>>>);
 
 impl OpenWatches {
     fn open(&self, call: &Call) -> Result<Arc<blake3::Hash>, Problem> {
-        let (mut open, token) = (lock(&self.0), Arc::new(blake3::hash(call.token().as_bytes())));
+        let (mut open, token) = (lock(&self.0), Arc::new(blake3::hash(call.token.as_bytes())));
         open.retain(|watch| watch.strong_count() > 0);
         let of_user = open.iter().filter_map(Weak::upgrade).filter(|other| *other == token).count();
         if open.len() >= WATCHES_MAX || (of_user >= WATCHES_OF_USER_MAX && call.api.token != Some(*token)) {
@@ -58,21 +60,43 @@ struct Watch {
     _permit: Arc<blake3::Hash>,
 }
 
-pub(super) async fn watch(mut call: Call) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
+pub(super) async fn watch(WatchCall(mut call): WatchCall) -> Result<Response, Problem> {
     let permit = call.api.watches.open(&call)?;
+    let changes = start(&mut call).await?;
+    let watch = Watch { call, changes, is_ready: false, next_login: Instant::now() + LOGIN_INTERVAL, _permit: permit };
+
+    let events = stream::unfold(Some(watch), |watch| async {
+        let mut watch = watch?;
+        let (event, watch) = match watch.next().await {
+            Ok(event) => (event, Some(watch)),
+            Err(problem) => (Event::default().event("problem").data(problem.to_json().to_string()), None),
+        };
+        Some((Ok::<_, Infallible>(event), watch))
+    });
+    // Without this header, nginx collects the events until its buffer is full.
+    Ok(([("x-accel-buffering", "no")], Sse::new(events)).into_response())
+}
+
+/// Starts the watch on the first handle that has room for it.
+async fn start(call: &mut Call) -> Result<CallerChanges, Problem> {
     let after = call.header("last-event-id").filter(|id| !id.is_empty()).map(|id| id.parse::<Cursor>()).transpose();
     let after = after.map_err(|_| Problem::invalid("`Last-Event-ID` must be the id of an event, unchanged"))?;
-    call.catch_up().await?;
+    let is_stale = call.take_flag("stale")?;
     let with_current = call.take_flag("current")?;
-    let changes = call.caller.watch(&call.record_type, &call.query()?, after, with_current).await?;
-    let watch = Watch { call, changes, is_ready: false, next_login: Instant::now() + LOGIN_INTERVAL, _permit: permit };
-    Ok(Sse::new(stream::unfold(Some(watch), |watch| async {
-        let mut watch = watch?;
-        Some(match watch.next().await {
-            Ok(event) => (Ok(event), Some(watch)),
-            Err(problem) => (Ok(Event::default().event("problem").data(problem.to_json().to_string())), None),
-        })
-    })))
+    let query = call.query()?;
+
+    let mut caller = &call.caller;
+    // Only a node has users of the rules, and it has room for all watches.
+    let mut further = call.api.further_clients.iter().filter(|_| call.caller.rules().is_none());
+    loop {
+        if !is_stale {
+            caller.catch_up(&call.record_type).await?;
+        }
+        match (caller.watch(&call.record_type, &query, after, with_current).await, further.next()) {
+            (Err(Error::Overloaded { .. }), Some(next)) => caller = next,
+            (changes, _) => return Ok(changes?),
+        }
+    }
 }
 
 impl Watch {
@@ -92,7 +116,7 @@ impl Watch {
                 event = self.next_data() => return event,
             }
             if Instant::now() >= quiet_until {
-                return Ok(self.with_cursor(Event::default().comment("quiet")));
+                return Ok(self.with_cursor(Event::default().event("quiet").data("{}")));
             }
         }
     }

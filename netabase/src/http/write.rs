@@ -2,8 +2,9 @@
 
 use axum::Json;
 use axum::http::StatusCode;
-use axum::http::header::ETAG;
+use axum::http::header::{ETAG, LOCATION};
 use axum::response::{AppendHeaders, IntoResponse, Response};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -12,6 +13,7 @@ use super::request::{Body, Call, parse};
 use crate::handle::{Condition, Operation, OperationKind, Written};
 
 pub(super) const IDEMPOTENCY_KEY_CHARS_MAX: usize = 255;
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -38,10 +40,11 @@ impl ListedOperation {
             ("check", Some(key), None) => OperationKind::Check(key),
             ("remove", Some(key), None) => OperationKind::Remove(key),
             ("put", None, Some(record)) => OperationKind::Put { key: None, record },
+            ("patch", Some(key), Some(patch)) => OperationKind::Patch { key, patch },
             ("create", None, Some(record)) => OperationKind::Create(record),
             _ => {
                 return Err(Problem::invalid(
-                    "`op` must be `check` or `remove` with a `key`, or `put` or `create` with a `record`",
+                    "`op` must be `check` or `remove` with a `key`, `put` or `create` with a `record`, or `patch` with both",
                 ));
             }
         };
@@ -50,11 +53,19 @@ impl ListedOperation {
 }
 
 pub(super) async fn create(call: Call, body: Body) -> Result<Response, Problem> {
-    Ok((StatusCode::CREATED, call.write_one(OperationKind::Create(parse(body)?)).await?).into_response())
+    let written = call.write_one(OperationKind::Create(parse(body)?)).await?;
+    // Relative to the address of the request, so it stays right behind any proxy.
+    let key = written.key.to_string();
+    let [record_type, key] = [&call.record_type, &key].map(|segment| utf8_percent_encode(segment, ESCAPED));
+    Ok((StatusCode::CREATED, [(LOCATION, format!("{record_type}/{key}"))], answer(&written)).into_response())
+}
+
+pub(super) async fn patch(call: Call, body: Body) -> Result<Response, Problem> {
+    Ok(answer(&call.write_one(OperationKind::Patch { key: call.key()?, patch: parse(body)? }).await?))
 }
 
 pub(super) async fn put(call: Call, body: Body) -> Result<Response, Problem> {
-    call.write_one(OperationKind::Put { key: Some(call.key()?), record: parse(body)? }).await
+    Ok(answer(&call.write_one(OperationKind::Put { key: Some(call.key()?), record: parse(body)? }).await?))
 }
 
 pub(super) async fn remove(call: Call) -> Result<StatusCode, Problem> {
@@ -71,10 +82,9 @@ pub(super) async fn transaction(call: Call, body: Body) -> Result<Json<Value>, P
 }
 
 impl Call {
-    async fn write_one(&self, kind: OperationKind) -> Result<Response, Problem> {
+    async fn write_one(&self, kind: OperationKind) -> Result<Written, Problem> {
         let operation = Operation { record_type: self.record_type.clone(), kind, condition: self.condition() };
-        let written = self.write(&[operation]).await?.pop().expect("each operation has a result");
-        Ok((AppendHeaders(written.tag.map(|tag| (ETAG, tag.to_string()))), Json(to_json(&written))).into_response())
+        Ok(self.write(&[operation]).await?.pop().expect("each operation has a result"))
     }
 
     async fn write(&self, operations: &[Operation]) -> Result<Vec<Written>, Problem> {
@@ -86,6 +96,10 @@ impl Call {
         }
         self.caller.run(operations, idempotency_key.as_deref()).await.map_err(|error| Problem::of_write(&error))
     }
+}
+
+fn answer(written: &Written) -> Response {
+    (AppendHeaders(written.tag.map(|tag| (ETAG, tag.to_string()))), Json(to_json(written))).into_response()
 }
 
 fn to_json(Written { key, tag }: &Written) -> Value {

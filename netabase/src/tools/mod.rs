@@ -127,6 +127,12 @@ impl Inspector {
         &self.records
     }
 
+    /// Returns an inspector whose records are [readable](JsonRecords::readable).
+    #[must_use]
+    pub fn readable(self) -> Self {
+        Inspector { records: self.records.readable(), ..self }
+    }
+
     /// Waits until reads include every write that was acknowledged before the call. In a directory, checks that they include every
     /// write that this node has stored.
     ///

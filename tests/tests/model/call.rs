@@ -93,6 +93,8 @@ pub(crate) enum Op {
     Insert(Row),
     Create(Row),
     Update(Key, Edit),
+    /// Sets one field with a JSON merge patch. Returns whether the record exists.
+    Patch(Key, String, Value),
     Remove(Key),
     PutAll(Vec<Row>),
     Import(Vec<Row>),
@@ -109,6 +111,7 @@ impl Op {
         match self {
             Op::Transaction(transaction) => transaction.calls.iter().any(|call| call.op.writes()),
             Op::Put(_) | Op::PutChanged(_) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
+            Op::Patch(..) => true,
             Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::SkipNumbers(_) | Op::Operations(_) => true,
             _ => false,
         }

@@ -15,7 +15,7 @@ use crate::ways::Place::{self, Client, Copy, Device, Follower, Leader, Store, To
 const OTHER_CALLS: &[(&str, &str)] = &[
     // They return another handle.
     ("Netabase", "start connect json linearizable request_id inspector"),
-    ("JsonRecords", "request_id"),
+    ("JsonRecords", "request_id readable ignoring_unknown_fields"),
     ("Store", "open open_in_browser"),
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
@@ -31,7 +31,10 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("Netabase", "lock try_lock next_ids"),
     ("Tx", "check_lock next_ids"),
     // They use only the schema.
-    ("JsonRecords", "types describe value_type example parse_key parse_query key_of as_stored"),
+    (
+        "JsonRecords",
+        "types describe value_type field_types generated_field example parse_key parse_query key_of as_stored",
+    ),
     ("GET", "/openapi.json"),
 ];
 

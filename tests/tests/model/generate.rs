@@ -5,7 +5,7 @@ mod values;
 use netabase::testing::Random;
 
 use self::values::Values;
-use crate::call::{Call, Op, Row, Select, Table, Transaction};
+use crate::call::{Call, Edit, Op, Row, Select, Table, Transaction};
 use crate::reference::{Caller, Model, RowId};
 
 /// An [`Op`] without its arguments.
@@ -28,6 +28,7 @@ pub(crate) enum Kind {
     Insert,
     Create,
     Update,
+    Patch,
     Remove,
     PutAll,
     Import,
@@ -115,6 +116,11 @@ impl<'g> Generator<'g> {
             Kind::Insert => Op::Insert(values.row(table)),
             Kind::Create => Op::Create(values.row(table)),
             Kind::Update => Op::Update(values.key(table), values.edit(table)),
+            Kind::Patch => match values.edit(table) {
+                Edit::Set(field, value) => Op::Patch(values.key(table), field, value),
+                Edit::Raise => Op::Patch(values.key(table), "priority".to_owned(), 1.into()),
+                Edit::Like => Op::Patch(values.key(table), "likes".to_owned(), 7.into()),
+            },
             Kind::Remove => Op::Remove(values.key(table)),
             Kind::RemoveAll => Op::RemoveAll(values.select(table)),
             Kind::HasUsedNumber => Op::HasUsedNumber(self.model.highest_number(table)),

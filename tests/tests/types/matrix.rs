@@ -144,8 +144,11 @@ async fn faults<S: Schema, R: Value<S>>(
             (_, Err(error)) => Some(error.to_string()),
             _ if !is_read().await => Some(format!("it is read as {:?}", read().await)),
             _ => {
+                // A `Value` cannot hold the widest integers.
+                let of_serde = serde_json::to_value(value).ok().filter(|_| survives);
                 let oracle = oracle.filter(|_| expected == Expected::Same);
-                match rewrite_as_json(db.json().expect("the schema is valid"), R::NAME, position + 1, oracle).await {
+                let records = db.json().expect("the schema is valid");
+                match rewrite_as_json(records, R::NAME, position + 1, oracle, of_serde).await {
                     Ok(()) if is_read().await => None,
                     Ok(()) => Some(format!("after a write from JSON it is {:?}", read().await)),
                     Err(fault) => Some(fault),
@@ -166,18 +169,23 @@ fn refusal_fault(record: &str, (path, cause): (&str, &str), survives: bool, writ
     (!is_complete || !has_way).then_some(message)
 }
 
-/// Reads a record as JSON, removes it, and writes that JSON.
+/// Reads a record as JSON, and writes that JSON after removing the record. Then does the same with the JSON of serde.
 async fn rewrite_as_json(
     records: netabase::JsonRecords,
     name: &str,
     id: usize,
     oracle: Option<String>,
+    of_serde: Option<serde_json::Value>,
 ) -> std::result::Result<(), String> {
     let shown = records.get_record(name, &json!(id)).await.map_err(|error| error.to_string())?.unwrap_or_default();
     let oracle = oracle.map(|json| serde_json::from_str::<serde_json::Value>(&json).expect("it is JSON"));
     if shown.get("unreadable").is_some() || oracle.as_ref().is_some_and(|oracle| *oracle != shown) {
         return Err(format!("it is shown as {shown}, and serde_json has {}", oracle.unwrap_or_default()));
     }
-    records.remove_record(name, &json!(id)).await.map_err(|error| error.to_string())?;
-    records.put_record(name, &shown).await.map(drop).map_err(|error| format!("{shown} is refused: {error}"))
+
+    for written in [shown].into_iter().chain(of_serde) {
+        records.remove_record(name, &json!(id)).await.map_err(|error| error.to_string())?;
+        records.put_record(name, &written).await.map_err(|error| format!("{written} is refused: {error}"))?;
+    }
+    Ok(())
 }

@@ -5,14 +5,16 @@ use serde_json::Value;
 use super::{JsonQuery, JsonRecords, invalid};
 use crate::error::Result;
 
+const SIGNS: [char; 4] = ['=', '!', '<', '>'];
+
 impl JsonRecords {
     /// Parses a query from options that a person has typed. Values are read as [`parse_key`](Self::parse_key) reads them.
     /// The name of an index can begin with `by_`, like its function.
     ///
     /// | Name | Value |
     /// |---|---|
-    /// | `index`, `equals`, `starts_with`, `from`, `below`, `leading` | as for these methods of [`JsonQuery`] |
-    /// | `where`, any number of times | a condition on an index or a filter: `NAME=VALUE`, also with `!=`, `>=` and `<`. `NAME` alone needs any value, and `!NAME` none |
+    /// | `index`, `equals`, `starts_with`, `from`, `above`, `below`, `through`, `leading` | as for these methods of [`JsonQuery`] |
+    /// | `where`, any number of times | a condition on an index or a filter: `NAME=VALUE`, also with `!=`, `<`, `<=`, `>` and `>=`. `NAME` alone needs any value, and `!NAME` none |
     ///
     /// # Errors
     /// [`Error::InvalidCall`](crate::Error::InvalidCall) for another name, one that is given twice, and an unknown record type
@@ -35,9 +37,11 @@ impl JsonRecords {
                 "equals" => query.equals(value(text)?),
                 "starts_with" => query.starts_with(text),
                 "from" => query.from(value(text)?),
+                "above" => query.above(value(text)?),
                 "below" => query.below(value(text)?),
+                "through" => query.through(value(text)?),
                 _ => {
-                    let known = "index, equals, starts_with, from, below, leading or where";
+                    let known = "index, equals, starts_with, from, above, below, through, leading or where";
                     return Err(invalid(format!("`{name}` does not select records: use {known}")));
                 }
             };
@@ -49,16 +53,27 @@ impl JsonRecords {
         if let Some(name) = condition.strip_prefix('!') {
             return Ok(query.and_not(JsonQuery::index(name)));
         }
-        let (name, comparison) = condition.split_at(condition.find(['=', '!', '<', '>']).unwrap_or(condition.len()));
-        let (name, signs) = (name.trim(), ["=", "!=", ">=", "<=", "<", ""]);
-        let (other, value) = (JsonQuery::index(name), |text| self.parse_key(record_type, Some(name), text));
-        Ok(match signs.into_iter().find_map(|sign| Some((sign, comparison.strip_prefix(sign)?.trim()))) {
-            Some(("", "")) => query.and(other),
-            Some(("=", text)) => query.and(other.equals(value(text)?)),
-            Some(("!=", text)) => query.and_not(other.equals(value(text)?)),
-            Some((">=", text)) => query.and(other.from(value(text)?)),
-            Some(("<", text)) => query.and(other.below(value(text)?)),
-            _ => return Err(invalid(format!("the condition `{condition}` is not supported: use =, !=, >= or <"))),
+        let (name, comparison) = condition.split_at(condition.find(SIGNS).unwrap_or(condition.len()));
+        // All signs in a row are the operator, so that none becomes a part of the value.
+        let (operator, text) =
+            comparison.split_at(comparison.find(|it| !SIGNS.contains(&it)).unwrap_or(comparison.len()));
+
+        let other = JsonQuery::index(name.trim());
+        let value = || self.parse_key(record_type, Some(name.trim()), text.trim());
+        Ok(match operator {
+            "" => query.and(other),
+            "=" | "==" | "===" => query.and(other.equals(value()?)),
+            "!=" | "!==" | "<>" => query.and_not(other.equals(value()?)),
+            ">=" => query.and(other.from(value()?)),
+            ">" => query.and(other.above(value()?)),
+            "<" => query.and(other.below(value()?)),
+            "<=" => query.and(other.through(value()?)),
+            _ => {
+                return Err(invalid(format!(
+                    "the condition `{condition}` is not supported: use =, !=, <, <=, > or >=, and a space before a value that \
+                     begins with such a sign"
+                )));
+            }
         })
     }
 }

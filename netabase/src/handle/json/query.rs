@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::{RecordType, invalid};
 use crate::error::Result;
 use crate::schema::{
-    After, Bounds, IndexId, KeyForm, Plan, Question, Search, Selector, VersionDescriptor, key_from_json, text_prefix,
+    After, Bounds, IndexId, KeyForm, Plan, Question, Search, Selector, VersionDescriptor, key_from_json, successor,
+    text_prefix,
 };
 
 /// Which records to read, in which order, and how many. All fields are optional, also in JSON: `{"index": "city", "equals":
@@ -22,6 +23,10 @@ pub struct JsonQuery {
     starts_with: Option<String>,
     from: Option<Value>,
     below: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    above: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    through: Option<Value>,
     reverse: bool,
     limit: Option<usize>,
     after: Option<Value>,
@@ -69,6 +74,18 @@ impl JsonQuery {
     /// Selects the records before this value.
     pub fn below(mut self, value: impl Into<Value>) -> Self {
         self.below = Some(value.into());
+        self
+    }
+
+    /// Selects the records after this value.
+    pub fn above(mut self, value: impl Into<Value>) -> Self {
+        self.above = Some(value.into());
+        self
+    }
+
+    /// Selects the records up to and including this value.
+    pub fn through(mut self, value: impl Into<Value>) -> Self {
+        self.through = Some(value.into());
         self
     }
 
@@ -185,18 +202,39 @@ impl JsonQuery {
             }
             (None, None) => None,
         };
+        let has_range = [&self.from, &self.above, &self.below, &self.through].iter().any(|end| end.is_some());
         match prefix {
-            Some((_, prefix)) if self.from.is_none() && self.below.is_none() => Ok(Bounds::starting_with(prefix)),
-            Some((name, _)) => Err(invalid(format!("`{name}` excludes `from` and `below`: remove it or them"))),
-            None => {
-                let from = self.from.as_ref().map(|value| bytes("from", form, value)).transpose()?;
-                let below = self.below.as_ref().map(|value| bytes("below", form, value)).transpose()?;
-                Ok(Bounds::between(
-                    from.map_or(Bound::Unbounded, Bound::Included),
-                    below.map_or(Bound::Unbounded, Bound::Excluded),
-                ))
+            Some((name, _)) if has_range => {
+                Err(invalid(format!("`{name}` excludes `from` and `below`, `above` and `through`: remove it or them")))
             }
+            Some((_, prefix)) => Ok(Bounds::starting_with(prefix)),
+            None => self.range(form),
         }
+    }
+
+    /// A value may be the first of several fields, so the keys that equal it are all those that begin with its bytes.
+    fn range(&self, form: &KeyForm) -> Result<Bounds> {
+        let both = |names| Err(invalid(format!("{names} set the same end of the range: remove one")));
+        let upper = match (&self.below, &self.through) {
+            (Some(_), Some(_)) => return both("`below` and `through`"),
+            (Some(value), None) => Bound::Excluded(bytes("below", form, value)?),
+            (None, Some(value)) => successor(bytes("through", form, value)?),
+            (None, None) => Bound::Unbounded,
+        };
+        let lower = match (&self.from, &self.above) {
+            (Some(_), Some(_)) => return both("`from` and `above`"),
+            (Some(value), None) => Bound::Included(bytes("from", form, value)?),
+            (None, Some(value)) => {
+                let excluded = bytes("above", form, value)?;
+                let Bound::Excluded(next) = successor(excluded.clone()) else {
+                    // Nothing is above the greatest value.
+                    return Ok(Bounds::between(Bound::Included(excluded.clone()), Bound::Excluded(excluded)));
+                };
+                Bound::Included(next)
+            }
+            (None, None) => Bound::Unbounded,
+        };
+        Ok(Bounds::between(lower, upper))
     }
 
     fn position_of(
@@ -230,5 +268,9 @@ pub(super) fn stored_name<'n>(version: &VersionDescriptor, name: &'n str) -> &'n
 }
 
 fn bytes(option: &str, form: &KeyForm, value: &Value) -> Result<Vec<u8>> {
-    key_from_json(form, value).map_err(|reason| invalid(format!("`{option}`: {reason}")))
+    let bytes = key_from_json(form, value).map_err(|reason| invalid(format!("`{option}`: {reason}")))?;
+    if bytes.is_empty() && value.is_array() && option != "leading" {
+        return Err(invalid(format!("`{option}`: the array is empty: name a value, or remove the option")));
+    }
+    Ok(bytes)
 }

@@ -6,6 +6,10 @@ mod import;
 #[cfg(feature = "tools")]
 mod numbers;
 mod rust_types;
+#[cfg(feature = "tools")]
+mod second_level;
+mod update;
+mod whole;
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -112,7 +116,8 @@ impl JsonRecords {
     }
 
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
-    /// concurrent changes of others remain. All other fields get their new values.
+    /// concurrent changes of others remain. With `merge_fields`, the same holds for the other fields, and a removed record returns only
+    /// if one of those has changed. Without it, they all get their new values.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.
@@ -121,7 +126,10 @@ impl JsonRecords {
     /// Those of [`put_record`](Self::put_record).
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
-        let (_, value) = self.checked(record_type, record, Some(before)).await?;
+        let (key, value) = self.checked(record_type, record, Some(before)).await?;
+        if record_type.vtable.separate.is_some() {
+            return self.put_changed_fields(record_type, &key, before, record).await;
+        }
         self.submit(record_type, Write::Put { record: record_type.id, value }).await
     }
 
@@ -172,7 +180,7 @@ impl JsonRecords {
         let mut was_insert_refused = false;
         loop {
             let before = self.stored(record_type, key.to_vec()).await?;
-            let json = before.as_ref().map(|before| record_type.descriptor.to_json(before));
+            let json = before.as_ref().map(|before| record_type.to_json(before));
             let (_, value) = self.checked(record_type, record, json.as_ref()).await?;
 
             // Two puts of a new record with 2 likes would store 4, so the second one must fail and read again. If it still

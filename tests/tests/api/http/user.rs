@@ -116,7 +116,7 @@ impl Events {
             let text = str::from_utf8(&chunk).expect("it is text");
             let fields: HashMap<_, _> = text.lines().filter_map(|line| line.split_once(": ")).collect();
             self.last_id = fields.get("id").map(|id| (*id).to_owned()).or(self.last_id.take());
-            if let Some(data) = fields.get("data") {
+            if let Some(data) = fields.get("data").filter(|_| fields["event"] != "quiet") {
                 assert_eq!(fields["event"], name, "{text}");
                 return serde_json::from_str(data).expect("it is JSON");
             }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::reads::index_values;
 use super::{Caller, Effect, Model, RowId};
-use crate::call::{Call, Op, Refusal, Row, Table, elements, number};
+use crate::call::{Call, Edit, Op, Refusal, Row, Table, elements, number};
 
 #[derive(Clone, Copy, PartialEq)]
 enum OnRemoval {
@@ -59,6 +59,11 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
             }
             None => Effect::default(),
         },
+        Op::Patch(key, field, value) => {
+            let update = Op::Update(key.clone(), Edit::Set(field.clone(), value.clone()));
+            let update = effect(model, caller, &Call { table, op: update });
+            Effect { value: json!(!update.value.is_null()), may_have_existed: false, ..update }
+        }
         Op::Remove(key) => {
             let existed = model.get(table, key).is_some();
             let may_have_existed = model.expired.contains(&(table, key.clone()));

@@ -60,6 +60,10 @@ impl<'c> Client<'c> {
             Op::Insert(row) => self.send(post(RECORDS), Some(row)).await.map(done),
             Op::Create(row) => Ok(written(call, &self.send(post(RECORDS), Some(&without_id(row))).await?.body)),
             Op::Update(key, edit) => self.update(table, key, edit).await,
+            Op::Patch(key, field, value) => {
+                let answer = self.send(to_record("PATCH", key), Some(&json!({ field: value }))).await?;
+                Ok(Outcome::of(!answer.body.is_null()))
+            }
             Op::Remove(key) => self.send(to_record("DELETE", key), None).await.map(done),
             Op::Operations(calls) => {
                 let body = json!({"operations": calls.iter().map(operation).collect::<Value>()});

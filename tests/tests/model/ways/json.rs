@@ -45,6 +45,9 @@ pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<O
         Op::PutChanged(row) => {
             let mut before = row.clone();
             if call.table == Table::Note {
+                // With `merge_fields`, only the fields that differ are stored.
+                before["owner"] = Value::Null;
+                before["priority"] = Value::Null;
                 before["likes"] = json!(0);
                 before["readers"] = json!([]);
             }
@@ -55,6 +58,10 @@ pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<O
             let row = covered!(place, db.with_new_key(name, row.clone())).await?;
             db.insert_record(name, &row).await?;
             Outcome::Returned(row)
+        }
+        Op::Patch(key, field, value) => {
+            let patch = json!({ field: value });
+            Outcome::of(covered!(place, db.update_record(name, &json_key(key), &patch)).await?.is_some())
         }
         Op::Remove(key) => Outcome::of(covered!(place, db.remove_record(name, &json_key(key))).await?.existed()),
         Op::RemoveAll(select) => Outcome::of(covered!(place, db.remove_records(name, &query(select))).await?),

@@ -15,8 +15,11 @@ use self::stored::StoredVersion;
 use super::codec;
 use super::codec::Encoding;
 use super::fingerprint::Fingerprint;
+#[cfg(feature = "json")]
+use super::json::JsonShapeCell;
 use super::key::KeyForm;
 use super::shape::Shape;
+use super::value::FieldNotes;
 use crate::error::Error;
 
 /// In the layout of an index, this separates the name of a field from the record type to which it refers.
@@ -57,6 +60,8 @@ pub struct VersionDescriptor {
     pub shape: Shape,
     pub indexes: Vec<IndexDescriptor>,
     pub for_tools: ForTools,
+    #[cfg(feature = "json")]
+    pub(super) json: JsonShapeCell,
 }
 
 /// What a program without the Rust type must know in addition. The fingerprint does not cover it: it follows from the rest, or
@@ -70,6 +75,11 @@ pub struct ForTools {
     pub filters: Vec<IndexDescriptor>,
     /// The name of the key field in JSON, if the key is generated.
     pub generated: Option<String>,
+    #[serde(skip_serializing_if = "FieldNotes::is_empty")]
+    pub(crate) fields: FieldNotes,
+    /// The forms of the key, the indexes and the filters with UUIDs and addresses as text. Empty if those have no other form.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) readable_keys: Vec<KeyForm>,
 }
 
 impl ForTools {
@@ -131,6 +141,8 @@ impl VersionDescriptor {
             shape,
             indexes,
             for_tools,
+            #[cfg(feature = "json")]
+            json: JsonShapeCell::default(),
         };
         VersionDescriptor { fingerprint: version.exact_fingerprint(), ..version }
     }
@@ -144,6 +156,12 @@ impl VersionDescriptor {
         let hashed = (self.version, &self.key_fields, self.key.bare(), shape.canonical(), self.bare_indexes());
         let purpose = if self.encoding == Encoding::Json { JSON_VERSION_PURPOSE } else { VERSION_PURPOSE };
         Fingerprint::of(purpose, &codec::encode(&hashed).expect("plain data always encodes"))
+    }
+
+    /// Returns the forms of the key, of the indexes and of the filters.
+    pub(super) fn key_forms(&mut self) -> impl Iterator<Item = &mut KeyForm> {
+        let indexes = self.indexes.iter_mut().chain(&mut self.for_tools.filters);
+        std::iter::once(&mut self.key).chain(indexes.map(|index| &mut index.form))
     }
 
     pub(super) fn bare_indexes(&self) -> Vec<IndexDescriptor> {

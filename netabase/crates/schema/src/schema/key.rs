@@ -50,6 +50,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::folded::{Lowercase, Texts, Words};
 pub use self::part::{DebugPart, IntoField, KeyParts, KeyValue};
 pub(super) use self::parts::length_of;
+pub(crate) use self::record_spelling::ShownRecord;
 pub use self::shown::shown;
 pub(crate) use self::spelling::Spelling;
 pub(crate) use self::text::escape;

@@ -3,6 +3,7 @@
 //! Two values are the same to Netabase if their outlines are. This needs no `PartialEq`, and finds the field that differs.
 
 mod combine;
+mod omit;
 mod serializer;
 
 use serde::ser::{SerializeStruct, SerializeTuple};

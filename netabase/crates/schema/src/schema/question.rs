@@ -29,6 +29,10 @@ impl RecordVtable {
     }
 
     fn complete(&self, draft: &[u8]) -> Result<Vec<u8>, String> {
+        if let Some((&version, text)) = draft::text(draft) {
+            return (self.at(version).ok_or_else(|| unknown_version(version))?.format)()?.read_text(text);
+        }
+
         let (omitted, value) = draft::split(draft)?;
         let version = *value.first().ok_or("the stored value is empty")?;
         let vtable = self.at(version).ok_or_else(|| unknown_version(version))?;

@@ -12,6 +12,7 @@ mod access;
 mod added;
 mod difference;
 mod fields;
+mod meaning;
 mod mode;
 mod names;
 mod passes;
@@ -25,6 +26,9 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::added::Added;
+#[cfg(feature = "json")]
+pub(crate) use self::meaning::AddressType;
+pub(crate) use self::meaning::Meaning;
 pub(crate) use self::mode::Mode;
 pub(crate) use self::passes::{Traced, trace};
 pub(crate) use self::tracer::Tracer;
@@ -164,6 +168,11 @@ impl Form {
         matches!(self, Form::Leaf(name) if name == JSON_VALUE || name == UNTRACED)
     }
 
+    /// Whether this form or one of its parts is wanted. The fields of named types do not count.
+    pub(crate) fn has(&self, is_wanted: &dyn Fn(&Form) -> bool) -> bool {
+        is_wanted(self) || self.children().into_iter().any(|child| child.has(is_wanted))
+    }
+
     /// Assigns the final type numbers, and turns tuples of equal elements into arrays.
     fn number(&mut self, order: &mut Vec<u32>) {
         if let Form::Type(id) = self {
@@ -238,6 +247,14 @@ impl Kind {
                 .iter()
                 .flat_map(|variant| variant.fields.iter().map(|field| (Some(&*variant.name), field)))
                 .collect(),
+        }
+    }
+
+    /// Returns the fields of a struct, or those of the variant at this position.
+    fn fields_of(&mut self, variant: usize) -> Option<&mut Vec<Field>> {
+        match self {
+            Kind::Struct(fields) => Some(fields),
+            Kind::Enum(variants) => variants.get_mut(variant).map(|variant| &mut variant.fields),
         }
     }
 

@@ -13,6 +13,7 @@
 mod adjust;
 pub(super) mod computed;
 pub(super) mod draft;
+mod field_notes;
 mod fits;
 mod format;
 pub(super) mod json;
@@ -21,6 +22,7 @@ mod refusal;
 mod serde_code;
 mod versions;
 
+pub(crate) use self::field_notes::FieldNotes;
 pub(super) use self::format::AnyRecord;
 pub use self::format::RecordRows;
 pub use self::format::{Declared, ValueFormat};

@@ -43,6 +43,11 @@ pub(crate) enum OperationKind {
     /// Inserts the record, under a new key if its type generates them.
     Create(Value),
     Remove(Value),
+    /// Applies a JSON merge patch to a record that must exist.
+    Patch {
+        key: Value,
+        patch: Value,
+    },
 }
 
 /// The result of an operation.
@@ -60,6 +65,8 @@ pub(crate) enum Rejection {
     Invalid(usize, Error),
     #[error("the record has changed, or does not meet the condition: read it again")]
     Unmet(usize),
+    #[error("there is no record to patch: put it")]
+    Missing(usize),
     #[error("the record has the key {0}, but the path has another one: make them equal")]
     OtherKey(Value),
     #[error("this `Idempotency-Key` was used for another request: use a new one, such as a UUID, for each")]
@@ -71,6 +78,7 @@ struct Encoded<'o> {
     operation: &'o Operation,
     record_type: RecordType<'o>,
     key: Vec<u8>,
+    /// `None` for a check, and for a patch, whose write depends on the stored record.
     write: Option<Write>,
 }
 
@@ -78,8 +86,10 @@ struct Encoded<'o> {
 #[derive(Serialize, Deserialize)]
 struct Outcome {
     operations_hash: Option<[u8; 32]>,
-    results: Vec<(Option<Vec<u8>>, Option<Tag>)>,
+    results: Vec<OperationResult>,
 }
+
+type OperationResult = (Option<Vec<u8>>, Option<Tag>);
 
 impl Caller {
     /// The outcome of more might exceed the 4 KiB that are stored for a repetition.
@@ -117,10 +127,8 @@ impl Caller {
         }
         let operations_hash = idempotency_key.map(|_| hash_of(operations));
         let outcome = match &encoded[..] {
-            [only @ Encoded { write: Some(write), .. }]
-                if only.operation.condition.is_empty() && idempotency_key.is_none() =>
-            {
-                self.write_alone(only, write.clone()).await?
+            [only] if only.operation.condition.is_empty() && idempotency_key.is_none() => {
+                self.write_alone(only).await?
             }
             all => self.transact(all, idempotency_key, operations_hash).await?,
         };
@@ -145,7 +153,7 @@ impl Caller {
             OperationKind::Check(_) if operation.condition.is_empty() => {
                 return Err(invalid("`check` needs `if_match` or `if_none_match`".to_owned()));
             }
-            OperationKind::Check(key) => (record_type.key(key)?, None),
+            OperationKind::Check(key) | OperationKind::Patch { key, .. } => (record_type.key(key)?, None),
             OperationKind::Remove(key) => {
                 let key = record_type.key(key)?;
                 (key.clone(), Some(Write::Remove { record, key: key.into() }))
@@ -185,30 +193,31 @@ impl Caller {
         self.records.checked(record_type, record, None).await
     }
 
-    async fn write_alone(&self, encoded: &Encoded<'_>, write: Write) -> Result<Outcome> {
-        let only = std::slice::from_ref(encoded);
-        if encoded.record_type.vtable.eventual {
-            self.write_eventual(encoded, write).await?;
-        } else if self.access.is_unlimited() {
-            self.records.submit(encoded.record_type, write).await?;
-        } else {
-            return self.transact(only, None, None).await;
+    async fn write_alone(&self, encoded: &Encoded<'_>) -> Result<Outcome> {
+        match &encoded.write {
+            _ if encoded.record_type.vtable.eventual => self.write_eventual(encoded).await?,
+            Some(write) if self.access.is_unlimited() => {
+                self.records.submit(encoded.record_type, write.clone()).await.map(drop)?
+            }
+            _ => return self.transact(std::slice::from_ref(encoded), None, None).await,
         }
-        Ok(Outcome::of(only, None))
+        Ok(Outcome { operations_hash: None, results: vec![encoded.result(encoded.write.as_ref())] })
     }
 
-    async fn write_eventual(
-        &self,
-        Encoded { operation, record_type, key, .. }: &Encoded<'_>,
-        write: Write,
-    ) -> Result<()> {
+    async fn write_eventual(&self, Encoded { operation, record_type, key, write }: &Encoded<'_>) -> Result<()> {
         let commit = |replaced, write| self.commit_eventual(replaced, write);
-        match &operation.kind {
-            OperationKind::Put { record, .. } if record_type.newest()?.has_merged_fields() => {
+        match (&operation.kind, write) {
+            (OperationKind::Patch { patch, .. }, _) => {
+                let may_read = |value: &Bytes| self.access.may_read(record_type.id, value);
+                let applied = self.records.update_eventual(*record_type, key, patch, may_read, commit).await?;
+                applied.map(drop).ok_or_else(|| Error::abort(Rejection::Missing(0)))
+            }
+            (OperationKind::Put { record, .. }, _) if record_type.newest()?.has_merged_fields() => {
                 self.records.put_merged(*record_type, record, key, commit).await.map(drop)
             }
             // Only a member that breaks the protocol returns `None` here.
-            _ => commit(None, write).await?.map(drop).ok_or(Error::ConnectionLost),
+            (_, Some(write)) => commit(None, write.clone()).await?.map(drop).ok_or(Error::ConnectionLost),
+            (_, None) => Ok(()),
         }
     }
 
@@ -265,34 +274,60 @@ impl Caller {
         hash: Option<[u8; 32]>,
     ) -> Result<Outcome> {
         let origin = &self.records.origin()?;
-        let closure = |run: Arc<Run>| async move { self.apply(&run, all).await.map(|()| Outcome::of(all, hash)) };
+        let closure = |run: Arc<Run>| async move {
+            self.apply(&run, all).await.map(|results| Outcome { operations_hash: hash, results })
+        };
+        // Concurrent writes must not make a patch fail.
+        let patched = match all {
+            [Encoded { record_type, key, write: None, .. }] => Some((record_type.id, Bytes::from(key.clone()))),
+            _ => None,
+        };
+        let updated = patched.as_ref().filter(|_| all[0].operation.condition.is_empty());
         let (_, outcome) = match idempotency_key {
-            Some(key) => transact_once(origin, request_id(key), None, closure).await?,
+            Some(key) => transact_once(origin, request_id(key), updated, closure).await?,
             None => {
                 // Otherwise a node that lags could refuse the current tag.
                 origin.confirm_reads().await?;
-                transact(origin, TransactOptions { is_confirmed: true, ..TransactOptions::default() }, closure).await?
+                transact(origin, TransactOptions { updated, is_confirmed: true, ..TransactOptions::default() }, closure)
+                    .await?
             }
         };
         Ok(outcome)
     }
 
-    async fn apply(&self, run: &Run, all: &[Encoded<'_>]) -> Result<()> {
-        for (position, Encoded { operation, record_type, key, write, .. }) in all.iter().enumerate() {
-            if !operation.condition.is_empty() {
-                let current = run.snapshot.get(record_type.stored_type(), key.clone()).await?;
-                let current = current.filter(|value| self.access.may_read(record_type.id, value));
-                if !operation.condition.holds(current.map(|value| Tag::of(&value))) {
-                    return Err(Error::abort(Rejection::Unmet(position)));
-                }
-            }
+    async fn apply(&self, run: &Run, all: &[Encoded<'_>]) -> Result<Vec<OperationResult>> {
+        let mut results = Vec::with_capacity(all.len());
+        for (position, encoded) in all.iter().enumerate() {
+            let write = self.write_in(run, position, encoded).await?;
+            results.push(encoded.result(write.as_ref()));
+
             let Some(write) = write else { continue };
-            if let Some(record) = run.snapshot.forbidden(&self.access, record_type.vtable, write)? {
+            if let Some(record) = run.snapshot.forbidden(&self.access, encoded.record_type.vtable, &write)? {
                 return Err(self.not_allowed(record));
             }
-            run.write(write.clone())?;
+            run.write(write)?;
         }
-        Ok(())
+        Ok(results)
+    }
+
+    /// Checks the condition of an operation, and returns its write.
+    async fn write_in(&self, run: &Run, position: usize, encoded: &Encoded<'_>) -> Result<Option<Write>> {
+        let Encoded { operation, record_type, key, write } = encoded;
+        let patch = if let OperationKind::Patch { patch, .. } = &operation.kind { Some(patch) } else { None };
+        if operation.condition.is_empty() && patch.is_none() {
+            return Ok(write.clone());
+        }
+
+        let current = run.snapshot.get(record_type.stored_type(), key.clone()).await?;
+        let current = current.filter(|value| self.access.may_read(record_type.id, value));
+        if !operation.condition.holds(current.as_deref().map(Tag::of)) {
+            return Err(Error::abort(Rejection::Unmet(position)));
+        }
+
+        let Some(patch) = patch else { return Ok(write.clone()) };
+        let current = current.ok_or_else(|| Error::abort(Rejection::Missing(position)))?;
+        let patched = self.records.patched(*record_type, key, &current, patch).await;
+        patched.map(Some).map_err(|error| Error::abort(Rejection::Invalid(position, error)))
     }
 
     fn not_allowed(&self, record: RecordId) -> Error {
@@ -300,16 +335,13 @@ impl Caller {
     }
 }
 
-impl Outcome {
-    fn of(all: &[Encoded<'_>], operations_hash: Option<[u8; 32]>) -> Outcome {
-        let result = |encoded: &Encoded<'_>| {
-            let value = encoded.write.as_ref().and_then(Write::value).filter(|_| !encoded.record_type.vtable.eventual);
-            // The vtable of a tool does not say whether keys are generated.
-            let has_generated_keys = encoded.record_type.newest().is_ok_and(|it| it.for_tools.generated.is_some());
-            let is_generated = has_generated_keys && matches!(encoded.operation.kind, OperationKind::Create(_));
-            (is_generated.then(|| encoded.key.clone()), value.map(Tag::of))
-        };
-        Outcome { operations_hash, results: all.iter().map(result).collect() }
+impl Encoded<'_> {
+    fn result(&self, write: Option<&Write>) -> OperationResult {
+        let value = write.and_then(Write::value).filter(|_| !self.record_type.vtable.eventual);
+        // The vtable of a tool does not say whether keys are generated.
+        let has_generated_keys = self.record_type.newest().is_ok_and(|it| it.for_tools.generated.is_some());
+        let is_generated = has_generated_keys && matches!(self.operation.kind, OperationKind::Create(_));
+        (is_generated.then(|| self.key.clone()), value.map(Tag::of))
     }
 }
 

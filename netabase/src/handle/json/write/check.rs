@@ -10,10 +10,11 @@ use std::slice::from_ref;
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::whole::WholeRecords;
 use crate::error::{Error, Result};
 use crate::handle::encode::check_size;
 use crate::handle::json::{JsonRecords, RecordType};
-use crate::schema::{Question, VersionDescriptor, merge, refused_field, unreadable_value};
+use crate::schema::{Encoding, Question, VersionDescriptor, merge, refused_field, unreadable_value};
 
 /// The search for the field that a type refuses takes a tool one round trip for each field.
 const FIELD_SEARCHES_MAX: usize = 32;
@@ -37,26 +38,70 @@ impl JsonRecords {
         records: &[Value],
         before: Option<&Value>,
     ) -> Result<Vec<Result<Checked>>> {
-        let (version, completes) = (self.written_version(record_type)?, self.rust_types()?.completes_drafts());
-        let draft = |record: &Value| {
-            let draft = if completes && unreadable_value(record).is_none() {
-                version.to_draft(record, before, None).map_err(|reason| record_type.codec_error(reason))?.into()
-            } else {
-                record_type.encode(version, record, before)?
-            };
-            self.within_limit(record_type, draft)
-        };
-        let drafts: Vec<Result<Bytes>> = records.iter().map(draft).collect();
+        let version = self.written_version(record_type)?;
+        let mut checked = self.check_in(record_type, version, records, before).await?;
+
+        // An app may be ahead of its members, and name a field that the written version lacks.
+        let newest = record_type.newest()?;
+        if newest.version > version.version && self.catalog.has_types() {
+            let written = version.field_names();
+            let mut added = newest.field_names();
+            added.retain(|name| !written.contains(name));
+            for (checked, record) in checked.iter_mut().zip(records) {
+                if added.iter().any(|name| record.get(name).is_some()) {
+                    *checked = self.check_as_newest(record_type, version.version, record, before).await;
+                }
+            }
+        }
+        Ok(checked)
+    }
+
+    /// Encodes a record of the newest version as the typed calls do.
+    async fn check_as_newest(
+        &self,
+        record_type: RecordType<'_>,
+        written: u8,
+        record: &Value,
+        before: Option<&Value>,
+    ) -> Result<Checked> {
+        let checked = self.check_in(record_type, record_type.newest()?, from_ref(record), before).await?.pop();
+        let (key, value) = checked.expect("each record has a result")?;
+        let pending = || Error::UpgradePending { record: record_type.vtable.name.to_owned(), active: Some(written) };
+        Ok((key, record_type.vtable.in_earlier_version(&value, written).ok_or_else(pending)?))
+    }
+
+    async fn check_in(
+        &self,
+        record_type: RecordType<'_>,
+        version: &VersionDescriptor,
+        records: &[Value],
+        before: Option<&Value>,
+    ) -> Result<Vec<Result<Checked>>> {
+        let completes = self.rust_types()?.completes_drafts();
+        let drafts = self.drafts(record_type, version, records, before).await?;
         let mut values: Vec<_> = drafts.iter().flatten().cloned().map(Ok).collect();
         if completes || version.writes_drafts() {
             values = self.ask_again(record_type, Question::Complete, &values).await?;
         }
         let mut answers = self.ask_again(record_type, Question::Key, &values).await?.into_iter().zip(values);
 
-        let (mut checked, mut searches) = (Vec::with_capacity(records.len()), 0..FIELD_SEARCHES_MAX);
+        let may_lose_values = completes && version.may_lose_values();
+        let mut whole = WholeRecords::new(self, record_type, version);
+        let mut searches = 0..FIELD_SEARCHES_MAX;
+        let mut checked = Vec::with_capacity(records.len());
         for (record, draft) in records.iter().zip(drafts) {
             checked.push(match draft.map(|_| answers.next().expect("each draft has an answer")) {
-                Ok((Ok(key), Ok(value))) => self.within_limit(record_type, value).map(|value| (key.into(), value)),
+                Ok((Ok(key), Ok(value))) => {
+                    let mut loss = None;
+                    if may_lose_values && unreadable_value(record).is_none() {
+                        let stored = record_type.descriptor.to_json(&value);
+                        loss = whole.loss(record, &stored, |record| version.to_draft(record, None, None)).await?;
+                    }
+                    match loss {
+                        Some(loss) => Err(record_type.codec_error(loss)),
+                        None => self.within_limit(record_type, value).map(|value| (key.into(), value)),
+                    }
+                }
                 Ok((Err(reason), _) | (_, Err(reason))) => {
                     Err(self.refusal(record_type, version, record, reason, searches.next().is_some()).await?)
                 }
@@ -64,6 +109,50 @@ impl JsonRecords {
             });
         }
         Ok(checked)
+    }
+
+    async fn drafts(
+        &self,
+        record_type: RecordType<'_>,
+        version: &VersionDescriptor,
+        records: &[Value],
+        before: Option<&Value>,
+    ) -> Result<Vec<Result<Bytes>>> {
+        let completes = self.rust_types()?.completes_drafts();
+        let draft = |record: &Value| {
+            if !completes || unreadable_value(record).is_some() {
+                return record_type.encode(version, record, before);
+            }
+            let known = self.ignores_unknown_fields.then(|| version.without_unknown_members(record.clone()));
+            let draft = version.to_draft(known.as_ref().unwrap_or(record), before, None);
+            draft.map(Bytes::from).map_err(|reason| record_type.codec_error(reason))
+        };
+        let mut drafts: Vec<Result<Bytes>> = records.iter().map(draft).collect();
+
+        // A type may have a form for serde_json that its shape does not show, such as a text for a tuple.
+        if completes && version.encoding == Encoding::Bincode {
+            let mut refused = Vec::new();
+            let mut texts = Vec::new();
+            for (position, record) in records.iter().enumerate().filter(|(position, _)| drafts[*position].is_err()) {
+                let text = version.to_text_draft(record).ok();
+                if let Some(text) = text.and_then(|text| self.within_limit(record_type, text.into()).ok()) {
+                    refused.push(position);
+                    texts.push(text);
+                }
+            }
+
+            let mut whole = WholeRecords::new(self, record_type, version);
+            for (position, answer) in refused.into_iter().zip(self.ask(record_type, Question::Complete, &texts).await?)
+            {
+                let given = &records[position];
+                let Ok(mut read) = answer.and_then(|plain| version.plain_to_json(&plain)) else { continue };
+                if whole.loss(given, &read, |record| version.to_text_draft(record)).await?.is_none() {
+                    version.take_merged_fields(&mut read, given);
+                    drafts[position] = draft(&read);
+                }
+            }
+        }
+        Ok(drafts.into_iter().map(|draft| self.within_limit(record_type, draft?)).collect())
     }
 
     /// Returns the error for a record that its Rust type has refused, with the field if that can be found.
@@ -137,7 +226,12 @@ impl JsonRecords {
     }
 
     /// Asks the Rust type about each value. A tool has to ask a member.
-    async fn ask(&self, record_type: RecordType<'_>, question: Question, values: &[Bytes]) -> Result<Vec<Answer>> {
+    pub(super) async fn ask(
+        &self,
+        record_type: RecordType<'_>,
+        question: Question,
+        values: &[Bytes],
+    ) -> Result<Vec<Answer>> {
         self.rust_types()?.ask(record_type.stored_type(), question, values).await
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::second_level::with_meanings;
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
 use crate::handle::json::JsonRecords;
@@ -41,8 +42,33 @@ impl JsonRecords {
         Ok(self.read_version(self.record_type(record_type)?)?.value_type())
     }
 
-    /// Returns a made-up record that the Rust type accepts. It shows the form of values that are text in JSON: a date is
-    /// `2000-01-01`, for example. `None` if the type accepts none of the candidates, or the member runs the release ad177f5b.
+    /// Like [`value_type`](Self::value_type), but tells decimal numbers, dates, UUIDs and addresses from other texts. Needs the cargo
+    /// feature `tools`.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// Those of [`example`](Self::example).
+    pub async fn field_types(&self, record_type: &str) -> Result<ValueType> {
+        let record_type = self.record_type(record_type)?;
+        let version = self.read_version(record_type)?;
+        if self.rust_types().is_ok_and(|types| !types.describes_fields()) {
+            let example = self.example_of(record_type, version).await?.unwrap_or_default();
+            return Ok(with_meanings(version.field_types(), &example));
+        }
+        Ok(version.field_types())
+    }
+
+    /// Returns the name of the key field in JSON, if the key is generated. Needs the cargo feature `tools`.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the schema has no such record type.
+    pub fn generated_field(&self, record_type: &str) -> Result<Option<String>> {
+        Ok(self.read_version(self.record_type(record_type)?)?.for_tools.generated.clone())
+    }
+
+    /// Returns a made-up record that the Rust type accepts. `None` if the type accepts none of the candidates, or the member runs the release ad177f5b.
     /// Needs the cargo feature `tools`.
     ///
     /// # Cancel safety

@@ -13,6 +13,10 @@ pub(super) trait RustTypes: Sync {
     /// Whether [`Question::Complete`] is supported for all records.
     fn completes_drafts(&self) -> bool;
 
+    /// Whether the descriptor says what the texts in the fields mean.
+    #[cfg(feature = "tools")]
+    fn describes_fields(&self) -> bool;
+
     /// Returns a made-up value that the type accepts.
     fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>>;
 
@@ -44,6 +48,11 @@ impl RustTypes for ThisProgram {
         true
     }
 
+    #[cfg(feature = "tools")]
+    fn describes_fields(&self) -> bool {
+        true
+    }
+
     fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>> {
         Box::pin(async move { Ok(record.vtable.example(version)) })
     }
@@ -62,6 +71,11 @@ impl RustTypes for ThisProgram {
 impl RustTypes for crate::client::Client {
     fn completes_drafts(&self) -> bool {
         self.shared.completes_drafts()
+    }
+
+    #[cfg(feature = "tools")]
+    fn describes_fields(&self) -> bool {
+        self.shared.member_supports(crate::level::Level::THIRD)
     }
 
     fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>> {

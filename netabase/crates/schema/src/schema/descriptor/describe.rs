@@ -3,7 +3,7 @@
 use super::{ForTools, IndexDescriptor, REFERS_TO, RecordDescriptor, VersionDescriptor};
 use crate::schema::codec::Encoding;
 use crate::schema::index::IndexVtable;
-use crate::schema::key::{KeyForm, Spelling};
+use crate::schema::key::{KeyForm, ShownRecord, Spelling};
 use crate::schema::merge;
 use crate::schema::record::RecordVtable;
 use crate::schema::reference::Reference;
@@ -20,29 +20,15 @@ pub fn describe(
 ) -> Result<RecordDescriptor, String> {
     let format = (vtable.format)()?;
     merge::check_places(&format.shape, vtable.merged.map_or(0, |fields| fields().len()))?;
-    let keys = Keys { format, stored_fields };
-    let key = match (key_fields, key) {
-        ([field], form) => keys.of_field(field, form)?,
-        (fields, KeyForm::Tuple(forms)) => {
-            let forms = fields.iter().zip(forms).map(|(field, form)| keys.of_field(field, form));
-            KeyForm::Tuple(forms.collect::<Result<_, _>>()?)
-        }
-        (_, form) => form,
-    };
-    let indexes = vtable.indexes.iter().map(|index| keys.index(index)).collect::<Result<_, _>>()?;
-    let for_tools = ForTools {
-        many: vtable.indexes.iter().filter(|index| index.many.is_some()).map(|index| index.name.to_owned()).collect(),
-        has_computed_keys: format.has_computed_keys,
-        filters: vtable.filters.iter().map(|filter| keys.index(filter)).collect::<Result<_, _>>()?,
-        generated: key_fields
-            .first()
-            .filter(|_| vtable.generated)
-            .map(|name| keys.field(name).map_or(*name, |field| &field.name).to_owned()),
-    };
-    let key_fields = key_fields.iter().map(|&field| field.to_owned()).collect();
-    let mut version = VersionDescriptor::new(vtable.version, key_fields, key, format.shape.clone(), indexes);
-    (version.encoding, version.for_tools) = (format.encoding, for_tools);
+    let keys = Keys { format, stored_fields, is_readable: false };
+    let mut version = keys.version(vtable, key_fields, key.clone())?;
     version.fingerprint = version.fingerprint_with(format.released_shape.as_ref().unwrap_or(&format.shape));
+
+    let mut readable = Keys { is_readable: true, ..keys }.version(vtable, key_fields, key)?;
+    if !readable.key_forms().eq(version.key_forms()) {
+        version.for_tools.readable_keys = readable.key_forms().map(|form| form.clone()).collect();
+    }
+
     let mut versions = vtable.before.map_or(Ok(Vec::new()), |before| (before.describe)().map(|all| all.versions))?;
     versions.push(version);
     Ok(RecordDescriptor { name: vtable.name.to_owned(), versions })
@@ -65,9 +51,37 @@ fn elements(form: &Form) -> Option<&Form> {
 struct Keys<'k> {
     format: &'k ValueFormat,
     stored_fields: &'k [&'k str],
+    /// Whether UUIDs and addresses are text, also in bincode.
+    is_readable: bool,
 }
 
 impl Keys<'_> {
+    fn version(&self, vtable: &RecordVtable, key_fields: &[&str], key: KeyForm) -> Result<VersionDescriptor, String> {
+        let key = match (key_fields, key) {
+            ([field], form) => self.of_field(field, form)?,
+            (fields, KeyForm::Tuple(forms)) => {
+                let forms = fields.iter().zip(forms).map(|(field, form)| self.of_field(field, form));
+                KeyForm::Tuple(forms.collect::<Result<_, _>>()?)
+            }
+            (_, form) => form,
+        };
+        let indexes = vtable.indexes.iter().map(|index| self.index(index)).collect::<Result<_, _>>()?;
+        let with_many = vtable.indexes.iter().filter(|index| index.many.is_some());
+        let generated = key_fields.first().filter(|_| vtable.generated);
+        let for_tools = ForTools {
+            many: with_many.map(|index| index.name.to_owned()).collect(),
+            has_computed_keys: self.format.has_computed_keys,
+            filters: vtable.filters.iter().map(|filter| self.index(filter)).collect::<Result<_, _>>()?,
+            generated: generated.map(|name| self.field(name).map_or(*name, |field| &field.name).to_owned()),
+            fields: self.format.notes.clone(),
+            readable_keys: Vec::new(),
+        };
+
+        let key_fields = key_fields.iter().map(|&field| field.to_owned()).collect();
+        let version = VersionDescriptor::new(vtable.version, key_fields, key, self.format.shape.clone(), indexes);
+        Ok(VersionDescriptor { encoding: self.format.encoding, for_tools, ..version })
+    }
+
     fn index(&self, index: &IndexVtable) -> Result<IndexDescriptor, String> {
         let form = match (index.form)() {
             KeyForm::Fields(fields) => {
@@ -96,8 +110,10 @@ impl Keys<'_> {
 
     fn of_field(&self, field: &str, form: KeyForm) -> Result<KeyForm, String> {
         let shape = &self.format.shape_of_types;
+        let record =
+            ShownRecord { shape, is_json: self.format.encoding == Encoding::Json, is_readable: self.is_readable };
         let shown = self.field(field).map(|field| elements(&field.form).unwrap_or(&field.form));
-        let mut form = form.shown_as(shown.unwrap_or(&Form::Unseen), shape, self.format.encoding == Encoding::Json);
+        let mut form = form.shown_as(shown.unwrap_or(&Form::Unseen), record);
         self.remove_added(&mut form).map_err(|added| {
             format!(
                 "the field `{field}` is in a key or an index, whose order the variant `{added}` would change: move that \

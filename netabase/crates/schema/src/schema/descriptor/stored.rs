@@ -74,6 +74,7 @@ impl From<VersionDescriptor> for StoredVersion {
             mut shape,
             indexes,
             for_tools,
+            ..
         } = descriptor;
         let json_root = (encoding == Encoding::Json).then(|| replace(&mut shape.root, Form::Leaf("JSON".to_owned())));
         let mut stored = StoredVersion { version, fingerprint, key_fields, key, shape, indexes };
@@ -95,6 +96,18 @@ impl From<StoredVersion> for VersionDescriptor {
         let StoredVersion { version, fingerprint, key_fields, key, mut shape, indexes } = stored;
         let encoding = if json_root.is_some() { Encoding::Json } else { Encoding::Bincode };
         shape.root = json_root.unwrap_or(shape.root);
-        VersionDescriptor { version, fingerprint, is_exact, encoding, key_fields, key, shape, indexes, for_tools }
+        VersionDescriptor {
+            version,
+            fingerprint,
+            is_exact,
+            encoding,
+            key_fields,
+            key,
+            shape,
+            indexes,
+            for_tools,
+            #[cfg(feature = "json")]
+            json: crate::schema::json::JsonShapeCell::default(),
+        }
     }
 }

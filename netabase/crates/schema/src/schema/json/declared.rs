@@ -2,46 +2,54 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::layout::merged_type;
-use crate::schema::codec::Encoding;
-use crate::schema::descriptor::VersionDescriptor;
-use crate::schema::shape::{Field, Form, TypeShape};
+use super::shape::{JsonShape, Node};
 
 /// The types that appear in the JSON of a record, with names that are unique in the whole schema.
 pub(super) struct Declared<'s> {
-    pub(super) types: &'s [TypeShape],
-    pub(super) names: BTreeMap<u32, String>,
-    /// Whether the record appears as serde_json writes it.
-    pub(super) is_json: bool,
+    shape: &'s JsonShape,
+    names: BTreeMap<u32, String>,
 }
 
 impl<'s> Declared<'s> {
-    pub(super) fn new(version: &'s VersionDescriptor, used: &mut BTreeSet<String>) -> Self {
-        let (shape, is_json) = (&version.shape, version.encoding == Encoding::Json);
-        let mut declared = Declared { types: &shape.types, names: BTreeMap::new(), is_json };
-        let mut forms = vec![&shape.root];
-        while let Some(form) = forms.pop() {
-            forms.extend(form.children());
-            let Form::Type(id) = form else { continue };
-            if let Some((_, parts)) = merged_type(&shape.types, form) {
-                // Only the value appears, and not its changes.
-                forms.extend(parts.first().map(|value| &value.form));
-            } else if let Some(known) = shape.types.get(*id as usize).filter(|_| !declared.names.contains_key(id)) {
-                declared.names.insert(*id, unique_name(&known.name, used));
-                forms.extend(known.kind.forms());
+    pub(super) fn new(shape: &'s JsonShape, used: &mut BTreeSet<String>) -> Self {
+        let mut names = BTreeMap::new();
+        let mut nodes = vec![&shape.root];
+        while let Some(node) = nodes.pop() {
+            nodes.extend(shown_parts(node));
+            if let Node::Named(id) = node
+                && !names.contains_key(id)
+            {
+                let known = &shape.types[id];
+                names.insert(*id, unique_name(&known.name, used));
+                nodes.push(&known.node);
             }
         }
-        declared
+        Declared { shape, names }
     }
 
-    /// Whether a write may leave the field out.
-    pub(super) fn is_optional(&self, field: &Field) -> bool {
-        matches!(field.form, Form::Option(_)) || merged_type(self.types, &field.form).is_some()
+    pub(super) fn name(&self, id: u32) -> &str {
+        &self.names[&id]
     }
 
-    /// Whether a sequence of these elements is a string in hex.
-    pub(super) fn is_hex(&self, element: &Form) -> bool {
-        !self.is_json && matches!(element, Form::Leaf(name) if name == "u8")
+    /// Returns the name and the contents of each type.
+    pub(super) fn types(&self) -> impl Iterator<Item = (&str, &'s Node)> {
+        self.names.iter().map(|(id, name)| (&**name, &self.shape.types[id].node))
+    }
+}
+
+fn shown_parts(node: &Node) -> Vec<&Node> {
+    match node {
+        Node::Option { some: inner, .. }
+        | Node::List(inner)
+        | Node::Array(_, inner)
+        | Node::Newtype(inner)
+        | Node::Meant { stored: inner, is_text: false, .. } => vec![inner],
+        Node::Merged(merged) => vec![&merged.value],
+        Node::Tuple(elements) => elements.iter().collect(),
+        Node::Map { key, value, .. } => vec![key, value],
+        Node::Object(object) => object.members.iter().map(|member| &member.node).collect(),
+        Node::Enum(variants) => variants.iter().filter_map(|variant| variant.contents.as_ref()).collect(),
+        _ => Vec::new(),
     }
 }
 

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use super::declared::{Declared, unique_name};
-use super::layout::{Layout, is_name, is_nullable, merged_type};
+use super::shape::{Integer, Node, Object, Variant};
 use crate::schema::descriptor::VersionDescriptor;
 use crate::schema::key::KeyForm;
-use crate::schema::merge;
-use crate::schema::shape::{Field, Form, Kind, Variant};
+use crate::schema::shape::{AddressType, Meaning};
 
 /// The schemas that have a name: `components.schemas` of the document.
 pub struct Components {
@@ -32,19 +31,16 @@ impl Components {
 
     /// Adds the types of a record.
     pub fn add(&mut self, version: &VersionDescriptor) -> RecordSchemas {
-        let declared = Declared::new(version, &mut self.names);
-        for (id, name) in &declared.names {
-            let schema = match &declared.types[*id as usize].kind {
-                Kind::Struct(fields) => declared.fields_schema(fields),
-                Kind::Enum(variants) => declared.enum_schema(variants),
-            };
-            self.schemas.insert(name.clone(), schema);
-        }
-        let record = declared.schema(&version.shape.root);
-        let new_record = match (&version.for_tools.generated, &version.shape.root) {
-            (Some(key), Form::Type(root)) => {
-                let others: Vec<Field> = version.fields().iter().filter(|field| field.name != *key).cloned().collect();
-                self.named(&format!("New{}", declared.names[root]), declared.fields_schema(&others))
+        let shape = version.json_shape();
+        let declared = Declared::new(shape, &mut self.names);
+        self.schemas.extend(declared.types().map(|(name, node)| (name.to_owned(), declared.schema(node))));
+
+        let record = declared.schema(&shape.root);
+        let new_record = match (&version.for_tools.generated, &shape.root, shape.record()) {
+            (Some(key), Node::Named(root), Some(object)) => {
+                let mut others = object.clone();
+                others.members.retain(|member| member.name != *key);
+                self.named(&format!("New{}", declared.name(*root)), declared.object_schema(&others))
             }
             _ => record.clone(),
         };
@@ -71,81 +67,86 @@ impl Components {
 }
 
 impl Declared<'_> {
-    fn schema(&self, form: &Form) -> Value {
+    fn schema(&self, node: &Node) -> Value {
         let or_null = |schema: Value| json!({"anyOf": [schema, {"type": "null"}]});
-        match form {
-            form if form.is_self_describing() => json!({}),
-            Form::Leaf(name) if name == "bytes" => self.schema(&Form::Seq(Box::new(Form::Leaf("u8".to_owned())))),
-            Form::Leaf(name) => self.leaf_schema(name),
-            Form::Option(inner) if !self.is_json && is_nullable(self.types, inner) => {
-                or_null(Components::object([("some", self.schema(inner))]))
-            }
-            Form::Option(inner) => or_null(self.schema(inner)),
-            Form::Seq(inner) if self.is_hex(inner) => json!({"type": "string", "pattern": "^([0-9a-fA-F]{2})*$"}),
-            Form::Array(length, inner) if self.is_hex(inner) => {
-                json!({"type": "string", "pattern": format!("^[0-9a-fA-F]{{{}}}$", 2 * length)})
-            }
-            Form::Seq(inner) => json!({"type": "array", "items": self.schema(inner)}),
-            Form::Array(length, inner) => {
-                json!({"type": "array", "items": self.schema(inner), "minItems": length, "maxItems": length})
-            }
-            Form::Tuple(forms) => tuple(forms.iter().map(|form| self.schema(form)).collect()),
-            Form::Map(key, value) if self.is_json || is_name(self.types, key) => {
-                json!({"type": "object", "additionalProperties": self.schema(value)})
-            }
-            Form::Map(key, value) => {
-                json!({"type": "array", "items": tuple(vec![self.schema(key), self.schema(value)])})
-            }
-            Form::Type(id) => match merged_type(self.types, form) {
-                Some((merge::COUNTER, _)) => integer(true, 64),
-                // Also in a record that is stored as JSON, a merged field is stored in bincode.
-                Some((_, [value, ..])) => {
-                    Declared { is_json: false, names: self.names.clone(), ..*self }.schema(&value.form)
-                }
-                _ => self.names.get(id).map_or_else(|| json!({}), |name| Components::reference(name)),
-            },
-            Form::OneOf(_) | Form::Unseen => json!({}),
-        }
-    }
-
-    fn leaf_schema(&self, name: &str) -> Value {
-        match (name, name.get(1..).and_then(|bits| bits.parse().ok())) {
-            ("bool", _) => json!({"type": "boolean"}),
-            ("unit", _) => json!({"type": "null"}),
-            ("char", _) => json!({"type": "string", "minLength": 1, "maxLength": 1}),
-            ("f32" | "f64", _) if self.is_json => json!({"type": "number"}),
-            ("f32" | "f64", _) => {
+        match node {
+            Node::Null => json!({"type": "null"}),
+            Node::Bool => json!({"type": "boolean"}),
+            Node::Integer(Integer { is_signed, bits }) => integer(*is_signed, *bits),
+            Node::Float { has_words: false, .. } => json!({"type": "number"}),
+            Node::Float { .. } => {
                 json!({"anyOf": [{"type": "number"}, {"type": "string", "pattern": "^(NaN|-?inf)$"}]})
             }
-            (_, Some(bits)) => integer(name.starts_with('i'), bits),
-            _ => json!({"type": "string"}),
+            Node::Char => json!({"type": "string", "minLength": 1, "maxLength": 1}),
+            Node::Text => json!({"type": "string"}),
+            Node::Bytes { length: None, is_hex: true } => json!({"type": "string", "pattern": "^([0-9a-fA-F]{2})*$"}),
+            Node::Bytes { length: Some(length), is_hex: true } => {
+                json!({"type": "string", "pattern": format!("^[0-9a-fA-F]{{{}}}$", length.saturating_mul(2))})
+            }
+            Node::Bytes { length, .. } => array(self.schema(&Node::Integer(Integer::BYTE)), *length),
+            Node::Option { some, is_wrapped: true } => or_null(Components::object([("some", self.schema(some))])),
+            Node::Option { some, .. } => or_null(self.schema(some)),
+            Node::List(element) => array(self.schema(element), None),
+            Node::Array(length, element) => array(self.schema(element), Some(*length)),
+            Node::Tuple(elements) => tuple(elements.iter().map(|element| self.schema(element)).collect()),
+            Node::Map { value, is_object: true, .. } => {
+                json!({"type": "object", "additionalProperties": self.schema(value)})
+            }
+            Node::Map { key, value, .. } => array(tuple(vec![self.schema(key), self.schema(value)]), None),
+            Node::Named(id) => Components::reference(self.name(*id)),
+            Node::Object(object) => self.object_schema(object),
+            Node::Enum(variants) => self.enum_schema(variants),
+            Node::Merged(merged) => self.schema(&merged.value),
+            Node::Newtype(inner) | Node::Meant { stored: inner, is_text: false, .. } => self.schema(inner),
+            Node::Meant { meaning: Meaning::Decimal, stored, .. } if matches!(**stored, Node::Any) => {
+                json!({"anyOf": [text(Meaning::Decimal), {"type": "number"}]})
+            }
+            Node::Meant { meaning, .. } => text(*meaning),
+            Node::Any | Node::Untraced => json!({}),
         }
     }
 
-    fn fields_schema(&self, fields: &[Field]) -> Value {
-        match (Layout::of(fields), fields) {
-            (Layout::Inner, [field, ..]) => self.schema(&field.form),
-            (Layout::Array, _) => tuple(fields.iter().map(|field| self.schema(&field.form)).collect()),
-            _ => {
-                let mut object =
-                    Components::object(fields.iter().map(|field| (&*field.name, self.schema(&field.form))));
-                // serde may leave out any field of a record that is stored as JSON.
-                let required = fields.iter().filter(|field| !self.is_json && !self.is_optional(field));
-                object["required"] = required.map(|field| &*field.name).collect();
-                object
-            }
-        }
+    fn object_schema(&self, object: &Object) -> Value {
+        let properties = object.members.iter().map(|member| (&*member.name, self.schema(&member.node)));
+        let required = object.members.iter().filter(|member| member.is_required);
+
+        let mut schema = Components::object(properties);
+        schema["required"] = required.map(|member| &*member.name).collect();
+        schema["additionalProperties"] = object.has_more.into();
+        schema
     }
 
     fn enum_schema(&self, variants: &[Variant]) -> Value {
-        let (plain, others): (Vec<_>, Vec<_>) = variants.iter().partition(|variant| variant.fields.is_empty());
+        let (plain, others): (Vec<_>, Vec<_>) = variants.iter().partition(|variant| variant.contents.is_none());
         let names: Vec<&str> = plain.iter().map(|variant| &*variant.name).collect();
         let plain = json!({"type": "string", "enum": names});
         if others.is_empty() {
             return plain;
         }
-        let others = others.iter().map(|it| Components::object([(&*it.name, self.fields_schema(&it.fields))]));
+        let others =
+            others.iter().filter_map(|it| Some(Components::object([(&*it.name, self.schema(it.contents.as_ref()?))])));
         json!({"anyOf": (!names.is_empty()).then_some(plain).into_iter().chain(others).collect::<Value>()})
+    }
+}
+
+fn text(meaning: Meaning) -> Value {
+    let format = match meaning {
+        Meaning::Uuid => "uuid",
+        Meaning::Decimal => "decimal",
+        Meaning::Date => "date",
+        Meaning::LocalTime => "date-time-local",
+        Meaning::Instant => "date-time",
+        Meaning::Address(AddressType::Ipv4) => "ipv4",
+        Meaning::Address(AddressType::Ipv6) => "ipv6",
+        Meaning::Address(_) => return json!({"type": "string"}),
+    };
+    json!({"type": "string", "format": format})
+}
+
+fn array(items: Value, length: Option<u64>) -> Value {
+    match length {
+        Some(length) => json!({"type": "array", "items": items, "minItems": length, "maxItems": length}),
+        None => json!({"type": "array", "items": items}),
     }
 }
 

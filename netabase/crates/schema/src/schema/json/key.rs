@@ -11,8 +11,8 @@ mod time;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
+use super::parse::{self, WrongValue, expected, from_hex, integer};
 use super::read::integer as json_integer;
-use super::write::{WrongValue, expected, from_hex, integer};
 use crate::schema::key::spelling::is_same_word;
 use crate::schema::key::{Key, KeyError, KeyForm, Spelling};
 
@@ -109,10 +109,8 @@ fn encode(form: &KeyForm, json: &Value, out: &mut Vec<u8>) -> Result<(), WrongVa
 /// Reads bytes in hex, or as an array of numbers.
 fn bytes(json: &Value) -> Result<Vec<u8>, WrongValue> {
     // An array of strings can be the hex of a key's only field.
-    let Some(numbers) = json.as_array().filter(|numbers| numbers.iter().all(Value::is_number)) else {
-        return from_hex(json);
-    };
-    numbers.iter().enumerate().map(|(at, number)| integer(number).map_err(|error| error.within(at))).collect()
+    let has_numbers = json.as_array().is_some_and(|numbers| numbers.iter().all(Value::is_number));
+    if has_numbers { parse::bytes(json) } else { from_hex(json) }
 }
 
 fn encode_variant(names: &[String], json: &Value, out: &mut Vec<u8>) -> Result<(), WrongValue> {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::shape::{Member, Node, Object};
 use crate::schema::codec::CodecError;
-use crate::schema::shape::{Field, Form};
 use crate::schema::value::draft::{self, Omitted};
 
 /// The name of the type that has a field, and that of the variant.
-pub(super) type Owner<'s> = (&'s str, Option<&'s str>);
+type Owner<'s> = (&'s str, Option<&'s str>);
 
 pub(super) struct Omissions<'s> {
     /// Why the Rust type has refused the previous draft. The field that this names must not be omitted again.
@@ -22,17 +22,18 @@ impl<'s> Omissions<'s> {
     }
 
     /// Counts an occurrence of a field, and returns whether the draft omits it.
-    pub(super) fn omits(&mut self, owner: Owner<'s>, field: &'s Field, is_absent: bool) -> bool {
+    pub(super) fn omits(&mut self, object: &'s Object, field: &'s Member, is_absent: bool) -> bool {
+        let owner = (&*object.owner, object.variant.as_deref());
         let (occurred, omitted) = self.fields.entry((&field.name, owner)).or_default();
         *occurred += 1;
         let is_required = |refusal| refusal == CodecError::Missing(owner.0.to_owned(), field.name.clone()).to_string();
         // A path cannot name a type with `::` in its name.
-        if !is_absent || self.refusal.is_some_and(is_required) || owner.0.contains("::") {
+        if !is_absent || object.has_namesake || self.refusal.is_some_and(is_required) || owner.0.contains("::") {
             return false;
         }
         let new = || Omitted {
             path: [Some(owner.0), owner.1, Some(&field.name)].into_iter().flatten().collect::<Vec<_>>().join("::"),
-            is_option: matches!(field.form, Form::Option(_)),
+            is_option: matches!(field.node, Node::Option { .. }),
             occurrences: Vec::new(),
         };
         omitted.get_or_insert_with(new).occurrences.push(*occurred - 1);

@@ -7,10 +7,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::shape::JsonShape;
 use super::*;
 use crate::NetabaseSchema;
 use crate::schema::merge::{JoinedFields, OwnWrite};
-use crate::schema::shape::TypeShape;
+use crate::schema::shape::{Field, Form, Kind, TypeShape};
 use crate::schema::{Counter, Descriptor, IndexDescriptor, Key, KeyForm, Record, Set, Shape, codec, shape};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -76,15 +77,23 @@ pub(super) fn shape_of<T: DeserializeOwned>() -> Shape {
     shape::trace(shape::Mode::Bincode, &|tracer, _| T::deserialize(tracer).is_ok()).expect("it is traced").shape
 }
 
-static EVERYTHING: LazyLock<Shape> = LazyLock::new(shape_of::<Everything>);
+static EVERYTHING: LazyLock<JsonShape> = LazyLock::new(|| in_bincode(shape_of::<Everything>()));
+
+fn version_of(shape: Shape) -> VersionDescriptor {
+    VersionDescriptor::new(1, Vec::new(), KeyForm::Bool, shape, Vec::new())
+}
+
+fn in_bincode(shape: Shape) -> JsonShape {
+    version_of(shape).json_shape().clone()
+}
 
 fn to_json(value: &Everything) -> Value {
     let bytes = codec::encode(value).expect("it encodes");
-    Reader::new(&EVERYTHING.types, &bytes).read_all(&EVERYTHING.root).expect("it is readable")
+    Reader::new(&EVERYTHING, &bytes).read_all(&EVERYTHING.root, &[]).expect("it is readable")
 }
 
-fn from_json<T: DeserializeOwned>(shape: &Shape, json: &Value) -> Result<T, String> {
-    let mut writer = Writer::new(&shape.types, Vec::new());
+fn from_json<T: DeserializeOwned>(shape: &JsonShape, json: &Value) -> Result<T, String> {
+    let mut writer = Writer::new(shape, Vec::new());
     writer.write(&shape.root, json)?;
     Ok(codec::decode(&writer.finish()).expect("it decodes"))
 }
@@ -100,7 +109,7 @@ proptest! {
 
     #[test]
     fn any_bytes_and_any_json_give_a_result(bytes in vec(prop_oneof![0..4u8, 250..=255u8, any::<u8>()], 0..200), value in everything()) {
-        let _ = Reader::new(&EVERYTHING.types, &bytes).read_all(&EVERYTHING.root);
+        let _ = Reader::new(&EVERYTHING, &bytes).read_all(&EVERYTHING.root, &[]);
         // The JSON of each field, for each other field.
         if let Value::Object(fields) = to_json(&value) {
             let values: Vec<&Value> = fields.values().collect();
@@ -116,7 +125,9 @@ proptest! {
     fn a_record_in_json_is_shown_and_written_again(value in everything(), damage: (usize, u8)) {
         let value = Everything { floats: (0.5, -0.25), by_pair: BTreeMap::new(), ..value };
         let shape = shape::trace(shape::Mode::Json(&[]), &|tracer, _| Everything::deserialize(tracer).is_ok());
-        let (shape, mut stored) = (shape.expect("it is traced").shape, serde_json::to_vec(&value).expect("it is JSON"));
+        let version = VersionDescriptor { encoding: Encoding::Json, ..version_of(shape.expect("it is traced").shape) };
+        let shape = version.json_shape().clone();
+        let mut stored = serde_json::to_vec(&value).expect("it is JSON");
         let written = text::write(&shape, &text::read(&shape, &stored).expect("it is readable")).expect("it is valid");
         prop_assert_eq!(serde_json::from_str::<Everything>(&written).ok(), serde_json::from_slice(&stored).ok());
         let at = damage.0 % stored.len();
@@ -193,7 +204,7 @@ fn errors_name_the_field_and_what_it_can_be() {
         city[change.0] = change.1;
         city
     };
-    let shape = shape_of::<City>();
+    let shape = in_bincode(shape_of::<City>());
     assert!(from_json::<City>(&shape, &city(("size", Value::Null))).is_ok());
     for (json, expected) in [
         (json!(7), "expected an object, and not 7"),
@@ -217,9 +228,9 @@ fn a_damaged_value_or_description_is_an_error() {
         TypeShape { name: "Endless".into(), kind: Kind::Struct(vec![Field { name: "0".into(), form: Form::Type(0) }]) };
     for form in [Form::Type(0), Form::Type(1), Form::Array(u64::MAX, Box::new(Form::Leaf("unit".into()))), Form::Unseen]
     {
-        assert!(Reader::new(std::slice::from_ref(&endless), &[]).read_all(&form).is_err(), "{form:?}");
-        let mut writer = Writer::new(std::slice::from_ref(&endless), Vec::new());
-        assert!(writer.write(&form, &json!([])).is_err(), "{form:?}");
+        let shape = in_bincode(Shape { root: form.clone(), types: vec![endless.clone()] });
+        assert!(Reader::new(&shape, &[]).read_all(&shape.root, &[]).is_err(), "{form:?}");
+        assert!(Writer::new(&shape, Vec::new()).write(&shape.root, &json!([])).is_err(), "{form:?}");
     }
 }
 
@@ -270,7 +281,7 @@ fn an_unreadable_value_is_shown_as_bytes() -> Result<(), String> {
 
 #[test]
 fn typescript_types_describe_the_json() {
-    let shape = EVERYTHING.clone();
+    let shape = shape_of::<Everything>();
     let key = KeyForm::Tuple(vec![u64::form(), Option::<String>::form()]);
     let indexes = vec![IndexDescriptor { name: "by-hash".into(), unique: false, form: <[u8; 4]>::form() }];
     let version = VersionDescriptor::new(1, vec!["id".into()], key, shape, indexes);
@@ -281,7 +292,7 @@ export type Integer = number | string;
 
 export interface Everything {
     numbers: [number, number, number, Integer, Integer, Integer, Integer];
-    floats: [number, number];
+    floats: [number | "NaN" | "inf" | "-inf", number | "NaN" | "inf" | "-inf"];
     character: string;
     text: string;
     bytes: string;
@@ -310,6 +321,16 @@ export interface Post {
 export interface Records {
     everything: { record: Everything; key: [Integer, string | null]; indexes: { "by-hash": string } };
     post: { record: Post; key: Integer; indexes: {} };
+}
+
+export interface ReadRecords {
+    everything: Everything;
+    post: Post & { likes: number; tags: Array<string>; text: string };
+}
+
+export interface NewRecords {
+    everything: never;
+    post: never;
 }
 "#;
     assert_eq!(typescript(&Descriptor::new(vec![post, everything])), expected);

@@ -6,75 +6,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::layout::{DEPTH_MAX, Layout, SAFE_INTEGER_MAX};
-use crate::schema::shape::{Field, Form, Kind, Shape, TypeShape};
-
-/// What the shape says about a JSON value.
-#[derive(Clone, Copy)]
-struct Place<'s> {
-    types: &'s [TypeShape],
-    known: Known<'s>,
-    /// How many more levels may be nested.
-    depth: u32,
-}
-
-#[derive(Clone, Copy)]
-enum Known<'s> {
-    Form(&'s Form),
-    Fields(&'s [Field]),
-    Nothing,
-}
-
-impl<'s> Place<'s> {
-    fn root(shape: &'s Shape) -> Result<Self, String> {
-        Place { types: &shape.types, known: Known::Nothing, depth: DEPTH_MAX + 1 }.inner(Known::Form(&shape.root))
-    }
-
-    /// Returns the place of a value in this one, without the options and newtypes that JSON does not show.
-    fn inner(self, mut known: Known<'s>) -> Result<Self, String> {
-        // A newtype may lead to itself.
-        for _ in 0..DEPTH_MAX {
-            known = match known {
-                Known::Form(Form::Option(inner)) => Known::Form(inner),
-                Known::Fields(fields) if matches!(Layout::of(fields), Layout::Inner) => Known::Form(&fields[0].form),
-                _ => match self.kind(known) {
-                    Some(Kind::Struct(fields)) => Known::Fields(fields),
-                    _ => break,
-                },
-            };
-        }
-        Ok(Place { known, depth: self.depth.checked_sub(1).ok_or("it is nested too deeply")?, ..self })
-    }
-
-    fn kind(self, known: Known<'s>) -> Option<&'s Kind> {
-        let Known::Form(Form::Type(id)) = known else { return None };
-        Some(&self.types.get(*id as usize)?.kind)
-    }
-
-    fn member(self, name: &str) -> Result<Self, String> {
-        let known = match (self.known, self.kind(self.known)) {
-            (Known::Form(Form::Map(_, value)), _) => Some(Known::Form(value)),
-            (Known::Fields(fields), _) => fields.iter().find(|it| it.name == name).map(|it| Known::Form(&it.form)),
-            (_, Some(Kind::Enum(all))) => all.iter().find(|it| it.name == name).map(|it| Known::Fields(&it.fields)),
-            _ => None,
-        };
-        self.inner(known.unwrap_or(Known::Nothing))
-    }
-
-    fn element(self, position: usize) -> Result<Self, String> {
-        let form = match self.known {
-            Known::Form(Form::Seq(element) | Form::Array(_, element)) => Some(&**element),
-            Known::Form(Form::Tuple(forms)) => forms.get(position),
-            Known::Fields(fields) => fields.get(position).map(|field| &field.form),
-            _ => None,
-        };
-        self.inner(form.map_or(Known::Nothing, Known::Form))
-    }
-
-    fn is_wide_integer(self) -> bool {
-        matches!(self.known, Known::Form(Form::Leaf(name)) if ["i64", "u64", "i128", "u128"].contains(&name.as_str()))
-    }
-}
+use super::place::Place;
+use super::shape::{JsonShape, SAFE_INTEGER_MAX};
 
 /// Returns the absolute value of an integer in decimal digits.
 fn magnitude(text: &str) -> Option<u128> {
@@ -82,7 +15,7 @@ fn magnitude(text: &str) -> Option<u128> {
     digits.parse().ok().filter(|magnitude: &u128| magnitude.to_string() == digits)
 }
 
-pub(super) fn read(shape: &Shape, text: &[u8]) -> Result<Value, String> {
+pub(super) fn read(shape: &JsonShape, text: &[u8]) -> Result<Value, String> {
     show(Place::root(shape)?, serde_json::from_slice(text).map_err(|error| error.to_string())?)
 }
 
@@ -105,7 +38,7 @@ fn show(place: Place<'_>, raw: &RawValue) -> Result<Value, String> {
     }
 }
 
-pub(super) fn write(shape: &Shape, json: &Value) -> Result<String, String> {
+pub(super) fn write(shape: &JsonShape, json: &Value) -> Result<String, String> {
     let mut text = String::new();
     append(Place::root(shape)?, json, &mut text).map(|()| text)
 }

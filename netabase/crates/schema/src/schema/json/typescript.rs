@@ -3,109 +3,116 @@
 use std::collections::BTreeSet;
 
 use super::declared::Declared;
-use super::layout::{Layout, is_name, is_nullable, merged_type};
+use super::shape::{JsonShape, Member, MergedKind, Node};
 use crate::schema::descriptor::{Descriptor, VersionDescriptor};
 use crate::schema::key::moment::{Library, TimeKind, TimeStyle};
 use crate::schema::key::{KeyForm, Spelling};
-use crate::schema::merge;
-use crate::schema::shape::{Field, Form, Kind};
+use crate::schema::shape::Meaning;
 
 /// Large integers are strings, because JavaScript would round them.
 const PRELUDE: &str =
     "/** An integer, which is a string if it is beyond 2^53. */\nexport type Integer = number | string;\n";
+/// JSON has no number for the last three.
+const FLOAT: &str = r#"number | "NaN" | "inf" | "-inf""#;
+/// The names that the declarations use themselves.
+const RESERVED: [&str; 7] = ["Array", "Integer", "NewRecords", "Omit", "ReadRecords", "Record", "Records"];
 
-/// Returns the declarations of all types, and of `Records`, which has the record, the key and the indexes of each record type.
+/// Returns the declarations of all types, and three interfaces with a member for each record type:
+///
+/// - `Records` has the record, the key and the indexes.
+/// - `ReadRecords` has the record as a read returns it, with all merged fields.
+/// - `NewRecords` has the record without its generated key.
 pub fn typescript(descriptor: &Descriptor) -> String {
-    let mut names = BTreeSet::from(["Integer".to_owned(), "Records".to_owned()]);
-    let (mut types, mut records) = (PRELUDE.to_owned(), String::new());
+    let mut names = BTreeSet::from(RESERVED.map(str::to_owned));
+    let mut types = PRELUDE.to_owned();
+    let mut interfaces = ["Records", "ReadRecords", "NewRecords"].map(|name| format!("\nexport interface {name} {{\n"));
     for record in descriptor.records() {
         let Some(version) = record.versions.last() else { continue };
-        let declared = Declared::new(version, &mut names);
-        declared.write(&mut types);
-        let VersionDescriptor { key, indexes, for_tools, .. } = version;
-        let indexes: Vec<String> = indexes
-            .iter()
-            .chain(&for_tools.filters)
-            .map(|index| format!("{}: {}", property(&index.name), of_key(&index.form)))
-            .collect();
-        let indexes = if indexes.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", indexes.join("; ")) };
-        let (name, of_record) = (property(&record.name), declared.of(&version.shape.root));
-        let line = format!("    {name}: {{ record: {of_record}; key: {}; indexes: {indexes} }};\n", of_key(key));
-        records.push_str(&line);
+        let shape = version.json_shape();
+        let declared = Declared::new(shape, &mut names);
+        types.extend(declared.types().map(|(name, node)| declared.declaration(name, node)));
+
+        let written = declared.of(&shape.root);
+        let new = version.for_tools.generated.as_ref().map(|key| format!("Omit<{written}, {}>", quoted(key)));
+        let members = [with_keys(&written, version), declared.as_read(shape), new.unwrap_or("never".to_owned())];
+        for (interface, member) in interfaces.iter_mut().zip(members) {
+            interface.push_str(&format!("    {}: {member};\n", property(&record.name)));
+        }
     }
-    format!("{types}\nexport interface Records {{\n{records}}}\n")
+    interfaces.into_iter().fold(types, |types, interface| types + &interface + "}\n")
+}
+
+fn with_keys(record: &str, VersionDescriptor { key, indexes, for_tools, .. }: &VersionDescriptor) -> String {
+    let indexes = indexes.iter().chain(&for_tools.filters);
+    let indexes = object(indexes.map(|index| format!("{}: {}", property(&index.name), of_key(&index.form))));
+    format!("{{ record: {record}; key: {}; indexes: {indexes} }}", of_key(key))
+}
+
+fn object(members: impl Iterator<Item = String>) -> String {
+    let members: Vec<String> = members.collect();
+    if members.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", members.join("; ")) }
 }
 
 impl Declared<'_> {
-    fn write(&self, out: &mut String) {
-        for (id, name) in &self.names {
-            let Some(known) = self.types.get(*id as usize) else { continue };
-            let declaration = match &known.kind {
-                Kind::Struct(fields) if matches!(Layout::of(fields), Layout::Object) => {
-                    let fields: String = fields.iter().map(|field| format!("    {};\n", self.field(field))).collect();
-                    format!("\nexport interface {name} {{\n{fields}}}\n")
-                }
-                Kind::Struct(fields) => format!("\nexport type {name} = {};\n", self.fields(fields)),
-                Kind::Enum(variants) => {
-                    let variants = variants.iter().map(|variant| match &variant.fields[..] {
-                        [] => quoted(&variant.name),
-                        fields => format!("{{ {}: {} }}", property(&variant.name), self.fields(fields)),
-                    });
-                    let variants: Vec<String> = variants.collect();
-                    let variants = if variants.is_empty() { "never".to_owned() } else { variants.join(" | ") };
-                    format!("\nexport type {name} = {variants};\n")
-                }
-            };
-            out.push_str(&declaration);
+    fn declaration(&self, name: &str, node: &Node) -> String {
+        let Node::Object(object) = node else { return format!("\nexport type {name} = {};\n", self.of(node)) };
+        let members = object.members.iter().map(|member| self.member(member));
+        let members = members.chain(object.has_more.then(|| "[name: string]: unknown".to_owned()));
+        let lines: String = members.map(|member| format!("    {member};\n")).collect();
+        format!("\nexport interface {name} {{\n{lines}}}\n")
+    }
+
+    fn as_read(&self, shape: &JsonShape) -> String {
+        let record = self.of(&shape.root);
+        if shape.merged_fields().next().is_none() {
+            return record;
         }
+        let merged = shape.merged_fields().map(|(name, merged)| {
+            // A page adds to a counter, which would not compile for a string.
+            let value = if merged.kind == MergedKind::Counter { "number".to_owned() } else { self.of(&merged.value) };
+            format!("{}: {value}", property(name))
+        });
+        format!("{record} & {}", object(merged))
     }
 
-    fn field(&self, field: &Field) -> String {
-        format!("{}{}: {}", property(&field.name), if self.is_optional(field) { "?" } else { "" }, self.of(&field.form))
+    fn member(&self, member: &Member) -> String {
+        let is_optional = member.is_skipped || matches!(member.node, Node::Option { .. } | Node::Merged(_));
+        format!("{}{}: {}", property(&member.name), if is_optional { "?" } else { "" }, self.of(&member.node))
     }
 
-    fn fields(&self, fields: &[Field]) -> String {
-        match (Layout::of(fields), fields) {
-            (Layout::Inner, [field, ..]) => self.of(&field.form),
-            (Layout::Array, _) => self.tuple(fields.iter().map(|field| &field.form)),
-            _ => {
-                let fields: Vec<String> = fields.iter().map(|field| self.field(field)).collect();
-                format!("{{ {} }}", fields.join("; "))
+    fn of(&self, node: &Node) -> String {
+        match node {
+            Node::Null => "null".to_owned(),
+            Node::Bool => "boolean".to_owned(),
+            Node::Integer(integer) if integer.is_wide() => "Integer".to_owned(),
+            Node::Float { has_words: true, .. } => FLOAT.to_owned(),
+            Node::Integer(_) | Node::Float { .. } => "number".to_owned(),
+            Node::Newtype(inner) | Node::Meant { stored: inner, is_text: false, .. } => self.of(inner),
+            Node::Meant { meaning: Meaning::Decimal, stored, .. } if matches!(**stored, Node::Any) => {
+                "string | number".to_owned()
             }
-        }
-    }
-
-    fn tuple<'f>(&self, forms: impl Iterator<Item = &'f Form>) -> String {
-        format!("[{}]", forms.map(|form| self.of(form)).collect::<Vec<_>>().join(", "))
-    }
-
-    fn of(&self, form: &Form) -> String {
-        match form {
-            form if form.is_self_describing() => "unknown".to_owned(),
-            Form::Leaf(name) => match name.as_str() {
-                "bool" => "boolean",
-                "i8" | "i16" | "i32" | "u8" | "u16" | "u32" | "f32" | "f64" => "number",
-                "i64" | "i128" | "u64" | "u128" => "Integer",
-                "unit" => "null",
-                "bytes" if self.is_json => "Array<number>",
-                _ => "string",
+            Node::Char | Node::Text | Node::Meant { .. } | Node::Bytes { is_hex: true, .. } => "string".to_owned(),
+            Node::Bytes { .. } => "Array<number>".to_owned(),
+            Node::Option { some, is_wrapped: true } => format!("{{ some: {} }} | null", self.of(some)),
+            Node::Option { some, .. } => format!("{} | null", self.of(some)),
+            Node::List(element) | Node::Array(_, element) => format!("Array<{}>", self.of(element)),
+            Node::Tuple(elements) => {
+                format!("[{}]", elements.iter().map(|element| self.of(element)).collect::<Vec<_>>().join(", "))
             }
-            .to_owned(),
-            Form::Option(inner) if !self.is_json && is_nullable(self.types, inner) => {
-                format!("{{ some: {} }} | null", self.of(inner))
+            Node::Map { value, is_object: true, .. } => format!("Record<string, {}>", self.of(value)),
+            Node::Map { key, value, .. } => format!("Array<[{}, {}]>", self.of(key), self.of(value)),
+            Node::Named(id) => self.name(*id).to_owned(),
+            Node::Object(fields) => object(fields.members.iter().map(|member| self.member(member))),
+            Node::Enum(variants) if variants.is_empty() => "never".to_owned(),
+            Node::Enum(variants) => {
+                let variants = variants.iter().map(|variant| match &variant.contents {
+                    None => quoted(&variant.name),
+                    Some(contents) => format!("{{ {}: {} }}", property(&variant.name), self.of(contents)),
+                });
+                variants.collect::<Vec<_>>().join(" | ")
             }
-            Form::Option(inner) => format!("{} | null", self.of(inner)),
-            Form::Seq(inner) | Form::Array(_, inner) if self.is_hex(inner) => "string".to_owned(),
-            Form::Seq(inner) | Form::Array(_, inner) => format!("Array<{}>", self.of(inner)),
-            Form::Tuple(forms) => self.tuple(forms.iter()),
-            Form::Map(key, value) if is_name(self.types, key) => format!("Record<string, {}>", self.of(value)),
-            Form::Map(key, value) => format!("Array<[{}, {}]>", self.of(key), self.of(value)),
-            Form::Type(id) => match merged_type(self.types, form) {
-                Some((merge::COUNTER, _)) => "Integer".to_owned(),
-                Some((_, [value, ..])) => self.of(&value.form),
-                _ => self.names.get(id).cloned().unwrap_or_else(|| "unknown".to_owned()),
-            },
-            Form::OneOf(_) | Form::Unseen => "unknown".to_owned(),
+            Node::Merged(merged) => self.of(&merged.value),
+            Node::Any | Node::Untraced => "unknown".to_owned(),
         }
     }
 }

@@ -3,16 +3,6 @@
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use super::layout::{Layout, is_name, is_nullable, merged_type};
-use crate::schema::codec::Encoding;
-use crate::schema::descriptor::VersionDescriptor;
-use crate::schema::shape::{Field, Form, Kind};
-
-/// A struct, an enum or an array is unfolded wherever it is used. Those beyond these limits count as any JSON.
-const FOR_FILES: Detail = Detail { depth_max: 16, types_max: 10_000, has_names: false };
-const FOR_PAGES: Detail = Detail { depth_max: 8, types_max: 500, has_names: true };
-const ARRAY_ELEMENTS_MAX: u64 = 16;
-
 /// What a record, or a value in it, is in JSON. Returned by `JsonRecords::value_type`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -27,6 +17,18 @@ pub enum ValueType {
     Text,
     /// Bytes, as a string in hex.
     Hex,
+    /// A decimal number as a string, which keeps all of its digits. Only `JsonRecords::field_types` returns this and the next five.
+    Decimal,
+    /// A string such as `2026-01-31`.
+    Date,
+    /// A string with a date and a time, without a zone.
+    LocalTime,
+    /// A string with a date, a time and an offset.
+    Instant,
+    /// A UUID as a string, with dashes.
+    Uuid,
+    /// An IP address or a socket address as a string.
+    Address,
     /// The name of each variant, and its contents if it has fields.
     Enum(Vec<(String, Option<ValueType>)>),
     /// `null`, or a value of this type.
@@ -134,7 +136,14 @@ impl ValueTypeInternal for ValueType {
         match self.kind() {
             ValueType::Bool => false.into(),
             ValueType::Integer | ValueType::Float => 0.into(),
-            ValueType::Text | ValueType::Hex => "".into(),
+            ValueType::Text
+            | ValueType::Hex
+            | ValueType::Decimal
+            | ValueType::Date
+            | ValueType::LocalTime
+            | ValueType::Instant
+            | ValueType::Uuid
+            | ValueType::Address => "".into(),
             ValueType::Option(_) | ValueType::Other | ValueType::Named(..) => Value::Null,
             ValueType::List(_) => serde_json::json!([]),
             ValueType::Map(_) => serde_json::json!({}),
@@ -162,138 +171,5 @@ impl Serialize for Ordered<'_> {
             }
             _ => value.serialize(serializer),
         }
-    }
-}
-
-impl VersionDescriptor {
-    pub fn value_type(&self) -> ValueType {
-        self.unfold(FOR_FILES)
-    }
-
-    pub fn named_type(&self) -> ValueType {
-        self.unfold(FOR_PAGES)
-    }
-
-    fn unfold(&self, detail: Detail) -> ValueType {
-        Builder { version: self, left: detail.types_max, detail, parents: Vec::new() }.build(&self.shape.root)
-    }
-}
-
-struct Detail {
-    depth_max: usize,
-    types_max: usize,
-    has_names: bool,
-}
-
-struct Builder<'v> {
-    version: &'v VersionDescriptor,
-    detail: Detail,
-    /// The structs and enums that contain the current value.
-    parents: Vec<u32>,
-    left: usize,
-}
-
-impl Builder<'_> {
-    fn build(&mut self, form: &Form) -> ValueType {
-        let (types, is_json) = (&self.version.shape.types, self.version.encoding == Encoding::Json);
-        let bytes = if is_json { ValueType::Other } else { ValueType::Hex };
-        let is_byte = |form: &Form| matches!(form, Form::Leaf(name) if name == "u8");
-        match form {
-            Form::Leaf(name) => match name.as_str() {
-                "bool" => self.named(name, ValueType::Bool),
-                "f32" | "f64" => self.named(name, ValueType::Float),
-                "char" => self.named(name, ValueType::Text),
-                "string" => self.named("String", ValueType::Text),
-                "bytes" => self.named(name, bytes),
-                "unit" => self.named("()", ValueType::Other),
-                _ if name.starts_with(['i', 'u']) => self.named(name, ValueType::Integer),
-                _ => self.named("JSON", ValueType::Other),
-            },
-            Form::Option(some) => {
-                let inner = self.build(some);
-                let name = format!("Option<{}>", inner.name());
-                self.named(
-                    name,
-                    if is_nullable(types, some) { ValueType::Other } else { ValueType::Option(inner.into()) },
-                )
-            }
-            Form::Seq(element) if is_byte(element) => self.named("bytes", bytes),
-            Form::Array(length, element) if is_byte(element) => self.named(format!("[u8; {length}]"), bytes),
-            Form::Seq(element) => {
-                let element = self.build(element);
-                self.named(format!("List<{}>", element.name()), ValueType::List(element.into()))
-            }
-            Form::Array(length, element) => {
-                let name = format!("[{}; {length}]", self.build(element).name());
-                if *length > ARRAY_ELEMENTS_MAX || self.left == 0 {
-                    return self.named(name, ValueType::Other);
-                }
-                self.left -= 1;
-                let elements = (0..*length).map(|_| self.build(element)).collect();
-                self.named(name, ValueType::Tuple(elements))
-            }
-            Form::Tuple(elements) => self.tuple(elements),
-            Form::Map(key, value) => {
-                let is_object = is_json || is_name(types, key);
-                let (key, value) = (self.build(key), self.build(value));
-                let names = format!("{}, {}", key.name(), value.name());
-                let kind = if is_object {
-                    ValueType::Map(value.into())
-                } else {
-                    ValueType::List(self.named(format!("({names})"), ValueType::Tuple(vec![key, value])).into())
-                };
-                self.named(format!("Map<{names}>"), kind)
-            }
-            Form::Type(id) => self.declared(*id, form),
-            Form::OneOf(_) | Form::Unseen => self.named("JSON", ValueType::Other),
-        }
-    }
-
-    fn declared(&mut self, id: u32, form: &Form) -> ValueType {
-        let types = &self.version.shape.types;
-        let Some(known) = types.get(id as usize) else { return self.named("JSON", ValueType::Other) };
-        if self.parents.contains(&id) || self.parents.len() == self.detail.depth_max || self.left == 0 {
-            return self.named(&known.name, ValueType::Other);
-        }
-        self.left -= 1;
-        self.parents.push(id);
-        let inner = match (merged_type(types, form), &known.kind) {
-            // The other parts are the changes, which JSON does not show.
-            (Some((_, [value, ..])), _) => self.build(&value.form),
-            (_, Kind::Struct(fields)) if fields.is_empty() && self.version.encoding == Encoding::Json => {
-                ValueType::Other
-            }
-            (_, Kind::Struct(fields)) => self.contents(fields),
-            (_, Kind::Enum(variants)) => {
-                let variants = variants.iter().map(|variant| {
-                    (variant.name.clone(), (!variant.fields.is_empty()).then(|| self.contents(&variant.fields)))
-                });
-                ValueType::Enum(variants.collect())
-            }
-        };
-        self.parents.pop();
-        let kind = if let ValueType::Named(_, kind) = inner { *kind } else { inner };
-        match (known.name.strip_prefix("netabase::"), &kind) {
-            (Some(merged), ValueType::List(element)) => self.named(format!("{merged}<{}>", element.name()), kind),
-            (merged, _) => self.named(merged.unwrap_or(&known.name), kind),
-        }
-    }
-
-    fn contents(&mut self, fields: &[Field]) -> ValueType {
-        match (Layout::of(fields), fields) {
-            (Layout::Inner, [field, ..]) => self.build(&field.form),
-            (Layout::Array, _) => self.tuple(fields.iter().map(|field| &field.form)),
-            _ => ValueType::Struct(fields.iter().map(|field| (field.name.clone(), self.build(&field.form))).collect()),
-        }
-    }
-
-    fn tuple<'f>(&mut self, forms: impl IntoIterator<Item = &'f Form>) -> ValueType {
-        let elements: Vec<_> = forms.into_iter().map(|form| self.build(form)).collect();
-        let names: Vec<_> = elements.iter().map(ValueType::name).collect();
-        self.named(format!("({})", names.join(", ")), ValueType::Tuple(elements))
-    }
-
-    fn named(&self, name: impl Into<String>, kind: ValueType) -> ValueType {
-        if self.detail.has_names { ValueType::Named(name.into(), kind.into()) } else { kind }
     }
 }

@@ -1,58 +1,19 @@
-//! Writes values from JSON, in the format of stored values.
+//! Writes values in bincode from JSON. It accepts what a read shows, and the forms in which serde_json writes the same types.
 
 use std::collections::HashSet;
-use std::fmt::{self, Display};
 
-use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::layout::{DEPTH_MAX, Layout, is_nullable, merged_type};
-use super::omissions::{Omissions, Owner};
+use super::omissions::Omissions;
+use super::parse::{Result, WrongValue, bytes, expected, float, integer, no_such_field};
+use super::shape::{DEPTH_MAX, Integer, JsonShape, Merged, MergedKind, Node, Object, Variant};
 use crate::schema::codec;
-use crate::schema::merge::{self, Counter, Text};
-use crate::schema::shape::{Field, Form, Kind, TypeShape, Variant};
-
-/// A value that does not fit its type.
-#[derive(Debug)]
-pub(super) struct WrongValue {
-    /// The fields and positions that lead to the value, the last one first.
-    path: Vec<String>,
-    reason: String,
-}
-
-impl WrongValue {
-    pub(super) fn new(reason: impl Into<String>) -> Self {
-        WrongValue { path: Vec::new(), reason: reason.into() }
-    }
-
-    /// Returns the error of the value that contains this one.
-    pub(super) fn within(mut self, part: impl Display) -> Self {
-        self.path.push(shortened(&part.to_string()));
-        self
-    }
-}
-
-impl Display for WrongValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.path.is_empty() {
-            let path: Vec<&str> = self.path.iter().rev().map(String::as_str).collect();
-            write!(f, "`{}`: ", path.join("."))?;
-        }
-        f.write_str(&self.reason)
-    }
-}
-
-impl From<WrongValue> for String {
-    fn from(error: WrongValue) -> Self {
-        error.to_string()
-    }
-}
-
-type Result<T = ()> = std::result::Result<T, WrongValue>;
+use crate::schema::merge::{Counter, Text};
+use crate::schema::shape::{AddressType, Meaning};
 
 pub(super) struct Writer<'w> {
-    types: &'w [TypeShape],
+    shape: &'w JsonShape,
     out: Vec<u8>,
     /// How many more levels may be nested.
     depth: u32,
@@ -62,8 +23,8 @@ pub(super) struct Writer<'w> {
 
 impl<'w> Writer<'w> {
     /// Appends to `out`.
-    pub(super) fn new(types: &'w [TypeShape], out: Vec<u8>) -> Self {
-        Writer { types, out, depth: DEPTH_MAX, omissions: None }
+    pub(super) fn new(shape: &'w JsonShape, out: Vec<u8>) -> Self {
+        Writer { shape, out, depth: DEPTH_MAX, omissions: None }
     }
 
     /// Lets the value omit the fields that its JSON lacks.
@@ -78,98 +39,88 @@ impl<'w> Writer<'w> {
         }
     }
 
-    pub(super) fn write(&mut self, form: &Form, json: &Value) -> Result {
+    pub(super) fn write(&mut self, node: &'w Node, json: &Value) -> Result {
         self.depth = self.depth.checked_sub(1).ok_or_else(|| WrongValue::new("the value is nested too deeply"))?;
-        self.write_nested(form, json)?;
+        self.write_at_this_level(node, json)?;
         self.depth += 1;
         Ok(())
     }
 
-    fn write_nested(&mut self, form: &Form, json: &Value) -> Result {
-        match form {
-            Form::Leaf(name) => self.leaf(name, json),
-            Form::Option(inner) => {
-                let some = match json {
-                    Value::Null => return self.encode(&0_u8),
-                    _ if !is_nullable(self.types, inner) => json,
-                    _ => json.get("some").ok_or_else(|| expected("`null`, or {\"some\": …}", json))?,
-                };
+    fn write_at_this_level(&mut self, node: &'w Node, json: &Value) -> Result {
+        match node {
+            Node::Null if json.is_null() => Ok(()),
+            Node::Null => Err(expected("`null`", json)),
+            Node::Bool => self.encode(&json.as_bool().ok_or_else(|| expected("`true` or `false`", json))?),
+            Node::Integer(integer) => self.integer(*integer, json),
+            Node::Float { bits, .. } => self.float(*bits, json),
+            Node::Char => {
+                let character = json.as_str().and_then(|text| text.parse::<char>().ok());
+                self.encode(&character.ok_or_else(|| expected("a string with one character", json))?)
+            }
+            Node::Text => self.encode(json.as_str().ok_or_else(|| expected("a string", json))?),
+            Node::Bytes { length, .. } => self.bytes(*length, json),
+            Node::Option { .. } if json.is_null() => self.encode(&0_u8),
+            Node::Option { some, is_wrapped } => {
+                let wrapper = json.as_object().filter(|members| *is_wrapped && members.len() == 1);
                 self.encode(&1_u8)?;
-                self.write(inner, some)
+                self.write(some, wrapper.and_then(|members| members.get("some")).unwrap_or(json))
             }
-            Form::Seq(inner) => match bytes_of(inner, json)? {
-                Some(bytes) => self.encode(&bytes),
-                None => {
-                    let elements = json.as_array().ok_or_else(|| expected("an array", json))?;
-                    self.encode(&elements.len())?;
-                    self.elements(elements.iter().map(|element| (&**inner, element)))
-                }
-            },
-            Form::Array(length, inner) => match bytes_of(inner, json)? {
-                Some(bytes) if bytes.len() as u64 == *length => {
-                    self.out.extend(bytes);
-                    Ok(())
-                }
-                Some(_) => Err(expected(&format!("{length} bytes in hex"), json)),
-                None => {
-                    let elements = json.as_array().filter(|elements| elements.len() as u64 == *length);
-                    let elements =
-                        elements.ok_or_else(|| expected(&format!("an array with {length} elements"), json))?;
-                    self.elements(elements.iter().map(|element| (&**inner, element)))
-                }
-            },
-            Form::Tuple(forms) => {
-                let elements = json.as_array().filter(|elements| elements.len() == forms.len());
-                let elements =
-                    elements.ok_or_else(|| expected(&format!("an array with {} elements", forms.len()), json))?;
-                self.elements(forms.iter().zip(elements))
+            Node::List(element) => {
+                let elements = json.as_array().ok_or_else(|| expected("an array", json))?;
+                self.encode(&elements.len())?;
+                self.elements(std::iter::repeat(&**element), elements)
             }
-            Form::Map(key, value) => self.map(key, value, json),
-            Form::Type(id) => {
-                if let Some((_, parts)) = merged_type(self.types, form) {
-                    // Merged fields are stored elsewhere. Here, each has its default value, whose parts are all zero or empty.
-                    return parts.iter().try_for_each(|_| self.encode(&0_u8));
-                }
-                match self.types.get(*id as usize) {
-                    Some(TypeShape { name, kind: Kind::Struct(fields) }) => self.fields((name, None), fields, json),
-                    Some(TypeShape { name, kind: Kind::Enum(variants) }) => self.variant(name, variants, json),
-                    None => Err(WrongValue::new("the description of the record lacks a type")),
-                }
-            }
-            Form::OneOf(_) | Form::Unseen => {
+            Node::Array(length, element) => self.elements(std::iter::repeat(&**element), exactly(*length, json)?),
+            Node::Tuple(elements) => self.elements(elements.iter(), exactly(elements.len() as u64, json)?),
+            Node::Map { key, value, .. } => self.map(key, value, json),
+            Node::Named(id) => self.write_at_this_level(&self.shape.types[id].node, json),
+            Node::Newtype(inner) => self.write(inner, json),
+            Node::Object(object) => self.object(object, json),
+            Node::Enum(variants) => self.variant(variants, json),
+            // Merged fields are stored elsewhere. Here, each has its default value, whose parts are all zero or empty.
+            Node::Merged(merged) => (0..=merged.changes.len()).try_for_each(|_| self.encode(&0_u8)),
+            Node::Meant { meaning: Meaning::Address(address), stored, .. } => self.address(*address, stored, json),
+            Node::Meant { stored, .. } => self.write_at_this_level(stored, json),
+            Node::Any | Node::Untraced => {
                 Err(WrongValue::new("this type has its own `Deserialize`, so only the program itself can write it"))
             }
         }
     }
 
-    fn elements<'v>(&mut self, elements: impl Iterator<Item = (&'v Form, &'v Value)>) -> Result {
-        for (position, (form, element)) in elements.enumerate() {
-            self.write(form, element).map_err(|error| error.within(position))?;
+    fn elements(&mut self, nodes: impl Iterator<Item = &'w Node>, elements: &[Value]) -> Result {
+        for (position, (node, element)) in nodes.zip(elements).enumerate() {
+            self.write(node, element).map_err(|error| error.within(position))?;
         }
         Ok(())
     }
 
-    fn map(&mut self, key: &Form, value: &Form, json: &Value) -> Result {
+    fn map(&mut self, key: &'w Node, value: &'w Node, json: &Value) -> Result {
         match json {
             Value::Object(entries) => {
                 self.encode(&entries.len())?;
                 for (name, entry) in entries {
-                    self.write(key, &name.as_str().into()).map_err(|error| error.within(name))?;
+                    // serde_json writes the keys `true` and `0.5` as strings.
+                    let unquoted = matches!(key, Node::Bool | Node::Float { .. }).then(|| name.parse().ok()).flatten();
+                    let key_json = unquoted.unwrap_or_else(|| name.as_str().into());
+                    self.write(key, &key_json).map_err(|error| error.within(name))?;
                     self.write(value, entry).map_err(|error| error.within(name))?;
                 }
                 Ok(())
             }
             Value::Array(entries) => {
                 self.encode(&entries.len())?;
-                let pair = Form::Tuple(vec![key.clone(), value.clone()]);
-                self.elements(entries.iter().map(|entry| (&pair, entry)))
+                for (position, entry) in entries.iter().enumerate() {
+                    let written = exactly(2, entry).and_then(|pair| self.elements([key, value].into_iter(), pair));
+                    written.map_err(|error| error.within(position))?;
+                }
+                Ok(())
             }
             _ => Err(expected("an object, or an array of pairs", json)),
         }
     }
 
-    fn variant(&mut self, owner: &'w str, variants: &'w [Variant], json: &Value) -> Result {
-        let (name, fields) = match json {
+    fn variant(&mut self, variants: &'w [Variant], json: &Value) -> Result {
+        let (name, contents) = match json {
             Value::String(name) => (name, &Value::Null),
             Value::Object(entries) if entries.len() == 1 => entries.iter().next().expect("there is one"),
             _ => return Err(expected("the name of a variant, or an object with it", json)),
@@ -178,62 +129,48 @@ impl<'w> Writer<'w> {
             let names: Vec<&str> = variants.iter().map(|variant| variant.name.as_str()).collect();
             return Err(expected(&format!("one of the variants {}", names.join(", ")), json));
         };
+
         self.encode(&(index as u32))?;
-        match &variants[index].fields[..] {
-            [] => Ok(()),
-            known => {
-                self.fields((owner, Some(&variants[index].name)), known, fields).map_err(|error| error.within(name))
-            }
+        let is_empty = contents.as_object().is_some_and(serde_json::Map::is_empty)
+            || contents.as_array().is_some_and(Vec::is_empty);
+        match &variants[index].contents {
+            // serde_json writes `Name {}` and `Name()` like this.
+            None if is_empty => Ok(()),
+            node => self.write_at_this_level(node.as_ref().unwrap_or(&Node::Null), contents),
         }
+        .map_err(|error| error.within(name))
     }
 
-    fn fields(&mut self, owner: Owner<'w>, fields: &'w [Field], json: &Value) -> Result {
-        match (Layout::of(fields), fields) {
-            (Layout::Inner, [field, ..]) => self.write(&field.form, json),
-            (Layout::Array, _) => {
-                let elements = json.as_array().filter(|elements| elements.len() == fields.len());
-                let elements =
-                    elements.ok_or_else(|| expected(&format!("an array with {} elements", fields.len()), json))?;
-                self.elements(fields.iter().map(|field| &field.form).zip(elements))
-            }
-            _ => {
-                let entries = json.as_object().ok_or_else(|| expected("an object", json))?;
-                if let Some(unknown) = entries.keys().find(|name| fields.iter().all(|field| field.name != **name)) {
-                    let names: Vec<&str> = fields.iter().map(|field| field.name.as_str()).collect();
-                    let reason = format!("there is no such field; the fields are {}", names.join(", "));
-                    return Err(WrongValue::new(reason).within(unknown));
-                }
-                for field in fields {
-                    let value = entries.get(&field.name);
-                    let is_absent = value.is_none() && merged_type(self.types, &field.form).is_none();
-                    if self.omissions.as_mut().is_some_and(|omissions| {
-                        omissions.omits(owner, field, is_absent && !is_ambiguous(self.types, owner.0))
-                    }) {
-                        continue;
-                    }
-                    if is_absent && !matches!(field.form, Form::Option(_)) {
-                        return Err(WrongValue::new("this field is missing").within(&field.name));
-                    }
-                    self.write(&field.form, value.unwrap_or(&Value::Null))
-                        .map_err(|error| error.within(&field.name))?;
-                }
-                Ok(())
-            }
+    fn object(&mut self, object: &'w Object, json: &Value) -> Result {
+        let entries = json.as_object().ok_or_else(|| expected("an object", json))?;
+        if let Some(unknown) = entries.keys().find(|name| object.member(name).is_none()) {
+            return Err(no_such_field(Some(object)).within(unknown));
         }
+
+        for member in &object.members {
+            let value = entries.get(&member.name);
+            let is_absent = value.is_none() && !matches!(member.node, Node::Merged(_));
+            if self.omissions.as_mut().is_some_and(|omissions| omissions.omits(object, member, is_absent)) {
+                continue;
+            }
+            if is_absent && !matches!(member.node, Node::Option { .. }) {
+                return Err(WrongValue::new("this field is missing").within(&member.name));
+            }
+            self.write(&member.node, value.unwrap_or(&Value::Null)).map_err(|error| error.within(&member.name))?;
+        }
+        Ok(())
     }
 
     /// Writes a merged field that changes from `before` to `json`. Without `json`, nothing changes.
-    pub(super) fn write_merged(&mut self, form: &Form, json: Option<&Value>, before: Option<&Value>) -> Result {
-        let null = Value::Null;
-        let json = json.or(before).unwrap_or(&null);
-        let before = before.unwrap_or(&null);
-        match merged_type(self.types, form) {
-            Some((merge::COUNTER, _)) => {
-                let number = |json| if json == &null { Ok(0) } else { integer::<i64>(json) };
-                let (before, after) = (number(before)?, number(json)?);
-                self.encode(&Counter::changed(before, after))
+    pub(super) fn write_merged(&mut self, merged: &'w Merged, json: Option<&Value>, before: Option<&Value>) -> Result {
+        let json = json.or(before).unwrap_or(&Value::Null);
+        let before = before.unwrap_or(&Value::Null);
+        match merged.kind {
+            MergedKind::Counter => {
+                let number = |json: &Value| if json.is_null() { Ok(0) } else { integer::<i64>(json) };
+                self.encode(&Counter::changed(number(before)?, number(json)?))
             }
-            Some((merge::TEXT, _)) => {
+            MergedKind::Text => {
                 let text = |json: &'_ Value| match json {
                     Value::Null => Ok(String::new()),
                     Value::String(text) => Ok(text.clone()),
@@ -243,60 +180,91 @@ impl<'w> Writer<'w> {
                 changed.set(&text(json)?);
                 self.encode(&changed)
             }
-            Some((_, [elements, changes])) => {
-                let list = |json: &Value| match json {
-                    Value::Null => Ok(Vec::new()),
-                    Value::Array(elements) => Ok(elements.clone()),
-                    // A `Set<u8>` is shown like all bytes.
-                    Value::String(_) if elements.form == Form::Seq(Form::Leaf("u8".into()).into()) => {
-                        Ok(from_hex(json)?.into_iter().map(Value::from).collect())
-                    }
-                    _ => Err(expected("an array", json)),
-                };
-                let (before, after) = (list(before)?, list(json)?);
-                let difference = |all: &[Value], without: &[Value], is_inserted: bool| {
-                    let without: HashSet<&Value> = without.iter().collect();
-                    let elements = all.iter().filter(|element| !without.contains(element)).cloned();
-                    elements.map(|element| Value::Array(vec![element, is_inserted.into()])).collect::<Vec<_>>()
-                };
-                let changed = [difference(&after, &before, true), difference(&before, &after, false)].concat();
-                self.write(&elements.form, &after.into())?;
-                self.write(&changes.form, &changed.into())
-            }
-            _ => Err(WrongValue::new("the description of the record is invalid")),
+            MergedKind::Set => self.set(&merged.value, json, before),
         }
     }
 
-    fn leaf(&mut self, name: &str, json: &Value) -> Result {
-        match name {
-            "bool" => self.encode(&json.as_bool().ok_or_else(|| expected("`true` or `false`", json))?),
-            "i8" => self.encode(&integer::<i8>(json)?),
-            "i16" => self.encode(&integer::<i16>(json)?),
-            "i32" => self.encode(&integer::<i32>(json)?),
-            "i64" => self.encode(&integer::<i64>(json)?),
-            "i128" => self.encode(&integer::<i128>(json)?),
-            "u8" => self.encode(&integer::<u8>(json)?),
-            "u16" => self.encode(&integer::<u16>(json)?),
-            "u32" => self.encode(&integer::<u32>(json)?),
-            "u64" => self.encode(&integer::<u64>(json)?),
-            "u128" => self.encode(&integer::<u128>(json)?),
-            "f32" => {
-                let number = float(json)?;
-                if number.is_finite() && !(number as f32).is_finite() {
-                    return Err(expected("a number in the range of an `f32`", json));
-                }
-                self.encode(&(number as f32))
+    /// Writes the elements, and then each change with whether it is an insertion.
+    fn set(&mut self, elements: &'w Node, json: &Value, before: &Value) -> Result {
+        let after = self.set_elements(elements, json)?;
+        let before = self.set_elements(elements, before)?;
+        self.encode(&after.len())?;
+        self.out.extend(after.concat());
+
+        // An element can have several spellings in JSON, so the bytes are compared.
+        let difference = |all: &[Vec<u8>], without: &[Vec<u8>], is_inserted: bool| {
+            let without: HashSet<_> = without.iter().collect();
+            let changed = all.iter().filter(|element| !without.contains(element));
+            changed.map(|element| [element, &[is_inserted.into()][..]].concat()).collect::<Vec<_>>()
+        };
+        let changes = [difference(&after, &before, true), difference(&before, &after, false)].concat();
+        self.encode(&changes.len())?;
+        self.out.extend(changes.concat());
+        Ok(())
+    }
+
+    fn set_elements(&self, elements: &'w Node, json: &Value) -> Result<Vec<Vec<u8>>> {
+        let encode = |node, (position, element)| {
+            let mut writer = Writer::new(self.shape, Vec::new());
+            writer.write(node, element).map_err(|error| error.within(position))?;
+            Ok(writer.finish())
+        };
+        match (elements, json) {
+            (_, Value::Null) => Ok(Vec::new()),
+            // A `Set<u8>` is shown like all bytes.
+            (Node::Bytes { .. }, _) => Ok(bytes(json)?.into_iter().map(|byte| vec![byte]).collect()),
+            (Node::List(node), Value::Array(all)) => all.iter().enumerate().map(|it| encode(node, it)).collect(),
+            _ => Err(expected("an array", json)),
+        }
+    }
+
+    fn address(&mut self, address: AddressType, stored: &'w Node, json: &Value) -> Result {
+        if matches!(stored, Node::Text) {
+            return self.write_at_this_level(stored, json);
+        }
+        if let Some(encoded) = json.as_str().and_then(|text| address.encode(text)) {
+            self.out.extend(encoded);
+            return Ok(());
+        }
+        let usual = || expected(&format!("an address such as \"{}\"", address.example()), json);
+        self.write_at_this_level(stored, json).map_err(|_| usual())
+    }
+
+    fn bytes(&mut self, length: Option<u64>, json: &Value) -> Result {
+        let bytes = bytes(json)?;
+        match length {
+            None => self.encode(&bytes),
+            Some(length) if bytes.len() as u64 == length => {
+                self.out.extend(bytes);
+                Ok(())
             }
-            "f64" => self.encode(&float(json)?),
-            "char" => {
-                let character = json.as_str().and_then(|text| text.parse::<char>().ok());
-                self.encode(&character.ok_or_else(|| expected("a string with one character", json))?)
+            Some(length) => Err(expected(&format!("{length} bytes in hex"), json)),
+        }
+    }
+
+    fn integer(&mut self, Integer { is_signed, bits }: Integer, json: &Value) -> Result {
+        match (is_signed, bits) {
+            (true, 8) => self.encode(&integer::<i8>(json)?),
+            (true, 16) => self.encode(&integer::<i16>(json)?),
+            (true, 32) => self.encode(&integer::<i32>(json)?),
+            (true, 64) => self.encode(&integer::<i64>(json)?),
+            (true, _) => self.encode(&integer::<i128>(json)?),
+            (false, 8) => self.encode(&integer::<u8>(json)?),
+            (false, 16) => self.encode(&integer::<u16>(json)?),
+            (false, 32) => self.encode(&integer::<u32>(json)?),
+            (false, 64) => self.encode(&integer::<u64>(json)?),
+            (false, _) => self.encode(&integer::<u128>(json)?),
+        }
+    }
+
+    fn float(&mut self, bits: u32, json: &Value) -> Result {
+        let number = float(json)?;
+        match bits {
+            32 if number.is_finite() && !(number as f32).is_finite() => {
+                Err(expected("a number in the range of an `f32`", json))
             }
-            "string" => self.encode(json.as_str().ok_or_else(|| expected("a string", json))?),
-            "bytes" => self.encode(&from_hex(json)?),
-            "unit" if json.is_null() => Ok(()),
-            "unit" => Err(expected("`null`", json)),
-            _ => Err(WrongValue::new(format!("the description of the record has the unknown type `{name}`"))),
+            32 => self.encode(&(number as f32)),
+            _ => self.encode(&number),
         }
     }
 
@@ -305,63 +273,7 @@ impl<'w> Writer<'w> {
     }
 }
 
-/// Returns an integer, which is a string if JavaScript cannot represent it.
-pub(super) fn integer<T: std::str::FromStr + IntegerRange>(json: &Value) -> Result<T> {
-    let parsed = match json {
-        Value::Number(number) => number.to_string().parse().ok(),
-        Value::String(text) => text.parse().ok(),
-        _ => None,
-    };
-    parsed.ok_or_else(|| expected(&format!("an integer from {} to {}", T::MIN, T::MAX), json))
-}
-
-/// The range of an integer type, for error messages.
-pub(super) trait IntegerRange: Display + Sized {
-    const MIN: Self;
-    const MAX: Self;
-}
-
-macro_rules! integer_ranges {
-    ($($type:ident)*) => { $(
-        impl IntegerRange for $type {
-            const MIN: Self = $type::MIN;
-            const MAX: Self = $type::MAX;
-        }
-    )* };
-}
-integer_ranges! { i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 }
-
-fn float(json: &Value) -> Result<f64> {
-    let special = || json.as_str().filter(|text| ["NaN", "inf", "-inf"].contains(text))?.parse().ok();
-    json.as_f64().or_else(special).ok_or_else(|| expected("a number", json))
-}
-
-/// Returns the bytes of a sequence of `u8`, if the JSON is a string.
-fn bytes_of(inner: &Form, json: &Value) -> Result<Option<Vec<u8>>> {
-    let is_bytes = matches!(inner, Form::Leaf(name) if name == "u8");
-    if is_bytes && json.is_string() { from_hex(json).map(Some) } else { Ok(None) }
-}
-
-/// Returns bytes in hex. Dashes are skipped, so that a UUID can be written as usual.
-pub(super) fn from_hex(json: &Value) -> Result<Vec<u8>> {
-    let digits = json.as_str().map(|text| text.replace('-', ""));
-    let bytes = digits.and_then(|digits| HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok());
-    bytes.ok_or_else(|| expected("bytes as a string in hex", json))
-}
-
-pub(super) fn expected(what: &str, json: &Value) -> WrongValue {
-    WrongValue::new(format!("expected {what}, and not {}", shortened(&json.to_string())))
-}
-
-fn shortened(text: &str) -> String {
-    const SHOWN_MAX: usize = 60;
-    text.char_indices().nth(SHOWN_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
-}
-
-/// Whether types with different members have this name. A draft could not say which of them omits a field.
-fn is_ambiguous(types: &[TypeShape], name: &str) -> bool {
-    let namesakes = types.iter().filter(|known| known.name == name);
-    let mut members =
-        namesakes.map(|known| known.kind.fields().into_iter().map(|(variant, field)| (variant, &field.name)));
-    members.next().is_some_and(|first| members.any(|other| !other.eq(first.clone())))
+fn exactly(length: u64, json: &Value) -> Result<&[Value]> {
+    let elements = json.as_array().filter(|elements| elements.len() as u64 == length);
+    elements.map(Vec::as_slice).ok_or_else(|| expected(&format!("an array with {length} elements"), json))
 }

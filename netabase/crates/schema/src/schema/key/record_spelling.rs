@@ -10,10 +10,7 @@ const UNNAMED: &str = "0";
 
 impl KeyForm {
     /// Returns the layout of one field with the spellings of a record that shows this field as `shown`.
-    ///
-    /// A record that is stored as JSON (`is_json`) is shown as serde_json writes it. Any other is shown by its shape.
-    pub(crate) fn shown_as(self, shown: &Form, shape: &Shape, is_json: bool) -> KeyForm {
-        let record = ShownRecord { shape, is_json };
+    pub(crate) fn shown_as<'s>(self, shown: &'s Form, record: ShownRecord<'s>) -> KeyForm {
         match shown {
             // An index on an `Option` holds only the `Some` values.
             Form::Option(some) if record.has_more_options(&self, shown) => record.spell_some(self, some),
@@ -23,9 +20,12 @@ impl KeyForm {
 }
 
 #[derive(Clone, Copy)]
-struct ShownRecord<'s> {
-    shape: &'s Shape,
-    is_json: bool,
+pub(crate) struct ShownRecord<'s> {
+    pub(crate) shape: &'s Shape,
+    /// A record that is stored as JSON is shown as serde_json writes it. Any other is shown by its shape.
+    pub(crate) is_json: bool,
+    /// Whether UUIDs and addresses are text there, too.
+    pub(crate) is_readable: bool,
 }
 
 impl<'s> ShownRecord<'s> {
@@ -37,6 +37,7 @@ impl<'s> ShownRecord<'s> {
 
     fn spell_value(self, form: KeyForm, shown: &'s Form) -> KeyForm {
         let is_text = is_leaf(shown, "string");
+        let has_usual_text = self.is_json || self.is_readable || is_text;
         match (form, shown) {
             (KeyForm::Option(inner), Form::Option(some)) => KeyForm::Option(Box::new(self.spell_some(*inner, some))),
             (KeyForm::Option(inner), _) => KeyForm::Option(Box::new(self.spell(*inner, &Form::Unseen))),
@@ -46,9 +47,9 @@ impl<'s> ShownRecord<'s> {
                 bytes.spelled(Spelling::Numbers)
             }
             (KeyForm::Spelled(Spelling::Uuid, bytes), Form::Array(..) | Form::Seq(_)) => self.spell(*bytes, shown),
-            (KeyForm::Spelled(Spelling::Uuid, bytes), _) if !self.is_json && !is_text => *bytes,
+            (KeyForm::Spelled(Spelling::Uuid, bytes), _) if !has_usual_text => *bytes,
             (KeyForm::Spelled(Spelling::Address { .. }, inner), _) => {
-                inner.spelled(Spelling::Address { is_text: self.is_json || is_text })
+                inner.spelled(Spelling::Address { is_text: has_usual_text })
             }
             (KeyForm::Spelled(Spelling::Decimal { .. }, inner), _) => {
                 inner.spelled(Spelling::Decimal { is_text: !is_leaf(shown, "f64") })

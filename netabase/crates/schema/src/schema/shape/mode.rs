@@ -12,6 +12,14 @@ pub(crate) enum Mode {
     Bincode,
     /// For serde_json. The fields of the record at these positions are merged, and stay in bincode.
     Json(&'static [usize]),
+    /// For serde_json, with the [meanings](super::meaning) of texts as the names of their leaves. No version has this shape.
+    Described,
+}
+
+impl Mode {
+    pub(crate) fn is_human_readable(self) -> bool {
+        matches!(self, Mode::Json(_) | Mode::Described)
+    }
 }
 
 /// Aborts a pass. The reason is in `TypeWalk::signal`.

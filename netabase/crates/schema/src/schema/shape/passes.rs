@@ -48,7 +48,7 @@ pub(crate) fn trace(mode: Mode, sample: &Sample<'_>) -> Option<Traced> {
 type Sample<'s> = dyn Fn(Tracer<'_, '_>, Option<&mut Vec<Outline>>) -> bool + 's;
 
 fn run(walk: &RefCell<TypeWalk>, root: &mut Form, read: &mut dyn FnMut(Tracer<'_, '_>) -> bool) -> Option<()> {
-    let is_json = matches!(walk.borrow().mode, Mode::Json(_));
+    let is_json = walk.borrow().mode.is_human_readable();
     for _ in 0..PASSES_MAX {
         walk.borrow_mut().begin_pass();
         let (path, mut seen) = (ValuePath::root(), Form::Unseen);

@@ -3,6 +3,7 @@
 //! Most types accept the first sample. A type that validates its input (an e-mail address, a port, a range) may reject
 //! it. The next pass then offers the next sample, until there is none.
 
+use super::meaning;
 use super::mode::Mode;
 
 /// How many samples a value is offered in `Mode::Released`.
@@ -10,7 +11,11 @@ pub(super) const RELEASED_SAMPLES: usize = 16;
 
 /// Returns how many samples a value is offered before tracing gives up on it.
 pub(super) fn count(mode: Mode) -> usize {
-    if mode == Mode::Released { RELEASED_SAMPLES } else { TEXTS.len() }
+    match mode {
+        Mode::Released => RELEASED_SAMPLES,
+        Mode::Bincode | Mode::Json(_) => TEXTS.len(),
+        Mode::Described => meaning::SAMPLES.len() + TEXTS.len(),
+    }
 }
 
 /// Stored shapes depend on the samples: another one may reveal more of a type, and then its shape differs.
@@ -68,7 +73,9 @@ const LENGTHS: [usize; RELEASED_SAMPLES] = [16, 0, 4, 20, 32, 64, 12, 24, 8, 1, 
 static BYTES: [u8; 96] = [1; 96];
 
 pub(super) fn text(attempt: usize, mode: Mode) -> &'static str {
-    TEXTS[attempt % count(mode)]
+    let first = if mode == Mode::Described { &meaning::SAMPLES[..] } else { &[] };
+    let position = attempt % count(mode);
+    first.get(position).map_or_else(|| TEXTS[position - first.len()], |(text, _)| text)
 }
 
 pub(super) fn bytes(attempt: usize) -> &'static [u8] {

@@ -13,7 +13,7 @@ use super::access::{ChosenVariant, Elements, Tuple};
 use super::fields::Fields;
 use super::mode::{Mode, PassAborted};
 use super::walk::{Identity, PassResult, TypeWalk, ValuePath};
-use super::{Form, IDENTIFIER, JSON_VALUE, UNTRACED, sample};
+use super::{Form, IDENTIFIER, JSON_VALUE, UNTRACED, meaning, sample};
 
 /// The maximum nesting depth. Only a recursive type without any named type reaches it.
 const DEPTH_MAX: u32 = 64;
@@ -32,6 +32,12 @@ pub(crate) struct Tracer<'w, 'f> {
 impl<'w, 'f> Tracer<'w, 'f> {
     fn leaf(&mut self, name: &str) {
         self.set_form(Form::Leaf(name.to_owned()));
+    }
+
+    /// Returns the name of a leaf whose visitor makes this Rust type. It is `usual`, except for a meaning.
+    fn leaf_name(&self, usual: &'static str, rust_type: &'static str) -> &'static str {
+        let is_described = self.walk.borrow().mode == Mode::Described;
+        is_described.then(|| meaning::leaf_of_type(rust_type)).flatten().unwrap_or(usual)
     }
 
     fn set_form(&mut self, form: Form) {
@@ -172,10 +178,18 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         deserialize_f32 visit_f32 "f32" |t| t.number().into();
         deserialize_f64 visit_f64 "f64" |t| t.number().into();
         deserialize_char visit_char "char" |t| char::from(b'a' + t.number() % 26);
-        deserialize_str visit_borrowed_str "string" |t| t.text();
-        deserialize_string visit_borrowed_str "string" |t| t.text();
         deserialize_bytes visit_borrowed_bytes "bytes" |t| sample::bytes(t.attempt);
         deserialize_byte_buf visit_borrowed_bytes "bytes" |t| sample::bytes(t.attempt);
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, PassAborted> {
+        self.leaf(self.leaf_name("string", type_name::<V::Value>()));
+        self.walk.borrow_mut().begin_value(true, &self.path)?;
+        visitor.visit_borrowed_str(self.text())
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, PassAborted> {
+        self.deserialize_str(visitor)
     }
 
     fn deserialize_unit<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, PassAborted> {
@@ -189,7 +203,8 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, PassAborted> {
         let is_json_value = type_name::<V::Value>() == type_name::<serde_json::Value>();
-        self.any(if is_json_value { JSON_VALUE } else { UNTRACED }, visitor)
+        let name = self.leaf_name(if is_json_value { JSON_VALUE } else { UNTRACED }, type_name::<V::Value>());
+        self.any(name, visitor)
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, PassAborted> {

@@ -5,11 +5,12 @@
 //! (`PassResult::Retry`) and is aborted. The decision is kept here and not in the error, since a `Deserialize` can replace
 //! the error.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use super::mode::{Mode, PassAborted};
 use super::names::{Member, Names};
-use super::{Field, Form, Kind, Shape, TypeShape, Variant, sample};
+use super::{Field, Form, Kind, Shape, TypeShape, Variant, meaning, sample};
 
 /// A type, and its variant (0 for a struct).
 pub(super) type Owner = (usize, usize);
@@ -272,13 +273,7 @@ impl TypeWalk {
 
     /// Merges the fields that a pass traced in a struct or a variant.
     pub(super) fn merge_fields(&mut self, (id, variant): Owner, seen: Vec<Field>) {
-        let fields = match &mut self.types[id].kind {
-            Kind::Struct(fields) => fields,
-            Kind::Enum(variants) => match variants.get_mut(variant) {
-                Some(variant) => &mut variant.fields,
-                None => return,
-            },
-        };
+        let Some(fields) = self.types[id].kind.fields_of(variant) else { return };
         for (index, field) in seen.into_iter().enumerate() {
             match fields.get_mut(index) {
                 Some(known) => known.form.merge(field.form),
@@ -312,9 +307,25 @@ impl TypeWalk {
     }
 
     /// Returns the types in the order in which the passes have met them.
-    pub(super) fn finish(self, root: Form) -> Shape {
+    pub(super) fn finish(mut self, root: Form) -> Shape {
+        if self.mode == Mode::Described {
+            self.name_dates();
+        }
         let types = self.types.into_iter().map(|known| TypeShape { name: known.name.to_owned(), kind: known.kind });
         Shape { root, types: types.collect() }
+    }
+
+    fn name_dates(&mut self) {
+        // The innermost value has rejected the samples itself, so it comes first.
+        let mut attempts: Vec<_> = self.attempts.iter().collect();
+        attempts.sort_by_key(|(path, _)| Reverse(path.steps.len()));
+        for (ValuePath { owner, steps }, accepted) in attempts {
+            let Some(((id, variant), (field, steps))) = owner.zip(steps.split_first()) else { continue };
+            let field = self.types[id].kind.fields_of(variant).and_then(|fields| fields.get_mut(*field as usize));
+            if let Some(field) = field {
+                meaning::name_by_sample(&mut field.form, steps, *accepted);
+            }
+        }
     }
 }
 

@@ -1,17 +1,20 @@
-//! Drafts in bincode that omit fields, for which the Rust type may have a `#[serde(default)]`.
+//! Drafts for a version in bincode, which only the Rust type can turn into a value.
 //!
 //! ```text
-//! [0][codec(the omitted fields)][the value without their bytes]
+//! [0][codec(the omitted fields)][the value without their bytes]    these fields may have a `#[serde(default)]`
+//! [0][0][0][version][the text of serde_json]                       a type may have another form in JSON than in bincode
 //! ```
 //! No version has the number 0, so such a draft is never taken for a stored value.
 
 use serde::{Deserialize, Serialize};
 
-use super::ValueFormat;
 use super::format::attempt;
+use super::{ValueFormat, computed};
 use crate::schema::codec::{self, Encoding, Gap};
 
 const MARK: u8 = 0;
+/// Release 0.1.2 takes this for a draft of the unknown version 0, and refuses it.
+const TEXT_MARK: [u8; 3] = [MARK, 0, 0];
 
 /// A field that a draft omits.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,6 +34,16 @@ pub(in crate::schema) fn join(omitted: &[Omitted], value: Vec<u8>) -> Vec<u8> {
     [codec::encode(&(MARK, omitted)).expect("plain data always encodes"), value].concat()
 }
 
+#[cfg(feature = "json")]
+pub(in crate::schema) fn of_text(version: u8, text: &str) -> Vec<u8> {
+    [&TEXT_MARK[..], &[version], text.as_bytes()].concat()
+}
+
+/// Returns the version and the JSON, if this is a draft of [`of_text`].
+pub(in crate::schema) fn text(draft: &[u8]) -> Option<(&u8, &[u8])> {
+    draft.strip_prefix(&TEXT_MARK)?.split_first()
+}
+
 pub(in crate::schema) fn split(draft: &[u8]) -> Result<(Vec<Omitted>, &[u8]), String> {
     let Some(mut value) = draft.strip_prefix(&[MARK]) else { return Ok((Vec::new(), draft)) };
     let omitted = codec::decode_from(&mut value).map_err(|_| "its list of omitted fields is damaged")?;
@@ -38,6 +51,16 @@ pub(in crate::schema) fn split(draft: &[u8]) -> Result<(Vec<Omitted>, &[u8]), St
 }
 
 impl ValueFormat {
+    /// Returns the plain fields of the record that serde_json reads from this text. Computed keys are missing.
+    pub(in crate::schema) fn read_text(&self, text: &[u8]) -> Result<Vec<u8>, String> {
+        let written = attempt(|| Some((self.read)(Encoding::Json, &[], text).and_then(|record| self.write(&*record))));
+        let mut plain = written.ok_or("decoding the value panicked")??;
+        if self.has_computed_keys {
+            computed::append(&mut plain, None);
+        }
+        Ok(plain)
+    }
+
     /// Returns the value with the default of each omitted field. `plain` is its beginning, without the merged fields.
     pub(in crate::schema) fn fill(&self, value: &[u8], plain: &[u8], omitted: Vec<Omitted>) -> Result<Vec<u8>, String> {
         // Each gap can cost one more attempt to decode the value.

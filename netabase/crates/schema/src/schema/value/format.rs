@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::{Deserialize, Serialize};
 
-use super::computed;
+use super::{FieldNotes, computed};
 use crate::schema::codec::{CodecError, Encoding, Gap};
 use crate::schema::index::IndexKeys;
 use crate::schema::outline::Outline;
@@ -43,6 +43,7 @@ pub struct ValueFormat {
     pub(super) has_untraced_change: bool,
     /// A made-up value, if the types accept one.
     pub(in crate::schema) sample: Option<Vec<u8>>,
+    pub(in crate::schema) notes: FieldNotes,
     pub(super) added: Vec<Added>,
     pub(super) gaps: Vec<Gap>,
     pub(super) field_aliases: Vec<&'static [&'static str]>,
@@ -62,7 +63,7 @@ pub(super) struct Serde {
 
 impl Serde {
     fn trace(self, mode: Mode) -> Option<Traced> {
-        let encoding = if matches!(mode, Mode::Json(_)) { Encoding::Json } else { Encoding::Bincode };
+        let encoding = if mode.is_human_readable() { Encoding::Json } else { Encoding::Bincode };
         shape::trace(mode, &|tracer, samples| {
             let Some(value) = (self.sample)(tracer) else { return false };
             if let Some(samples) = samples {
@@ -92,6 +93,7 @@ impl ValueFormat {
             added_later: declared.added_later,
             has_untraced_change: false,
             sample: None,
+            notes: FieldNotes::default(),
             added: Vec::new(),
             gaps: Vec::new(),
             field_aliases: Vec::new(),
@@ -117,6 +119,9 @@ impl ValueFormat {
         if let Some(sample) = format.sample.as_mut().filter(|_| serde.has_computed_keys) {
             computed::append(sample, None);
         }
+
+        let described = serde.trace(Mode::Described).map(|traced| traced.shape);
+        format.notes = FieldNotes::of(&format, described.as_ref(), &samples);
         Ok(format)
     }
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::{key_from_json, key_from_text, key_to_json, text_prefix};
 use crate::NetabaseKey;
 use crate::schema::json::tests::shape_of;
+use crate::schema::key::ShownRecord;
 use crate::schema::key::moment::{Library, TimeKind, TimeSpelling, TimeStyle};
 use crate::schema::key::{Key, KeyForm, Spelling, shown};
 use crate::schema::shape::{Form, Shape};
@@ -32,12 +33,13 @@ struct Named {
 /// Returns the form of `K` in a record that shows it as `S`.
 fn form_as<K: Key, S: DeserializeOwned>(is_json: bool) -> KeyForm {
     let shape = shape_of::<S>();
-    K::form().shown_as(&shape.root, &shape, is_json)
+    K::form().shown_as(&shape.root, ShownRecord { shape: &shape, is_json, is_readable: false })
 }
 
 /// Returns the form of `K` in a record that is stored as JSON.
 fn json_form<K: Key>(shown: &Form) -> KeyForm {
-    K::form().shown_as(shown, &Shape { root: Form::Unseen, types: Vec::new() }, true)
+    let shape = Shape { root: Form::Unseen, types: Vec::new() };
+    K::form().shown_as(shown, ShownRecord { shape: &shape, is_json: true, is_readable: false })
 }
 
 /// The key is shown as `json`, and found by it, also when a person types it.
@@ -99,7 +101,7 @@ fn a_skipped_variant_does_not_shift_the_names() {
     }
     let shape = shape_of::<Shown>();
     let form = KeyForm::Variants(["InProgress", "Skipped", "Done"].map(str::to_owned).to_vec());
-    let form = form.shown_as(&shape.root, &shape, false);
+    let form = form.shown_as(&shape.root, ShownRecord { shape: &shape, is_json: false, is_readable: false });
     assert_eq!([0_u16, 1, 2].map(|at| shown(&form, &at.to_bytes())), ["in-progress", "Skipped", "done"]);
 }
 

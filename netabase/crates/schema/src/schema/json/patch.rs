@@ -1,0 +1,52 @@
+//! Applies a JSON merge patch (RFC 7396) to a record.
+//!
+//! The shape decides two cases that the RFC would get wrong for Rust: another variant of an enum replaces the current one, and `null`
+//! sets an `Option` to `None`, even if its default is another value.
+
+use serde_json::{Map, Value};
+
+use super::place::Place;
+use super::shape::Node;
+use crate::schema::descriptor::VersionDescriptor;
+
+impl VersionDescriptor {
+    /// # Errors
+    /// If the patch is nested too deeply. The result is checked only when it is written.
+    pub fn patched(&self, mut record: Value, patch: &Value) -> Result<Value, String> {
+        apply(Place::root(self.json_shape())?, &mut record, patch)?;
+        Ok(record)
+    }
+}
+
+fn apply(place: Place<'_>, target: &mut Value, patch: &Value) -> Result<(), String> {
+    let Value::Object(changes) = patch else {
+        *target = patch.clone();
+        return Ok(());
+    };
+
+    let is_other_variant = matches!(place.node, Node::Enum(_)) && changes.keys().any(|name| target.get(name).is_none());
+    let mut members = match target.take() {
+        Value::Object(members) if !is_other_variant => members,
+        _ => Map::new(),
+    };
+    for (name, change) in changes {
+        if change.is_null() && null_removes(place, name) {
+            members.remove(name);
+        } else {
+            apply(place.member(name)?, members.entry(name).or_insert(Value::Null), change)?;
+        }
+    }
+    *target = members.into();
+    Ok(())
+}
+
+/// A removed field gets its default. An unknown one stays, so that the write refuses it.
+fn null_removes(place: Place<'_>, name: &str) -> bool {
+    match place.node {
+        Node::Object(object) => {
+            object.member(name).is_some_and(|member| !matches!(member.node, Node::Option { .. } | Node::Merged(_)))
+        }
+        Node::Option { .. } | Node::Enum(_) => false,
+        _ => true,
+    }
+}

@@ -1,0 +1,159 @@
+//! Writes that change some fields of a stored record, and leave the others.
+
+use bytes::Bytes;
+use serde_json::Value;
+
+#[cfg(doc)]
+use crate::Netabase;
+use crate::command::{Applied, Write};
+use crate::error::Result;
+use crate::handle::Receipt;
+use crate::handle::json::{JsonRecords, RecordType, invalid};
+use crate::schema::unreadable_value;
+
+impl JsonRecords {
+    /// Changes the fields that `patch` names, in one step, as [`Netabase::update_record`] does. Returns `None` if there is no record.
+    ///
+    /// The patch is a JSON merge patch (RFC 7396): objects merge, and any other value replaces the stored one. `null` removes an entry of
+    /// a map, sets an `Option` to `None`, and gives any other field its default. Another variant of an enum replaces the current one.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # use serde_json::json;
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64, city: String, balance: i64 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
+    /// db.put_record(Account { id: 7, city: "Paris".into(), balance: 10 }).await?;
+    /// db.json()?.update_record("account", &json!(7), &json!({"city": "Oslo"})).await?;
+    /// assert_eq!(db.get_record(7).await?, Some(Account { id: 7, city: "Oslo".into(), balance: 10 }));
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`](crate::Error::InvalidCall) if the patch is no object or changes the key, and those of
+    /// [`put_record`](Self::put_record).
+    pub async fn update_record(&self, record_type: &str, key: &Value, patch: &Value) -> Result<Option<Receipt>> {
+        let record_type = self.record_type(record_type)?;
+        let key = record_type.key(key)?;
+        #[cfg(feature = "client")]
+        if !record_type.vtable.eventual {
+            return self.update_agreed(record_type, key, patch).await;
+        }
+
+        let origin = self.origin()?;
+        let commit = |replaced, write| origin.write_eventual(self.request, replaced, write);
+        Ok(self.update_eventual(record_type, &key, patch, |_| true, commit).await?.map(Receipt::local))
+    }
+
+    #[cfg(feature = "client")]
+    async fn update_agreed(&self, record_type: RecordType<'_>, key: Vec<u8>, patch: &Value) -> Result<Option<Receipt>> {
+        use crate::handle::idempotent::transact_once;
+        use crate::handle::transaction::{Run, TransactOptions, transact};
+
+        let key = &key;
+        let update = |run: std::sync::Arc<Run>| async move {
+            run.note_write_call();
+            let Some(stored) = run.snapshot.get(record_type.stored_type(), key.clone()).await? else {
+                return Ok(false);
+            };
+            run.write(self.patched(record_type, key, &stored, patch).await?)?;
+            Ok(true)
+        };
+
+        let origin = self.origin()?;
+        let updated = Some(&(record_type.id, Bytes::from(key.clone())));
+        let (receipt, has_existed) = match self.request {
+            Some(request) => transact_once(&origin, request, updated, update).await?,
+            None => transact(&origin, TransactOptions { updated, ..TransactOptions::default() }, update).await?,
+        };
+        Ok(has_existed.then(|| Receipt::of(Applied::new(receipt.round().unwrap_or_default(), true))))
+    }
+
+    /// `commit` gets the value that the write replaces, and returns `None` if that has changed meanwhile.
+    pub(in crate::handle::json) async fn update_eventual<Fut: Future<Output = Result<Option<Applied>>>>(
+        &self,
+        record_type: RecordType<'_>,
+        key: &[u8],
+        patch: &Value,
+        may_read: impl Fn(&Bytes) -> bool,
+        commit: impl Fn(Option<Bytes>, Write) -> Fut,
+    ) -> Result<Option<Applied>> {
+        loop {
+            let Some(stored) = self.stored(record_type, key.to_vec()).await?.filter(&may_read) else { return Ok(None) };
+            let write = self.patched(record_type, key, &stored, patch).await?;
+            if let Some(applied) = commit(Some(stored), write).await? {
+                return Ok(Some(applied));
+            }
+        }
+    }
+
+    /// Returns the write that applies a patch to this stored value.
+    pub(in crate::handle::json) async fn patched(
+        &self,
+        record_type: RecordType<'_>,
+        key: &[u8],
+        stored: &[u8],
+        patch: &Value,
+    ) -> Result<Write> {
+        if !patch.is_object() {
+            return Err(invalid("a patch must be an object with the fields to change".to_owned()));
+        }
+
+        let before = record_type.to_json(stored);
+        let after = self.written_version(record_type)?.patched(before.clone(), patch);
+        let after = after.map_err(|reason| record_type.codec_error(reason))?;
+        // Such an object stands for raw bytes, which a user of the rules must not write.
+        if unreadable_value(&before).or(unreadable_value(&after)).is_some() {
+            return Err(record_type.codec_error("an unreadable record cannot be patched: replace it".to_owned()));
+        }
+
+        let (new_key, value) = self.checked(record_type, &after, Some(&before)).await?;
+        if new_key != key {
+            return Err(invalid("a patch cannot change the key: store a new record, and remove this one".to_owned()));
+        }
+        Ok(Write::Put { record: record_type.id, value })
+    }
+
+    /// Stores a record with `merge_fields`. The plain fields that are as in `before` keep their stored values.
+    pub(super) async fn put_changed_fields(
+        &self,
+        record_type: RecordType<'_>,
+        key: &[u8],
+        before: &Value,
+        record: &Value,
+    ) -> Result<Receipt> {
+        let version = self.written_version(record_type)?;
+        let mut plain = version.field_names();
+        plain.retain(|name| version.merged_names().all(|merged| merged != name));
+        let unchanged: Vec<_> = plain.iter().filter(|name| before.get(name) == record.get(name)).collect();
+
+        let origin = self.origin()?;
+        loop {
+            let stored = self.stored(record_type, key.to_vec()).await?;
+            let mut record = record.clone();
+            match stored.as_ref().map(|stored| record_type.to_json(stored)) {
+                None if unchanged.len() == plain.len() => return Ok(Receipt::nothing()),
+                None => {}
+                Some(mut current) => {
+                    for name in &unchanged {
+                        current.get_mut(name).into_iter().for_each(|value| record[name] = value.take());
+                    }
+                }
+            }
+
+            let (_, value) = self.checked(record_type, &record, Some(before)).await?;
+            let write = Write::Put { record: record_type.id, value };
+            if let Some(applied) = origin.write_eventual(self.request, stored, write).await? {
+                return Ok(Receipt::local(applied));
+            }
+        }
+    }
+}
