@@ -11,9 +11,9 @@ require_root_and_tools() {
         echo "the next tests mount file systems and create network namespaces: run $0 as root" >&2
         exit 1
     fi
-    if ! hash ip nft age rclone mkfs.ext4 2>/dev/null; then
+    if ! hash ip nft age rclone mkfs.ext4 nginx 2>/dev/null; then
         apt-get update --quiet --quiet
-        apt-get install --quiet --quiet --yes --no-install-recommends iproute2 nftables age rclone e2fsprogs
+        apt-get install --quiet --quiet --yes --no-install-recommends iproute2 nftables age rclone e2fsprogs nginx
     fi
 }
 

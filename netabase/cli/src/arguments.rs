@@ -58,6 +58,9 @@ pub(crate) struct Options {
     /// Print JSON, one value per line
     #[arg(long, global = true)]
     pub(crate) json: bool,
+    /// Print UUIDs and network addresses as their usual text instead of their bytes, also in the HTTP API
+    #[arg(long, global = true)]
+    pub(crate) readable: bool,
     /// Read even if the latest writes may be missing: without a quorum, or after a crash
     #[arg(long, global = true)]
     pub(crate) stale: bool,
@@ -73,6 +76,14 @@ fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
 
 fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {
     Encoding::for_label_no_replacement(label.as_bytes()).ok_or("use a name such as windows-1252, shift_jis or gbk")
+}
+
+fn prefix(path: &str) -> Result<String, &'static str> {
+    let path = path.trim_matches('/');
+    let is_name =
+        |name: &str| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    let is_free = !["livez", "readyz"].contains(&path);
+    (is_free && path.split('/').all(is_name)).then(|| format!("/{path}")).ok_or("use a path such as /db or /tools/db")
 }
 
 /// Whether a file name stands for standard input or output.
@@ -253,8 +264,23 @@ pub(crate) struct Import {
     /// The encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(crate) encoding: Option<&'static Encoding>,
+    /// Generate the key of each row. A second import then stores the rows again
+    #[arg(long, requires = "record_type")]
+    pub(crate) generate_keys: bool,
+    #[command(flatten)]
+    pub(crate) dialect: Dialect,
     #[command(flatten)]
     pub(crate) spellings: Spellings,
+}
+
+#[derive(Args, Clone)]
+pub(crate) struct Dialect {
+    /// Read the quotes in a table as a part of the text
+    #[arg(long)]
+    pub(crate) no_quotes: bool,
+    /// The cell for a missing value, such as NULL. In an optional text, an empty cell is then the empty text if it has quotes
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub(crate) null: Option<String>,
 }
 
 #[derive(Args)]
@@ -305,21 +331,27 @@ pub(crate) struct Selection {
     #[arg(long)]
     pub(crate) index: Option<String>,
     /// Only this value, or these first fields of several
-    #[arg(long, value_name = "VALUE", conflicts_with_all = ["starts_with", "from", "below"])]
+    #[arg(long, value_name = "VALUE", conflicts_with_all = ["starts_with", "from", "above", "below", "through"])]
     pub(crate) equals: Option<String>,
     /// Only values that begin with this text
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "below"])]
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "above", "below", "through"])]
     pub(crate) starts_with: Option<String>,
     /// Only this value and greater ones
     #[arg(long, value_name = "VALUE")]
     pub(crate) from: Option<String>,
+    /// Only greater values
+    #[arg(long, value_name = "VALUE", conflicts_with = "from")]
+    pub(crate) above: Option<String>,
+    /// Only this value and smaller ones
+    #[arg(long, value_name = "VALUE", conflicts_with = "below")]
+    pub(crate) through: Option<String>,
     /// Only smaller values
     #[arg(long, value_name = "VALUE")]
     pub(crate) below: Option<String>,
     /// Only these first fields. The options above then apply to the next field
     #[arg(long, value_name = "VALUE")]
     pub(crate) leading: Option<String>,
-    /// A condition on an index or a filter: NAME=VALUE, also with !=, >= and <. NAME alone needs any value, !NAME none
+    /// A condition on an index or a filter: NAME=VALUE, also with !=, <, <=, > and >=. NAME alone needs any value, !NAME none
     #[arg(long = "where", value_name = "CONDITION")]
     pub(crate) conditions: Vec<String>,
 }
@@ -348,6 +380,12 @@ pub(crate) struct Serve {
     /// Also answer under this host name, for example behind a proxy
     #[arg(long, value_name = "HOST")]
     pub(crate) allow_host: Vec<String>,
+    /// Let the pages of this origin use the HTTP API, such as `https://app.example.org`
+    #[arg(long, value_name = "ORIGIN", requires = "api")]
+    pub(crate) allow_origin: Vec<String>,
+    /// Serve the console and the HTTP API under this path, such as /db
+    #[arg(long, value_name = "PATH", value_parser = prefix)]
+    pub(crate) prefix: Option<String>,
     /// The token that users need [default: a random one]
     #[arg(long, env = "NETABASE_CONSOLE_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,

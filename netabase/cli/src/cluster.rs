@@ -5,13 +5,10 @@ use std::path::Path;
 
 use indicatif::{HumanBytes, HumanCount};
 use netabase::JsonIndex;
-use netabase::console::{Console, probes};
-use netabase::http::Api;
 use netabase::tools::{self, Finding};
 use serde_json::json;
-use tokio::net::TcpListener;
 
-use crate::arguments::{Options, Serve, is_standard_stream};
+use crate::arguments::{Options, is_standard_stream};
 use crate::failure::{Failure, Result};
 use crate::invite::cluster_invite;
 use crate::output::{note, print_json, print_text, progress, table};
@@ -126,33 +123,6 @@ impl Session<'_> {
         self.options.print(&backup, || {
             format!("Wrote round {} to {}: {}.", backup.round, file.display(), HumanBytes(backup.bytes))
         })
-    }
-
-    pub(crate) async fn serve(&self, Serve { listen, edit, api, allow_host, token }: Serve) -> Result {
-        if !listen.ip().is_loopback() && allow_host.is_empty() {
-            return Err(Failure::Usage(format!(
-                "other machines can reach {listen}, and the console has no TLS: use an SSH tunnel, or a proxy and `--allow-host` with its name"
-            )));
-        }
-        let console = allow_host.iter().fold(Console::new(self.inspector.clone())?.editing(edit), Console::allow_host);
-        // A token that the user has chosen stays out of logs.
-        let (query, console) = match token {
-            Some(token) => (String::new(), console.with_token(token)?),
-            None => (format!("?token={}", console.token()), console),
-        };
-        let mut app = probes(self.inspector.clone());
-        if api {
-            let api = Api::new(self.inspector.records().clone()).with_token(console.token())?.writing(edit);
-            app = app.nest("/api", api.router()?);
-        }
-        let failed =
-            || Failure::io(format!("the console cannot use {listen} (choose another address with `--listen`)"));
-        let listener = TcpListener::bind(listen).await.map_err(failed())?;
-        let address = listener.local_addr().map_err(failed())?;
-        let host = allow_host.first().map_or(address.to_string(), |host| format!("{host}:{}", address.port()));
-        let url = format!("http://{host}/{query}");
-        self.options.print(&json!({"url": url}), || format!("Open {url}"))?;
-        axum::serve(listener, app.merge(console.router())).await.map_err(failed())
     }
 }
 

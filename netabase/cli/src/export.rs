@@ -18,8 +18,7 @@ use netabase::tools::ValueType;
 use netabase::{JsonEntry, JsonQuery, JsonRecords, JsonType};
 use serde_json::{Value, json};
 
-use crate::cell::{DEFAULT, marked};
-use crate::decimals::with_decimals;
+use crate::cell::{DEFAULT, is_text, marked};
 use crate::export_line::{END, Line};
 use crate::failure::{Failure, Result};
 use crate::output::{print_json, print_text, printable, progress, write};
@@ -104,7 +103,7 @@ async fn export_csv(records: &JsonRecords, types: &[String], progress: &Progress
     // A directory has no example.
     let example = records.example(name).await.ok().flatten().unwrap_or_default();
     let version = records.describe(name)?.version;
-    let ValueType::Struct(fields) = with_decimals(records.value_type(name)?, &example) else {
+    let ValueType::Struct(fields) = records.field_types(name).await? else {
         return Err(Failure::Usage("CSV needs a struct with field names and without `flatten`: omit `--csv`".into()));
     };
     let omitted = join_all(fields.iter().map(|field| omitted_cell(records, name, field, &example))).await;
@@ -129,7 +128,7 @@ async fn export_csv(records: &JsonRecords, types: &[String], progress: &Progress
             .collect();
         // An import skips empty rows.
         if cells.iter().all(String::is_empty)
-            && let Some(text) = fields.iter().position(|(_, kind)| *kind == ValueType::Text)
+            && let Some(text) = fields.iter().position(|(_, kind)| is_text(kind))
         {
             cells[text] = marked("");
         }
@@ -151,7 +150,7 @@ async fn omitted_cell(
 ) -> &'static str {
     let empty = match field {
         ValueType::Option(_) => Value::Null,
-        ValueType::Text => "".into(),
+        field if is_text(field) => "".into(),
         _ => return "",
     };
     let Some(mut probe) = example.as_object().cloned() else { return DEFAULT };
@@ -163,8 +162,8 @@ async fn omitted_cell(
 fn cell(value: &Value, value_type: &ValueType) -> String {
     match (value_type, value) {
         (ValueType::Option(_), Value::Null) => String::new(),
-        (ValueType::Text, Value::String(text)) if text.is_empty() => String::new(),
-        (ValueType::Option(inner), Value::String(text)) if **inner == ValueType::Text => marked(text),
+        (_, Value::String(text)) if is_text(value_type) && text.is_empty() => String::new(),
+        (ValueType::Option(inner), Value::String(text)) if is_text(inner) => marked(text),
         (ValueType::Option(inner), _) => cell(value, inner),
         // In such a field, `7` is a number.
         (ValueType::Other, Value::String(text)) if serde_json::from_str::<Value>(text).is_ok() => value.to_string(),

@@ -16,6 +16,7 @@ mod table;
 mod text;
 mod waiting;
 
+use std::collections::HashSet;
 use std::mem::take;
 
 use futures::future::try_join_all;
@@ -56,18 +57,30 @@ struct Importer<'i> {
     import: &'i Import,
     report: Report<'i>,
     waiting: Waiting,
+    /// The key field of the record type, if it is generated.
+    generated: Option<String>,
+    /// The record types and keys that a dry run would have stored.
+    dry_keys: HashSet<(String, String)>,
 }
 
 impl Session<'_> {
     pub(crate) async fn import(&self, import: &Import) -> Result {
         let records = self.inspector.records();
+        let records =
+            &if import.spellings.ignore_unknown { records.ignoring_unknown_fields() } else { records.clone() };
         if import.dry_run {
             self.catch_up().await?;
         }
         let mut source = Source::open(import, records).await?;
         let report = Report::new(import, self.options, source.frame())?;
         source.take_notices().iter().for_each(|notice| report.notice(notice));
-        let mut importer = Importer { records, import, report, waiting: Waiting::default() };
+
+        let generated = source.generated_field();
+        if import.generate_keys && generated.is_none() {
+            return Err(Failure::Usage("the key of this record type is not generated: omit `--generate-keys`".into()));
+        }
+        let mut importer =
+            Importer { records, import, report, waiting: Waiting::default(), generated, dry_keys: HashSet::new() };
         let result = importer.run(&mut source).await;
         source.take_notices().iter().for_each(|notice| importer.report.notice(notice));
         importer.report.finish(result)
@@ -115,11 +128,12 @@ impl Importer<'_> {
     async fn skip_numbers(&self, last_numbers: &[(String, u64)]) -> Result {
         for (name, last) in last_numbers.iter().filter(|_| !self.import.dry_run) {
             match self.records.skip_numbers(name, *last).await {
-Err(netabase::Error::NotAuthorized { .. } | netabase::Error::UpgradePending { .. }) => self.report.notice(&format!(
-"The numbers of `{name}` up to {last} may be used again. To prevent that, import the last line as an admin, once all nodes run 0.1.3."
-)),
-skipped => skipped?,
-}
+                Err(Error::NotAuthorized { .. } | Error::UpgradePending { .. }) => {
+                    let advice = "To prevent that, import the last line as an admin, once all nodes run 0.1.3.";
+                    self.report.notice(&format!("The numbers of `{name}` up to {last} may be used again. {advice}"));
+                }
+                skipped => skipped?,
+            }
         }
         Ok(())
     }
@@ -176,7 +190,10 @@ skipped => skipped?,
         pass: Pass,
     ) -> Result<(Vec<(Place, String, Value)>, Vec<CheckedRecord>)> {
         let (mut records, mut places) = (Vec::new(), Vec::new());
-        for Row { place, text, record } in rows {
+        for Row { place, text, mut record } in rows {
+            if let Ok(given) = record {
+                record = self.with_key(record_type, given).await?;
+            }
             places.push((place, text, record.map(|record| records.push(record))));
         }
         let checked =
@@ -202,12 +219,29 @@ skipped => skipped?,
         Ok(accepted)
     }
 
+    /// Gives a record a new key, or says why not. With `#[serde(default)]`, all rows without one would otherwise get the same key.
+    async fn with_key(&self, record_type: &str, record: Value) -> Result<Result<Value, String>> {
+        let Some(field) = self.generated.as_ref().filter(|_| record.is_object()) else { return Ok(Ok(record)) };
+        Ok(match (self.import.generate_keys, record[field].is_null()) {
+            (true, true) => Ok(self.records.with_new_key(record_type, record).await?),
+            // A later row could have the key that an earlier one has got.
+            (true, false) => {
+                Err(format!("`{field}` is generated: leave it out, or import this row without `--generate-keys`"))
+            }
+            (false, true) => Err(format!("`{field}`: this field is missing: add it, or add `--generate-keys`")),
+            (false, false) => Ok(record),
+        })
+    }
+
     /// Counts the records of a dry run.
     async fn look_up(&mut self, record_type: &str, checked: &[CheckedRecord]) -> Result {
         for some in checked.chunks(LOOKUPS_MAX) {
             let stored =
                 try_join_all(some.iter().map(|checked| self.records.get_record(record_type, checked.key()))).await?;
-            stored.iter().for_each(|stored| self.report.count_stored(stored.is_some()));
+            for (checked, stored) in some.iter().zip(stored) {
+                let is_repeated = !self.dry_keys.insert((record_type.to_owned(), checked.key().to_string()));
+                self.report.count_stored(stored.is_some() || is_repeated);
+            }
         }
         Ok(())
     }

@@ -3,7 +3,6 @@
 mod arguments;
 mod cell;
 mod cluster;
-mod decimals;
 mod export;
 mod export_line;
 mod failure;
@@ -12,6 +11,7 @@ mod invite;
 mod output;
 mod records;
 mod selection;
+mod serve;
 mod session;
 mod utc_offset;
 
@@ -21,12 +21,12 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use netabase::Identity;
-use netabase::tools::{self, Inspector};
+use netabase::tools;
 use serde_json::json;
 
 use crate::arguments::{Arguments, Command, Inspect, Options, is_standard_stream};
 use crate::failure::{Failure, Result};
-use crate::invite::{cluster_invite, read_invite};
+use crate::invite::read_invite;
 use crate::session::Session;
 
 #[tokio::main]
@@ -72,11 +72,7 @@ fn hide_engine_panics() {
 async fn run(command: Command, options: &Options) -> Result {
     match command {
         Command::Inspect(command) => {
-            let inspector = match (&options.dir, &options.invite) {
-                (Some(dir), _) => Inspector::open(dir).await?,
-                (None, Some(invite)) => Inspector::connect(&cluster_invite(invite, options)?, options.timeout).await?,
-                (None, None) => return Err(no_source()),
-            };
+            let inspector = session::open(options).await?.ok_or_else(no_source)?;
             // An interrupt must not leave a partial backup or the copy of a store behind. Both are removed when they are dropped.
             let has_temporary_files =
                 options.dir.is_some() || matches!(&command, Inspect::Backup { file } if !is_standard_stream(file));

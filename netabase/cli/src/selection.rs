@@ -7,13 +7,16 @@ use crate::failure::Result;
 
 impl Selection {
     pub(crate) fn query(&self, records: &JsonRecords, reverse: bool) -> Result<JsonQuery> {
-        let Selection { record_type, index, equals, starts_with, from, below, leading, conditions } = self;
+        let Selection { record_type, index, equals, starts_with, from, above, below, through, leading, conditions } =
+            self;
         let single = [
             ("index", index),
             ("equals", equals),
             ("starts_with", starts_with),
             ("from", from),
+            ("above", above),
             ("below", below),
+            ("through", through),
             ("leading", leading),
         ];
         let single = single.into_iter().filter_map(|(name, text)| Some((name, text.as_deref()?)));

@@ -4,6 +4,7 @@ use netabase::tools::Inspector;
 
 use crate::arguments::Options;
 use crate::failure::{Failure, Result};
+use crate::invite::cluster_invite;
 
 /// The open cluster or directory, and the options of all commands.
 pub(crate) struct Session<'s> {
@@ -16,4 +17,14 @@ impl Session<'_> {
     pub(crate) async fn catch_up(&self) -> Result {
         if self.options.stale { Ok(()) } else { self.inspector.catch_up().await.map_err(Failure::Stale) }
     }
+}
+
+/// Opens the directory or the cluster that the options name. `None` if they name neither.
+pub(crate) async fn open(options: &Options) -> Result<Option<Inspector>> {
+    let inspector = match (&options.dir, &options.invite) {
+        (Some(dir), _) => Inspector::open(dir).await?,
+        (None, Some(invite)) => Inspector::connect(&cluster_invite(invite, options)?, options.timeout).await?,
+        (None, None) => return Ok(None),
+    };
+    Ok(Some(if options.readable { inspector.readable() } else { inspector }))
 }

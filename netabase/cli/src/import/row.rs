@@ -44,5 +44,6 @@ pub(super) struct Known {
     pub(super) version: u8,
     pub(super) value_type: ValueType,
     pub(super) key: Vec<String>,
-    pub(super) example: Value,
+    /// The key field, if it is generated.
+    pub(super) generated: Option<String>,
 }

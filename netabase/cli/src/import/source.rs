@@ -1,5 +1,6 @@
 //! Finds out what an input is, and reads its rows as records of their types.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,7 +16,6 @@ use super::spelling::{Marks, Speller};
 use super::table::Table;
 use super::text::{Text, is_comment};
 use crate::arguments::{DecimalMark, Import, is_standard_stream};
-use crate::decimals::with_decimals;
 use crate::export_line::{END, Line};
 use crate::failure::{Failure, Result};
 use crate::output::shortened;
@@ -43,24 +43,28 @@ impl<'s> Source<'s> {
     pub(super) async fn open(import: &'s Import, records: &JsonRecords) -> Result<Source<'s>> {
         let (record_type, mut types) = (import.record_type.as_deref(), BTreeMap::new());
         for known in record_type.map_or_else(|| records.types(), |name| Ok(vec![records.describe(name)?]))? {
-            let example = if record_type.is_some() { records.example(&known.name).await? } else { None };
-            let example = example.unwrap_or_default();
-            let value_type = with_decimals(records.value_type(&known.name)?, &example);
-            types.insert(known.name, Known { version: known.version, value_type, key: known.key, example });
+            let value_type = records.field_types(&known.name).await?;
+            let generated = records.generated_field(&known.name)?;
+            types.insert(known.name, Known { version: known.version, value_type, key: known.key, generated });
         }
         let rows = Rows::open(import, record_type.map(|name| &types[name]))?;
-        let has_semicolons = matches!(&rows, Rows::Table(table) if table.separator == b';');
+        let has_semicolons = matches!(&rows, Rows::Table(table) if table.separator() == b';');
         let usual_mark = if has_semicolons { DecimalMark::Comma } else { DecimalMark::Point };
         let (marks, is_table) = (Marks::new(import.spellings.decimal, usual_mark), matches!(rows, Rows::Table(_)));
         Ok(Source {
             rows,
             record_type,
             types,
-            speller: Speller { options: &import.spellings, marks, is_table },
+            speller: Speller { options: &import.spellings, marks, is_table, ignored: RefCell::default() },
             has_end: false,
             last_numbers: Vec::new(),
             lookalike: None,
         })
+    }
+
+    /// Returns the field for which rows need a generated key.
+    pub(super) fn generated_field(&self) -> Option<String> {
+        self.types.get(self.record_type?)?.generated.clone()
     }
 
     /// Returns the text before and after some of these rows that makes them an input of the same kind.
@@ -75,6 +79,8 @@ impl<'s> Source<'s> {
     /// Returns the notices since the last call.
     pub(super) fn take_notices(&mut self) -> Vec<String> {
         let mut notices = if let Rows::Table(table) = &mut self.rows { take(&mut table.notices) } else { Vec::new() };
+        let ignored = self.speller.ignored.take().into_iter();
+        notices.extend(ignored.map(|name| format!("The member `{name}` is no field, and is not imported.")));
         notices.extend(self.lookalike.take().map(|(place, kind)| {
             format!("Text with {kind}, first in {place}, is kept as it is. It does not equal typed text that looks the same.")
         }));
@@ -129,7 +135,7 @@ impl<'s> Source<'s> {
             let is_exact = self.record_type.is_none() && !self.speller.options.ignore_unknown;
             let record = record.and_then(|mut record| match &self.types[&name] {
                 _ if is_exact => Ok(record),
-                known => self.speller.respell(&mut record, &known.value_type, &known.example).map(|()| record),
+                known => self.speller.respell(&mut record, &known.value_type).map(|()| record),
             });
             if self.record_type.is_some() && self.lookalike.is_none() {
                 self.lookalike = record.as_ref().ok().and_then(lookalike).map(|kind| (place, kind));
@@ -205,7 +211,7 @@ impl Rows {
                 Ok(Rows::Json(JsonRows::new(text, !are_arrays)))
             }
             Some((known, ValueType::Struct(fields))) => {
-                Table::new(text, known, fields, import.spellings.ignore_unknown).map(|table| Rows::Table(table.into()))
+                Table::new(text, known, fields, import).map(|table| Rows::Table(table.into()))
             }
             Some(_) => {
                 Err(Failure::Usage("a table needs a struct with field names and without `flatten`: use JSON".into()))

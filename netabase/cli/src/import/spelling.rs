@@ -9,19 +9,25 @@ mod date;
 mod number;
 
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::mem::take;
 
 use netabase::tools::ValueType;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use self::date::DateKind;
 pub(super) use self::number::Marks;
 use self::number::Number;
 use crate::arguments::Spellings;
-use crate::decimals::is_decimal;
+use crate::cell::is_spelled;
 use crate::output::shortened;
 
 /// The words for a missing number, boolean or date.
 const NO_VALUE: [&str; 5] = ["", "null", "na", "n/a", "\\n"];
+
+/// No more names of ignored members are reported.
+const IGNORED_MAX: usize = 20;
 
 /// The largest integer up to which a float has all integers.
 const EXACT_FLOAT_MAX: f64 = ((1_u64 << 53) - 1) as f64;
@@ -31,59 +37,44 @@ pub(super) struct Speller<'s> {
     pub(super) marks: Marks,
     /// People type the variants in a table. In JSON, another spelling suggests that it was written for another type.
     pub(super) is_table: bool,
+    /// The first members of JSON records that `--ignore-unknown` has dropped.
+    pub(super) ignored: RefCell<BTreeSet<String>>,
 }
 
 /// The path of a value, and why it is refused.
 type Refusal = (Vec<String>, String);
 
 impl Speller<'_> {
-    /// `example` is a valid record, which shows the dates and decimal numbers among its strings.
-    pub(super) fn respell(&self, record: &mut Value, record_type: &ValueType, example: &Value) -> Result<(), String> {
+    pub(super) fn respell(&self, record: &mut Value, record_type: &ValueType) -> Result<(), String> {
         let is_unreadable = record.get("unreadable").is_some() && record.get("bytes").is_some();
-        let respelled = if is_unreadable { Ok(()) } else { self.value(record, record_type, example) };
+        let respelled = if is_unreadable { Ok(()) } else { self.value(record, record_type) };
         respelled
             .map_err(|(path, reason)| if path.is_empty() { reason } else { format!("`{}`: {reason}", path.join(".")) })
     }
 
-    fn value(&self, value: &mut Value, value_type: &ValueType, example: &Value) -> Result<(), Refusal> {
+    fn value(&self, value: &mut Value, value_type: &ValueType) -> Result<(), Refusal> {
         match (value_type, &mut *value) {
-            (ValueType::Option(inner), Value::String(text)) if means_none(text, inner, example) => *value = Value::Null,
-            (ValueType::Option(inner), _) => self.value(value, inner, example)?,
+            (ValueType::Option(inner), Value::String(text)) if means_none(text, inner) => *value = Value::Null,
+            (ValueType::Option(inner), _) => self.value(value, inner)?,
             (ValueType::List(element), Value::Array(elements)) => {
                 for (position, value) in elements.iter_mut().enumerate() {
-                    self.value(value, element, &example[0]).map_err(|refusal| within(position, refusal))?;
+                    self.value(value, element).map_err(|refusal| within(position, refusal))?;
                 }
             }
             (ValueType::Tuple(types), Value::Array(elements)) => {
                 for (position, (value, element)) in elements.iter_mut().zip(types).enumerate() {
-                    self.value(value, element, &example[position]).map_err(|refusal| within(position, refusal))?;
+                    self.value(value, element).map_err(|refusal| within(position, refusal))?;
                 }
             }
             (ValueType::Map(entry), Value::Object(entries)) => {
-                let example = example.as_object().and_then(|entries| entries.values().next()).unwrap_or(&Value::Null);
                 for (name, value) in entries {
-                    self.value(value, entry, example).map_err(|refusal| within(name, refusal))?;
+                    self.value(value, entry).map_err(|refusal| within(name, refusal))?;
                 }
             }
-            (ValueType::Struct(fields), Value::Object(entries)) => {
-                let field = |name: &str| fields.iter().find(|(known, _)| known == name);
-                entries.retain(|name, value| match field(name) {
-                    // An empty date or number leaves the field to its default.
-                    Some((_, known)) => {
-                        *value != "" || !(is_decimal(&example[name]) || DateKind::of(known, &example[name]).is_some())
-                    }
-                    None => !self.options.ignore_unknown,
-                });
-                for (name, value) in entries {
-                    let unknown =
-                        || format!("there is no such field: use {}, or add `--ignore-unknown`", field_list(fields));
-                    let (_, field_type) = field(name).ok_or_else(|| within(name, (Vec::new(), unknown())))?;
-                    self.value(value, field_type, &example[name]).map_err(|refusal| within(name, refusal))?;
-                }
-            }
+            (ValueType::Struct(fields), Value::Object(entries)) => *entries = self.members(take(entries), fields)?,
             _ => {
                 let ambiguous = |reason| (Vec::new(), format!("{} {reason}", shortened(&value.to_string())));
-                if let Some(respelled) = self.single(value, value_type, example).map_err(ambiguous)? {
+                if let Some(respelled) = self.single(value, value_type).map_err(ambiguous)? {
                     *value = respelled;
                 }
             }
@@ -91,8 +82,48 @@ impl Speller<'_> {
         Ok(())
     }
 
+    fn members(
+        &self,
+        given: Map<String, Value>,
+        fields: &[(String, ValueType)],
+    ) -> Result<Map<String, Value>, Refusal> {
+        let exact: Vec<&String> =
+            fields.iter().map(|(name, _)| name).filter(|name| given.contains_key(*name)).collect();
+        let mut members = Map::new();
+        for (name, mut value) in given {
+            let refusal = |reason| within(&name, (Vec::new(), reason));
+            // `Title` is the field `title`, unless the record has that one, too.
+            let field = find_name(&name, fields, |(name, _)| name);
+            let Some((field, field_type)) = field.filter(|(field, _)| *field == name || !exact.contains(&field)) else {
+                self.ignore(&name, fields).map_err(refusal)?;
+                continue;
+            };
+            // An empty date or number leaves the field to its default.
+            if value == "" && (is_spelled(field_type) || DateKind::of(field_type).is_some()) {
+                continue;
+            }
+
+            self.value(&mut value, field_type).map_err(|refusal| within(&name, refusal))?;
+            if members.insert(field.clone(), value).is_some() {
+                return Err(refusal(format!("another member also means `{field}`: remove one")));
+            }
+        }
+        Ok(members)
+    }
+
+    fn ignore(&self, name: &str, fields: &[(String, ValueType)]) -> Result<(), String> {
+        if !self.options.ignore_unknown {
+            return Err(format!("there is no such field: use {}, or add `--ignore-unknown`", field_list(fields)));
+        }
+        let mut ignored = self.ignored.borrow_mut();
+        if ignored.len() < IGNORED_MAX {
+            ignored.insert(shortened(name).to_string());
+        }
+        Ok(())
+    }
+
     /// Returns the new spelling of a value that contains no others, if it needs one.
-    fn single(&self, value: &Value, value_type: &ValueType, example: &Value) -> Result<Option<Value>, String> {
+    fn single(&self, value: &Value, value_type: &ValueType) -> Result<Option<Value>, String> {
         let number = |text: &str, is_integer| Number::parse(&narrow(text), &self.marks, is_integer);
         Ok(match (value_type, value) {
             (ValueType::Bool, Value::String(text)) => boolean(text),
@@ -109,7 +140,7 @@ impl Speller<'_> {
                 whole.map(|whole| (whole as i64).into())
             }
             (ValueType::Float, Value::String(text)) => number(text, false)?.and_then(|number| number.float()),
-            (ValueType::Text, Value::Number(number)) if is_decimal(example) => {
+            (ValueType::Decimal, Value::Number(number)) => {
                 let digits = |float: f64| {
                     format!("{float:e}").bytes().take_while(|sign| *sign != b'e').filter(u8::is_ascii_digit).count()
                 };
@@ -118,11 +149,11 @@ impl Speller<'_> {
                 }
                 Some(number.to_string().into())
             }
-            (ValueType::Text, Value::String(text)) if is_decimal(example) => {
-                // An export from a directory has no example, and writes the number as a string of JSON.
+            (ValueType::Decimal, Value::String(text)) => {
+                // Release 0.1.2 exports the numbers of a directory as strings of JSON.
                 number(text.trim_matches('"'), false)?.map(|number| number.to_string().into())
             }
-            (_, Value::String(text)) => match DateKind::of(value_type, example) {
+            (_, Value::String(text)) => match DateKind::of(value_type) {
                 Some(kind) => kind.respell(text, self.options)?,
                 None => None,
             },
@@ -136,9 +167,9 @@ fn within(part: impl ToString, (mut path, reason): Refusal) -> Refusal {
     (path, reason)
 }
 
-fn means_none(text: &str, value_type: &ValueType, example: &Value) -> bool {
+fn means_none(text: &str, value_type: &ValueType) -> bool {
     let is_no_text = matches!(value_type, ValueType::Bool | ValueType::Integer | ValueType::Float)
-        || DateKind::of(value_type, example).is_some();
+        || DateKind::of(value_type).is_some();
     is_no_text && NO_VALUE.iter().any(|word| text.trim().eq_ignore_ascii_case(word))
 }
 

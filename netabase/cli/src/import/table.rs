@@ -1,19 +1,23 @@
 //! Reads the rows of CSV and TSV: finds the header and the separator, and turns each row into a record.
 
+mod cells;
 mod column;
+mod doubts;
 mod remark;
 
-use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use netabase::tools::ValueType;
 use serde_json::{Map, Value};
 
+use self::cells::{Cell, CellReader, Cells};
 use self::column::{Column, Field};
+use self::doubts::Doubts;
 use self::remark::Remarks;
-use super::json::{RECORD_BYTES_MAX, parse_cell, too_large};
-use super::row::{Known, Place, Row};
+use super::json::parse_cell;
+use super::row::{Known, Row};
 use super::spelling::{field_list, find_name};
-use super::text::{Text, into_string};
-use crate::cell::{DEFAULT, unmarked};
+use super::text::Text;
+use crate::arguments::Import;
+use crate::cell::{DEFAULT, is_spelled, is_text, unmarked};
 use crate::failure::{Failure, Result};
 use crate::output::shortened;
 
@@ -21,29 +25,24 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header must be within this many bytes and lines.
 const HEAD_BYTES: usize = 256 << 10;
 const HEAD_LINES: usize = 50;
-const CELLS_MAX: usize = 65_536;
 
 pub(super) struct Table {
-    text: Text,
-    reader: Reader,
-    pub(super) separator: u8,
+    reader: CellReader,
     /// The text of the header, with its line end.
     pub(super) header: String,
     /// The parts of the input that are not imported, until the caller takes them.
     pub(super) notices: Vec<String>,
     columns: Vec<Column>,
+    /// The number of cells in most rows. It can differ from that of the header, for example if each row ends with a separator.
+    usual_width: Option<usize>,
+    /// The cell that means `None`.
+    null: Option<String>,
     remarks: Remarks,
-}
-
-/// A row as it is written, and its cells.
-struct Cells {
-    place: Place,
-    text: String,
-    cells: Result<Vec<String>, String>,
+    doubts: Doubts,
 }
 
 impl Table {
-    pub(super) fn new(mut text: Text, known: &Known, fields: &[Field], ignores_unknown: bool) -> Result<Table> {
+    pub(super) fn new(mut text: Text, known: &Known, fields: &[Field], import: &Import) -> Result<Table> {
         let head = text.head(HEAD_BYTES)?;
         let Some((start, separator)) = find_header(head, fields) else {
             // If the header is in another encoding, this reports that.
@@ -56,14 +55,29 @@ impl Table {
             )));
         };
         text.consume(start);
+
         let notices = Vec::from_iter((start > 0).then(|| format!("The table begins in line {}.", text.place().line)));
-        let reader = ReaderBuilder::new().delimiter(separator).build();
-        let (header, columns, remarks) = Default::default();
-        let mut table = Table { text, reader, separator, header, notices, columns, remarks };
-        let Cells { place, text, cells } = table.cells()?.expect("the header was found");
-        let columns = cells.and_then(|names| table.name_columns(&names, fields, ignores_unknown));
+        let mut reader = CellReader::new(text, separator, !import.dialect.no_quotes);
+        let Cells { place, text, cells } = reader.next()?.expect("the header was found");
+        let mut table = Table {
+            usual_width: reader.usual_width(HEAD_BYTES)?,
+            reader,
+            header: text + "\n",
+            notices,
+            columns: Vec::new(),
+            null: import.dialect.null.clone(),
+            remarks: Remarks::default(),
+            doubts: Doubts::default(),
+        };
+
+        let names = cells.map(|cells| Vec::from_iter(cells.into_iter().map(|cell| cell.text)));
+        let columns = names.and_then(|names| table.name_columns(&names, fields, import.spellings.ignore_unknown));
         columns.map_err(|reason| Failure::Usage(format!("{place}: {reason}")))?;
-        Ok(Table { header: text + "\n", remarks: Remarks::new(&table.columns, known), ..table })
+        Ok(Table { remarks: Remarks::new(&table.columns, known), ..table })
+    }
+
+    pub(super) fn separator(&self) -> u8 {
+        self.reader.separator
     }
 
     fn name_columns(&mut self, names: &[String], fields: &[Field], ignores_unknown: bool) -> Result<(), String> {
@@ -94,106 +108,71 @@ impl Table {
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Row>> {
-        while let Some(Cells { place, text, cells }) = self.cells()? {
-            if cells.as_ref().is_ok_and(|cells| cells.iter().all(String::is_empty)) {
-                continue;
+        while let Some(Cells { place, text, cells }) = self.reader.next()? {
+            if let Ok(cells) = &cells {
+                if cells.iter().all(|cell| cell.text.is_empty()) || self.remarks.skips(place, cells) {
+                    continue;
+                }
+                self.doubts.note(place, &self.columns, cells, self.reader.separator);
             }
-            if !cells.as_ref().is_ok_and(|cells| self.remarks.skips(place, cells)) {
-                return Ok(Some(Row { place, text, record: cells.and_then(|cells| self.record(&cells)) }));
-            }
+            return Ok(Some(Row { place, text, record: cells.and_then(|cells| self.record(&cells)) }));
         }
         self.notices.extend(self.remarks.take_notices());
+        self.notices.extend(self.doubts.take_notices(self.null.as_deref()));
         Ok(None)
     }
 
-    fn record(&self, cells: &[String]) -> Result<Value, String> {
-        let named =
-            self.columns.iter().rposition(|column| matches!(column, Column::Field(_))).map_or(0, |last| last + 1);
-        if cells.len() < named {
+    fn record(&self, cells: &[Cell]) -> Result<Value, String> {
+        let separator = char::from(self.separator());
+        let mut beyond_names = cells.iter().enumerate().filter(|(position, cell)| {
+            matches!(self.columns.get(*position), Some(Column::Empty) | None) && !cell.text.is_empty()
+        });
+        if let Some((position, cell)) = beyond_names.next() {
             return Err(format!(
-                "the header has {named} columns, but this row only {}: add the missing cells",
-                cells.len()
+                "column {} has no name, but the value {:?}: name the column, or put a cell that contains {separator:?} in quotes",
+                position + 1,
+                shortened(&cell.text),
             ));
         }
+        self.check_width(cells.len())?;
+
         let mut record = Map::new();
-        for (position, cell) in cells.iter().enumerate() {
-            match self.columns.get(position) {
-                Some(Column::Field((name, value_type))) => {
-                    let value = value(cell, value_type).map_err(|reason| format!("`{name}`: {reason}"))?;
-                    record.extend(value.map(|value| (name.clone(), value)));
-                }
-                Some(Column::Ignored) => {}
-                Some(Column::Empty) | None if cell.is_empty() => {}
-                Some(Column::Empty) | None => {
-                    return Err(format!(
-                        "column {} has no name, but the value {:?}: name the column, or put a cell that contains {:?} in quotes",
-                        position + 1,
-                        shortened(cell),
-                        char::from(self.separator)
-                    ));
-                }
-            }
+        for (column, cell) in self.columns.iter().zip(cells) {
+            let Column::Field((name, value_type)) = column else { continue };
+            let value = self.value(cell, value_type).map_err(|reason| format!("`{name}`: {reason}"))?;
+            record.extend(value.map(|value| (name.clone(), value)));
         }
         Ok(record.into())
     }
 
-    /// Reads the next row. Spaces around a cell only count inside its quotes.
-    fn cells(&mut self) -> Result<Option<Cells>> {
-        if self.text.skip(|byte| b" \r\n".contains(&byte))?.is_none() {
-            return Ok(None);
+    /// A missing or a further cell would move the later ones into other fields.
+    fn check_width(&self, width: usize) -> Result<(), String> {
+        let up_to_last =
+            |is_wanted: fn(&Column) -> bool| self.columns.iter().rposition(is_wanted).map_or(0, |last| last + 1);
+        let named = up_to_last(|column| !matches!(column, Column::Empty));
+        let has_all_fields = width >= up_to_last(|column| matches!(column, Column::Field(_)));
+        let is_expected = match self.usual_width {
+            Some(usual) if usual == width => has_all_fields,
+            _ => width == self.columns.len() || width == named,
+        };
+
+        if is_expected {
+            Ok(())
+        } else if width < self.columns.len() {
+            Err(format!("the header has {named} columns, but this row only {width}: add the missing cells"))
+        } else {
+            Err(format!(
+                "the header has {named} columns, but this row {width}: put a cell that contains {:?} in quotes",
+                char::from(self.separator())
+            ))
         }
-        let place = self.text.place();
-        let (mut raw, mut cells, mut is_misquoted) = (Vec::new(), Vec::new(), false);
-        loop {
-            let (start, is_quoted) = (raw.len(), self.text.skip(|byte| byte == b' ')? == Some(b'"'));
-            let (cell, is_last) = self.cell(place, &mut raw)?;
-            let written = raw[start..].trim_ascii_end();
-            if is_quoted {
-                let content = &cell[..cell.len().saturating_sub(raw.len() - start - written.len())];
-                let quotes = memchr::memchr_iter(b'"', content).count();
-                is_misquoted |= !written.ends_with(b"\"") || written.len() != content.len() + quotes + 2;
-                cells.push(into_string(content.to_vec()));
-            } else {
-                cells.push(into_string(cell).trim().to_owned());
-            }
-            if is_last {
-                break;
-            }
-            if cells.len() == CELLS_MAX {
-                return Err(Failure::Usage(format!("{place}: the row has more than {CELLS_MAX} cells")));
-            }
-            raw.push(self.separator);
-        }
-        let misquoted =
-            "a cell begins with a quote, but does not end with one: put it in quotes, and double those inside";
-        Ok(Some(Cells {
-            place,
-            text: into_string(raw),
-            cells: if is_misquoted { Err(misquoted.into()) } else { Ok(cells) },
-        }))
     }
 
-    /// Reads a cell, and appends it to `raw` as it is written. Returns its content, and whether the row ends.
-    fn cell(&mut self, place: Place, raw: &mut Vec<u8>) -> Result<(Vec<u8>, bool)> {
-        let (mut cell, mut part) = (Vec::new(), [0; 1024]);
-        loop {
-            let next = self.text.peek()?;
-            let (result, read, written) = self.reader.read_field(next, &mut part);
-            raw.extend_from_slice(&next[..read]);
-            cell.extend_from_slice(&part[..written]);
-            self.text.consume(read);
-            match result {
-                _ if raw.len() > RECORD_BYTES_MAX => {
-                    return Err(Failure::Usage(format!("{place}: {}, or a quote is not closed", too_large())));
-                }
-                ReadFieldResult::InputEmpty | ReadFieldResult::OutputFull => {}
-                ReadFieldResult::Field { record_end } => {
-                    // Without the separator or the line end, which the last cell of the input may lack.
-                    raw.truncate(raw.len() - read.min(1));
-                    return Ok((cell, record_end));
-                }
-                ReadFieldResult::End => return Ok((cell, true)),
-            }
+    fn value(&self, cell: &Cell, value_type: &ValueType) -> Result<Option<Value>, String> {
+        match (value_type, &self.null) {
+            (ValueType::Option(_), Some(null)) if !cell.is_quoted && cell.text == *null => Ok(Some(Value::Null)),
+            (ValueType::Option(some), Some(_)) if is_text(some) && cell.is_quoted => value(&cell.text, some),
+            _ => value(&cell.text, value_type),
         }
     }
 }
@@ -230,8 +209,9 @@ fn value(cell: &str, value_type: &ValueType) -> Result<Option<Value>, String> {
         _ if cell == DEFAULT => None,
         ValueType::Option(_) if cell.is_empty() => Some(Value::Null),
         ValueType::Option(inner) => value(cell, inner)?,
-        ValueType::Text => Some(cell.into()),
+        _ if is_text(value_type) => Some(cell.into()),
         _ if cell.is_empty() => None,
+        _ if is_spelled(value_type) => Some(cell.into()),
         ValueType::Bool | ValueType::Integer | ValueType::Float => Some(cell.into()),
         ValueType::Enum(variants) if variants.iter().any(|(name, _)| name == cell) => Some(cell.into()),
         _ => Some(parse_cell(cell)?.unwrap_or_else(|| cell.into())),

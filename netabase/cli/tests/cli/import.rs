@@ -1,5 +1,6 @@
 //! Imports of files as people have them, and exports to CSV. This file has the records that the tests share.
 
+mod exactness;
 mod output;
 mod refusals;
 #[cfg(target_os = "linux")]

@@ -2,7 +2,10 @@
 
 mod addresses;
 mod backups;
+mod conditions;
 mod doctor;
+mod forms;
+mod http;
 mod import;
 mod keys;
 mod manage;
@@ -10,6 +13,7 @@ mod modelling;
 mod records;
 mod released;
 mod upgrades;
+mod web;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -57,7 +57,7 @@ async fn a_tracker_is_used_without_its_types() -> Result {
     ] {
         assert_eq!(cli.text(&format!("count issue {selection}")).await?, count, "{selection}");
     }
-    cli.fails("count issue --where priority<=3", 2, "use =, !=, >= or <").await?;
+    cli.fails("count issue --where priority=<3", 2, "use =, !=, <, <=, > or >=").await?;
     assert_eq!(cli.json("count issue --index label --by 2").await?[1], json!({"value": [1, "bug"], "records": 2}));
     assert!(cli.text("explain issue --where priority=3").await?.contains("This is a scan"));
 

@@ -37,12 +37,12 @@ pub(super) enum DateKind {
 }
 
 impl DateKind {
-    pub(super) fn of(value_type: &ValueType, example: &Value) -> Option<DateKind> {
-        match (value_type, example.as_str()) {
-            (ValueType::Text, Some("2000-01-01")) => Some(DateKind::Date),
-            (ValueType::Text, Some("2000-01-01T00:00:00")) => Some(DateKind::Local),
-            (ValueType::Text, Some("2000-01-01T00:00:00Z" | "2000-01-01T00:00:00+00:00")) => Some(DateKind::Instant),
-            (ValueType::Struct(fields), _)
+    pub(super) fn of(value_type: &ValueType) -> Option<DateKind> {
+        match value_type {
+            ValueType::Date => Some(DateKind::Date),
+            ValueType::LocalTime => Some(DateKind::Local),
+            ValueType::Instant => Some(DateKind::Instant),
+            ValueType::Struct(fields)
                 if fields.iter().map(|(name, _)| name).eq(["secs_since_epoch", "nanos_since_epoch"]) =>
             {
                 Some(DateKind::SystemTime)
@@ -153,6 +153,7 @@ fn time_of_day(text: &str) -> Option<(String, Option<i32>)> {
         _ => (hour, rest),
     };
     let offset = if zone.is_empty() { None } else { Some(parse_offset(zone).ok()?) };
+    let fraction = fraction.trim_end_matches('0');
     let point = if fraction.is_empty() { "" } else { "." };
     Some((format!("{hour:02}:{minute:02}:{second:02}{point}{fraction}"), offset))
 }

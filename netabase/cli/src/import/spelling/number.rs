@@ -24,37 +24,51 @@ pub(in crate::import) struct Marks {
     chosen: Option<char>,
     /// The one that is usual in this kind of file.
     usual: char,
-    /// Whether a number with two meanings was read with the usual mark.
-    is_assumed: Cell<bool>,
-    /// Whether a number can only be read with the other mark.
+    /// The mark with which a number with two meanings was read.
+    assumed: Cell<Option<char>>,
+    /// Whether a number can only be read with the usual mark, and whether one needs the other mark.
+    has_usual: Cell<bool>,
     has_other: Cell<bool>,
 }
 
 impl Marks {
     pub(in crate::import) fn new(chosen: Option<DecimalMark>, usual: DecimalMark) -> Marks {
-        let (chosen, usual) = (chosen.map(DecimalMark::character), usual.character());
-        Marks { chosen, usual, is_assumed: Cell::default(), has_other: Cell::default() }
+        Marks {
+            chosen: chosen.map(DecimalMark::character),
+            usual: usual.character(),
+            assumed: Cell::default(),
+            has_usual: Cell::default(),
+            has_other: Cell::default(),
+        }
     }
 
     /// Returns the character that stands before the fraction of this number, if it has one.
     fn of(&self, digits: &str, is_integer: bool) -> Result<char, String> {
         let last = digits.char_indices().rfind(|(_, sign)| ",.".contains(*sign));
         let (None, Some((at, last))) = (self.chosen, last) else { return Ok(self.chosen.unwrap_or(self.usual)) };
-        let (before, after) = (&digits[..at], &digits[at + 1..]);
-        if may_lead(before) && after.len() == 3 {
-            if self.has_other.get() || (last == self.usual) == is_integer {
-                return Err(format!("can have a fraction or thousands: {ADD_OPTION}"));
-            }
-            self.is_assumed.set(true);
-            return Ok(self.usual);
+        let before = &digits[..at];
+        if may_lead(before) && digits[at + 1..].len() == 3 {
+            return self.assume(last, is_integer);
         }
+
         let mark = if before.contains(last) { other(last) } else { last };
-        self.has_other.set(self.has_other.get() || mark != self.usual);
-        if mark != self.usual && self.is_assumed.get() {
+        if mark == self.usual { &self.has_usual } else { &self.has_other }.set(true);
+        if self.assumed.get().is_some_and(|assumed| assumed != mark) {
             return Err(format!(
                 "has another decimal mark than earlier numbers, which may be misread: {ADD_OPTION}, and import again"
             ));
         }
+        Ok(mark)
+    }
+
+    /// Returns the decimal mark for a number such as `2.125`, whose only mark is `sign`.
+    fn assume(&self, sign: char, is_integer: bool) -> Result<char, String> {
+        let mark = if self.has_other.get() { other(self.usual) } else { self.usual };
+        let has_both = self.has_other.get() && (self.has_usual.get() || self.assumed.get() == Some(self.usual));
+        if has_both || (sign == mark) == is_integer {
+            return Err(format!("can have a fraction or thousands: {ADD_OPTION}"));
+        }
+        self.assumed.set(Some(mark));
         Ok(mark)
     }
 }
@@ -83,6 +97,12 @@ impl Number {
             None => ("", text.strip_prefix('+').unwrap_or(text)),
         };
         let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        // A word says nothing about the decimal mark of the file.
+        let is_numeric = |sign: char| sign.is_ascii_digit() || ".,".contains(sign) || GROUP_MARKS.contains(&sign);
+        if !digits.chars().all(is_numeric) || !digits.contains(|sign: char| sign.is_ascii_digit()) {
+            return Ok(None);
+        }
+
         let mark = marks.of(digits, is_integer)?;
         let (whole, fraction) = digits.split_once(mark).unwrap_or((digits, ""));
         let groups: Vec<&str> = whole.split(|sign| sign == other(mark) || GROUP_MARKS.contains(&sign)).collect();

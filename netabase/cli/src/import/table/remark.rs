@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use netabase::tools::ValueType;
-use serde_json::Value;
 
+use super::cells::Cell;
 use super::column::Column;
-use crate::decimals::is_decimal;
+use crate::cell::is_text;
 use crate::import::row::{Known, Place};
 use crate::import::spelling::is_same_name;
 use crate::import::text::is_comment;
@@ -40,10 +40,9 @@ impl Remarks {
     pub(super) fn new(columns: &[Column], known: &Known) -> Remarks {
         let role = |column: &Column| {
             let Column::Field((name, field)) = column else { return Role::default() };
-            let is_number = is_number(field, &known.example[name]);
-            let may_be_empty = matches!(field, ValueType::Option(_)) || (*field == ValueType::Text && !is_number);
+            let may_be_empty = matches!(field, ValueType::Option(_)) || is_text(field);
             let is_key = !may_be_empty && known.key.iter().any(|part| is_same_name(part, name));
-            Role { is_field: true, is_number, is_key }
+            Role { is_field: true, is_number: is_number(field), is_key }
         };
         let mut columns: Vec<Role> = columns.iter().map(role).collect();
         columns.truncate(columns.iter().rposition(|role| role.is_field).map_or(0, |last| last + 1));
@@ -51,13 +50,14 @@ impl Remarks {
     }
 
     /// Returns whether a row is a remark, and counts it. The row has a cell that is not empty.
-    pub(super) fn skips(&mut self, place: Place, cells: &[String]) -> bool {
-        let kind = self.kind(place, cells);
+    pub(super) fn skips(&mut self, place: Place, cells: &[Cell]) -> bool {
+        let cells: Vec<&str> = cells.iter().map(|cell| &*cell.text).collect();
+        let kind = self.kind(place, &cells);
         self.has_rows |= kind.is_none();
         kind.map(|kind| self.skipped.entry(kind).or_insert((place, 0)).1 += 1).is_some()
     }
 
-    fn kind(&mut self, place: Place, cells: &[String]) -> Option<&'static str> {
+    fn kind(&mut self, place: Place, cells: &[&str]) -> Option<&'static str> {
         let is_number = |position: usize| self.columns.get(position).is_some_and(|role| role.is_number);
         let is_short = cells.len() < self.columns.len();
         // In a column of text, `#12` is the beginning of a record that is cut off.
@@ -67,7 +67,7 @@ impl Remarks {
         }
         let lacks_key = self.columns.iter().zip(cells).any(|(role, cell)| role.is_key && cell.is_empty());
         let mut filled = cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty());
-        let is_unit = |(position, cell): (usize, &String)| is_number(position) && !cell.contains(char::is_numeric);
+        let is_unit = |(position, cell): (usize, &&str)| is_number(position) && !cell.contains(char::is_numeric);
         if !self.has_rows && lacks_key && filled.clone().all(is_unit) {
             return Some("units");
         }
@@ -89,10 +89,9 @@ impl Remarks {
     }
 }
 
-fn is_number(field: &ValueType, example: &Value) -> bool {
+fn is_number(field: &ValueType) -> bool {
     match field {
-        ValueType::Option(inner) => is_number(inner, example),
-        ValueType::Text => is_decimal(example),
-        _ => matches!(field, ValueType::Integer | ValueType::Float),
+        ValueType::Option(inner) => is_number(inner),
+        _ => matches!(field, ValueType::Integer | ValueType::Float | ValueType::Decimal),
     }
 }

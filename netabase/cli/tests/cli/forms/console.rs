@@ -1,0 +1,59 @@
+//! Submits the form of the console as a browser would, without changing a control.
+
+use url::form_urlencoded::Serializer;
+
+use crate::Result;
+use crate::web::{Site, TOKEN, send};
+
+/// The name and the value of each control that a browser would send.
+pub(super) type Form = Vec<(String, String)>;
+
+async fn cookie(site: &Site) -> Result<String> {
+    let login = send(&site.address, &format!("GET /db?token={TOKEN}"), &[], "").await?;
+    Ok(format!("cookie: {}", login.header("set-cookie")))
+}
+
+pub(super) async fn read_form(site: &Site, record_type: &str, id: u64) -> Result<Form> {
+    let request = format!("GET /db/edit?type={record_type}&key={id}");
+    let page = send(&site.address, &request, &[&cookie(site).await?], "").await?.text().await?;
+    let (_, form) = page.split_once(r#"action="/db/edit""#).ok_or_else(|| format!("there is no form in {page}"))?;
+
+    let mut controls = Form::new();
+    let mut select = None;
+    // Texts and attributes have no `<` and no `>` of their own.
+    for (tag, text) in form.split('<').filter_map(|element| element.split_once('>')) {
+        let attribute = |name: &str| Some(unescaped(tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0));
+        let has_flag = |flag: &str| tag.rsplit('"').step_by(2).any(|outside| outside.split(' ').any(|it| it == flag));
+        let is_choice = matches!(attribute("type").as_deref(), Some("checkbox" | "radio"));
+        match tag.split(' ').next() {
+            Some("input") if is_choice && !has_flag("checked") => {}
+            Some("input") => {
+                let value = attribute("value").unwrap_or(if is_choice { "on" } else { "" }.to_owned());
+                controls.extend(attribute("name").map(|name| (name, value)));
+            }
+            Some("textarea") => {
+                let text = unescaped(text.strip_prefix('\n').unwrap_or(text)).replace('\n', "\r\n");
+                controls.extend(attribute("name").map(|name| (name, text)));
+            }
+            Some("select") => select = attribute("name"),
+            Some("option") if has_flag("selected") => controls.extend(select.take().zip(attribute("value"))),
+            _ => {}
+        }
+    }
+    Ok(controls)
+}
+
+fn unescaped(html: &str) -> String {
+    html.replace("&lt;", "<").replace("&gt;", ">").replace("&quot;", "\"").replace("&amp;", "&")
+}
+
+pub(super) async fn submit_as_new(site: &Site, mut form: Form) -> Result {
+    form.retain(|(name, _)| name != "key" && name != "before");
+    let body = Serializer::new(String::new()).extend_pairs(&form).finish();
+    let origin = format!("origin: http://{}", site.address);
+    let headers = [&cookie(site).await?, &origin, "content-type: application/x-www-form-urlencoded"];
+
+    let answer = send(&site.address, "POST /db/edit", &headers, &body).await?;
+    assert!(answer.status == 303, "{form:?}: {}", answer.text().await?);
+    Ok(())
+}
