@@ -2,22 +2,36 @@
 // The part of a tab that competes for the database. The page has the lock, not its worker: a browser freezes both together, and
 // tells only the page.
 
+/** The pause before a tab whose worker has failed competes again. */
+const RETRY_MS = 1000;
+
 /**
  * @typedef {object} Settings
  * @property {string} name The name of the lock, and of the channel for calls.
  * @property {string} invite
+ * @property {string} [offered] The invite that the page has passed, if the copy uses its own.
+ * @property {Uint8Array} [secret] The key of a client without a copy.
  * @property {string} [token]
  * @property {string} [copy] The name of the file with the copy, if there is one.
  * @property {boolean} [scoped] Whether the copy stores only the subscribed scopes.
  * @property {string} [user] The user to whom the copy belongs.
  * @property {boolean} [acceptRestoredCluster]
+ *
+ * @typedef {object} Page
+ * @property {() => Worker} [worker] Starts the worker.
+ * @property {() => Promise<void>} replaceInvite Gives the settings a new invite, if the page can get one.
+ *
+ * @typedef {object} Listener
+ * @property {() => void} onServing Called when the worker accepts calls.
+ * @property {(error: {code: string, message: string}) => void} onFailure Called if the worker cannot open the database.
+ * @property {(owner: string) => void} onWithdrawn Called when the worker no longer accepts calls.
  */
 
 /** Waits for the lock. Then the worker of this tab owns the database, until the tab withdraws. */
 export class Candidate {
     #settings;
-    #onServing;
-    #onFailure;
+    #page;
+    #listener;
     /** @type {Worker | null} */
     #worker = null;
     /** @type {AbortController | null} Ends the request for the lock, or releases the lock. */
@@ -25,16 +39,22 @@ export class Candidate {
     /** @type {string | null} The id under which the worker owns the database. It is new each time. */
     #owner = null;
     #isServing = false;
+    #isClosed = false;
+    #onLoaded = () => {};
+    /** @type {Promise<void>} Resolves when the first worker has loaded its module. */
+    loaded = new Promise((loaded) => (this.#onLoaded = loaded));
+    /** The types of the records in that module. */
+    schema = "";
 
     /**
-     * @param {Settings} settings
-     * @param {() => void} onServing Called when the worker accepts calls.
-     * @param {(reason: string) => void} onFailure Called if the worker cannot open the database.
+     * @param {Settings} settings The worker gets their values each time that it becomes the owner.
+     * @param {Page} page
+     * @param {Listener} listener
      */
-    constructor(settings, onServing, onFailure) {
+    constructor(settings, page, listener) {
         this.#settings = settings;
-        this.#onServing = onServing;
-        this.#onFailure = onFailure;
+        this.#page = page;
+        this.#listener = listener;
     }
 
     get hasLock() {
@@ -49,21 +69,18 @@ export class Candidate {
         return this.#isServing ? this.#owner : null;
     }
 
-    /** @param {string} token The worker uses it the next time that it becomes the owner. */
-    setToken(token) {
-        this.#settings.token = token;
-    }
-
-    /** @param {string} invite The worker uses it the next time that it becomes the owner. */
-    setInvite(invite) {
-        this.#settings.invite = invite;
-    }
-
     /** Requests the lock, unless this tab has done that already. */
     compete() {
-        if (this.#request) return;
+        if (this.#request || this.#isClosed) return;
+        try {
+            this.#worker ??= this.#startWorker();
+        } catch (error) {
+            const advice = "serve the package from the origin of the page, or start the worker with the option `worker`";
+            return this.#fail({ code: "Unavailable", message: `the browser refuses the worker (${error}): ${advice}` });
+        }
+
+        const worker = this.#worker;
         const { signal } = (this.#request = new AbortController());
-        const worker = (this.#worker ??= this.#startWorker());
         const withdrawn = new Promise((release) => signal.addEventListener("abort", release));
         const own = () => {
             if (signal.aborted) return;
@@ -73,44 +90,71 @@ export class Candidate {
             return withdrawn;
         };
         navigator.locks.request(this.#settings.name, { signal }, own).catch((error) => {
-            if (!signal.aborted) this.#onFailure(`the browser refuses the lock of the database: ${error.message}`);
+            const message = `the browser refuses the lock of the database: ${error.message}`;
+            if (!signal.aborted) this.#fail({ code: "Unavailable", message });
         });
     }
 
-    /**
-     * Leaves the database to other tabs.
-     *
-     * @returns {string | null} The id of the owner, if that was the worker of this tab.
-     */
+    /** Leaves the database to other tabs. */
     withdraw() {
         const owner = this.#owner;
         if (owner && this.#settings.copy !== undefined) {
             // A frozen worker cannot close the file of the copy.
             this.#endWorker();
         } else if (owner) {
-            // Only this worker has the identity to which the invite belongs, so it must remain.
+            // The worker keeps its connection.
             this.#worker?.postMessage({ owner: null });
         }
         this.#request?.abort();
         this.#request = this.#owner = null;
-        return owner;
+        if (owner && !this.#isClosed) this.#listener.onWithdrawn(owner);
     }
 
     close() {
+        this.#isClosed = true;
         this.#endWorker();
         this.withdraw();
     }
 
     #startWorker() {
-        const worker = new Worker(new URL("./netabase_worker.js", import.meta.url), { type: "module" });
+        // Bundlers look for exactly this expression.
+        const worker = this.#page.worker?.() ?? new Worker(new URL("./netabase_worker.js", import.meta.url), { type: "module" });
         worker.onmessage = ({ data }) => {
-            if ("failure" in data) return this.#onFailure(data.failure);
+            if (worker !== this.#worker) return;
+            if ("failure" in data) return this.#fail(data.failure);
+            if ("mustReopen" in data) return this.#restart();
+            if ("schema" in data) {
+                this.schema = data.schema;
+                return this.#onLoaded();
+            }
             if (data.serving !== this.#owner) return;
             this.#isServing = true;
-            this.#onServing();
+            this.#listener.onServing();
         };
-        worker.onerror = ({ message = "its script did not load" }) => this.#onFailure(`the database has failed: ${message}`);
+        worker.onerror = ({ message = "its script did not load" }) => {
+            if (worker === this.#worker) this.#fail({ code: "Unavailable", message: `the database has failed: ${message}` });
+        };
         return worker;
+    }
+
+    #restart() {
+        this.#endWorker();
+        this.withdraw();
+        this.compete();
+    }
+
+    /** @param {{code: string, message: string}} error */
+    async #fail(error) {
+        // Otherwise another tab answers the calls.
+        const affectsCalls = this.hasLock || !this.schema;
+        this.#endWorker();
+        this.withdraw();
+        if (affectsCalls) this.#listener.onFailure(error);
+
+        await new Promise((retry) => setTimeout(retry, RETRY_MS));
+        // The next attempt reports it if this fails.
+        if (error.code === "InvalidInvite" && !this.#isClosed) await this.#page.replaceInvite().catch(() => {});
+        this.compete();
     }
 
     #endWorker() {

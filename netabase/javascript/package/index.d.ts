@@ -1,19 +1,67 @@
-// The types of the npm package. `build` appends those of the records.
+// The types of the npm package. `build` writes those of the records to records.d.ts.
+
+import type { NewRecords, ReadRecords, Records } from "./records.js";
+
+// A name below hides a type of the records with the same one. Import that from the path `records` of this package.
+export type * from "./records.js";
+
+/** What a write accepts for a value of this type. */
+export type Input<T> = unknown extends T ? unknown
+    : T extends string ? T | (string extends T ? Date | Uint8Array : never)
+    : T extends number ? T | bigint
+    : T extends Array<infer Element> ? { [I in keyof T]: Input<T[I]> } | Collection<Element>
+    : T extends object ? { [F in keyof T]: Input<T[F]> } | (string extends keyof T ? Map<unknown, Input<T[keyof T]>> : never)
+    : T;
+
+type Collection<Element> =
+    | Set<Input<Element>>
+    | (Element extends number ? Uint8Array : Element extends [infer K, infer V] ? Map<Input<K>, Input<V>> : never);
+
+/** A JSON merge patch: objects merge, `null` removes a value, and any other one replaces it. */
+export type Patch<T> = T extends unknown[] ? Input<T> : T extends object ? { [F in keyof T]?: Patch<T[F]> | null } : Input<T>;
+
+/** What each call rejects with. */
+export interface NetabaseError extends Error {
+    /**
+     * - `InvalidCall`, `InvalidRecord`, `TooLarge`: the message names the wrong argument or field.
+     * - `AlreadyExists`, `UniqueViolation`, `MissingReference`, `StillReferenced`, `NotAuthorized`: the write is refused.
+     * - `LoginRefused`, `InvalidInvite`: the page needs a new token, or a new invite.
+     * - `Unavailable`, `UpgradePending`, `ShutDown`: nothing was written, and a later call can succeed.
+     * - `OutcomeUnknown`, `NotDurable`: the write may still take effect.
+     * - `Storage`: the browser refuses the file, for example at its quota. The package opens it again.
+     * - `SchemaMismatch`, `OtherTab`: the members or another tab have other records, options or users.
+     * - `Closed`, `Failed`: this database is closed, or any other cause.
+     */
+    code:
+        | "InvalidCall" | "InvalidRecord" | "TooLarge" | "AlreadyExists" | "UniqueViolation" | "MissingReference" | "StillReferenced"
+        | "NotAuthorized" | "LoginRefused" | "InvalidInvite" | "Unavailable" | "UpgradePending" | "ShutDown" | "OutcomeUnknown"
+        | "NotDurable" | "Storage" | "SchemaMismatch" | "OtherTab" | "Closed" | "Failed";
+}
+
+/** A live query or a watch continues by itself after a lost connection, and after an expired token is replaced. */
+export interface StreamOptions {
+    /** Ends the loop, also while it waits. So does `return()`. */
+    signal?: AbortSignal;
+    /** Gets each error after which it continues. Any other one ends the loop. */
+    onError?: (error: NetabaseError) => void;
+}
 
 /** The name of a record type. */
 export type Name = keyof Records;
 
-/** Which records to read, in which order, and how many. */
+/** Which records to read, in which order, and how many. A selection whose value is `undefined` or `null` is an error. */
 export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = never> {
     /** An index or a filter. Without one, the values below are keys. */
     index?: I;
     /** The first fields of several. The values below then belong to the next field. */
     leading?: unknown;
     /** In an index of words, a text to search for. */
-    equals?: Part<Value<N, I>>;
+    equals?: Input<Part<Value<N, I>>>;
     starts_with?: string;
-    from?: Part<Value<N, I>>;
-    below?: Part<Value<N, I>>;
+    from?: Input<Part<Value<N, I>>>;
+    above?: Input<Part<Value<N, I>>>;
+    below?: Input<Part<Value<N, I>>>;
+    through?: Input<Part<Value<N, I>>>;
     /** Selects the records without a value in the index. */
     missing?: boolean;
     /** Keeps only the records that all of these select, before `limit` applies. */
@@ -29,8 +77,10 @@ export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = n
 type Value<N extends Name, I extends keyof Records[N]["indexes"]> =
     [I] extends [never] ? Records[N]["key"] : Records[N]["indexes"][I];
 
-/** A value, or one of its fields. */
-type Part<V> = V | (V extends Array<infer Field> ? Field : never);
+/** A value, its first fields, or one of them. */
+type Part<V> = V | FirstFields<V> | (V extends Array<infer Field> ? Field : never);
+
+type FirstFields<V> = V extends [...infer First, unknown] ? (First extends [] ? never : First | FirstFields<First>) : never;
 
 type Condition<N extends Name> = Query<N> | { [I in keyof Records[N]["indexes"]]: Query<N, I> }[keyof Records[N]["indexes"]];
 
@@ -38,8 +88,8 @@ type Condition<N extends Name> = Query<N> | { [I in keyof Records[N]["indexes"]]
 export interface Change<N extends Name> {
     key: Records[N]["key"];
     /** `null` if the record was removed, or has expired. */
-    record: Records[N]["record"] | null;
-    previous: Records[N]["record"] | null;
+    record: ReadRecords[N] | null;
+    previous: ReadRecords[N] | null;
     /** Pass it to `watch` to continue after this change. */
     cursor: string;
 }
@@ -74,27 +124,43 @@ export interface RefusedWrite<N extends Name> {
     id: number;
     key: Records[N]["key"];
     /** The record as the copy had it, with all its unsent changes. `null` for a removal. */
-    record: Records[N]["record"] | null;
+    record: ReadRecords[N] | null;
     /** The name of a variant of `netabase::WriteRefusal`, such as `Denied`, `ReadOnly` or `NotAllowed`. */
     reason: string;
     /** The reason as a sentence. */
     message: string;
 }
 
+/** The calls of one database for one record type take effect in their order, also without `await`. */
 export interface Database {
     /**
      * Whether the browser has agreed to keep the copy of `offline`. If it has not, it may delete the copy, including the writes
      * that no member has yet. The promise waits while the browser asks the user. Without `offline`, its value is `false`.
      */
     readonly persistent: Promise<boolean>;
-    get<N extends Name>(type: N, key: Records[N]["key"]): Promise<Records[N]["record"] | null>;
+    get<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<ReadRecords[N] | null>;
     /**
      * Stores a record. Pass the record as you have read it in `before`: then, in fields that merge, only your changes count, and
      * concurrent changes of others remain.
      */
-    put<N extends Name>(type: N, record: Records[N]["record"], before?: Records[N]["record"] | null): Promise<void>;
+    put<N extends Name>(type: N, record: Input<Records[N]["record"]>, before?: Records[N]["record"] | null): Promise<void>;
+    /** Stores many records, much faster than one `put` after the other. It is no transaction. */
+    putAll<N extends Name>(type: N, records: Iterable<Input<Records[N]["record"]>>): Promise<void>;
+    /** Changes the fields that the patch names, in one step. Returns whether the record exists. */
+    update<N extends Name>(type: N, key: Input<Records[N]["key"]>, patch: Patch<Records[N]["record"]>): Promise<boolean>;
+    /**
+     * Keeps an element and a field of the type `Text` equal, while this user and others type. The element is read-only while there is
+     * no record. Returns a function that ends the binding.
+     */
+    bindText<N extends Name>(
+        element: HTMLTextAreaElement | HTMLInputElement,
+        type: N,
+        key: Input<Records[N]["key"]>,
+        field: keyof ReadRecords[N] & string,
+        options?: { onError?: (error: NetabaseError) => void },
+    ): () => void;
     /** Stores a record under a generated key, and returns it with that key. Leave out the key field. */
-    create<N extends Name>(type: N, record: Partial<Records[N]["record"]>): Promise<Records[N]["record"]>;
+    create<N extends Name>(type: N, record: Input<NewRecords[N]>): Promise<ReadRecords[N]>;
     /** Removes the records that a query selects, a few at a time. Returns their number. */
     removeAll<N extends Name, I extends keyof Records[N]["indexes"] = never>(
         type: N,
@@ -108,11 +174,11 @@ export interface Database {
         fields?: number,
     ): Promise<Array<[value: unknown, records: number]>>;
     /** Returns whether the record existed. */
-    remove<N extends Name>(type: N, key: Records[N]["key"]): Promise<boolean>;
+    remove<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<boolean>;
     query<N extends Name, I extends keyof Records[N]["indexes"] = never>(
         type: N,
         query?: Query<N, I>,
-    ): Promise<Array<Records[N]["record"]>>;
+    ): Promise<Array<ReadRecords[N]>>;
     /**
      * Returns how far the copy has got with its last long fetch, for a progress bar: `done` of `total` writes, and their bytes.
      * `null` without `offline`, and if there was no such fetch.
@@ -122,12 +188,14 @@ export interface Database {
     live<N extends Name, I extends keyof Records[N]["indexes"] = never>(
         type: N,
         query?: Query<N, I>,
-    ): AsyncGenerator<Array<Records[N]["record"]>, void, void>;
+        options?: StreamOptions,
+    ): AsyncGenerator<Array<ReadRecords[N]>, void, void>;
     /** Reports the current records, and then each change. With a cursor, continues after that change. */
     watch<N extends Name, I extends keyof Records[N]["indexes"] = never>(
         type: N,
         query?: Query<N, I>,
         after?: string | null,
+        options?: StreamOptions,
     ): AsyncGenerator<Change<N> | Missed, void, void>;
     /** Replaces the token for all tabs, for example before it expires. The member uses the new one within a second. */
     setToken(token: string): Promise<void>;
@@ -143,11 +211,11 @@ export interface Database {
     /** Returns the subscribed scopes. */
     scopes(): Promise<ScopeStatus[]>;
     /** Yields the subscribed scopes, and again whenever they have changed. */
-    liveScopes(): AsyncGenerator<ScopeStatus[], void, void>;
+    liveScopes(options?: StreamOptions): AsyncGenerator<ScopeStatus[], void, void>;
     /** Returns the refused writes to records of this type. The copy keeps each one until you dismiss it. */
     refusedWrites<N extends Name>(type: N): Promise<Array<RefusedWrite<N>>>;
     /** Yields the refused writes to records of this type, and again whenever they have changed. */
-    liveRefusedWrites<N extends Name>(type: N): AsyncGenerator<Array<RefusedWrite<N>>, void, void>;
+    liveRefusedWrites<N extends Name>(type: N, options?: StreamOptions): AsyncGenerator<Array<RefusedWrite<N>>, void, void>;
     /** Makes a refused write again, and dismisses it. This undoes what others have changed in the record since. */
     retryRefusedWrite(id: number): Promise<void>;
     dismissRefusedWrite(id: number): Promise<void>;
@@ -160,12 +228,12 @@ export interface Options {
     token?: string;
     /**
      * The name of the database on this origin, `netabase` by default. All tabs with this name share one connection, and so the
-     * invite and the token of one of them. Choose different names for different clusters and users.
+     * token of the newest one. Choose different names for different clusters and users.
      */
     name?: string;
     /**
      * Keeps a copy of the records with `consistency = "eventual"` in the browser. The page reads and writes them without a
-     * connection, and exchanges them with the members later. Use the same value in all tabs. A cluster with `ClientRules` refuses
+     * connection, and exchanges them with the members later. All tabs need the same value. A cluster with `ClientRules` refuses
      * such a copy, unless it is `scoped`.
      */
     offline?: boolean;
@@ -181,13 +249,15 @@ export interface Options {
      * The copy accepts any cluster, and uploads its writes there.
      */
     acceptRestoredCluster?: boolean;
+    /** Starts the module `netabase_worker.js`, if the browser refuses its usual address: on another origin, or with Trusted Types. */
+    worker?: () => Worker;
 }
 
 /**
- * Connects to a cluster with an invite for a client. A function is called only if a new invite is needed, which is not the case
- * if the browser has a copy of the records. With `scoped`, pass a shared invite as a string: it replaces the previous one.
+ * Connects to a cluster with an invite for a client. A function is called only if a new invite is needed: without a copy of
+ * the records, and when a shared invite expires. With `scoped`, pass a shared invite as a string: it replaces the previous one.
  */
-export function connect(invite: string | (() => Promise<string>), options?: Options): Promise<Database>;
+export function connect(invite: string | Promise<string> | (() => Promise<string>), options?: Options): Promise<Database>;
 
 /** Deletes the copy with this `name`, also its unsent and refused writes, and closes its database in all tabs. Call it at a logout. */
 export function eraseCopy(name?: string): Promise<void>;

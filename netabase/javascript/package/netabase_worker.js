@@ -1,6 +1,21 @@
 // The worker of a tab. While the tab has the lock, it owns the database, and makes the calls of all tabs.
 
-import load, { connect } from "./netabase.js";
+import load, { connect, typescript } from "./netabase.js";
+import { describe, failure } from "./parts/errors.js";
+import { Order } from "./parts/order.js";
+
+/** After these errors, the copy has stopped. */
+const FILE_FAILURES = ["Storage", "NotDurable", "ShutDown"];
+/** How long the result is kept that the file of the copy still exists. */
+const FILE_CHECK_MS = 1000;
+const READS = ["get", "getText", "query", "count", "countBy"];
+
+// Every tab loads the module at once, since the network may be gone when it becomes the owner.
+const loaded = load().then(() => typescript());
+loaded.then(
+    (schema) => postMessage({ schema }),
+    (error) => postMessage({ failure: { code: "Unavailable", message: `the WebAssembly module did not load: ${error.message}` } }),
+);
 
 /** @type {Promise<object> | undefined} The connection. It remains while another tab owns the database. */
 let opened;
@@ -22,24 +37,25 @@ onmessage = async ({ data: { owner, name, ...settings } }) => {
         const connection = await (opened ??= open(settings));
         // The invite and the token may have changed while another tab was the owner.
         if (settings.invite !== openedInvite) await connection.setInvite(settings.invite).catch(() => {});
+        const current = { ...settings, schema: await loaded };
         if (!signal.aborted) connection.setToken(settings.token ?? "");
-        if (!signal.aborted) serve({ name, owner, requests, signal }, connection, settings.user);
+        if (!signal.aborted) serve({ name, owner, requests, signal }, connection, current);
     } catch (error) {
-        postMessage({ failure: error.message });
+        postMessage({ failure: describe(error) });
     }
 };
 
-/** @param {{invite: string, token?: string, copy?: string, scoped?: boolean, user?: string, acceptRestoredCluster?: boolean}} settings */
-async function open({ invite, token, copy, scoped, user, acceptRestoredCluster }) {
+/** @param {import("./candidate.js").Settings} settings */
+async function open({ invite, offered, secret, token, copy, scoped, user, acceptRestoredCluster }) {
     openedInvite = invite;
-    await load();
+    await loaded;
     if (copy !== undefined) {
         // The previous worker ends a moment after its tab has released the database. Until then, it has the file, and this lock.
         await new Promise((granted, refused) => {
             navigator.locks.request(`netabase-file/${copy}`, () => new Promise(() => granted())).catch(refused);
         });
     }
-    return connect(invite, token, copy, scoped, user, acceptRestoredCluster);
+    return connect(invite, token, copy, scoped, user, acceptRestoredCluster, offered, secret);
 }
 
 /**
@@ -47,16 +63,16 @@ async function open({ invite, token, copy, scoped, user, acceptRestoredCluster }
  *
  * @param {{name: string, owner: string, requests: BroadcastChannel, signal: AbortSignal}} ownership
  * @param {object} connection
- * @param {string | undefined} user
+ * @param {import("./candidate.js").Settings & {schema: string}} settings
  */
-function serve({ name, owner, requests, signal }, connection, user) {
+function serve({ name, owner, requests, signal }, connection, settings) {
     const sessions = new Map();
     requests.onmessage = ({ data: call }) => {
         // A call to an earlier owner is sent again after the announcement.
         if (call.owner !== owner) return;
         const tabName = `${name}/${call.tab}`;
         if (!sessions.has(tabName)) {
-            const session = new Session(connection, owner, new BroadcastChannel(tabName), user);
+            const session = new Session(connection, owner, new BroadcastChannel(tabName), settings);
             sessions.set(tabName, session);
             const end = () => {
                 session.end();
@@ -65,36 +81,73 @@ function serve({ name, owner, requests, signal }, connection, user) {
             // The tab has this lock until it ends.
             navigator.locks.request(tabName, { signal }, () => {}).then(end, end);
         }
-        sessions.get(tabName).answer(call);
+        // A tab of 0.1.2 sends one call per message, and expects its answer likewise.
+        for (const each of call.calls ?? [call]) sessions.get(tabName).answer(each, "calls" in call);
     };
     postMessage({ serving: owner });
+}
+
+let fileCheck = { at: -Infinity, result: undefined };
+
+/**
+ * Closes the database in all tabs if the user has cleared the data of the site, and then never resolves. The worker could still write
+ * to the deleted file. A new worker would not help, since Chromium gives it other locks than those of the page.
+ */
+function checkFile(copy) {
+    if (copy !== undefined && performance.now() - fileCheck.at > FILE_CHECK_MS) {
+        const check = async () => {
+            const directory = await navigator.storage.getDirectory();
+            await directory.getFileHandle(copy);
+        };
+        const close = () => new Promise(() => new BroadcastChannel(`netabase/${copy}`).postMessage({ isDeleted: true }));
+        fileCheck = { at: performance.now(), result: check().catch(close) };
+    }
+    return fileCheck.result;
 }
 
 /** Makes the calls of one tab. */
 class Session {
     #connection;
     #owner;
-    /** The user to whom the copy belongs, or `null`. */
-    #user;
+    /** Those of the tab that owns the database. */
+    #settings;
+    /** @type {Error | undefined} Why this tab cannot use the connection. */
+    #mismatch;
+    /** @type {Map<string, Order>} By record type. */
+    #orders = new Map();
+    #unsent = [];
     /** `null` after the end. */
     #answers;
     /** The watches by id. Each one is a promise of an object with `next` and `end`. */
     #watches = new Map();
 
-    constructor(connection, owner, answers, user = null) {
-        this.#user = user;
+    constructor(connection, owner, answers, settings) {
+        this.#settings = settings;
         this.#connection = connection;
         this.#owner = owner;
         this.#answers = answers;
     }
 
-    async answer({ number, method, values }) {
+    async answer({ number, method, values }, takesLists) {
+        const answer = { number };
         try {
-            const value = await this.#make(method, JSON.parse(values));
-            this.#answers?.postMessage({ owner: this.#owner, number, value });
+            if (this.#mismatch) throw this.#mismatch;
+            answer.value = await this.#make(method, JSON.parse(values));
         } catch (error) {
-            this.#answers?.postMessage({ owner: this.#owner, number, error: error.message });
+            ({ message: answer.error, code: answer.code } = describe(error));
         }
+
+        if (this.#settings.copy !== undefined && FILE_FAILURES.includes(answer.code)) {
+            // After the tabs have got the errors, they send their other calls to a new worker.
+            setTimeout(() => postMessage({ mustReopen: true }), 100);
+            if (answer.code === "ShutDown") return;
+        }
+        if (!takesLists) this.#answers?.postMessage({ owner: this.#owner, ...answer });
+        else if (this.#unsent.push(answer) === 1) queueMicrotask(() => this.#sendAnswers());
+    }
+
+    #sendAnswers() {
+        this.#answers?.postMessage({ owner: this.#owner, answers: this.#unsent.splice(0) });
     }
 
     end() {
@@ -106,9 +159,20 @@ class Session {
     #make(method, values) {
         switch (method) {
             case "open":
-                // The copy itself checks only the user of the tab that has opened it.
-                if ((values[0] ?? null) === this.#user) return null;
-                throw new Error("another tab has this database open for another user: use another `name` for each user");
+                return this.#compare(...values);
+            case "setToken":
+                this.#settings.token = values[0];
+                return this.#connection.setToken(...values);
+            case "put":
+            case "insert":
+                return this.#write(method, values, values[1], this.#connection.keyOf(values[1], values[2]));
+            case "update":
+            case "editText":
+            case "remove":
+                return this.#write(method, values, values[1], values[2]);
+            case "putAll":
+            case "removeAll":
+                return this.#write(method, values, values[0]);
             case "nextChanges":
                 return this.#nextChanges(...values);
             case "nextList":
@@ -118,8 +182,39 @@ class Session {
             case "endWatch":
                 return this.#endWatch(...values);
             default: // the other methods of `Connection`
-                return this.#connection[method](...values);
+                if (!READS.includes(method)) return this.#connection[method](...values);
+                return this.#order(values[0]).run("read", undefined, () => this.#connection[method](...values));
         }
+    }
+
+    /** Fails unless another tab can share this connection. Returns whether it has another token. A tab of 0.1.2 sends only its user. */
+    #compare(user, theirs) {
+        const ours = this.#settings;
+        let reason;
+        if ((user ?? null) !== (ours.user ?? null)) {
+            reason = "for another user: use another `name` for each user";
+        } else if (theirs && ((theirs.hasCopy && ours.copy === undefined) || theirs.scoped !== ours.scoped)) {
+            reason = "with another value of `offline` or `scoped`: use the same one, or another `name`";
+        } else if (theirs && theirs.schema !== ours.schema) {
+            reason = "with another release of the app: reload or close the older tab";
+        } else {
+            return theirs?.token !== undefined && theirs.token !== ours.token;
+        }
+        throw (this.#mismatch = failure("OtherTab", `another tab has this database open ${reason}`));
+    }
+
+    #write(method, values, type, key) {
+        // A key has several spellings. Treating two keys as one only makes their writes wait.
+        const name = key === undefined ? key : JSON.stringify(key).replace(/[^\p{L}\p{N},]/gu, "").toLowerCase();
+        return this.#order(type).run(key === undefined ? undefined : "write", name, async () => {
+            await checkFile(this.#settings.copy);
+            return this.#connection[method](...values);
+        });
+    }
+
+    #order(type) {
+        if (!this.#orders.has(type)) this.#orders.set(type, new Order());
+        return this.#orders.get(type);
     }
 
     /** Returns the next changes. Starts the watch if this owner does not have it: after the last change that the tab has. */
@@ -128,7 +223,7 @@ class Session {
             const watch = this.#connection.watch(type, { ...query, after: last?.record }, last?.cursor);
             this.#watches.set(id, watch);
             // The changes after `last` may be discarded, or unknown to the member that is used now.
-            if (last && (await watch.catch(() => null)) === null) {
+            if (last && (await watch.then(() => false, ({ code }) => !["Unavailable", "LoginRefused"].includes(code)))) {
                 this.#watches.delete(id);
                 return [{ missed: true }];
             }

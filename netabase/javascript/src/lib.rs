@@ -11,18 +11,27 @@
 
 #![cfg(target_family = "wasm")]
 
+mod failure;
 mod streams;
+mod values;
 
-use netabase::{Cursor, Events, JsonQuery, JsonRecords, Netabase, Schema};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use std::cell::Cell;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::UNIX_EPOCH;
+
+use netabase::Keypair;
+use netabase::{Cursor, Events, Invite, JsonQuery, JsonRecords, Netabase, Schema};
+use serde::Deserialize;
 use serde_json::Value;
 use wasm_bindgen::prelude::*;
 
 #[doc(hidden)]
 pub use {wasm_bindgen, wasm_bindgen_futures};
 
+use crate::failure::{coded, invalid};
 pub use crate::streams::{Changes, LiveList, ScopeEvents};
+use crate::values::{from_js, has_large_numbers, json, restore_digits, to_js};
 
 /// Exports the functions that the npm package needs, for this schema.
 #[macro_export]
@@ -33,6 +42,7 @@ macro_rules! export {
             use $crate::{wasm_bindgen, wasm_bindgen_futures};
 
             #[wasm_bindgen::prelude::wasm_bindgen]
+            #[allow(clippy::too_many_arguments, reason = "JavaScript passes them by position")]
             pub async fn connect(
                 invite: ::std::string::String,
                 token: ::std::option::Option<::std::string::String>,
@@ -40,6 +50,8 @@ macro_rules! export {
                 scoped: ::std::option::Option<bool>,
                 user: ::std::option::Option<::std::string::String>,
                 accepts_restored_cluster: ::std::option::Option<bool>,
+                offered_invite: ::std::option::Option<::std::string::String>,
+                secret: ::std::option::Option<::std::vec::Vec<u8>>,
             ) -> ::std::result::Result<$crate::Connection, wasm_bindgen::JsError> {
                 let settings = $crate::Settings {
                     token,
@@ -47,6 +59,8 @@ macro_rules! export {
                     is_scoped: scoped.unwrap_or(false),
                     user,
                     accepts_restored_cluster: accepts_restored_cluster.unwrap_or(false),
+                    offered_invite,
+                    secret,
                 };
                 $crate::Connection::open_with::<$schema>(&invite, settings).await
             }
@@ -73,6 +87,10 @@ pub struct Settings {
     pub is_scoped: bool,
     pub user: Option<String>,
     pub accepts_restored_cluster: bool,
+    /// The invite that the page has passed, if its copy has kept another one.
+    pub offered_invite: Option<String>,
+    /// The key of a client without a copy.
+    pub secret: Option<Vec<u8>>,
 }
 
 /// A connection to a cluster. It ends when it is dropped.
@@ -81,6 +99,8 @@ pub struct Connection {
     records: JsonRecords,
     /// Calls `Netabase::events`. `wasm-bindgen` exports no generic types.
     events: Box<dyn Fn() -> Events>,
+    /// When the invite expires, in milliseconds since 1970. `None` unless it is a shared one.
+    shared_until_ms: Cell<Option<f64>>,
 }
 
 impl Connection {
@@ -102,7 +122,17 @@ impl Connection {
 
     #[doc(hidden)]
     pub async fn open_with<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
-        let mut connect = Netabase::<S>::connect(invite.parse()?).token(settings.token.unwrap_or_default());
+        // The copy refuses the invite of another cluster, which is better than writes that never arrive.
+        let kept: Invite = invite.parse().map_err(coded)?;
+        let offered = settings.offered_invite.and_then(|invite| invite.parse::<Invite>().ok());
+        let invite = offered.filter(|offered| !offered.is_for_same_cluster(&kept)).unwrap_or(kept);
+
+        let shared_until_ms = Cell::new(shared_until_ms(&invite));
+        let secret = settings.secret.filter(|_| !invite.is_shared());
+        let mut connect = Netabase::<S>::connect(invite).token(settings.token.unwrap_or_default());
+        if let Some(secret) = secret {
+            connect = connect.identity(Keypair::ed25519_from_bytes(secret).map_err(invalid)?);
+        }
         if let Some(copy) = settings.copy {
             connect = connect.data_dir(copy);
             connect = if settings.is_scoped { connect.scoped() } else { connect };
@@ -114,8 +144,8 @@ impl Connection {
             connect = connect.accept_restored_cluster();
         }
 
-        let db = connect.await?;
-        Ok(Connection { records: db.json()?, events: Box::new(move || db.events()) })
+        let db = connect.await.map_err(coded)?;
+        Ok(Connection { records: db.json().map_err(coded)?, events: Box::new(move || db.events()), shared_until_ms })
     }
 }
 
@@ -123,7 +153,7 @@ impl Connection {
 impl Connection {
     /// Returns a record, or `null`.
     pub async fn get(&self, record_type: String, key: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.records.get_record(&record_type, &from_js(&key)?).await?)
+        to_js(&self.records.get_record(&record_type, &from_js(&key)?).await.map_err(coded)?)
     }
 
     /// Stores a record. With `before`, only the difference counts in merged fields.
@@ -134,51 +164,124 @@ impl Connection {
         record: JsValue,
         before: JsValue,
     ) -> Result<(), JsError> {
-        let (records, record) = (self.once(&operation)?, from_js(&record)?);
+        let records = self.once(&operation)?;
+        let mut record = json(&record)?;
+        if has_large_numbers(&record) {
+            let key = records.key_of(&record_type, &record).await.map_err(coded)?;
+            let stored = records.get_record(&record_type, &key).await.map_err(coded)?;
+            restore_digits(&mut record, &stored.unwrap_or_default());
+        }
+
         match from_js(&before)? {
-            Value::Null => records.put_record(&record_type, &record).await?,
-            before => records.put_changed_record(&record_type, &before, &record).await?,
+            Value::Null => records.put_record(&record_type, &record).await.map_err(coded)?,
+            before => records.put_changed_record(&record_type, &before, &record).await.map_err(coded)?,
         };
         Ok(())
+    }
+
+    /// Stores many records.
+    #[wasm_bindgen(js_name = putAll)]
+    pub async fn put_all(&self, record_type: String, records: JsValue) -> Result<(), JsError> {
+        let Value::Array(records) = json(&records)? else { return Err(invalid("`putAll` needs an array of records")) };
+        self.records.put_records(&record_type, records).await.map(drop).map_err(coded)
+    }
+
+    /// Applies a merge patch. Returns whether the record exists.
+    pub async fn update(
+        &self,
+        operation: JsValue,
+        record_type: String,
+        key: JsValue,
+        patch: JsValue,
+    ) -> Result<bool, JsError> {
+        let updated = self.once(&operation)?.update_record(&record_type, &json(&key)?, &json(&patch)?).await;
+        Ok(updated.map_err(coded)?.is_some())
+    }
+
+    /// Returns a field with a text, or `null` if there is no record.
+    #[wasm_bindgen(js_name = getText)]
+    pub async fn get_text(&self, record_type: String, key: JsValue, field: String) -> Result<JsValue, JsError> {
+        match self.records.get_record(&record_type, &json(&key)?).await.map_err(coded)? {
+            Some(record) if !record[&field].is_string() => {
+                Err(invalid(format!("`{record_type}` has no text `{field}`")))
+            }
+            record => to_js(&record.unwrap_or_default()[&field]),
+        }
+    }
+
+    /// Makes the edit that leads from the first text to the second one in a merged field, if the record exists.
+    #[wasm_bindgen(js_name = editText)]
+    pub async fn edit_text(
+        &self,
+        operation: JsValue,
+        record_type: String,
+        key: JsValue,
+        field: String,
+        texts: JsValue,
+    ) -> Result<(), JsError> {
+        let stored = self.records.get_record(&record_type, &json(&key)?).await.map_err(coded)?;
+        let Some(Value::Object(stored)) = stored else { return Ok(()) };
+        let [before, after] = from_js::<[Value; 2]>(&texts)?.map(|text| {
+            let mut record = stored.clone();
+            record.insert(field.clone(), text);
+            Value::Object(record)
+        });
+        self.once(&operation)?.put_changed_record(&record_type, &before, &after).await.map(drop).map_err(coded)
+    }
+
+    /// Returns the key of a record, or `null` if it is invalid. This program has the Rust types, so it waits for nothing.
+    #[wasm_bindgen(js_name = keyOf)]
+    pub fn key_of(&self, record_type: &str, record: &JsValue) -> Result<JsValue, JsError> {
+        let record = json(record)?;
+        match pin!(self.records.key_of(record_type, &record)).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(key)) => to_js(&key),
+            _ => Ok(JsValue::NULL),
+        }
+    }
+
+    /// Returns when the invite expires, in milliseconds since 1970, or `null` unless it is a shared one.
+    #[wasm_bindgen(js_name = sharedInviteExpiry)]
+    pub fn shared_invite_expiry(&self) -> JsValue {
+        self.shared_until_ms.get().map_or(JsValue::NULL, JsValue::from)
     }
 
     /// Returns the record with a generated key.
     #[wasm_bindgen(js_name = withNewKey)]
     pub async fn with_new_key(&self, record_type: String, record: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.records.with_new_key(&record_type, from_js(&record)?).await?)
+        to_js(&self.records.with_new_key(&record_type, from_js(&record)?).await.map_err(coded)?)
     }
 
     /// Stores a record if there is none with its key.
     pub async fn insert(&self, operation: JsValue, record_type: String, record: JsValue) -> Result<(), JsError> {
-        self.once(&operation)?.insert_record(&record_type, &from_js(&record)?).await?;
+        self.once(&operation)?.insert_record(&record_type, &from_js(&record)?).await.map_err(coded)?;
         Ok(())
     }
 
     /// Removes the records that a query selects. Returns their number.
     #[wasm_bindgen(js_name = removeAll)]
     pub async fn remove_all(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.records.remove_records(&record_type, &from_js(&query)?).await?)
+        to_js(&self.records.remove_records(&record_type, &from_js(&query)?).await.map_err(coded)?)
     }
 
     /// Returns the number of records that a query selects.
     pub async fn count(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.records.count(&record_type, &from_js(&query)?).await?)
+        to_js(&self.records.count(&record_type, &from_js(&query)?).await.map_err(coded)?)
     }
 
     /// Returns the number of records for each value of the first fields of the index.
     #[wasm_bindgen(js_name = countBy)]
     pub async fn count_by(&self, record_type: String, query: JsValue, fields: usize) -> Result<JsValue, JsError> {
-        to_js(&self.records.count_by(&record_type, &from_js(&query)?, fields).await?)
+        to_js(&self.records.count_by(&record_type, &from_js(&query)?, fields).await.map_err(coded)?)
     }
 
     /// Removes a record. Returns whether it existed.
     pub async fn remove(&self, operation: JsValue, record_type: String, key: JsValue) -> Result<bool, JsError> {
-        Ok(self.once(&operation)?.remove_record(&record_type, &from_js(&key)?).await?.existed())
+        Ok(self.once(&operation)?.remove_record(&record_type, &from_js(&key)?).await.map_err(coded)?.existed())
     }
 
     /// Returns the records that a query selects.
     pub async fn query(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.records.query(&record_type, &from_js::<JsonQuery>(&query)?).await?)
+        to_js(&self.records.query(&record_type, &from_js::<JsonQuery>(&query)?).await.map_err(coded)?)
     }
 
     /// Returns how far the copy has got with its last long fetch, or `null`.
@@ -189,14 +292,15 @@ impl Connection {
 
     /// Starts a watch, after a cursor or with the current records. `query.after` is the record of the cursor.
     pub async fn watch(&self, record_type: String, query: JsValue, after: JsValue) -> Result<Changes, JsError> {
-        let after: Option<Cursor> = from_js::<Option<String>>(&after)?.map(|cursor| cursor.parse()).transpose()?;
-        let changes = self.records.watch(&record_type, &from_js(&query)?, after).await?;
+        let after: Option<Cursor> =
+            from_js::<Option<String>>(&after)?.map(|cursor| cursor.parse()).transpose().map_err(invalid)?;
+        let changes = self.records.watch(&record_type, &from_js(&query)?, after).await.map_err(coded)?;
         Ok(Changes::new(changes))
     }
 
     /// Starts a live query.
     pub async fn live(&self, record_type: String, query: JsValue) -> Result<LiveList, JsError> {
-        Ok(LiveList::new(self.records.live(&record_type, &from_js(&query)?).await?))
+        Ok(LiveList::new(self.records.live(&record_type, &from_js(&query)?).await.map_err(coded)?))
     }
 
     /// Replaces the token of the login.
@@ -208,40 +312,44 @@ impl Connection {
     /// Replaces the shared invite.
     #[wasm_bindgen(js_name = setInvite)]
     pub async fn set_invite(&self, invite: String) -> Result<(), JsError> {
-        Ok(self.records.set_invite(invite.parse()?).await?)
+        let invite = invite.parse().map_err(coded)?;
+        let until_ms = shared_until_ms(&invite);
+        self.records.set_invite(invite).await.map_err(coded)?;
+        self.shared_until_ms.set(until_ms);
+        Ok(())
     }
 
     /// Adds a scope to the copy.
     pub async fn subscribe(&self, scope: JsValue) -> Result<(), JsError> {
-        Ok(self.records.subscribe(&from_js(&scope)?).await?)
+        self.records.subscribe(&from_js(&scope)?).await.map_err(coded)
     }
 
     /// Removes a scope from the copy.
     pub async fn unsubscribe(&self, scope: JsValue) -> Result<(), JsError> {
-        Ok(self.records.unsubscribe(&from_js(&scope)?).await?)
+        self.records.unsubscribe(&from_js(&scope)?).await.map_err(coded)
     }
 
     /// Returns the subscribed scopes, and their states.
     pub async fn scopes(&self) -> Result<JsValue, JsError> {
-        to_js(&self.records.scopes().await?)
+        to_js(&self.records.scopes().await.map_err(coded)?)
     }
 
     /// Returns the writes to records of this type that the members have refused.
     #[wasm_bindgen(js_name = refusedWrites)]
     pub async fn refused_writes(&self, record_type: String) -> Result<JsValue, JsError> {
-        to_js(&self.records.refused_writes(&record_type).await?)
+        to_js(&self.records.refused_writes(&record_type).await.map_err(coded)?)
     }
 
     /// Makes a refused write again, and dismisses it.
     #[wasm_bindgen(js_name = retryRefusedWrite)]
     pub async fn retry_refused_write(&self, id: JsValue) -> Result<(), JsError> {
-        Ok(self.records.retry_refused_write(from_js(&id)?).await?)
+        self.records.retry_refused_write(from_js(&id)?).await.map_err(coded)
     }
 
     /// Removes a refused write from the copy.
     #[wasm_bindgen(js_name = dismissRefusedWrite)]
     pub async fn dismiss_refused_write(&self, id: JsValue) -> Result<(), JsError> {
-        Ok(self.records.dismiss_refused_write(from_js(&id)?).await?)
+        self.records.dismiss_refused_write(from_js(&id)?).await.map_err(coded)
     }
 
     /// Returns the events about scopes and refused writes from now on.
@@ -261,6 +369,11 @@ impl Connection {
     }
 }
 
+fn shared_until_ms(invite: &Invite) -> Option<f64> {
+    let until = invite.expires_at().duration_since(UNIX_EPOCH).ok().filter(|_| invite.is_shared())?;
+    Some(until.as_secs_f64() * 1e3)
+}
+
 /// Identifies a write.
 #[derive(Deserialize)]
 struct Operation {
@@ -268,18 +381,4 @@ struct Operation {
     tab: String,
     /// Grows with each write of the tab.
     number: u64,
-}
-
-/// Missing values become `null`.
-fn from_js<T: DeserializeOwned>(value: &JsValue) -> Result<T, JsError> {
-    let json = js_sys::JSON::stringify(value).ok().and_then(|json| json.as_string());
-    Ok(serde_json::from_str(json.as_deref().unwrap_or("null"))?)
-}
-
-fn to_js(value: &impl Serialize) -> Result<JsValue, JsError> {
-    parse(&serde_json::to_string(value)?)
-}
-
-fn parse(json: &str) -> Result<JsValue, JsError> {
-    js_sys::JSON::parse(json).map_err(|_| JsError::new("the answer is no JSON"))
 }

@@ -9,7 +9,8 @@ use netabase::{Error, Event, Events, JsonChange, JsonChanges, JsonLive};
 use serde_json::json;
 use wasm_bindgen::prelude::*;
 
-use crate::{parse, to_js};
+use crate::failure::coded;
+use crate::values::{parse, to_js};
 
 /// A watch returns changes together until they exceed this.
 const ARRIVED_BYTES: usize = 64 << 10;
@@ -94,7 +95,7 @@ impl Arrived {
     fn add(&mut self, change: netabase::Result<JsonChange>) -> Result<(), JsError> {
         let json = match change {
             Err(Error::Lagged { .. }) => json!({ "missed": true }).to_string(),
-            change => serde_json::to_string(&change?)?,
+            change => serde_json::to_string(&change.map_err(coded)?)?,
         };
         self.bytes += json.len();
         self.changes.push(json);
@@ -116,7 +117,9 @@ impl LiveList {
 impl LiveList {
     /// Waits for the next result. Returns `undefined` when the query has ended.
     pub async fn next(&self) -> Result<JsValue, JsError> {
-        self.0.next(|live, cx| pin!(live.next()).poll(cx).map(|next| next.map(|records| to_js(&records?)))).await
+        self.0
+            .next(|live, cx| pin!(live.next()).poll(cx).map(|next| next.map(|records| to_js(&records.map_err(coded)?))))
+            .await
     }
 
     /// Ends the query, also while `next` waits.

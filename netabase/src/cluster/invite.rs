@@ -102,6 +102,12 @@ impl Invite {
         self.bytes.first().is_some_and(|version| version & SHARED != 0)
     }
 
+    /// Returns whether both invites are for one cluster. A restored cluster counts as another one.
+    #[must_use]
+    pub fn is_for_same_cluster(&self, other: &Invite) -> bool {
+        self.body.cluster == other.body.cluster
+    }
+
     /// Returns until when the invite may be used for the first time. A shared invite cannot be used at all after that.
     #[must_use]
     pub fn expires_at(&self) -> SystemTime {

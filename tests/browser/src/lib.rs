@@ -10,6 +10,7 @@
 
 pub mod copy;
 pub mod memo;
+pub mod next_release;
 #[path = "../../src/note.rs"]
 pub mod note;
 pub mod records;

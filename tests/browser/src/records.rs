@@ -1,6 +1,8 @@
 //! The records of the pages that are written in JavaScript.
 
-use netabase::{Counter, NetabaseSchema};
+use std::collections::BTreeMap;
+
+use netabase::{Counter, NetabaseSchema, Set, Text};
 use serde::{Deserialize, Serialize};
 
 use super::Note;
@@ -17,6 +19,72 @@ pub struct Tally {
     pub count: Counter,
 }
 
+/// An eventual record that is replaced as a whole.
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+pub struct Task {
+    #[netabase(key)]
+    id: u64,
+    title: String,
+    #[netabase(index)]
+    list: u32,
+}
+
+/// A record whose fields merge.
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual", merge_fields)]
+pub struct Post {
+    #[netabase(key)]
+    id: u64,
+    title: String,
+    #[netabase(merge)]
+    likes: Counter,
+    #[netabase(merge)]
+    tags: Set<String>,
+    #[netabase(merge)]
+    body: Text,
+}
+
+/// A record with a scope.
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+pub struct Card {
+    #[netabase(key, scope)]
+    team: u64,
+    #[netabase(key)]
+    id: u64,
+}
+
+/// A record with a generated key and any JSON.
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+pub struct Message {
+    #[netabase(key, generated)]
+    id: uuid::Uuid,
+    extra: Option<serde_json::Value>,
+}
+
+/// An agreed record with values that `JSON.stringify` does not write.
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+pub struct Account {
+    #[netabase(key, generated)]
+    id: u64,
+    /// The user who may read the account.
+    #[netabase(unique)]
+    pub owner: String,
+    balance: i64,
+    avatar: Option<Vec<u8>>,
+    score: Option<f64>,
+    limits: Option<BTreeMap<String, u32>>,
+    options: Option<Options>,
+}
+
+/// Has the name of a type of the npm package.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Options {
+    is_dark: bool,
+}
+
 /// The schema.
 #[derive(Clone, Debug, NetabaseSchema)]
 pub enum Records {
@@ -24,4 +92,14 @@ pub enum Records {
     Note(Note),
     /// A counter of a tab.
     Tally(Tally),
+    /// A task.
+    Task(Task),
+    /// A post.
+    Post(Post),
+    /// A card of a team.
+    Card(Card),
+    /// A message.
+    Message(Message),
+    /// An account.
+    Account(Account),
 }

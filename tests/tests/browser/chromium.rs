@@ -78,7 +78,17 @@ impl Chromium {
     }
 
     pub(crate) fn open_tab(&mut self, url: &str) -> Result<Tab, TestError> {
-        let id = self.ask("Target.createTarget", &json!({ "url": url }))?["targetId"].take();
+        self.open_target(&json!({ "url": url }))
+    }
+
+    /// Opens a page in a private window, whose files are in memory.
+    pub(crate) fn open_private_tab(&mut self, url: &str) -> Result<Tab, TestError> {
+        let window = self.ask("Target.createBrowserContext", &json!({}))?["browserContextId"].take();
+        self.open_target(&json!({ "url": url, "browserContextId": window }))
+    }
+
+    fn open_target(&mut self, target: &Value) -> Result<Tab, TestError> {
+        let id = self.ask("Target.createTarget", target)?["targetId"].take();
         let session =
             self.ask("Target.attachToTarget", &json!({ "targetId": id, "flatten": true }))?["sessionId"].take();
         Ok(Tab { id, session })
@@ -119,6 +129,20 @@ impl Chromium {
         let parameters = json!({ "state": state });
         self.call(json!({ "method": "Page.setWebLifecycleState", "params": parameters, "sessionId": tab.session }))
             .map(drop)
+    }
+
+    pub(crate) fn set_quota(&mut self, tab: &Tab, bytes: u64) -> Result<(), TestError> {
+        self.change_storage(tab, "Storage.overrideQuotaForOrigin", json!({ "quotaSize": bytes }))
+    }
+
+    /// Deletes the files of the site, as a user does in the settings.
+    pub(crate) fn clear_data(&mut self, tab: &Tab) -> Result<(), TestError> {
+        self.change_storage(tab, "Storage.clearDataForOrigin", json!({ "storageTypes": "all" }))
+    }
+
+    fn change_storage(&mut self, tab: &Tab, method: &str, mut parameters: Value) -> Result<(), TestError> {
+        parameters["origin"] = self.evaluate(tab, "location.origin")?;
+        self.call(json!({ "method": method, "params": parameters, "sessionId": tab.session })).map(drop)
     }
 
     /// Lets all pages store their files persistently. Without this, Chromium refuses it for a new site.

@@ -1,46 +1,15 @@
 //! A browser freezes tabs in the background, and may delete their files.
 
-use netabase::Netabase;
 use netabase_tests::{TestError, wait_until};
-use tempfile::TempDir;
 
-use super::chromium::{Chromium, Tab};
-use super::page_server::PageServer;
-use super::records::Records;
-use super::tabs::{counted, invite, member};
-use super::{failed, page};
+use super::failed;
+use super::site::Site;
+use super::tabs::counted;
 
 /// How often each of two tabs is frozen while it owns the database.
 const FREEZES: usize = 2;
-const TABS_MAX: usize = 3;
-
-/// A member, and a browser with the page `lifecycle.js`.
-struct Site {
-    chromium: Chromium,
-    page: PageServer,
-    member: Netabase<Records>,
-    _dir: TempDir,
-}
 
 impl Site {
-    async fn start() -> Result<Self, TestError> {
-        let page = page();
-        let dir = tempfile::tempdir().map_err(failed)?;
-        let member = member(dir.path())?.await.map_err(failed)?;
-        let mut invites = Vec::new();
-        for _ in 0..TABS_MAX {
-            invites.push(invite(&member).await?);
-        }
-        let page = PageServer::start(page, invites)?;
-        Ok(Site { chromium: Chromium::start(dir.path())?, page, member, _dir: dir })
-    }
-
-    fn open_tab(&mut self) -> Result<Tab, TestError> {
-        let tab = self.chromium.open_tab(&format!("{}#lifecycle", self.page.url()))?;
-        self.page.wait_for("loaded")?;
-        Ok(tab)
-    }
-
     /// Freezes the owner again and again, while two tabs increment one counter and watch the notes. Returns how many
     /// increments were acknowledged, and how many have an unknown outcome.
     fn count_with_freezes(&mut self, offline: bool) -> Result<(u64, u64), TestError> {
@@ -72,7 +41,7 @@ impl Site {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_frozen_tab_hands_over_its_copy_and_each_write_counts_once() -> Result<(), TestError> {
-    let mut site = Site::start().await?;
+    let mut site = Site::start("lifecycle").await?;
     let (acknowledged, uncertain) = site.count_with_freezes(true)?;
     assert_eq!(uncertain, 0);
     wait_until(|| async { counted(&site.member, 0).await >= acknowledged }).await;
@@ -84,7 +53,7 @@ async fn a_frozen_tab_hands_over_its_copy_and_each_write_counts_once() -> Result
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_frozen_tab_without_a_copy_hands_over_and_no_write_is_repeated() -> Result<(), TestError> {
-    let mut site = Site::start().await?;
+    let mut site = Site::start("lifecycle").await?;
     let (acknowledged, uncertain) = site.count_with_freezes(false)?;
     let counted = counted(&site.member, 0).await;
     assert!(
@@ -97,7 +66,7 @@ async fn a_frozen_tab_without_a_copy_hands_over_and_no_write_is_repeated() -> Re
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn calls_fail_while_the_owner_is_frozen_without_an_event() -> Result<(), TestError> {
-    let mut site = Site::start().await?;
+    let mut site = Site::start("lifecycle").await?;
     let [owner, other, late] = [site.open_tab()?, site.open_tab()?, site.open_tab()?];
     let chromium = &mut site.chromium;
     chromium.evaluate(&owner, "document.addEventListener('freeze', (event) => event.stopImmediatePropagation())")?;
@@ -116,7 +85,7 @@ async fn calls_fail_while_the_owner_is_frozen_without_an_event() -> Result<(), T
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
 async fn a_page_learns_whether_the_browser_keeps_its_copy() -> Result<(), TestError> {
-    let mut site = Site::start().await?;
+    let mut site = Site::start("lifecycle").await?;
     let tab = site.open_tab()?;
     let chromium = &mut site.chromium;
     assert_eq!(chromium.evaluate(&tab, "connectTo(true)")?, false);

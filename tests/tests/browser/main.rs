@@ -3,7 +3,9 @@
 //! open in several tabs. `tests/browser` has the pages, and `tests/browser/run` builds them and runs these tests. It also tests the
 //! console.
 
+mod calls;
 mod chromium;
+mod connection;
 mod console;
 mod copy;
 mod lifecycle;
@@ -12,6 +14,8 @@ pub mod memo;
 mod page_server;
 #[path = "../../browser/src/records.rs"]
 mod records;
+mod site;
+mod storage;
 mod tabs;
 
 use std::path::{Path, PathBuf};

@@ -20,7 +20,7 @@ const REPORTS_MAX: usize = 1024;
 pub(crate) struct PageServer {
     address: SocketAddr,
     reports: Receiver<String>,
-    stop: Arc<AtomicBool>,
+    content: Arc<Content>,
 }
 
 /// The data that the server sends.
@@ -30,7 +30,8 @@ struct Content {
     /// One for each page that connects to the cluster.
     invites: Mutex<Vec<String>>,
     reports: SyncSender<String>,
-    stop: Arc<AtomicBool>,
+    stop: AtomicBool,
+    withholds_module: AtomicBool,
 }
 
 impl PageServer {
@@ -38,17 +39,18 @@ impl PageServer {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (sender, reports) = sync_channel(REPORTS_MAX);
-        let stop = Arc::new(AtomicBool::new(false));
+        let (stop, withholds_module) = Default::default();
         let invites = Mutex::new(invites);
-        let content = Arc::new(Content { page, invites, reports: sender, stop: Arc::clone(&stop) });
+        let content = Arc::new(Content { page, invites, reports: sender, stop, withholds_module });
+        let served = Arc::clone(&content);
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
-                let content = Arc::clone(&content);
+                let content = Arc::clone(&served);
                 // The browser also opens connections that it may need later. They must not delay the others.
                 thread::spawn(move || content.answer(&stream));
             }
         });
-        Ok(PageServer { address, reports, stop })
+        Ok(PageServer { address, reports, content })
     }
 
     pub(crate) fn url(&self) -> String {
@@ -84,7 +86,12 @@ impl PageServer {
 
     /// Tells the page to stop writing.
     pub(crate) fn stop(&self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.content.stop.store(true, Ordering::Relaxed);
+    }
+
+    /// Decides whether the WebAssembly module fails to load.
+    pub(crate) fn withhold_module(&self, withholds: bool) {
+        self.content.withholds_module.store(withholds, Ordering::Relaxed);
     }
 }
 
@@ -105,6 +112,7 @@ impl Content {
                 ("text/plain", Ok(next.into()))
             }
             file if file.ends_with(".js") => ("text/javascript", fs::read(self.page.join(&file[1..]))),
+            file if file.ends_with(".wasm") && self.withholds_module.load(Ordering::Relaxed) => return,
             file if file.ends_with(".wasm") => ("application/wasm", fs::read(self.page.join(&file[1..]))),
             _ => ("text/plain", Ok(Vec::new())),
         };

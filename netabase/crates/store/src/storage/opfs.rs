@@ -96,7 +96,10 @@ async fn lock(directory: &FileSystemDirectoryHandle, name: &str) -> Result<OpfsF
     for _ in 0..UNLOCK_CHECKS_MAX {
         match settled(file.create_sync_access_handle()).await {
             Ok(handle) => return Ok(OpfsFile(SendWrapper::new(handle))),
-            Err(error) if name_of(&error) == "NoModificationAllowedError" => Delay::new(UNLOCK_CHECK_INTERVAL).await,
+            // Safari has the second name for a locked file.
+            Err(error) if ["NoModificationAllowedError", "InvalidStateError"].contains(&&*name_of(&error)) => {
+                Delay::new(UNLOCK_CHECK_INTERVAL).await;
+            }
             Err(error) => return Err(unusable(&error)),
         }
     }
@@ -156,7 +159,14 @@ impl StorageBackend for OpfsFile {
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.0.truncate_with_f64(bytes as f64).map_err(io_error)
+        let before = self.len()?;
+        let result = self.0.truncate_with_f64(bytes as f64).map_err(io_error);
+        // In a private window, Chromium reports no error at the quota. redb would refuse a file that has grown only partly.
+        if bytes > before && self.len()? != bytes {
+            self.0.truncate_with_f64(before as f64).map_err(io_error)?;
+            return result.and(Err(quota_is_full()));
+        }
+        result
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -166,7 +176,8 @@ impl StorageBackend for OpfsFile {
     fn write(&self, mut offset: u64, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             match self.0.write_with_u8_array_and_options(bytes, &at(offset)).map_err(io_error)? as usize {
-                0 => return Err(io::ErrorKind::StorageFull.into()),
+                // In a private window, Chromium returns an error code as a huge count.
+                written if written == 0 || written > bytes.len() => return Err(quota_is_full()),
                 written => (offset, bytes) = (offset + written as u64, &bytes[written..]),
             }
         }
@@ -183,6 +194,10 @@ fn at(offset: u64) -> FileSystemReadWriteOptions {
     let options = FileSystemReadWriteOptions::new();
     options.set_at(offset as f64);
     options
+}
+
+fn quota_is_full() -> io::Error {
+    io::Error::new(io::ErrorKind::StorageFull, "the quota of the browser is used up")
 }
 
 fn io_error(error: JsValue) -> io::Error {

@@ -1,0 +1,23 @@
+// @ts-check
+// Each error of the package has a `code`. index.d.ts lists them.
+
+/**
+ * @param {string} code
+ * @param {string} message
+ * @returns {Error & {code: string}}
+ */
+export function failure(code, message) {
+    return Object.assign(new Error(message), { code });
+}
+
+/** @param {string} message Such a call may still take effect. */
+export function timeout(message) {
+    // A `DOMException` has a numeric `code` of its own.
+    return Object.defineProperty(new DOMException(message, "TimeoutError"), "code", { value: "OutcomeUnknown" });
+}
+
+/** @param {unknown} error Returns it as data, for a message. */
+export function describe(error) {
+    const { message = String(error), code } = Object(error);
+    return { message, code: typeof code === "string" ? code : "Failed" };
+}

@@ -1,0 +1,44 @@
+// @ts-check
+// Runs the calls of one tab for one record type in their order, and as many as possible at the same time.
+//
+//     put 1, put 2, put 1 │ get 1, get 2 │ removeAll
+//
+// Each phase waits for the one before it. Within the first one, the second `put 1` waits for the first.
+
+export class Order {
+    /** @type {"read" | "write" | undefined} The kind of the calls in the last phase. A call without one has a phase of its own. */
+    #kind;
+    /** @type {Promise<unknown>} Resolves at the end of the phase before it. */
+    #previous = Promise.resolve();
+    /** @type {Set<Promise<unknown>>} The unfinished calls of the last phase. */
+    #running = new Set();
+    /** @type {Map<string, Promise<unknown>>} Its last unfinished write to each key. */
+    #lastWrites = new Map();
+
+    /**
+     * @template T
+     * @param {"read" | "write" | undefined} kind
+     * @param {string | undefined} key That of the record, for a write.
+     * @param {() => Promise<T>} call
+     */
+    run(kind, key, call) {
+        if (kind === undefined || kind !== this.#kind) {
+            this.#kind = kind;
+            this.#previous = Promise.all(this.#running);
+            this.#running = new Set();
+            this.#lastWrites = new Map();
+        }
+
+        const running = this.#running;
+        const lastWrites = this.#lastWrites;
+        const result = ((key === undefined ? undefined : lastWrites.get(key)) ?? this.#previous).then(call);
+        const end = () => {
+            running.delete(ended);
+            if (key !== undefined && lastWrites.get(key) === ended) lastWrites.delete(key);
+        };
+        const ended = result.then(end, end);
+        running.add(ended);
+        if (key !== undefined) lastWrites.set(key, ended);
+        return result;
+    }
+}

@@ -1,0 +1,51 @@
+//! Turns errors into those of JavaScript, with the `code` that `package/index.d.ts` describes.
+
+use netabase::Error;
+use wasm_bindgen::prelude::*;
+
+pub(crate) fn with_code(code: &str, message: &str) -> JsError {
+    let error = JsError::new(message);
+    // Setting a property of a new object cannot fail.
+    let _ = js_sys::Reflect::set(&error.clone().into(), &"code".into(), &code.into());
+    error
+}
+
+pub(crate) fn invalid(reason: impl std::fmt::Display) -> JsError {
+    with_code("InvalidCall", &reason.to_string())
+}
+
+pub(crate) fn coded(error: Error) -> JsError {
+    let code = code_of(&error);
+    // Pages may look for the words of the error itself.
+    let advice = match error {
+        Error::NoQuorum => ". Check the connection of the page, and its `connect-src`",
+        _ if code == "LoginRefused" => ", or call `setToken`",
+        _ => "",
+    };
+    with_code(code, &(error.to_string().replace("`data_dir`", "`offline`") + advice))
+}
+
+fn code_of(error: &Error) -> &'static str {
+    match error {
+        Error::Batch { source, .. } => code_of(source),
+        Error::InvalidCall { .. } | Error::Configuration { .. } => "InvalidCall",
+        Error::Codec { .. } => "InvalidRecord",
+        Error::RecordTooLarge { .. } | Error::TransactionTooLarge { .. } | Error::CascadeTooLarge { .. } => "TooLarge",
+        Error::AlreadyExists { .. } => "AlreadyExists",
+        Error::UniqueViolation { .. } => "UniqueViolation",
+        Error::MissingReference { .. } => "MissingReference",
+        Error::StillReferenced { .. } => "StillReferenced",
+        // The members of all releases have this text.
+        Error::NotAuthorized { reason, .. } if reason.contains("the login was refused") => "LoginRefused",
+        Error::NotAuthorized { .. } => "NotAuthorized",
+        Error::InvalidInvite { .. } | Error::Removed => "InvalidInvite",
+        Error::NoQuorum | Error::Overloaded { .. } | Error::Network { .. } | Error::Conflict => "Unavailable",
+        Error::UpgradePending { .. } | Error::IndexNotReady { .. } => "UpgradePending",
+        Error::ShutDown => "ShutDown",
+        Error::Timeout | Error::ConnectionLost => "OutcomeUnknown",
+        Error::NotDurable { .. } => "NotDurable",
+        Error::Storage { .. } | Error::DataDirectory { .. } => "Storage",
+        Error::SchemaMismatch { .. } => "SchemaMismatch",
+        _ => "Failed",
+    }
+}

@@ -1,0 +1,123 @@
+// Each function checks some calls. The test runs all of them with a copy, and without one.
+
+import { account, equal, fails, post, range, task, until } from "./helpers.js";
+
+export async function aConditionThatIsNotUnderstoodSelectsNothing(db) {
+    await db.putAll("task", range(3).map((id) => task(id, { list: id })));
+    for (const value of [NaN, undefined, null, () => 1, new Date("soon"), [undefined]]) {
+        for (const name of ["equals", "leading", "from", "above", "below", "through"]) {
+            const query = { index: "list", [name]: value };
+            await fails(() => db.removeAll("task", query), /^InvalidCall/);
+            await fails(() => db.query("task", { and: [query] }), /^InvalidCall/);
+        }
+    }
+    await fails(() => db.removeAll("task", { index: "list", equal: 1 }), /^InvalidCall.*`equal`/);
+    await fails(() => db.removeAll("task", 1), /^InvalidCall.*an object/);
+    equal(await db.count("task", { index: "list", above: 0, through: 2 }), 2);
+    equal(await db.removeAll("task", {}), 3);
+}
+
+export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
+    const stored = async (field, value) => {
+        await db.put("account", account(1, { [field]: value }));
+        return (await db.get("account", 1))[field];
+    };
+    equal(await stored("limits", new Map([["a", 1]])), { a: 1 });
+    equal(await stored("balance", 5n), 5);
+    equal(await stored("balance", 2n ** 60n), "1152921504606846976");
+    equal(await stored("avatar", new Uint8Array([1, 2])), await stored("avatar", [1, 2]));
+    equal(await stored("score", "inf"), "inf");
+    equal(await stored("score", 1e300), 1e300);
+
+    const wrong = { score: Infinity, balance: 2 ** 60, owner: "😀".slice(0, 1), limits: Promise.resolve(), avatar: new Date("soon") };
+    for (const [field, value] of Object.entries(wrong)) await fails(() => stored(field, value), new RegExp(`^Invalid.*\`${field}\``));
+
+    await db.put("post", post(1, { likes: 41, tags: new Set(["a"]) }));
+    await fails(() => db.put("post", post(1, { likes: NaN }), post(1, { likes: 41 })), /`likes`/);
+    equal(await db.get("post", 1), post(1, { likes: 41, tags: ["a"] }));
+}
+
+export async function aChangeKeepsTheOtherFieldsAndARemoval(db) {
+    await db.put("post", post(2));
+    const seen = await db.get("post", 2);
+    const like = () => db.put("post", { ...seen, likes: seen.likes + 1 }, seen);
+    equal(await db.update("post", 2, { title: "new" }), true);
+    await like();
+    equal(await db.get("post", 2), post(2, { title: "new", likes: 1 }));
+
+    await db.remove("post", 2);
+    await like();
+    equal(await db.update("post", 2, { title: "newer" }), false);
+    equal(await db.get("post", 2), null);
+}
+
+export async function aPatchChangesOnlyWhatItNames(db) {
+    await db.put("account", account(2, { score: 1, limits: { a: 1, b: 2 } }));
+    await db.update("account", 2, { score: null, limits: { a: null, c: 3 } });
+    const { owner, score, limits } = await db.get("account", 2);
+    equal([owner, score, limits], ["user 2", null, { b: 2, c: 3 }]);
+    await fails(() => db.update("account", 2, { scor: 1 }), /`scor`/);
+    await fails(() => db.put("account", account(3, { owner: "user 2" })), /^UniqueViolation/);
+}
+
+export async function callsTakeEffectInTheirOrder(db) {
+    for (const [type, record] of Object.entries({ task, post, account })) {
+        const field = type === "account" ? "owner" : "title";
+        const calls = range(10).flatMap((turn) => [db.put(type, record(4, { [field]: `${turn}` })), db.update(type, 4, { [field]: `${turn}!` })]);
+        const read = db.get(type, 4);
+        const removed = db.remove(type, 4);
+        await Promise.all(calls);
+        equal([(await read)[field], await removed, await db.get(type, 4)], ["9!", true, null]);
+    }
+}
+
+export async function generatedKeysAscend(db) {
+    const messages = await Promise.all(range(50).map(() => db.create("message", {})));
+    const ids = messages.map(({ id }) => id);
+    equal(ids, [...new Set(ids)].sort());
+}
+
+export async function aBoundElementHasWhatWasTypedAndTheEditsOfOthers(db) {
+    await db.put("post", post(5, { body: "|" }));
+    const [left, right] = range(2).map(() => document.createElement("textarea"));
+    const ends = [left, right].map((element) => db.bindText(element, "post", 5, "body"));
+    await until(() => left.value === "|" && right.value === "|");
+
+    const type = (element, value) => Object.assign(element, { value }).dispatchEvent(new Event("input"));
+    for (const text of ["Hi", "Hi teh", "Hi te", "Hi t", "Hi the"]) {
+        type(left, `${text}|`);
+        type(right, `|${text.length}`);
+    }
+    await until(() => left.value === "Hi the|6" && right.value === left.value);
+    equal((await db.get("post", 5)).body, "Hi the|6");
+
+    await db.remove("post", 5);
+    await until(() => left.readOnly);
+    ends.forEach((end) => end());
+    equal(left.readOnly, false);
+}
+
+export async function aWaitingLiveQueryEndsAtOnce(db) {
+    // A member serves 256 of them.
+    for (const id of range(300)) {
+        const component = new AbortController();
+        const live = db.live("account", { equals: 100 + id }, { signal: component.signal });
+        equal((await live.next()).value, []);
+        const waiting = live.next();
+        if (id % 2) component.abort();
+        else await live.return();
+        equal((await waiting).done, true);
+    }
+}
+
+export async function aProxyOfTheDatabaseWorks(db) {
+    // Like the references of Vue, it is `this` in each call.
+    equal(await new Proxy(db, {}).count("account", { equals: 99 }), 0);
+}
+
+export async function anErrorNamesTheWrongArgument(db) {
+    await fails(() => db.put(task(1)), /^InvalidCall.*record type/);
+    await fails(() => db.get("tsak", 1), /^InvalidCall.*`tsak`/);
+    await fails(() => db.putAll("task", task(1)), /^InvalidCall.*array/);
+    await fails(() => db.setToken(null), /^InvalidCall.*token/);
+}

@@ -1,0 +1,44 @@
+//! The next release of the app, in which a task has a colour. `next_worker.js` uses it.
+
+use netabase::NetabaseSchema;
+use netabase_javascript::Connection;
+use serde::{Deserialize, Serialize};
+use wasm_bindgen::prelude::*;
+
+use super::Note;
+use super::records::{Account, Card, Message, Post, Tally};
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+struct Task {
+    #[netabase(key)]
+    id: u64,
+    title: String,
+    #[netabase(index)]
+    list: u32,
+    #[netabase(since = 2)]
+    colour: Option<String>,
+}
+
+#[derive(Clone, Debug, NetabaseSchema)]
+enum Records {
+    Note(Note),
+    Tally(Tally),
+    Task(Task),
+    Post(Post),
+    Card(Card),
+    Message(Message),
+    Account(Account),
+}
+
+/// Like `connect`.
+#[wasm_bindgen]
+pub async fn connect_next(invite: String, token: Option<String>, copy: Option<String>) -> Result<Connection, JsError> {
+    Connection::open::<Records>(&invite, token, copy).await
+}
+
+/// Like `typescript`.
+#[wasm_bindgen]
+pub fn typescript_next() -> Result<String, JsError> {
+    netabase_javascript::typescript::<Records>()
+}

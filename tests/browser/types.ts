@@ -1,0 +1,29 @@
+// The types of the package accept the examples of the manual, and refuse wrong calls.
+
+import { connect, eraseCopy, type NetabaseError } from "./index.js";
+
+// The records have a struct `Options`, too.
+const db = await connect(async () => "invite", { token: "token", name: "user-1", user: "1", scoped: true });
+
+const post = (await db.get("post", 1))!;
+await db.put("post", { ...post, likes: post.likes + 1, tags: new Set(["a"]) }, post);
+await db.update("post", 1n, { title: post.body.slice(0, 10) });
+await db.putAll("task", [{ id: 1, title: "", list: 1 }]);
+await db.create("account", { owner: "", balance: 5n, avatar: new Uint8Array(2), limits: new Map([["a", 1]]) });
+await db.query("card", { equals: [1] });
+await db.query("task", { index: "list", above: 1, limit: 10 });
+await db.subscribe(1);
+
+const end: () => void = db.bindText(document.createElement("textarea"), "post", 1, "body");
+const onError = (error: NetabaseError) => error.code === "LoginRefused" && end();
+for await (const tasks of db.live("task", {}, { signal: AbortSignal.timeout(1), onError })) tasks.map(({ title }) => title.length);
+await eraseCopy("user-1");
+
+// @ts-expect-error: the owner and the balance are missing
+await db.create("account", {});
+// @ts-expect-error: there is no such field
+await db.update("task", 1, { titel: "" });
+// @ts-expect-error: there is no such index
+await db.query("task", { index: "title" });
+// @ts-expect-error: a title is a text
+await db.put("task", { id: 1, title: 1, list: 1 });

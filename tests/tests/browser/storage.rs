@@ -1,0 +1,56 @@
+//! The file of a copy: its size, the quota, and its deletion.
+
+use netabase_tests::{TestError, wait_until};
+
+use super::failed;
+use super::site::Site;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn many_puts_at_once_keep_the_file_small() -> Result<(), TestError> {
+    let mut site = Site::start("app").await?;
+    let records = site.member.json().map_err(failed)?;
+    let tab = site.open_tab()?;
+    site.run(&tab, "start({ offline: true })")?;
+    site.run(&tab, "Promise.all(range(1000).map((id) => db.put('task', task(id))))")?;
+    let all = netabase::JsonQuery::default();
+    wait_until(|| async { records.count("task", &all).await.is_ok_and(|count| count == 1000) }).await;
+    let bytes = site.run(&tab, "fileBytes()")?;
+    assert!(bytes.as_u64().is_some_and(|bytes| bytes < 4_000_000), "{bytes}");
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_full_quota_fails_writes_until_there_is_room() -> Result<(), TestError> {
+    let mut site = Site::start("app").await?;
+    for tab in [site.open_tab()?, site.open_private_tab()?] {
+        site.chromium.set_quota(&tab, 8_000_000)?;
+        site.run(&tab, "start({ offline: true }).then(() => db.put('post', post(1)))")?;
+        let fill = "for (const id of range(100)) await db.put('task', task(id, { title: 'x'.repeat(200_000) }))";
+        let error = site.error_of(&tab, &format!("(async () => {{ {fill} }})()"))?;
+        assert!(error.contains("quota"), "{error}");
+        assert_eq!(site.run(&tab, "db.count('post')")?, 1);
+
+        site.chromium.set_quota(&tab, 1_000_000_000)?;
+        site.run(&tab, "until(async () => !(await errorOf(() => db.remove('post', 1))))")?;
+        site.run(&tab, "db.removeAll('task', {})")?;
+        site.run(&tab, "db.close()")?;
+    }
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn no_write_goes_to_a_deleted_file() -> Result<(), TestError> {
+    let mut site = Site::start("app").await?;
+    let tab = site.open_tab()?;
+    site.run(&tab, "start({ offline: true })")?;
+    site.chromium.clear_data(&tab)?;
+    let error = site.error_of(&tab, "db.put('task', task(1))")?;
+    assert!(error.contains("deleted the copy"), "{error}");
+
+    let tab = site.reload(tab)?;
+    site.run(&tab, "start({ offline: true }).then(() => db.put('task', task(1)))")?;
+    site.stop().await
+}
