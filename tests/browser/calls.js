@@ -12,6 +12,8 @@ export async function aConditionThatIsNotUnderstoodSelectsNothing(db) {
         }
     }
     await fails(() => db.removeAll("task", { index: "list", equal: 1 }), /^InvalidCall.*`equal`/);
+    await fails(() => db.removeAll("task", { index: "list", missing: undefined }), /^InvalidCall.*`missing`/);
+    await fails(() => db.removeAll("task", Object.create({ equals: 1 })), /^InvalidCall.*`equals`/);
     await fails(() => db.removeAll("task", 1), /^InvalidCall.*an object/);
     equal(await db.count("task", { index: "list", above: 0, through: 2 }), 2);
     equal(await db.removeAll("task", {}), 3);
@@ -32,8 +34,11 @@ export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
     const wrong = { score: Infinity, balance: 2 ** 60, owner: "😀".slice(0, 1), limits: Promise.resolve(), avatar: new Date("soon") };
     for (const [field, value] of Object.entries(wrong)) await fails(() => stored(field, value), new RegExp(`^Invalid.*\`${field}\``));
 
+    await fails(() => db.create("message", { extra: new Error() }), /^InvalidCall.*`extra`/);
+
     await db.put("post", post(1, { likes: 41, tags: new Set(["a"]) }));
     await fails(() => db.put("post", post(1, { likes: NaN }), post(1, { likes: 41 })), /`likes`/);
+    await fails(() => db.update("post", 1, { likes: -(2n ** 63n) }), /`likes`.*fits/);
     equal(await db.get("post", 1), post(1, { likes: 41, tags: ["a"] }));
 }
 
@@ -95,6 +100,19 @@ export async function aBoundElementHasWhatWasTypedAndTheEditsOfOthers(db) {
     await until(() => left.readOnly);
     ends.forEach((end) => end());
     equal(left.readOnly, false);
+}
+
+export async function aBoundElementKeepsTheLineBreaksThatItCannotShow(db) {
+    for (const [id, tag] of [[6, "input"], [7, "textarea"]]) {
+        await db.put("post", post(id, { body: "one\r\ntwo" }));
+        const element = document.createElement(tag);
+        const end = db.bindText(element, "post", id, "body");
+        await until(() => element.value);
+        element.value += "!";
+        element.dispatchEvent(new Event("input"));
+        equal((await db.get("post", id)).body, "one\r\ntwo!");
+        end();
+    }
 }
 
 export async function aWaitingLiveQueryEndsAtOnce(db) {

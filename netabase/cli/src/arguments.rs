@@ -94,7 +94,7 @@ pub(crate) fn is_standard_stream(path: &Path) -> bool {
 #[derive(Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
-    Inspect(Inspect),
+    Inspect(Box<Inspect>),
     /// Say what is wrong with a cluster, a directory or both, and what to do
     Doctor,
     /// Create a new data directory from a backup

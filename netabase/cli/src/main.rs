@@ -75,10 +75,10 @@ async fn run(command: Command, options: &Options) -> Result {
             let inspector = session::open(options).await?.ok_or_else(no_source)?;
             // An interrupt must not leave a partial backup or the copy of a store behind. Both are removed when they are dropped.
             let has_temporary_files =
-                options.dir.is_some() || matches!(&command, Inspect::Backup { file } if !is_standard_stream(file));
+                options.dir.is_some() || matches!(&*command, Inspect::Backup { file } if !is_standard_stream(file));
             let session = Session { inspector: &inspector, options };
             let result = tokio::select! {
-                result = session.run(command) => result,
+                result = session.run(*command) => result,
                 Ok(()) = tokio::signal::ctrl_c(), if has_temporary_files => Err(Failure::Interrupted),
             };
             inspector.disconnect().await;

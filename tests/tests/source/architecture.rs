@@ -221,6 +221,10 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
         "netabase/crates/sync/src/eventual/scopes/serve.rs",
         "tells devices the time, so that they upload no row from the future",
     ),
+    (
+        "netabase/crates/sync/src/eventual/scopes/contact.rs",
+        "the wait for lost writes lasts across starts; a wrong clock leaves at least the wait for one member",
+    ),
     ("netabase/src/testing/mod.rs", "sets the clock wrong for tests"),
     ("netabase/src/testing/simulation.rs", "gives tests the virtual time"),
     ("netabase/crates/base/src/simulated.rs", "replaces the system clock in a simulation"),

@@ -6,7 +6,7 @@ import { failure } from "./errors.js";
 /** As in the records. It also ends the descent into an object that contains itself. */
 const DEPTH_MAX = 128;
 /** Without a value, each of these would select more records. */
-const SELECTIONS = ["index", "leading", "equals", "starts_with", "from", "above", "below", "through", "and", "and_not"];
+const SELECTIONS = ["index", "leading", "equals", "starts_with", "from", "above", "below", "through", "missing", "and", "and_not"];
 
 /**
  * Returns a copy that `JSON.stringify` writes exactly.
@@ -56,8 +56,9 @@ export function encode(value, name) {
         if (value instanceof Map) return map([...value]);
         if (Symbol.iterator in value) return Array.from(value, (element, position) => part(element ?? null, position));
 
-        // A promise or a blob would become an empty object.
-        if (Symbol.toStringTag in value) throw refuse(`expected a value, and not a ${value[Symbol.toStringTag]}`);
+        // A promise, a blob or an error would become an empty object.
+        const kind = kindOf(value);
+        if (kind !== "Object") throw refuse(`expected a value, and not a ${kind}`);
         const members = Object.entries(value).filter(([, member]) => member !== undefined);
         return Object.fromEntries(members.map(([name, member]) => [whole(name), part(member, name)]));
     }
@@ -75,6 +76,9 @@ export function encode(value, name) {
     return whole(value);
 }
 
+/** @param {unknown} value */
+const kindOf = (value) => Object.prototype.toString.call(value).slice("[object ".length, -1);
+
 /** @param {unknown} query */
 export function encodeQuery(query) {
     checkSelections(query);
@@ -83,9 +87,10 @@ export function encodeQuery(query) {
 
 /** @param {any} query */
 function checkSelections(query) {
-    if (query?.constructor !== Object) throw failure("InvalidCall", "a query must be an object, such as `{ equals: 7 }`");
+    if (kindOf(query) !== "Object") throw failure("InvalidCall", "a query must be an object, such as `{ equals: 7 }`");
     for (const name of SELECTIONS.filter((name) => name in query)) {
-        const value = query[name];
+        // An inherited one would be left out.
+        const value = Object.hasOwn(query, name) ? query[name] : undefined;
         if (value === undefined || value === null || (Array.isArray(value) && value.includes(undefined))) {
             const advice = "leave it out to select all records, or use `missing: true` for those without a value";
             throw failure("InvalidCall", `the query needs a value for \`${name}\`: ${advice}`);

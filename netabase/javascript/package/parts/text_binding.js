@@ -32,8 +32,9 @@ export function bind(element, { read, edit, changes }, signal, onError) {
         if (signal.aborted || edits !== editsBefore || isComposing) return;
 
         element.readOnly = wasReadOnly || text === undefined;
-        replace(element, text ?? "");
-        shown = text;
+        // An element cannot show each kind of line break. Those stay in the field, since only the edits are sent.
+        replace(element, (text ?? "").replace(/\r\n?|\n/g, element.type === "textarea" ? "\n" : ""));
+        shown = text === undefined ? text : element.value;
     }
 
     async function send() {

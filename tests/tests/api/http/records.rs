@@ -139,7 +139,7 @@ async fn bad_requests_get_a_short_problem(kind: HandleKind) -> Result<()> {
         |op, record_type, key: Value| json!({"operations": [{"op": op, "type": record_type, "key": key}]}).to_string();
     for (method, path, body, status, named) in [
         ("GET", "nothing", "", 404, "openapi.json"),
-        ("PATCH", "records/project/1", "", 405, "openapi.json"),
+        ("POST", "records/project/1", "", 405, "openapi.json"),
         ("GET", "records/projects", "", 404, "project"),
         ("GET", "records/project/x", "", 400, "integer"),
         ("GET", "records/project/%FF", "", 400, "UTF-8"),

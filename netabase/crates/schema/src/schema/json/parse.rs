@@ -52,7 +52,10 @@ pub(super) fn integer<T: std::str::FromStr + IntegerRange>(json: &Value) -> Resu
         Value::String(text) => text.parse().ok(),
         _ => None,
     };
-    parsed.ok_or_else(|| expected(&format!("an integer from {} to {}", T::MIN, T::MAX), json))
+    // The parser of JSON turns an integer beyond 64 bits into a float.
+    let is_rounded = json.is_f64() && json.as_f64().is_some_and(|number| number.abs() >= i64::MAX as f64);
+    let quotes = if is_rounded { " (a large one in quotes)" } else { "" };
+    parsed.ok_or_else(|| expected(&format!("an integer from {} to {}{quotes}", T::MIN, T::MAX), json))
 }
 
 /// The range of an integer type, for error messages.

@@ -3,6 +3,8 @@
 //! The shape decides two cases that the RFC would get wrong for Rust: another variant of an enum replaces the current one, and `null`
 //! sets an `Option` to `None`, even if its default is another value.
 
+use std::collections::HashMap;
+
 use serde_json::{Map, Value};
 
 use super::place::Place;
@@ -29,7 +31,10 @@ fn apply(place: Place<'_>, target: &mut Value, patch: &Value) -> Result<(), Stri
         Value::Object(members) if !is_other_variant => members,
         _ => Map::new(),
     };
+    let spellings: HashMap<_, _> =
+        members.keys().filter_map(|name| Some((place.map_key(name)?, name.clone()))).collect();
     for (name, change) in changes {
+        let name = place.map_key(name).and_then(|key| spellings.get(&key)).unwrap_or(name);
         if change.is_null() && null_removes(place, name) {
             members.remove(name);
         } else {

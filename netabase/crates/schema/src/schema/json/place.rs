@@ -1,6 +1,7 @@
 //! Follows the members and elements of a JSON value through its shape.
 
 use super::shape::{DEPTH_MAX, JsonShape, Node};
+use super::write::Writer;
 
 /// What the shape says about one JSON value.
 #[derive(Clone, Copy)]
@@ -46,6 +47,13 @@ impl<'s> Place<'s> {
             };
         }
         Ok(Place { node, depth: self.depth.checked_sub(1).ok_or("it is nested too deeply")?, ..self })
+    }
+
+    /// Returns the bytes of a key of this map, which are the same for all its spellings.
+    pub(super) fn map_key(self, name: &str) -> Option<Vec<u8>> {
+        let Node::Map { key, .. } = self.node else { return None };
+        let mut writer = Writer::new(self.shape, Vec::new());
+        writer.map_key(key, name).ok().map(|()| writer.finish())
     }
 
     pub(super) fn is_wide_integer(self) -> bool {

@@ -335,3 +335,23 @@ export interface NewRecords {
 "#;
     assert_eq!(typescript(&Descriptor::new(vec![post, everything])), expected);
 }
+
+#[test]
+fn a_key_of_a_map_counts_in_each_spelling() -> Result<(), String> {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(crate = "crate")]
+    struct Stock {
+        #[netabase(key)]
+        id: u8,
+        counts: BTreeMap<u8, u8>,
+    }
+
+    let version = (Stock::__VTABLE.describe)()?.versions.remove(0);
+    let stock = json!({"id": 1, "counts": {"1": 1, "2": 2}});
+    let patched = version.patched(stock, &json!({"counts": {"01": 5, "02": null}}))?;
+    assert_eq!(patched["counts"], json!({"1": 5}));
+
+    let twice = from_json::<Stock>(version.json_shape(), &json!({"id": 1, "counts": {"01": 1, "1": 2}}));
+    assert_eq!(twice.map(drop), Err("`counts.1`: the map has this key in two spellings".to_owned()));
+    Ok(())
+}

@@ -98,11 +98,13 @@ impl<'w> Writer<'w> {
         match json {
             Value::Object(entries) => {
                 self.encode(&entries.len())?;
+                let mut keys = HashSet::new();
                 for (name, entry) in entries {
-                    // serde_json writes the keys `true` and `0.5` as strings.
-                    let unquoted = matches!(key, Node::Bool | Node::Float { .. }).then(|| name.parse().ok()).flatten();
-                    let key_json = unquoted.unwrap_or_else(|| name.as_str().into());
-                    self.write(key, &key_json).map_err(|error| error.within(name))?;
+                    let start = self.out.len();
+                    self.map_key(key, name).map_err(|error| error.within(name))?;
+                    if !keys.insert(self.out[start..].to_vec()) {
+                        return Err(WrongValue::new("the map has this key in two spellings").within(name));
+                    }
                     self.write(value, entry).map_err(|error| error.within(name))?;
                 }
                 Ok(())
@@ -117,6 +119,12 @@ impl<'w> Writer<'w> {
             }
             _ => Err(expected("an object, or an array of pairs", json)),
         }
+    }
+
+    pub(super) fn map_key(&mut self, key: &'w Node, name: &str) -> Result {
+        // serde_json writes the keys `true` and `0.5` as strings.
+        let unquoted = matches!(key, Node::Bool | Node::Float { .. }).then(|| name.parse().ok()).flatten();
+        self.write(key, &unquoted.unwrap_or_else(|| name.into()))
     }
 
     fn variant(&mut self, variants: &'w [Variant], json: &Value) -> Result {
@@ -168,7 +176,9 @@ impl<'w> Writer<'w> {
         match merged.kind {
             MergedKind::Counter => {
                 let number = |json: &Value| if json.is_null() { Ok(0) } else { integer::<i64>(json) };
-                self.encode(&Counter::changed(number(before)?, number(json)?))
+                let (before, value) = (number(before)?, number(json)?);
+                value.checked_sub(before).ok_or_else(|| expected("a change that fits an `i64`", json))?;
+                self.encode(&Counter::changed(before, value))
             }
             MergedKind::Text => {
                 let text = |json: &'_ Value| match json {
