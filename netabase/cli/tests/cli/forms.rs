@@ -120,7 +120,7 @@ async fn fill<R: Sample>(world: &mut World) -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Node.js and npm"]
+#[ignore = "needs Node.js and npm: `.ci/run` runs it"]
 async fn each_record_matches_its_json_schema_and_its_typescript_type() -> Result {
     let mut world = World::start().await?;
     visit_types!(fill, &mut world);

@@ -36,7 +36,7 @@ async fn start_nginx(directory: &Path, upstream: &str) -> Result<(tokio::process
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs nginx"]
+#[ignore = "needs nginx: `.ci/run` runs it"]
 async fn the_api_works_behind_nginx() -> Result {
     let (db, _root) = start_office().await?;
     for mut site in Site::both(&db, false).await? {
