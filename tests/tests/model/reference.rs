@@ -54,6 +54,8 @@ pub(crate) struct Effect {
     refusals: Vec<Refusal>,
     /// Whether the write replaces an expired record, which `Receipt::existed` counts until the log has removed it.
     may_have_existed: bool,
+    /// Whether the rules may refuse the call before it finds that there is nothing to change.
+    may_be_forbidden: bool,
     /// The number of records that a removal reaches through references.
     cascaded: usize,
 }

@@ -181,6 +181,7 @@ fn charge_cascade(caller: &mut Caller, effect: &mut Effect) {
 fn compare(effect: &Effect, outcome: &Outcome) -> Checked {
     match outcome {
         Outcome::Refused(refusal) if effect.refusals.contains(refusal) => Ok(()),
+        Outcome::Refused(Refusal::NotAllowed) if effect.may_be_forbidden => Ok(()),
         _ if effect.is_refused() => Err(format!("expected one of {:?}, got {}", effect.refusals, show(outcome)).into()),
         Outcome::Returned(value) if *value == effect.value => Ok(()),
         Outcome::Returned(value) if effect.may_have_existed && *value == true => Ok(()),

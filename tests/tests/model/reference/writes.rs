@@ -62,7 +62,9 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
         Op::Patch(key, field, value) => {
             let update = Op::Update(key.clone(), Edit::Set(field.clone(), value.clone()));
             let update = effect(model, caller, &Call { table, op: update });
-            Effect { value: json!(!update.value.is_null()), may_have_existed: false, ..update }
+            // No rule lets a user write any member.
+            let may_be_forbidden = user.is_some() && table == Table::Member;
+            Effect { value: json!(!update.value.is_null()), may_have_existed: false, may_be_forbidden, ..update }
         }
         Op::Remove(key) => {
             let existed = model.get(table, key).is_some();
