@@ -23,6 +23,7 @@ const RETRY_MS = 1000;
  *
  * @typedef {object} Listener
  * @property {() => void} onServing Called when the worker accepts calls.
+ * @property {(event: MessageEvent) => void} onAnswers Gets the answers to the calls that were sent through the port.
  * @property {(error: {code: string, message: string}) => void} onFailure Called if the worker cannot open the database.
  * @property {(owner: string) => void} onWithdrawn Called when the worker no longer accepts calls.
  */
@@ -38,6 +39,8 @@ export class Candidate {
     #request = null;
     /** @type {string | null} The id under which the worker owns the database. It is new each time. */
     #owner = null;
+    /** @type {MessagePort | null} Leads to the worker, for this ownership. */
+    #port = null;
     #isServing = false;
     #isClosed = false;
     #onLoaded = () => {};
@@ -69,6 +72,11 @@ export class Candidate {
         return this.#isServing ? this.#owner : null;
     }
 
+    /** @param {string} owner Returns a direct way to this owner if it is the worker of this tab. A broadcast takes much longer. */
+    portTo(owner) {
+        return owner === this.servingOwner ? this.#port : null;
+    }
+
     /** Requests the lock, unless this tab has done that already. */
     compete() {
         if (this.#request || this.#isClosed) return;
@@ -86,7 +94,10 @@ export class Candidate {
             if (signal.aborted) return;
             this.#owner = crypto.randomUUID();
             this.#isServing = false;
-            worker.postMessage({ ...this.#settings, owner: this.#owner });
+            const { port1, port2 } = new MessageChannel();
+            port1.onmessage = this.#listener.onAnswers;
+            this.#port = port1;
+            worker.postMessage({ ...this.#settings, owner: this.#owner }, [port2]);
             return withdrawn;
         };
         navigator.locks.request(this.#settings.name, { signal }, own).catch((error) => {
@@ -105,9 +116,12 @@ export class Candidate {
             // The worker keeps its connection.
             this.#worker?.postMessage({ owner: null });
         }
-        this.#request?.abort();
-        this.#request = this.#owner = null;
+        const request = this.#request;
+        this.#port?.close();
+        this.#request = this.#owner = this.#port = null;
+        // The other tabs must get this before the next owner announces itself, or they would send their writes again.
         if (owner && !this.#isClosed) this.#listener.onWithdrawn(owner);
+        request?.abort();
     }
 
     close() {

@@ -24,13 +24,13 @@ let openedInvite;
 /** @type {AbortController | undefined} Ends the current ownership. */
 let ownership;
 
-// The tab sends an id when it gets the lock, and `null` when it has released the lock.
-onmessage = async ({ data: { owner, name, ...settings } }) => {
+// The tab sends an id and a port for its own calls when it gets the lock, and `null` when it has released the lock.
+onmessage = async ({ data: { owner, name, ...settings }, ports: [ownTab] }) => {
     ownership?.abort();
     if (!owner) return;
     const { signal } = (ownership = new AbortController());
     const requests = new BroadcastChannel(name);
-    signal.addEventListener("abort", () => requests.close());
+    signal.addEventListener("abort", () => [requests, ownTab].forEach((channel) => channel.close()));
     // The page cannot give this answer: Chromium delivers messages to a frozen page, but not to its worker.
     requests.addEventListener("message", ({ data }) => data.isQuestion && requests.postMessage({ isRunning: true }));
     try {
@@ -39,7 +39,7 @@ onmessage = async ({ data: { owner, name, ...settings } }) => {
         if (settings.invite !== openedInvite) await connection.setInvite(settings.invite).catch(() => {});
         const current = { ...settings, schema: await loaded };
         if (!signal.aborted) connection.setToken(settings.token ?? "");
-        if (!signal.aborted) serve({ name, owner, requests, signal }, connection, current);
+        if (!signal.aborted) serve({ name, owner, requests, ownTab, signal }, connection, current);
     } catch (error) {
         postMessage({ failure: describe(error) });
     }
@@ -61,18 +61,18 @@ async function open({ invite, offered, secret, token, copy, scoped, user, accept
 /**
  * Answers the calls of all tabs, until the signal aborts.
  *
- * @param {{name: string, owner: string, requests: BroadcastChannel, signal: AbortSignal}} ownership
+ * @param {{name: string, owner: string, requests: BroadcastChannel, ownTab: MessagePort, signal: AbortSignal}} ownership
  * @param {object} connection
  * @param {import("./candidate.js").Settings & {schema: string}} settings
  */
-function serve({ name, owner, requests, signal }, connection, settings) {
+function serve({ name, owner, requests, ownTab, signal }, connection, settings) {
     const sessions = new Map();
-    requests.onmessage = ({ data: call }) => {
+    const onCall = ({ data: call, target }) => {
         // A call to an earlier owner is sent again after the announcement.
         if (call.owner !== owner) return;
         const tabName = `${name}/${call.tab}`;
         if (!sessions.has(tabName)) {
-            const session = new Session(connection, owner, new BroadcastChannel(tabName), settings);
+            const session = new Session(connection, owner, target === ownTab ? ownTab : new BroadcastChannel(tabName), settings);
             sessions.set(tabName, session);
             const end = () => {
                 session.end();
@@ -84,6 +84,7 @@ function serve({ name, owner, requests, signal }, connection, settings) {
         // A tab of 0.1.2 sends one call per message, and expects its answer likewise.
         for (const each of call.calls ?? [call]) sessions.get(tabName).answer(each, "calls" in call);
     };
+    requests.onmessage = ownTab.onmessage = onCall;
     postMessage({ serving: owner });
 }
 

@@ -47,9 +47,11 @@ export class Calls {
         this.#requests.onmessage = ({ data }) => this.#onRequest(data);
         this.#answers = new BroadcastChannel(ownName);
         // The workers of earlier releases send one answer, and the first ones do not name the owner.
-        this.#answers.onmessage = ({ data }) => this.#onAnswers(data.answers ?? [data], data.owner ?? this.#owner);
+        const onAnswers = (/** @type {MessageEvent} */ { data }) => this.#onAnswers(data.answers ?? [data], data.owner ?? this.#owner);
+        this.#answers.onmessage = onAnswers;
         this.#candidate = new Candidate(settings, page, {
             onServing: () => this.#announce(),
+            onAnswers,
             onFailure: ({ code, message }) => this.#onFailure(failure(code, message)),
             onWithdrawn: (frozenOwner) => this.#broadcast({ frozenOwner }),
         });
@@ -201,7 +203,7 @@ export class Calls {
         const calls = this.#unsent.splice(0);
         const owner = this.#owner;
         if (!owner || calls.length === 0 || this.signal.aborted) return;
-        if (this.#takesLists) this.#requests.postMessage({ owner, tab: this.tab, calls });
+        if (this.#takesLists) (this.#candidate.portTo(owner) ?? this.#requests).postMessage({ owner, tab: this.tab, calls });
         else calls.forEach((call) => this.#requests.postMessage({ ...call, owner }));
     }
 

@@ -9,6 +9,8 @@
 //! - A file that was not completely created is created again. A second file, the marker, exists during the creation. redb
 //!   writes the magic number last, so a file with it is complete, also if a crash of the machine has restored its marker.
 
+mod engine;
+
 use std::io;
 use std::time::Duration;
 
@@ -23,6 +25,7 @@ use web_sys::{
     FileSystemSyncAccessHandle, StorageManager,
 };
 
+pub use self::engine::BrowserEngine;
 use super::{RedbEngine, StoreError};
 use crate::error::{Error, Result};
 
@@ -33,7 +36,7 @@ const UNLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const MAGIC: [u8; 4] = *b"redb";
 
 /// Opens the file with this name, or creates it.
-pub async fn open(name: &str) -> Result<RedbEngine> {
+pub async fn open(name: &str) -> Result<BrowserEngine> {
     let directory = private_directory().await?;
     let file = lock(&directory, name).await?;
     let marker = format!("{name}.unfinished");
@@ -48,7 +51,7 @@ pub async fn open(name: &str) -> Result<RedbEngine> {
     if is_unfinished || is_marked {
         remove(&marker).await?;
     }
-    Ok(engine)
+    Ok(BrowserEngine::new(engine))
 }
 
 pub async fn exists(name: &str) -> Result<bool> {

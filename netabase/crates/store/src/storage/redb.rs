@@ -52,6 +52,18 @@ const ROWS_UNTIL_FREED: usize = 256;
 /// inserting a row.
 const ROWS_UNTIL_RUN: usize = 16;
 
+/// How a write ends.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Commit {
+    Unsynced,
+    /// Durable with one fsync. If it is the last commit before a kill, the next open reads the whole file to find its free pages.
+    #[cfg(target_family = "wasm")]
+    Synced,
+    /// Also stores the free pages, which takes a second fsync. Reading a large file instead would take seconds to minutes, during
+    /// which the cluster lacks a voter.
+    WithQuickRepair,
+}
+
 /// Rows in a redb database.
 #[derive(Debug)]
 pub struct RedbEngine {
@@ -152,13 +164,7 @@ impl Engine for RedbEngine {
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {
-        if sync && self.written.swap(0, Ordering::Relaxed) >= ROWS_UNTIL_FREED {
-            // redb frees the pages that the last write replaced only at the end of a later commit, because the snapshot
-            // before that write needed them. So commit without rows first: then this write reuses these pages instead
-            // of making the file longer.
-            self.write_rows(&mut std::iter::empty(), true)?;
-        }
-        self.write_rows(rows, sync)
+        self.commit(rows, if sync { Commit::WithQuickRepair } else { Commit::Unsynced })
     }
 
     fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
@@ -173,18 +179,23 @@ impl Engine for RedbEngine {
 }
 
 impl RedbEngine {
-    fn write_rows(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {
+    pub(super) fn commit(&self, rows: &mut dyn Iterator<Item = NewRow>, commit: Commit) -> Result<(), StoreError> {
+        if commit != Commit::Unsynced && self.written.swap(0, Ordering::Relaxed) >= ROWS_UNTIL_FREED {
+            // redb frees the pages that the last write replaced only at the end of a later commit, because the snapshot
+            // before that write needed them. So commit without rows first: then this write reuses these pages instead
+            // of making the file longer.
+            self.write_rows(&mut std::iter::empty(), commit)?;
+        }
+        self.write_rows(rows, commit)
+    }
+
+    fn write_rows(&self, rows: &mut dyn Iterator<Item = NewRow>, commit: Commit) -> Result<(), StoreError> {
         catch_panic("writing to the database", || {
             let (mut written, mut new_bytes, mut replaced_bytes) = (0, 0, 0);
             let mut writing = self.database.begin_write().map_err(from_redb)?;
-            let durability = if sync { Durability::Immediate } else { Durability::None };
+            let durability = if commit == Commit::Unsynced { Durability::None } else { Durability::Immediate };
             writing.set_durability(durability).map_err(from_redb)?;
-            if sync {
-                // Without quick repair, the first open after a kill reads the whole file to find its free pages. That
-                // takes seconds to minutes, during which the cluster lacks a voter. Quick repair costs a second fsync
-                // per commit, but flushes are few and large, and no write waits for them.
-                writing.set_quick_repair(true);
-            }
+            writing.set_quick_repair(commit == Commit::WithQuickRepair);
             {
                 let mut table = writing.open_table(ROWS).map_err(from_redb)?;
                 let mut rows = rows.inspect(|(key, value)| {
