@@ -14,7 +14,7 @@ use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::Round;
 use crate::cluster::client_message::{Read, Request, WriteId};
-use crate::command::{Outcome, Refusal, Write};
+use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
 use crate::level::Level;
@@ -30,11 +30,16 @@ const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Shared {
     /// Makes a write to an eventually consistent record. With `replaced`, this must still be the stored value. Otherwise
-    /// changes nothing and returns `None`.
+    /// changes nothing and returns `None`. A member of protocol level 3 detects the repetition of a `request`.
     ///
     /// # Errors
     /// [`Error::ConnectionLost`] or [`Error::Timeout`] if a member has received the write and its answer is lost.
-    pub(crate) async fn write(&self, replaced: Option<Bytes>, write: Write) -> Result<Option<Outcome>> {
+    pub(crate) async fn write(
+        &self,
+        request: Option<RequestId>,
+        replaced: Option<Bytes>,
+        write: Write,
+    ) -> Result<Option<Outcome>> {
         if let Some(refusal) = self.submitter.refusal() {
             return Err(refusal);
         }
@@ -45,7 +50,11 @@ impl Shared {
             return Err(Error::RecordTooLarge { record, bytes, bytes_max });
         }
         let replaces = replaced.map(|value| *blake3::hash(&value).as_bytes());
-        self.send_write(Level::FIRST, bytes, |id| Request::Write { id, replaces, write: write.clone() }).await
+        let message = |id| match request.filter(|_| self.member_supports(Level::THIRD)) {
+            Some(request) => Request::WriteOnce { id, request, replaces, write: write.clone() },
+            None => Request::Write { id, replaces, write: write.clone() },
+        };
+        self.send_write(Level::FIRST, bytes, message).await
     }
 
     /// Fails if the rules refuse the removal of a record that the plan selects. A member below protocol level 3 cannot tell.
@@ -70,7 +79,7 @@ impl Shared {
             return Ok(());
         }
 
-        let remove = |key| self.write(None, Write::Remove { record: plan.record, key });
+        let remove = |key| self.write(None, None, Write::Remove { record: plan.record, key });
         let outcomes = join_all(keys.into_iter().map(remove)).await;
         *removed += outcomes.iter().filter(|it| matches!(it, Ok(Some(Ok(applied))) if applied.existed)).count() as u64;
         outcomes.into_iter().try_for_each(|outcome| outcome?.transpose().map(drop).map_err(into_error))

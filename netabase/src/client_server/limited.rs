@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::access::Access;
 use super::watch_rights::WatchRights;
 use crate::batch_size::batch_size;
-use crate::command::{Outcome, Refusal, Write};
+use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::{Author, EventualRecords, UserRights};
 use crate::machine::{Affected, Effect, OpenTransaction, WriteRules};
@@ -45,12 +45,13 @@ impl Access {
         &self,
         records: &EventualRecords,
         older_version: Option<u8>,
+        request: Option<RequestId>,
         replaced: Option<Bytes>,
         write: Write,
         catch_up: impl Future<Output = bool>,
     ) -> Result<Option<Outcome>> {
         let author = Author { rights: self.rights(), older_version };
-        let commit = || records.write_as(author.clone(), None, replaced.clone(), write.clone());
+        let commit = || records.write_as(author.clone(), request, replaced.clone(), write.clone());
         let outcome = commit().await?;
 
         let reads_agreed = |record| self.write_rule_reads(record) || self.scoped_type(record).is_some();

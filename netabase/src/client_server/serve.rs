@@ -312,7 +312,10 @@ impl ClientRequestHandler {
                 }
             }
             Request::Release { .. } => send(reply, Ok(())),
-            Request::Write { id, replaces, write } => send(reply, self.write(client, id, replaces, write).await),
+            Request::Write { id, replaces, write } => send(reply, self.write(client, id, None, replaces, write).await),
+            Request::WriteOnce { id, request, replaces, write } => {
+                send(reply, self.write(client, id, Some(request), replaces, write).await);
+            }
             Request::Remove { id, plan, keys } => send(reply, self.remove(client, id, plan, keys).await),
             Request::MarkRemoval { roots } => send(reply, self.mark_removal(client, roots).await),
             Request::EndRemoval { seen, ticket } => send(reply, self.end_removal(seen, ticket).await),

@@ -16,7 +16,7 @@ use super::recent_writes::WriteResult;
 use super::serve::ClientRequestHandler;
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
-use crate::command::{Refusal, Write};
+use crate::command::{Refusal, RequestId, Write};
 use crate::error::Error;
 use crate::eventual::{EventualRecords, REMOVAL_KEYS_MAX};
 use crate::schema::{Plan, merge};
@@ -28,6 +28,7 @@ impl ClientRequestHandler {
         &self,
         client: &Client,
         id: WriteId,
+        request: Option<RequestId>,
         replaces: Option<ValueHash>,
         write: Write,
     ) -> WriteResult {
@@ -35,7 +36,7 @@ impl ClientRequestHandler {
         let records = self.check_write(&write, replaces.is_some())?;
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
-        self.once(client, id, self.make_write(&client.access, older_version, records, replaces, write)).await
+        self.once(client, id, self.make_write(&client.access, older_version, records, request, replaces, write)).await
     }
 
     /// Makes a step of a removal by query.
@@ -97,6 +98,7 @@ impl ClientRequestHandler {
         access: &Access,
         older_version: Option<u8>,
         records: &EventualRecords,
+        request: Option<RequestId>,
         replaces: Option<ValueHash>,
         write: Write,
     ) -> WriteResult {
@@ -123,7 +125,7 @@ impl ClientRequestHandler {
         };
 
         let catch_up = self.catches_up_from(self.parts.replica.applied());
-        access.write_eventual(records, older_version, replaced, write, catch_up).await.map_err(write_error)
+        access.write_eventual(records, older_version, request, replaced, write, catch_up).await.map_err(write_error)
     }
 
     /// Returns the current value of the record, if a get would return it with this hash.

@@ -83,6 +83,8 @@ pub(crate) enum Request {
     MarkRemoval { roots: Roots },
     /// Waits for the end of that removal, or gives it up if it is not decided: [`Confirmed`]. From protocol level 3 on.
     EndRemoval { seen: Round, ticket: Ticket },
+    /// Like `Write`, but this member makes it once for each `request`, from whichever client it comes. From protocol level 3 on.
+    WriteOnce { id: WriteId, request: RequestId, replaces: Option<ValueHash>, write: Write },
 }
 
 impl Request {

@@ -145,7 +145,7 @@ fn request(bytes: &[u8]) {
             }
         }
         Request::Cancellable { request, .. } => drop(crate::schema::codec::decode::<Request>(&request)),
-        Request::Write { write, .. } => apply_any(&eventual_catalog(), &write),
+        Request::Write { write, .. } | Request::WriteOnce { write, .. } => apply_any(&eventual_catalog(), &write),
         Request::Hello(_)
         | Request::Confirm
         | Request::MarkRemoval { .. }

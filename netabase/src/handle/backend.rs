@@ -87,7 +87,7 @@ pub(crate) trait Running: Backend {
     }
 
     /// Makes a write to an eventually consistent record. With `replaced`, this must still be the stored value. Otherwise
-    /// changes nothing and returns `None`. With a copy in this process, repetitions with the same request id count once.
+    /// changes nothing and returns `None`. Repetitions with the same request id count once in each copy.
     fn write_eventual(
         &self,
         request: Option<RequestId>,

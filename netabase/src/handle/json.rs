@@ -175,7 +175,8 @@ impl JsonRecords {
     }
 
     /// Names the next write, as [`Netabase::request_id`] does: a repetition under the same id returns the outcome of the first
-    /// call. For records with `consistency = "eventual"`, this works on a node and on a client with its own copy, and for a week.
+    /// call. For records with `consistency = "eventual"`, each copy keeps the ids for a week. So a client without a copy must
+    /// repeat the call at the same member.
     ///
     /// ```
     /// # use netabase::prelude::*;

@@ -114,3 +114,19 @@ async fn a_write_that_arrives_several_times_is_made_once() {
     assert_eq!(write(&peer, numbered(4), None, insert).await, Ok(Some(Err(exists))));
     cluster.shutdown().await.unwrap();
 }
+
+/// A tab without a copy sends its unanswered writes again, through the client of the next owner.
+#[test]
+fn a_write_with_a_request_id_counts_once_from_any_client() {
+    simulated(async || {
+        let cluster = Cluster::<Site>::start(1).await.unwrap();
+        let before = serde_json::json!({"id": 7, "title": "home", "visits": 0});
+        let after = serde_json::json!({"id": 7, "title": "home", "visits": 1});
+        for _ in 0..2 {
+            let client = cluster.client().await.unwrap();
+            let once = client.json().unwrap().request_id([1; 16]);
+            once.put_changed_record("page", &before, &after).await.unwrap();
+            assert_eq!(client.get_record::<Page>(7).await.unwrap().unwrap().visits.value(), 1);
+        }
+    });
+}

@@ -126,7 +126,7 @@ impl Running for ClientBackend {
             return Box::pin(write_to_copy(self, request, replaced, write));
         }
         Box::pin(async move {
-            let outcome = shared.write(replaced, write).await?;
+            let outcome = shared.write(request, replaced, write).await?;
             outcome.transpose().map_err(|refusal| refusal.into_error(&shared.catalog))
         })
     }

@@ -229,7 +229,7 @@ impl Caller {
 
         let records = origin.exchanged("write")?.records;
         let catch_up = async { matches!(time::timeout(CATCH_UP_TIMEOUT, origin.confirm_reads()).await, Ok(Ok(()))) };
-        let outcome = self.access.write_eventual(&records, None, replaced, write, catch_up).await?;
+        let outcome = self.access.write_eventual(&records, None, None, replaced, write, catch_up).await?;
         outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
     }
 
