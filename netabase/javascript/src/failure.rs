@@ -15,10 +15,13 @@ pub(crate) fn invalid(reason: impl std::fmt::Display) -> JsError {
 }
 
 pub(crate) fn coded(error: Error) -> JsError {
+    const CHECK_CONNECTION: &str = ". Check the connection of the page, and its `connect-src`";
+
     let code = code_of(&error);
     // Pages may look for the words of the error itself.
-    let advice = match error {
-        Error::NoQuorum => ". Check the connection of the page, and its `connect-src`",
+    let advice = match &error {
+        Error::NoQuorum => CHECK_CONNECTION,
+        Error::InvalidInvite { reason, .. } if reason.starts_with("no member accepted it") => CHECK_CONNECTION,
         _ if code == "LoginRefused" => ", or call `setToken`",
         _ => "",
     };

@@ -147,3 +147,28 @@ async fn connect_names_what_is_wrong() -> Result<(), TestError> {
     }
     site.stop().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_page_with_trusted_types_starts_its_worker_itself() -> Result<(), TestError> {
+    let mut site = Site::start("app").await?;
+    site.page.set_policy("require-trusted-types-for 'script'");
+    let tab = site.open_tab()?;
+    assert!(site.error_of(&tab, "start({})")?.contains("the option `worker`"));
+
+    site.run(&tab, "address = trustedTypes.createPolicy('app', { createScriptURL: String }).createScriptURL('/netabase_worker.js'); 0")?;
+    site.run(&tab, "start({ worker: () => new Worker(address, { type: 'module' }) })")?;
+    assert_eq!(site.run(&tab, "db.count('task')")?, 0);
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_policy_without_the_member_is_named_as_a_cause() -> Result<(), TestError> {
+    let mut site = Site::start("app").await?;
+    site.page.set_policy("connect-src 'self'");
+    let tab = site.open_tab()?;
+    let error = site.error_of(&tab, "start({})")?;
+    assert!(error.contains("`connect-src`"), "{error}");
+    site.stop().await
+}

@@ -32,6 +32,8 @@ struct Content {
     reports: SyncSender<String>,
     stop: AtomicBool,
     withholds_module: AtomicBool,
+    /// The Content Security Policy. An empty one allows everything.
+    policy: Mutex<&'static str>,
 }
 
 impl PageServer {
@@ -39,9 +41,9 @@ impl PageServer {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (sender, reports) = sync_channel(REPORTS_MAX);
-        let (stop, withholds_module) = Default::default();
+        let (stop, withholds_module, policy) = Default::default();
         let invites = Mutex::new(invites);
-        let content = Arc::new(Content { page, invites, reports: sender, stop, withholds_module });
+        let content = Arc::new(Content { page, invites, reports: sender, stop, withholds_module, policy });
         let served = Arc::clone(&content);
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -89,6 +91,10 @@ impl PageServer {
         self.content.stop.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn set_policy(&self, policy: &'static str) {
+        *self.content.policy.lock().unwrap_or_else(PoisonError::into_inner) = policy;
+    }
+
     /// Decides whether the WebAssembly module fails to load.
     pub(crate) fn withhold_module(&self, withholds: bool) {
         self.content.withholds_module.store(withholds, Ordering::Relaxed);
@@ -117,8 +123,10 @@ impl Content {
             _ => ("text/plain", Ok(Vec::new())),
         };
         let content = content.unwrap_or_default();
+        let policy = *self.policy.lock().unwrap_or_else(PoisonError::into_inner);
         let head = format!(
-            "HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+            "HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {}\r\nContent-Security-Policy: {policy}\r\n\
+             Connection: close\r\n\r\n",
             content.len()
         );
         let mut stream = stream;
