@@ -125,14 +125,15 @@ impl Session<'_> {
     }
 
     pub(crate) async fn put(&self, record_type: &str, record: Option<String>) -> Result {
-        let receipt = self.inspector.records().put_record(record_type, &read_record(record)?).await?;
+        let record = self.read_record(record_type, record).await?;
+        let receipt = self.inspector.records().put_record(record_type, &record).await?;
         let text = if receipt.existed() { "Replaced." } else { "Created." };
         self.options.print(&json!({"round": receipt.round(), "existed": receipt.existed()}), || text.into())
     }
 
     pub(crate) async fn create(&self, record_type: &str, record: Option<String>) -> Result {
         let records = self.inspector.records();
-        let record = records.with_new_key(record_type, read_record(record)?).await?;
+        let record = records.with_new_key(record_type, self.read_record(record_type, record).await?).await?;
         let value_type = records.value_type(record_type)?;
         records.insert_record(record_type, &record).await?;
         self.options.print(&record, || record_text(&record, &value_type))
@@ -159,14 +160,15 @@ impl Session<'_> {
         }
         self.options.print(&json!({"round": receipt.round()}), || "Removed.".into())
     }
-}
 
-fn read_record(argument: Option<String>) -> Result<Value> {
-    let input: Box<dyn Read> = match argument {
-        Some(text) => Box::new(io::Cursor::new(text)),
-        None => Box::new(io::stdin().lock()),
-    };
-    import::read_record(Text::new(input, None)?)
+    async fn read_record(&self, record_type: &str, argument: Option<String>) -> Result<Value> {
+        let of = self.inspector.records().field_types(record_type).await?;
+        let input: Box<dyn Read> = match argument {
+            Some(text) => Box::new(io::Cursor::new(text)),
+            None => Box::new(io::stdin().lock()),
+        };
+        import::read_record(Text::new(input, None)?, &of)
+    }
 }
 
 /// Passes the result of a query to `each`, page by page. Returns whether the limit has ended it.

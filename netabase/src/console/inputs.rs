@@ -166,8 +166,10 @@ impl Inputs {
             return if self.has(Slot::Some, path) { self.read(of.required(), path) } else { Ok(Value::Null) };
         }
         if let Some(json) = fixed.or(self.get(Slot::Json, path)) {
-            return serde_json::from_str(json)
-                .map_err(|error| wrong(path, &format!("This is not valid JSON: {error}.")));
+            let invalid = |error| wrong(path, &format!("This is not valid JSON: {error}."));
+            let mut value = serde_json::from_str(json).map_err(invalid)?;
+            of.restore_digits(&mut value, json).map_err(|error| wrong(path, &error.to_string()))?;
+            return Ok(value);
         }
         let entered = || text.ok_or_else(|| wrong(path, "this field is missing"));
         let expected = |what| wrong(path, &format!("expected {what}, and not \"{}\"", text.unwrap_or_default()));

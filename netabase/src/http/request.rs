@@ -9,11 +9,13 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{FromRequestParts, Query, RawPathParams};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::Api;
 use super::problem::Problem;
+use crate::Error;
 use crate::handle::{Caller, Condition, JsonQuery};
 
 /// A request with a valid token, and without its body.
@@ -67,9 +69,7 @@ impl Call {
         let path = RawPathParams::from_request_parts(parts, api).await.map_err(Problem::invalid)?;
         let segment = |wanted| path.iter().filter(|(name, _)| *name == wanted).last().map(|(_, text)| text.to_owned());
         let (record_type, key) = (segment("type"), segment("key").unwrap_or_default());
-        if let Some(Err(crate::Error::InvalidCall { reason, .. })) =
-            record_type.as_ref().map(|name| caller.version(name))
-        {
+        if let Some(Err(Error::InvalidCall { reason, .. })) = record_type.as_ref().map(|name| caller.version(name)) {
             return Err(Problem::new(StatusCode::NOT_FOUND, "unknown_type", reason));
         }
         let Query(parameters) = Query::try_from_uri(&parts.uri).map_err(Problem::invalid)?;
@@ -85,6 +85,18 @@ impl Call {
 
     pub(super) fn key(&self) -> Result<Value, Problem> {
         Ok(self.caller.records.parse_key(&self.record_type, None, &self.key)?)
+    }
+
+    /// Parses a record or a patch, with all digits of its numbers.
+    pub(super) fn record(&self, record_type: &str, json: &RawValue) -> Result<Value, Problem> {
+        let mut record = parse(json.get().as_bytes())?;
+        // The operation reports an unknown type, with its position.
+        if let Ok(version) = self.caller.version(record_type) {
+            let refusal =
+                |error: serde_json::Error| Error::Codec { record: record_type.to_owned(), reason: error.to_string() };
+            version.field_types().restore_digits(&mut record, json.get()).map_err(refusal)?;
+        }
+        Ok(record)
     }
 
     /// Joins the lines of a header that occurs several times. It cannot be ignored, since it may be a condition.
@@ -144,12 +156,15 @@ fn bearer_token(headers: &HeaderMap) -> &str {
 /// A body within the limit of axum. Its media type does not matter, so that `curl -d` works.
 pub(super) type Body = Result<Bytes, BytesRejection>;
 
-pub(super) fn parse<T: DeserializeOwned>(body: Body) -> Result<T, Problem> {
-    let body = body.map_err(|rejection| match rejection.status() {
+pub(super) fn bytes_of(body: Body) -> Result<Bytes, Problem> {
+    body.map_err(|rejection| match rejection.status() {
         status @ StatusCode::PAYLOAD_TOO_LARGE => {
             Problem::new(status, "too_large", "the body exceeds the limit, by default 2 MiB: send less at a time")
         }
         _ => Problem::invalid(rejection),
-    })?;
-    serde_json::from_slice(&body).map_err(|error| Problem::invalid(format!("the body cannot be read as JSON: {error}")))
+    })
+}
+
+pub(super) fn parse<'b, T: Deserialize<'b>>(body: &'b [u8]) -> Result<T, Problem> {
+    serde_json::from_slice(body).map_err(|error| Problem::invalid(format!("the body cannot be read as JSON: {error}")))
 }

@@ -6,10 +6,11 @@ use axum::http::header::{ETAG, LOCATION};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::problem::Problem;
-use super::request::{Body, Call, parse};
+use super::request::{Body, Call, bytes_of, parse};
 use crate::handle::{Condition, Operation, OperationKind, Written};
 
 pub(super) const IDEMPOTENCY_KEY_CHARS_MAX: usize = 255;
@@ -28,14 +29,15 @@ struct ListedOperation {
     #[serde(rename = "type")]
     record_type: String,
     key: Option<Value>,
-    record: Option<Value>,
+    record: Option<Box<RawValue>>,
     if_match: Option<String>,
     if_none_match: Option<String>,
 }
 
 impl ListedOperation {
-    fn checked(self) -> Result<Operation, Problem> {
+    fn checked(self, call: &Call) -> Result<Operation, Problem> {
         let ListedOperation { op, record_type, key, record, if_match, if_none_match } = self;
+        let record = record.map(|json| call.record(&record_type, &json)).transpose()?;
         let kind = match (&*op, key, record) {
             ("check", Some(key), None) => OperationKind::Check(key),
             ("remove", Some(key), None) => OperationKind::Remove(key),
@@ -53,7 +55,7 @@ impl ListedOperation {
 }
 
 pub(super) async fn create(call: Call, body: Body) -> Result<Response, Problem> {
-    let written = call.write_one(OperationKind::Create(parse(body)?)).await?;
+    let written = call.write_one(OperationKind::Create(call.record_in(body)?)).await?;
     // Relative to the address of the request, so it stays right behind any proxy.
     let key = written.key.to_string();
     let [record_type, key] = [&call.record_type, &key].map(|segment| utf8_percent_encode(segment, ESCAPED));
@@ -61,11 +63,11 @@ pub(super) async fn create(call: Call, body: Body) -> Result<Response, Problem> 
 }
 
 pub(super) async fn patch(call: Call, body: Body) -> Result<Response, Problem> {
-    Ok(answer(&call.write_one(OperationKind::Patch { key: call.key()?, patch: parse(body)? }).await?))
+    Ok(answer(&call.write_one(OperationKind::Patch { key: call.key()?, patch: call.record_in(body)? }).await?))
 }
 
 pub(super) async fn put(call: Call, body: Body) -> Result<Response, Problem> {
-    Ok(answer(&call.write_one(OperationKind::Put { key: Some(call.key()?), record: parse(body)? }).await?))
+    Ok(answer(&call.write_one(OperationKind::Put { key: Some(call.key()?), record: call.record_in(body)? }).await?))
 }
 
 pub(super) async fn remove(call: Call) -> Result<StatusCode, Problem> {
@@ -76,12 +78,16 @@ pub(super) async fn transaction(call: Call, body: Body) -> Result<Json<Value>, P
     if call.condition() != Condition::default() {
         return Err(Problem::invalid("a transaction has no conditions in headers: move them into its operations"));
     }
-    let Transaction { operations } = parse(body)?;
-    let operations: Vec<_> = operations.into_iter().map(ListedOperation::checked).collect::<Result<_, _>>()?;
+    let Transaction { operations } = parse(&bytes_of(body)?)?;
+    let operations: Vec<_> = operations.into_iter().map(|it| it.checked(&call)).collect::<Result<_, _>>()?;
     Ok(Json(json!({"results": call.write(&operations).await?.iter().map(to_json).collect::<Value>()})))
 }
 
 impl Call {
+    fn record_in(&self, body: Body) -> Result<Value, Problem> {
+        self.record(&self.record_type, parse(&bytes_of(body)?)?)
+    }
+
     async fn write_one(&self, kind: OperationKind) -> Result<Written, Problem> {
         let operation = Operation { record_type: self.record_type.clone(), kind, condition: self.condition() };
         Ok(self.write(&[operation]).await?.pop().expect("each operation has a result"))

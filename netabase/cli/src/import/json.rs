@@ -3,6 +3,7 @@
 //! A record is measured before it is parsed, since its parsed form can take 80 times the memory of its text.
 
 use memchr::memchr3;
+use netabase::tools::ValueType;
 use serde_json::Value;
 
 use super::row::{Place, Row};
@@ -76,10 +77,10 @@ impl JsonRows {
 }
 
 /// Reads an input that is one record.
-pub(crate) fn read_record(text: Text) -> Result<Value> {
+pub(crate) fn read_record(text: Text, of: &ValueType) -> Result<Value> {
     let mut rows = JsonRows::new(text, false);
     let row = rows.next()?.ok_or_else(|| Failure::Usage("the record is empty: write it as JSON".into()))?;
-    let record = row.record.map_err(Failure::Usage)?;
+    let record = row.record.and_then(|record| with_digits(record, &row.text, of)).map_err(Failure::Usage)?;
     match rows.next()? {
         None => Ok(record),
         Some(more) => Err(Failure::Usage(format!("{}: more follows the record: use `import` for several", more.place))),
@@ -87,9 +88,14 @@ pub(crate) fn read_record(text: Text) -> Result<Value> {
 }
 
 /// Parses the JSON in a cell of a table. `None` if it is not JSON.
-pub(super) fn parse_cell(cell: &str) -> Result<Option<Value>, String> {
+pub(super) fn parse_cell(cell: &str, of: &ValueType) -> Result<Option<Value>, String> {
     Scanner::default().scan(cell.as_bytes().trim_ascii_start())?;
-    Ok(serde_json::from_str(cell).ok())
+    serde_json::from_str(cell).ok().map(|parsed| with_digits(parsed, cell, of)).transpose()
+}
+
+/// Gives the numbers of a parsed value all digits that they have in its text.
+pub(super) fn with_digits(mut parsed: Value, text: &str, of: &ValueType) -> Result<Value, String> {
+    of.restore_digits(&mut parsed, text).map(|()| parsed).map_err(|error| error.to_string())
 }
 
 pub(super) fn too_large() -> String {

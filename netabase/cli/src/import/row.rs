@@ -43,6 +43,8 @@ pub(super) struct Batch {
 pub(super) struct Known {
     pub(super) version: u8,
     pub(super) value_type: ValueType,
+    /// The type of a line of an export with such a record.
+    pub(super) line_type: ValueType,
     pub(super) key: Vec<String>,
     /// The key field, if it is generated.
     pub(super) generated: Option<String>,

@@ -10,7 +10,7 @@ use netabase::JsonRecords;
 use netabase::tools::ValueType;
 use serde_json::Value;
 
-use super::json::JsonRows;
+use super::json::{JsonRows, with_digits};
 use super::row::{Known, Place, Row};
 use super::spelling::{Marks, Speller};
 use super::table::Table;
@@ -45,7 +45,9 @@ impl<'s> Source<'s> {
         for known in record_type.map_or_else(|| records.types(), |name| Ok(vec![records.describe(name)?]))? {
             let value_type = records.field_types(&known.name).await?;
             let generated = records.generated_field(&known.name)?;
-            types.insert(known.name, Known { version: known.version, value_type, key: known.key, generated });
+            let line_type = ValueType::Struct(vec![("record".to_owned(), value_type.clone())]);
+            types
+                .insert(known.name, Known { version: known.version, value_type, line_type, key: known.key, generated });
         }
         let rows = Rows::open(import, record_type.map(|name| &types[name]))?;
         let has_semicolons = matches!(&rows, Rows::Table(table) if table.separator() == b';');
@@ -122,12 +124,15 @@ impl<'s> Source<'s> {
                 (None, Ok(line)) if !is_exported(&line) => {
                     return usage("for plain records, name their type with `--type`");
                 }
-                (None, line) => match line.and_then(|line| self.exported(line)) {
+                (None, line) => match line.and_then(|line| self.exported(line, &text)) {
                     Ok(line) => (line.record_type, Ok(line.record)),
                     Err(reason) => (String::new(), Err(reason)),
                 },
                 (Some(name), Ok(line)) if is_exported(&line) && self.types[name].lacks_field("record") => {
                     return usage("this is an export: omit `--type`");
+                }
+                (Some(name), Ok(record)) if !self.speller.is_table => {
+                    (name.to_owned(), with_digits(record, &text, &self.types[name].value_type))
                 }
                 (Some(name), record) => (name.to_owned(), record),
             };
@@ -145,7 +150,10 @@ impl<'s> Source<'s> {
     }
 
     /// Refuses a record in another version: only the program can convert it, and equal fields may have another meaning there.
-    fn exported(&self, line: Value) -> Result<Line, String> {
+    fn exported(&self, mut line: Value, text: &str) -> Result<Line, String> {
+        if let Some(known) = line["type"].as_str().and_then(|name| self.types.get(name)) {
+            line = with_digits(line, text, &known.line_type)?;
+        }
         let line: Line = serde_json::from_value(line).map_err(|_| "its `version` is no number from 1 to 255")?;
         match (self.types.get(&line.record_type).map(|known| known.version), line.version) {
             (None, _) => {

@@ -214,6 +214,6 @@ fn value(cell: &str, value_type: &ValueType) -> Result<Option<Value>, String> {
         _ if is_spelled(value_type) => Some(cell.into()),
         ValueType::Bool | ValueType::Integer | ValueType::Float => Some(cell.into()),
         ValueType::Enum(variants) if variants.iter().any(|(name, _)| name == cell) => Some(cell.into()),
-        _ => Some(parse_cell(cell)?.unwrap_or_else(|| cell.into())),
+        _ => Some(parse_cell(cell, value_type)?.unwrap_or_else(|| cell.into())),
     })
 }

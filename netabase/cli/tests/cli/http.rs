@@ -88,7 +88,10 @@ async fn a_value_is_stored_exactly_or_refused_with_its_field() -> Result {
         for (member, refusal) in [
             (r#""notes": "new""#, "`notes`: there is no such field; the fields are id, total, note"),
             (r#""terms": {"kind": "Later", "days": 3, "day": 4}"#, "`terms.day`: there is no such field"),
-            (r#""total": 0.1234567890123456789"#, "`total`: 0.12345678901234568 may be rounded"),
+            (
+                r#""terms": {"kind": "Later", "days": 3.00000000000000001}"#,
+                "`terms.days`: 3.00000000000000001 would be",
+            ),
             (r#""total": "0.123456789012345678901234567891""#, "has more digits than the field can store"),
         ] {
             let answer = site.api("PUT records/bill/1", &[], format!(r#"{{"id": 1, "total": "5", {member}}}"#)).await?;
@@ -104,6 +107,15 @@ async fn a_value_is_stored_exactly_or_refused_with_its_field() -> Result {
             bill["total"] = "0.1234567890123456789".into();
             assert_eq!(site.api("PUT records/bill/1", &[], &bill).await?.status, 200, "{member}");
             assert_eq!(site.get("records/bill/1").await?["note"], member["remark"]);
+        }
+        let operations =
+            r#"{"operations": [{"op": "patch", "type": "bill", "key": 1, "record": {"total": 2.500000000000000002}}]}"#;
+        for (route, body, total) in [
+            ("PUT records/bill/1", r#"{"id": 1, "total": 2.500000000000000001}"#, "2.500000000000000001"),
+            ("POST transaction", operations, "2.500000000000000002"),
+        ] {
+            assert_eq!(site.api(route, &[], body).await?.status, 200, "{route}");
+            assert_eq!(site.get("records/bill/1").await?["total"], total);
         }
         db.remove_record::<Bill>(1).await?;
 

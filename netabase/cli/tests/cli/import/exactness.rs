@@ -31,6 +31,9 @@ struct Person {
     fax: Option<Phone<10>>,
     born: Option<NaiveDate>,
     left: Option<jiff::civil::Date>,
+    wakes: Option<jiff::civil::DateTime>,
+    serials: Vec<u128>,
+    steps: Option<i64>,
 }
 
 struct People {
@@ -161,4 +164,20 @@ async fn members_match_fields_as_columns_do() -> Result {
     assert_eq!(people.stored("", r#"{"ID": 1, "City": "Oslo"}"#, |it| it.city).await?, ["Oslo"]);
     people.refuses("", r#"{"id": 1, "City": "Oslo", "CITY": "Rome"}"#, "another member also means `city`").await?;
     people.notes("--ignore-unknown", r#"{"id": 1, "town": "Oslo"}"#, "The member `town` is no field").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_digit_and_no_offset_is_dropped() -> Result {
+    let people = People::start().await?;
+    for (options, input) in
+        [("", format!(r#"{{"id": 1, "serials": [{}]}}"#, u128::MAX)), ("", format!("id,serials\n1,[{}]", u128::MAX))]
+    {
+        assert_eq!(people.stored(options, &input, |person| person.serials).await?, [[u128::MAX]]);
+    }
+    people.refuses("", r#"{"id": 1, "steps": 4503599627370497.5}"#, "`steps`").await?;
+
+    let with_offset = serde_json::json!({"id": 1, "wakes": "2026-01-31T07:00:00+02:00"});
+    let refusal = people.db.json()?.put_record("person", &with_offset).await.expect_err("the offset is lost");
+    assert!(refusal.to_string().contains("`wakes`: expected a date and a time without an offset"), "{refusal}");
+    Ok(())
 }

@@ -19,6 +19,7 @@
 mod address;
 mod build;
 mod declared;
+mod digits;
 mod json_schema;
 mod key;
 mod losses;

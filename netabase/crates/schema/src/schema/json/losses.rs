@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::digits::significant_digits;
 use super::parse::{WrongValue, expected, no_such_field};
 use super::place::Place;
 use super::shape::Node;
@@ -28,7 +29,8 @@ enum Step<'j> {
 impl VersionDescriptor {
     /// Returns whether [`absent_members`](Self::absent_members) can find anything in a draft of this version.
     pub fn may_lose_values(&self) -> bool {
-        let is_lossy = |form: &_| matches!(Meaning::of(form), Some(Meaning::Decimal | Meaning::Date));
+        let is_lossy =
+            |form: &_| matches!(Meaning::of(form), Some(Meaning::Decimal | Meaning::Date | Meaning::LocalTime));
         self.encoding == Encoding::Json || self.for_tools.fields.meanings.iter().any(|(_, form)| form.has(&is_lossy))
     }
 
@@ -101,6 +103,9 @@ impl<'j> Comparison<'j> {
             (Node::Meant { meaning: Meaning::Date, .. }, Value::String(text)) if has_time_of_day(text) => {
                 return Err(self.at_path(expected("a date without a time", given)));
             }
+            (Node::Meant { meaning: Meaning::LocalTime, .. }, _) if has_zone(given) && !has_zone(stored) => {
+                return Err(self.at_path(expected("a date and a time without an offset or a zone", given)));
+            }
             _ => {}
         }
         Ok(())
@@ -145,14 +150,16 @@ impl<'j> Comparison<'j> {
     }
 }
 
-fn significant_digits(number: &str) -> String {
-    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
-    let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
-    digits.trim_matches('0').to_owned()
-}
-
 /// Returns whether a date is followed by another time than midnight.
 fn has_time_of_day(text: &str) -> bool {
-    let time = text.split_once(['T', 't', ' ']).map_or("", |(_, time)| time);
+    let time = after_date(text);
     time.contains(':') && time.contains(|digit| ('1'..='9').contains(&digit))
+}
+
+fn has_zone(moment: &Value) -> bool {
+    after_date(moment.as_str().unwrap_or_default()).contains(['+', '-', '[', 'Z', 'z'])
+}
+
+fn after_date(text: &str) -> &str {
+    text.split_once(['T', 't', ' ']).map_or("", |(_, time)| time)
 }

@@ -96,7 +96,7 @@ pub(super) fn expected(what: &str, json: &Value) -> WrongValue {
     WrongValue::new(format!("expected {what}, and not {}", shortened(&json.to_string())))
 }
 
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     const SHOWN_MAX: usize = 60;
     text.char_indices().nth(SHOWN_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
