@@ -1,4 +1,4 @@
-//! The signals at which the examples `web` and `service` stop.
+//! The signals at which the examples `web`, `blog` and `service` stop.
 
 /// Returns a future that resolves at Ctrl-C, and on Unix also at SIGTERM.
 pub(crate) fn listen() -> std::io::Result<impl Future<Output = ()>> {

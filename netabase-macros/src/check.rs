@@ -98,7 +98,9 @@ pub(crate) fn record(
     for (declared, member) in data.fields.iter().zip(data.fields.members()) {
         let written = attr::field(&declared.attrs, mistakes);
         let is_indexed = written.is_indexed() || index::is_named(&attributes.indexes, &member);
-        let field = Field { member, ty: types::normalized(&declared.ty, input) };
+        let is_plain =
+            attr::serde(&declared.attrs).iter().all(|word| word == "alias" || word == "default" || word == "rename");
+        let field = Field { member, ty: types::normalized(&declared.ty, input), is_plain };
         let purpose = if written.key.is_some() || is_indexed {
             Some("a key or an index")
         } else if written.merge.is_some() {

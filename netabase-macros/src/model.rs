@@ -142,6 +142,8 @@ impl Key {
 /// A field, identified by its name, or by its position in a tuple struct.
 #[derive(Clone)]
 pub(crate) struct Field {
+    /// Whether no attribute of serde changes how its value is stored or read.
+    pub(crate) is_plain: bool,
     pub(crate) member: Member,
     pub(crate) ty: Type,
 }

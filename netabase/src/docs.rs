@@ -28,6 +28,7 @@ pages! {
     shop: "shop.md" needs "http",
     backend: "backend.md" needs "testing",
     modelling: "modelling.md" needs "search",
+    lists: "lists.md",
     schema_changes: "schema-changes.md",
     eventual_versions: "eventual-versions.md",
     types: "types.md",

@@ -251,7 +251,7 @@ pub mod requirement {
     };
 }
 
-pub use crate::read::{Page, PageToken, QueryPlan};
+pub use crate::read::{Loaded, Page, PageToken, QueryPlan, Referenced};
 pub use crate::receipt::Receipt;
 pub use crate::storage::StoreKind;
 pub use error::{Error, OrAbort, Result};
@@ -260,8 +260,9 @@ pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
 pub use schema::merge::Text;
 pub use schema::{
-    Agreed, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoScope, IntoSelection, Key, KeyError, Leading,
-    LogEntry, Lowercase, Query, Record, RecordOf, Schema, Set, StartsWith, Then, Words, leading, starts_with,
+    Agreed, AnyOf, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoScope, IntoSelection, Key, KeyError,
+    Leading, LogEntry, Lowercase, Matching, Query, Record, RecordOf, Schema, Set, StartsWith, Then, Words, any_of,
+    leading, matching, starts_with,
 };
 
 #[cfg(feature = "handle")]
@@ -330,5 +331,7 @@ pub mod prelude {
 
     pub use crate::error::OrAbort as _;
     pub use crate::schema::{Record as _, Schema as _};
-    pub use crate::{Error, NetabaseKey, NetabaseSchema, Query, Receipt, StoreKind, leading, starts_with};
+    pub use crate::{
+        Error, NetabaseKey, NetabaseSchema, Query, Receipt, StoreKind, any_of, leading, matching, starts_with,
+    };
 }

@@ -1,10 +1,15 @@
 //! The parts of a read that do not depend on where the records are. The handle and the store without a node share them.
 
 mod explain;
+mod load;
+#[cfg(feature = "handle")]
+pub(crate) mod long;
 mod page;
 pub(crate) mod typed;
 
 pub use self::explain::QueryPlan;
+pub(crate) use self::load::{LoadPlan, LoadedValues};
+pub use self::load::{Loaded, Referenced};
 pub(crate) use self::page::PagePlan;
 pub use self::page::{Page, PageToken};
 use crate::schema::{RecordId, RecordOf, RecordVtable, Schema};

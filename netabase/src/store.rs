@@ -33,7 +33,7 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 pub use crate::machine::Verified;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, verify};
-use crate::read::{Page, PageToken, QueryPlan, typed};
+use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
 use crate::schema::{
     Catalog, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, assert_no_merged_fields,
@@ -205,8 +205,8 @@ impl<S: Schema> Store<S> {
 
     /// Returns the number of records that a query selects.
     ///
-    /// It reads the records only if their type has a `ttl`, the query has a condition, or a record can occur twice in the
-    /// selection.
+    /// The count of all records takes constant time. Any other reads the records only if some have expired, the query has a
+    /// condition, or a record can occur twice in the selection.
     ///
     /// # Errors
     /// [`Error::Storage`] if the disk cannot be read.
@@ -233,14 +233,22 @@ impl<S: Schema> Store<S> {
         typed::page::<S, R>(&self.view(), query, token.as_ref())
     }
 
+    /// Like [`page`](Self::page), and also returns the records of the [included](Query::include) types to which the page refers.
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page), and [`Error::InvalidCall`](crate::Error::InvalidCall) if no field refers to an included type.
+    pub fn load<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Result<Loaded<R>> {
+        typed::load::<S, R>(&self.view(), query, token.as_ref())
+    }
+
     /// Returns which rows a query reads. Use it to check that a query has the right index.
     ///
     /// # Errors
     /// As for [`Store::count`].
     pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Result<QueryPlan> {
         let plan = query.plan::<S>();
-        let rows = self.view().count(&QueryPlan::rows_of(&plan), &R::__VTABLE)?;
-        Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &query.form(), &plan, rows))
+        let read = self.view().select(&plan, &R::__VTABLE)?.explain(&plan)?;
+        Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &Query::<R>::form(read.index), &plan, read))
     }
 
     /// Stores a record and replaces the record with the same key, if there is one.

@@ -8,7 +8,7 @@ use crate::check::{mentions, parameters};
 use crate::model::{Consistency, Field, Record};
 
 pub(super) fn generated(record: &Record) -> Option<TokenStream> {
-    let Field { member, ty } = record.key.fields().first().filter(|_| record.has_generated_key)?;
+    let Field { member, ty, .. } = record.key.fields().first().filter(|_| record.has_generated_key)?;
     let (private, here) = (record.runtime.private(), record.runtime.private_at(place(ty)));
     let (allowed, message) = match record.consistency {
         Consistency::Linearizable => (

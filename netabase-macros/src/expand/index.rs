@@ -186,7 +186,34 @@ fn vtable(record: &Record, index: &Index) -> TokenStream {
         quote!(.references(<#(#types)* as #private::RefersTo<#target, _>>::TARGET, #private::OnRemoval::#rule))
     });
     let definition = defined_as(record, |lineage| sources(index, lineage));
-    quote!(#private::IndexVtable::new(#name, #unique, #form) #(#many)* #computed #reference #definition)
+    let shortcuts = shortcuts(record, index);
+    quote!(#private::IndexVtable::new(#name, #unique, #form) #(#many)* #computed #reference #definition #shortcuts)
+}
+
+/// Returns the calls that tell a query what it can assume about the keys, and where they come from.
+fn shortcuts(record: &Record, index: &Index) -> TokenStream {
+    let private = record.runtime.private();
+    let parts = index.parts();
+    let is_dense = !parts.is_empty() && parts.iter().all(|part| matches!(part.source, Source::Whole));
+    let mut calls = if is_dense { quote!(.dense()) } else { TokenStream::new() };
+
+    if let [Part { field, source: Source::Whole | Source::IfSome, ty }] = parts
+        && field.is_plain
+        && is_common(ty)
+        && let Some(position) = record.stored.iter().position(|stored| stored.member == field.member)
+    {
+        let fields = record.stored.len();
+        calls.extend(quote!(.in_field(#position, #fields)));
+    }
+
+    if let Some(Part { field: Field { member, ty, .. }, source: Source::Words, .. }) = parts.last() {
+        calls.extend(quote!(.with_texts(|__value, __visit| {
+            #private::visit_texts::<Self>(__value, __visit, |__record, __visit| {
+                <#ty as #private::Texts>::visit(&__record.#member, __visit)
+            })
+        })));
+    }
+    calls
 }
 
 /// Returns the call that sets the definition of an index. The first version separates the structs before and after a `From`.
@@ -218,7 +245,7 @@ fn sources(index: &Index, lineage: &Lineage) -> String {
 }
 
 /// Returns the statement that takes the keys of removed records out of a field.
-fn clear(record: &Record, Part { field: Field { member, ty }, source, .. }: &Part) -> TokenStream {
+fn clear(record: &Record, Part { field: Field { member, ty, .. }, source, .. }: &Part) -> TokenStream {
     let private = record.runtime.private();
     let here = record.runtime.private_at(place(ty));
     let is_removed = quote!(__is_removed);

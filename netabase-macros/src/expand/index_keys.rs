@@ -18,7 +18,7 @@ pub(super) fn functions(record: &Record) -> TokenStream {
     let plain = record
         .known(false)
         .map(|index| if index.is_computed() { quote!(#private::Vec::new()) } else { keys(record, index) });
-    let expiry = record.ttl.as_ref().map(|Field { member, ty }| {
+    let expiry = record.ttl.as_ref().map(|Field { member, ty, .. }| {
         let here = record.runtime.private_at(place(ty));
         let key = quote_spanned!(place(ty)=> <#ty as #here::Expiry>::__expiry_key);
         quote!(#key(&self.#member))
@@ -44,7 +44,7 @@ fn keys(record: &Record, index: &Index) -> TokenStream {
     match index.parts() {
         [part] => keys_of_part(record, part),
         parts if parts.iter().all(|part| matches!(part.source, Source::Whole)) => {
-            let encoded = parts.iter().map(|Part { field: Field { member, ty }, .. }| {
+            let encoded = parts.iter().map(|Part { field: Field { member, ty, .. }, .. }| {
                 quote!(<#ty as #private::Key>::encode(&self.#member, &mut __bytes);)
             });
             quote! {{
@@ -61,7 +61,7 @@ fn keys(record: &Record, index: &Index) -> TokenStream {
 }
 
 fn keys_of_part(record: &Record, Part { field, source, ty }: &Part) -> TokenStream {
-    let (private, Field { member, ty: declared }) = (record.runtime.private(), field);
+    let (private, Field { member, ty: declared, .. }) = (record.runtime.private(), field);
     let of_list = |function: TokenStream, is_optional: bool| match is_optional {
         true => quote!(self.#member.as_ref().map_or(#private::Vec::new(), #function)),
         false => quote!(#function(&self.#member)),

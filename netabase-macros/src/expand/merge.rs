@@ -10,7 +10,7 @@ use crate::model::{Consistency, Field, Record};
 /// Returns `__merged_fields`. `None` if the default implementation is sufficient.
 pub(super) fn fields(record: &Record) -> Option<TokenStream> {
     let private = record.runtime.private();
-    let fields = record.merged.iter().map(|Field { member, ty }| {
+    let fields = record.merged.iter().map(|Field { member, ty, .. }| {
         let here = record.runtime.private_at(place(ty));
         let field = quote_spanned!(place(ty)=> <#ty as #here::Merge>::__field);
         quote!(#field(&mut self.#member))

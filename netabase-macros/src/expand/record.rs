@@ -151,7 +151,7 @@ fn key_value(record: &Record) -> TokenStream {
         .fields()
         .iter()
         .zip(key::members(record))
-        .map(|(Field { member, ty }, here)| quote!(#here: <#ty as #private::Key>::clone_key(&self.#member)));
+        .map(|(Field { member, ty, .. }, here)| quote!(#here: <#ty as #private::Key>::clone_key(&self.#member)));
     match &record.key {
         Key::One(_) | Key::Many(_) => quote!(#name { #(#fields),* }),
         // A placeholder. It never runs, because the error about the missing key stops the build.

@@ -64,11 +64,20 @@ export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = n
     through?: Input<Part<Value<N, I>>>;
     /** Selects the records without a value in the index. */
     missing?: boolean;
+    /** Selects the records with any of these values, in the order of their keys. */
+    any_of?: Array<Input<Part<Value<N, I>>>>;
+    /** Selects the records whose index refers to a record that this query of the other type selects. */
+    matching?: { [T in Name]: Condition<T> }[Name];
     /** Keeps only the records that all of these select, before `limit` applies. */
     and?: Array<Condition<N>>;
     /** Keeps only the records that none of these selects. */
     and_not?: Array<Condition<N>>;
+    /** Also selects the records of each of these. All records then come in the order of their keys. */
+    or?: Array<Condition<N>>;
+    /** Sorts by this index or filter instead. */
+    order_by?: keyof Records[N]["indexes"];
     reverse?: boolean;
+    offset?: number;
     limit?: number;
     /** The last record of the previous page. */
     after?: Records[N]["record"];

@@ -41,7 +41,9 @@ impl Shared {
         member: CurrentMember,
         request: &Request,
     ) -> Result<Option<Plan>, RequestFailure> {
-        let Some(plan) = request.plan().filter(|plan| plan.version.is_some()) else { return Ok(None) };
+        let Some(plan) = request.plan().filter(|plan| plan.version.is_some() || !plan.conditions.is_empty()) else {
+            return Ok(None);
+        };
         let reads_versions = self.network().level_with(member.peer).ok_or(RequestFailure::NotSent)? >= Level::THIRD;
 
         let mut translated = None;
@@ -62,7 +64,9 @@ impl Shared {
         if reads_versions {
             return Ok(translated);
         }
-        Ok(Some(Plan { version: None, ..translated.unwrap_or_else(|| plan.clone()) }))
+        let mut plan = Plan { version: None, ..translated.unwrap_or_else(|| plan.clone()) };
+        remove_phrases(&mut plan.conditions);
+        Ok(Some(plan))
     }
 
     /// Returns the record type, if a plan has failed only because the member's index has other keys.
@@ -135,7 +139,8 @@ impl Shared {
 
         let index = plan.index.map(|id| earlier_id(id, ours, version));
         let conditions = earlier_conditions(&plan.conditions, ours, version);
-        Ok(Plan { index, conditions, version: Some(version), ..plan.clone() })
+        let order = plan.order.map(|id| earlier_id(id, ours, version));
+        Ok(Plan { index, order, conditions, version: Some(version), ..plan.clone() })
     }
 
     fn key_check(&self, record: RecordId, ours: &'static RecordVtable, version: u8) -> Arc<KeyCheck> {
@@ -151,6 +156,16 @@ fn watches_changes(request: &Request) -> bool {
     matches!(start, Start::Now | Start::At(_))
 }
 
+/// A member below protocol level 3 finds the letters of a phrase in any order.
+fn remove_phrases(conditions: &mut Vec<Condition>) {
+    conditions.retain_mut(|condition| {
+        if let Condition::Not(conditions) = condition {
+            remove_phrases(conditions);
+        }
+        !matches!(condition, Condition::Phrase(..))
+    });
+}
+
 fn earlier_id(id: IndexId, ours: &RecordVtable, version: u8) -> IndexId {
     ours.counterpart(id, version).map_or(id, |counterpart| counterpart.id())
 }
@@ -158,6 +173,9 @@ fn earlier_id(id: IndexId, ours: &RecordVtable, version: u8) -> IndexId {
 fn earlier_conditions(conditions: &[Condition], ours: &RecordVtable, version: u8) -> Vec<Condition> {
     let earlier = |condition: &Condition| match condition {
         Condition::Has(index, bounds) => Condition::Has(index.map(|id| earlier_id(id, ours, version)), bounds.clone()),
+        Condition::In(index, ranges) => Condition::In(index.map(|id| earlier_id(id, ours, version)), ranges.clone()),
+        Condition::Refers(id, target) => Condition::Refers(earlier_id(*id, ours, version), target.clone()),
+        Condition::Phrase(id, phrase) => Condition::Phrase(earlier_id(*id, ours, version), phrase.clone()),
         Condition::Not(conditions) => Condition::Not(earlier_conditions(conditions, ours, version)),
         Condition::Layout(id, _) => match ours.counterpart(*id, version) {
             Some(counterpart) => Condition::Layout(counterpart.id(), (counterpart.index.form)().layout()),
@@ -171,7 +189,7 @@ fn earlier_conditions(conditions: &[Condition], ours: &RecordVtable, version: u8
 pub(super) fn select_among(values: Vec<Bytes>, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>> {
     let selector = Selector::new(plan, vtable)?;
     let mut start = match &plan.after {
-        Some(after) if plan.index.is_none() => Some((Vec::new(), after.key().to_vec())),
+        Some(after) if plan.sorted_by().is_none() => Some((Vec::new(), after.key().to_vec())),
         Some(After::Row { index_key, key }) => Some((index_key.clone(), key.clone())),
         Some(After::Key(_)) | None => None,
     };
@@ -192,5 +210,5 @@ pub(super) fn select_among(values: Vec<Bytes>, plan: &Plan, vtable: &RecordVtabl
         selected.retain(|(position, _)| if plan.reverse { *position < start } else { *position > start });
     }
     selected.sort_unstable_by(|(one, _), (other, _)| if plan.reverse { other.cmp(one) } else { one.cmp(other) });
-    Ok(selected.into_iter().map(|(_, value)| value).take(plan.limit.unwrap_or(usize::MAX)).collect())
+    Ok(selected.into_iter().map(|(_, value)| value).skip(plan.offset).take(plan.limit.unwrap_or(usize::MAX)).collect())
 }

@@ -14,7 +14,8 @@ use super::older_member::{SCANNED_RECORDS_MAX, select_among};
 use super::shared::{CurrentMember, PendingGet, Shared};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
-    Confirmed, Count, Hash, LeaseRef, Page, Read, RecordedCall, Request, ServerError, Values, WatchedChange, Welcome,
+    Confirmed, Count, Hash, LeaseRef, Page, PageWithTargets, Read, RecordedCall, Request, ServerError, Values,
+    WatchedChange, Welcome,
 };
 use crate::cluster::tool_message::{Entries, ToolRequest};
 use crate::command::RequestId;
@@ -23,8 +24,9 @@ use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::machine::Recorded;
 use crate::network::Channel;
+use crate::read::{LoadPlan, LoadedValues};
 use crate::schema::{After, KeyForm, Plan, RecordId, codec};
-use crate::storage::{Group, PageKeys, groups_of_values};
+use crate::storage::{Explained, Group, PageKeys, groups_of_values};
 use crate::tasks::time;
 
 /// How long a member may take to count or hash all rows.
@@ -70,7 +72,8 @@ impl MemberReader {
             return Ok(values);
         }
         let keys: Arc<[Bytes]> = keys.into();
-        self.shared.from_one_snapshot(|snapshot| snapshot.get(record, Arc::clone(&keys))).await
+        let keys = &keys;
+        self.shared.from_one_snapshot(|mut snapshot| async move { snapshot.get(record, Arc::clone(keys)).await }).await
     }
 
     /// Returns the values under as many of these keys as fit into one answer.
@@ -100,10 +103,14 @@ impl MemberReader {
         if next.is_none() {
             return Ok(values.into());
         }
-        match self.shared.from_one_snapshot(|snapshot| snapshot.query(plan.clone())).await {
+        match self.query_in_snapshot(&plan).await {
             Err(error) => self.scan_after(error, &plan).await,
             values => values,
         }
+    }
+
+    async fn query_in_snapshot(&self, plan: &Plan) -> Result<Vec<Bytes>> {
+        self.shared.from_one_snapshot(|mut snapshot| async move { snapshot.query(plan.clone()).await }).await
     }
 
     /// Runs a plan here, if it has failed because the member's index has other keys. Otherwise returns the error.
@@ -113,7 +120,7 @@ impl MemberReader {
         if self.count_at_member(&all).await? > SCANNED_RECORDS_MAX as u64 {
             return Err(error);
         }
-        let values = self.shared.from_one_snapshot(|snapshot| snapshot.query(all.clone())).await?;
+        let values = self.query_in_snapshot(&all).await?;
         select_among(values, plan, vtable)
     }
 
@@ -144,6 +151,58 @@ impl MemberReader {
         Ok(count)
     }
 
+    /// Returns a page and the values to which it refers, all as of one round. That takes one request if they fit into its answer.
+    pub(crate) async fn load(&self, load: &LoadPlan) -> Result<LoadedValues> {
+        if load.links.is_empty() {
+            return self.query(load.plan().clone()).await.map(LoadedValues::of);
+        }
+        self.shared.check_plan(load.plan())?;
+        if let Some(loaded) = self.load_at_once(load).await? {
+            return Ok(loaded);
+        }
+        self.shared.from_one_snapshot(|snapshot| snapshot.load(load)).await?
+    }
+
+    /// Returns `None` if the answer is incomplete. As the first request of a read, it makes a later snapshot recent enough.
+    async fn load_at_once(&self, load: &LoadPlan) -> Result<Option<LoadedValues>> {
+        // Until a member is known, it seems to support everything.
+        self.shared.member_until(time::now() + self.shared.timeout).await?;
+        if !self.shared.member_supports(Level::THIRD) {
+            return self.page(Plan { limit: Some(0), ..Plan::all(load.plan().record) }).await.map(|_| None);
+        }
+
+        let links: Vec<_> = load.links.iter().map(|link| (link.index, link.record)).collect();
+        let request = || self.request(Read::Load { plan: load.plan().clone(), links: links.clone() });
+        let PageWithTargets { page, targets } = self.shared.read(request).await?;
+        self.shared.raise_seen_round(page.applied);
+
+        let mut loaded = LoadedValues::of(page.values);
+        for (record, keys, values) in targets {
+            loaded.add(record, keys.into_iter().map(Vec::from).collect(), values);
+        }
+        for link in &load.links {
+            if load
+                .keys(link, &loaded.selected)?
+                .into_iter()
+                .any(|key| !loaded.referenced.contains_key(&(link.record, key)))
+            {
+                return Ok(None);
+            }
+        }
+        Ok(page.next.is_none().then_some(loaded))
+    }
+
+    /// A member below protocol level 3 always reads the rows that the plan names.
+    pub(crate) async fn explain(&self, plan: Plan) -> Result<Explained> {
+        let is_plain = plan.conditions.is_empty() && plan.order.is_none();
+        self.shared.member_until(time::now() + self.shared.timeout).await?;
+        if is_plain || !self.shared.member_supports(Level::THIRD) {
+            self.shared.check_plan(&plan)?;
+            return Ok(Explained::of_range(&plan, self.count(Explained::own_rows(&plan)).await?));
+        }
+        self.read_plan(&plan, Read::Explain { plan: plan.clone() }).await
+    }
+
     pub(crate) async fn keys(&self, plan: Plan) -> Result<PageKeys> {
         self.read_plan(&plan, Read::Keys { plan: plan.clone() }).await
     }
@@ -154,7 +213,7 @@ impl MemberReader {
             groups => return groups,
         };
         let Some(vtable) = self.shared.scannable(&plan, &error) else { return Err(error) };
-        let values = self.scan_after(error, &Plan { limit: None, after: None, ..plan.clone() }).await?;
+        let values = self.scan_after(error, &plan.whole()).await?;
         groups_of_values(&values, &plan, vtable, &form)
     }
 
@@ -274,7 +333,21 @@ impl ReadSnapshot {
         ReadSnapshot { shared, member, id: u64::from_be_bytes(entropy::bytes()), asked: false }
     }
 
-    async fn get(mut self, record: RecordId, keys: Arc<[Bytes]>) -> Result<Vec<Option<Bytes>>, RequestFailure> {
+    /// The inner error is not one of the snapshot.
+    async fn load(mut self, load: &LoadPlan) -> Result<Result<LoadedValues>, RequestFailure> {
+        let mut loaded = LoadedValues::of(self.query(load.plan().clone()).await?);
+        for link in &load.links {
+            let keys = match load.keys(link, &loaded.selected) {
+                Ok(keys) => keys,
+                Err(error) => return Ok(Err(error)),
+            };
+            let values = self.get(link.record, keys.iter().cloned().map(Bytes::from).collect()).await?;
+            loaded.add(link.record, keys, values);
+        }
+        Ok(Ok(loaded))
+    }
+
+    async fn get(&mut self, record: RecordId, keys: Arc<[Bytes]>) -> Result<Vec<Option<Bytes>>, RequestFailure> {
         let mut all = Vec::with_capacity(keys.len());
         while let Some(rest) = keys.get(all.len()..).filter(|rest| !rest.is_empty()) {
             let Values { applied, values } = self.ask(self.shared.get_of(record, first_keys(rest))).await?;
@@ -287,7 +360,7 @@ impl ReadSnapshot {
         Ok(all)
     }
 
-    async fn query(mut self, mut plan: Plan) -> Result<Vec<Bytes>, RequestFailure> {
+    async fn query(&mut self, mut plan: Plan) -> Result<Vec<Bytes>, RequestFailure> {
         let mut all = Vec::new();
         loop {
             let Page { applied, values, next } = self.ask(Read::Page { plan: plan.clone() }).await?;
@@ -337,7 +410,7 @@ impl Shared {
 
 /// Returns the rest of a plan after a page with this many rows.
 pub(super) fn rest(plan: Plan, rows: usize, next: &Option<After>) -> Plan {
-    Plan { limit: plan.limit.map(|limit| limit.saturating_sub(rows)), after: next.clone(), ..plan }
+    Plan { limit: plan.limit.map(|limit| limit.saturating_sub(rows)), after: next.clone(), offset: 0, ..plan }
 }
 
 /// Returns the first keys that fit into one request, at least one.

@@ -51,7 +51,7 @@ impl Shared {
             let locked: Vec<Bytes> = reader.get_all(plan.record, keys).await?.into_iter().flatten().collect();
             let locked_count = locked.len();
             let after = plan.after.clone().filter(|after| matches!(after, After::Row { .. }));
-            selected = select_among(locked, &Plan { after, ..plan.clone() }, vtable)?;
+            selected = select_among(locked, &Plan { after, offset: 0, ..plan.clone() }, vtable)?;
             if selected.len() == locked_count {
                 return Ok(marked);
             }

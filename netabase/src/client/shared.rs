@@ -168,6 +168,11 @@ impl Shared {
 
     /// Fails if the protocol level of the member is too low for the plan.
     pub(super) fn check_plan(&self, plan: &Plan) -> Result<()> {
+        if plan.needs_third_level() && !self.member_supports(Level::THIRD) {
+            let reason =
+                "the member lacks `any_of`, `matching`, `order_by` and `offset`: update the nodes first".to_owned();
+            return Err(Error::InvalidCall { call: "query", reason });
+        }
         if plan.conditions.is_empty() { Ok(()) } else { self.check_member_level() }
     }
 

@@ -1,5 +1,7 @@
 //! Applies the rights of a client to queries and to writes.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 
 use super::access::Access;
@@ -10,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::eventual::{Author, EventualRecords, UserRights};
 use crate::machine::{Affected, Effect, OpenTransaction, WriteRules};
 use crate::schema::{After, Plan, RecordId, RecordVtable};
-use crate::storage::{MixedIndex, PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, View, not_in_index};
+use crate::storage::{Explained, MixedIndex, PAGE_BYTES, PAGE_ROWS, Row, Rows, RowsExt, Select, View, not_in_index};
 
 /// Whether a check asks the write rules that read agreed records.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,8 +32,9 @@ impl Access {
             return Err(Error::ConversionStuck { record, records, reason });
         }
         // Otherwise the success of the query would show that this record has a key between the bounds.
-        if let (Some(After::Key(key)), Some(id)) = (&plan.after, plan.index)
-            && vtable.versions().filter_map(|version| version.index(id)).any(|index| index.many.is_some())
+        if let (Some(After::Key(key)), Some(id)) = (&plan.after, plan.sorted_by())
+            && (plan.order.is_some()
+                || vtable.versions().filter_map(|version| version.index(id)).any(|index| index.many.is_some()))
             && !rows.stored(plan.record, key)?.is_some_and(|(_, value)| self.may_read(plan.record, &value))
         {
             return Err(not_in_index(vtable));
@@ -119,24 +122,20 @@ impl Access {
     }
 }
 
-/// Returns the selected records that the client may read. Only those count for the limit of the plan.
-pub(super) fn readable<'a>(
-    view: &'a View,
-    plan: &'a Plan,
-    vtable: &RecordVtable,
-    access: &'a Access,
-) -> Result<impl Iterator<Item = Result<Row>> + use<'a>> {
-    filtered(view, plan, vtable, |row| access.may_read(plan.record, &row.value))
-}
-
-fn filtered<'a, F: FnMut(&Row) -> bool>(
-    view: &'a View,
+/// Passes on the selected records that the client may read. Only those count for the offset and the limit of the plan.
+pub(super) fn with_readable<T>(
+    view: &View,
     plan: &Plan,
     vtable: &RecordVtable,
-    mut may_read: F,
-) -> Result<impl Iterator<Item = Result<Row>> + use<'a, F>> {
-    let all = view.select(&Plan { limit: None, ..plan.clone() }, vtable)?;
-    Ok(all.filter(move |row| row.as_ref().map_or(true, &mut may_read)).take(plan.limit.unwrap_or(usize::MAX)))
+    access: &Access,
+    read: impl FnOnce(Select<'_, View>) -> Result<T>,
+) -> Result<T> {
+    let may_read = |record, _: &[u8], value: &[u8]| access.may_read(record, value);
+    read(view.select(plan, vtable)?.readable((!access.is_unlimited()).then_some(&may_read)))
+}
+
+pub(super) fn explain(view: &View, plan: &Plan, vtable: &RecordVtable, access: &Access) -> Result<Explained> {
+    with_readable(view, plan, vtable, access, |records| records.explain(plan))
 }
 
 /// Returns the first selected records that the client may read, and whether there may be more.
@@ -157,16 +156,15 @@ pub(super) fn readable_rows_for_watches(
     access: &Access,
     watches: &[WatchRights],
 ) -> Result<(Vec<Row>, bool)> {
-    let mut reported = None;
-    let may_read = |row: &Row| {
-        let is_readable = access.may_read(plan.record, &row.value);
+    let reported = RefCell::new(None);
+    let may_read = |record, key: &[u8], value: &[u8]| {
+        let is_readable = access.may_read(record, value);
         if !watches.is_empty()
-            && let Some(scope) = vtable.scope_of(&row.key)
+            && let Some(scope) = vtable.scope_of(key)
         {
-            let current = Some((row.key.slice_ref(scope), is_readable));
-            if reported != current {
+            let current = Some((scope.to_vec(), is_readable));
+            if reported.replace(current.clone()) != current {
                 watches.iter().for_each(|watch| watch.note_read(scope, is_readable));
-                reported = current;
             }
         }
         is_readable
@@ -174,7 +172,7 @@ pub(super) fn readable_rows_for_watches(
 
     let mut rows = Vec::new();
     let mut bytes = 0;
-    for row in filtered(view, plan, vtable, may_read)? {
+    for row in view.select(plan, vtable)?.readable(Some(&may_read)).at_most(batch_size(PAGE_ROWS)) {
         let row = row?;
         bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
         rows.push(row);
@@ -190,7 +188,7 @@ pub(crate) fn readable_count(view: &View, plan: &Plan, vtable: &RecordVtable, ac
     if access.is_unlimited() {
         return view.count(plan, vtable);
     }
-    readable(view, plan, vtable, access)?.map(|row| row.map(|_| 1)).sum()
+    with_readable(view, plan, vtable, access, |records| records.map(|row| row.map(|_| 1)).sum())
 }
 
 /// Returns whether the client may remove all eventually consistent records that it gets from a plan.
@@ -198,11 +196,13 @@ pub(super) fn is_removable(view: &View, plan: &Plan, vtable: &RecordVtable, acce
     if access.is_unlimited() {
         return Ok(true);
     }
-    for row in readable(view, plan, vtable, access)? {
-        let Row { key, value, .. } = row?;
-        if !access.may_write_key(plan.record, &key) || !access.may_change(plan.record, Some(&value), None) {
-            return Ok(false);
+    with_readable(view, plan, vtable, access, |records| {
+        for row in records {
+            let Row { key, value, .. } = row?;
+            if !access.may_write_key(plan.record, &key) || !access.may_change(plan.record, Some(&value), None) {
+                return Ok(false);
+            }
         }
-    }
-    Ok(true)
+        Ok(true)
+    })
 }

@@ -12,14 +12,16 @@ use super::serve::{ClientRequestHandler, stopping_error};
 use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
 use crate::cluster::Round;
-use crate::cluster::client_message::{Count, Hash, LeaseRef, PAGE_BYTES, Page, RecordedCall, ServerError, Values};
+use crate::cluster::client_message::{
+    Count, Hash, LeaseRef, PAGE_BYTES, Page, PageWithTargets, RecordedCall, ServerError, Values,
+};
 use crate::command::RequestId;
 use crate::error::Error;
 use crate::eventual::check_not_stuck;
 use crate::machine::{last_number, recorded};
-use crate::schema::{KeyForm, Plan, RecordId, RecordVtable};
+use crate::read::{LoadPlan, long};
+use crate::schema::{IndexId, KeyForm, Plan, RecordId, RecordVtable};
 use crate::storage::{Group, PageKeys, Pages, Row, RowsExt, View, as_written, groups};
-use crate::tasks;
 use crate::tasks::time::Instant;
 
 /// How a get returns an eventually consistent record of an earlier version.
@@ -58,6 +60,19 @@ impl ClientRequestHandler {
     ) -> Result<Values, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let view = self.view(client, seen, lease_ref, vtable).await?;
+        self.get_in(&view, client, record, keys, form)
+    }
+
+    /// Returns the values of as many keys as fit into a page.
+    fn get_in(
+        &self,
+        view: &View,
+        client: &Client,
+        record: RecordId,
+        keys: &[Bytes],
+        form: ValueForm,
+    ) -> Result<Values, ServerError> {
+        let vtable = record_vtable(&self.parts.catalog, record)?;
         let older_version = client.older_version(record, vtable)?;
         let needs_written = form == ValueForm::AsWritten || older_version.is_some();
         let (mut values, mut bytes) = (Vec::new(), 0);
@@ -65,7 +80,7 @@ impl ClientRequestHandler {
             let value = view.record(record, vtable, key)?.map(|(_, value)| value);
             // No read rule can be asked about a stuck record, so its existence stays hidden from users.
             if value.is_none() && client.access.is_unlimited() {
-                match check_not_stuck(&view, record, vtable, key) {
+                match check_not_stuck(view, record, vtable, key) {
                     // The keys may belong to different callers, so only the first one of a request fails.
                     Err(_) if !values.is_empty() => break,
                     checked => checked?,
@@ -73,7 +88,7 @@ impl ClientRequestHandler {
             }
             let mut value = value.filter(|value| client.access.may_read(record, value));
             if needs_written {
-                value = value.map(|stored| as_written(&view, record, vtable, key, stored)).transpose()?;
+                value = value.map(|stored| as_written(view, record, vtable, key, stored)).transpose()?;
             }
             if let Some(version) = older_version {
                 value = value.and_then(|written| self.older_clients.borrow_mut().convert(vtable, &written, version));
@@ -85,9 +100,9 @@ impl ClientRequestHandler {
             }
         }
         if !needs_written {
-            convert_answer(&view, client, (record, vtable), values.iter_mut().flatten())?;
+            convert_answer(view, client, (record, vtable), values.iter_mut().flatten())?;
         }
-        Ok(Values { applied: applied(&view, vtable), values })
+        Ok(Values { applied: applied(view, vtable), values })
     }
 
     pub(super) async fn page(
@@ -99,28 +114,66 @@ impl ClientRequestHandler {
     ) -> Result<Page, ServerError> {
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
         let view = self.view(client, seen, lease_ref, newest).await?;
+        self.page_in(view, client, plan).await
+    }
+
+    async fn page_in(&self, mut view: View, client: &Client, plan: Plan) -> Result<Page, ServerError> {
         let vtable = vtable(&self.parts.catalog, &view, &plan, client)?;
-        let applied = applied(&view, vtable);
-        if client.access.is_unlimited() {
-            let mut pages = Pages::of(plan.clone());
-            let rows = pages.read(&view, vtable);
-            let mut values = rows.into_iter().map(|row| Ok(row?.value)).collect::<Result<Vec<_>, ServerError>>()?;
-            convert_selected(&view, client, (&plan, vtable), &mut values)?;
-            return Ok(Page { applied, values, next: pages.next().cloned() });
-        }
-        // This can read many rows to find a few.
-        let (permit, access) = (self.long_read_permit().await?, client.access.clone());
         let watches = if vtable.scope.is_some() { self.watches.borrow().of_client(client.peer) } else { Vec::new() };
         let reader = client.clone();
-        let read = move || {
-            let (mut rows, has_more) = readable_rows_for_watches(&view, &plan, vtable, &access, &watches)?;
-            let converted =
-                convert_selected(&view, &reader, (&plan, vtable), rows.iter_mut().map(|row| &mut row.value));
-            Ok(converted.map(|()| (rows, has_more)))
+        let read = move |view: &View| {
+            let (mut values, next) = if reader.access.is_unlimited() {
+                let mut pages = Pages::of(plan.clone());
+                let values = pages.read(view, vtable).into_iter().map(|row| Ok(row?.value));
+                (values.collect::<Result<Vec<_>, Error>>()?, pages.next().cloned())
+            } else {
+                let (rows, has_more) = readable_rows_for_watches(view, &plan, vtable, &reader.access, &watches)?;
+                let next = rows.last().filter(|_| has_more).map(Row::place);
+                (rows.into_iter().map(|row| row.value).collect(), next)
+            };
+            let converted = convert_selected(view, &reader, (&plan, vtable), &mut values);
+            Ok(converted.map(|()| Page { applied: applied(view, vtable), values, next }))
         };
-        let (rows, has_more) = read_long(permit, read).await??;
-        let next = rows.last().filter(|_| has_more).map(Row::place);
-        Ok(Page { applied, values: rows.into_iter().map(|row| row.value).collect(), next })
+
+        // The rules of the application may take any time.
+        if client.access.is_unlimited()
+            && let Some(page) = long::briefly(&mut view, &read)
+        {
+            return page?;
+        }
+        read_long(self.long_read_permit().await?, view, read).await?
+    }
+
+    pub(super) async fn page_with_targets(
+        &self,
+        client: &Client,
+        seen: Round,
+        plan: Plan,
+        links: &[(IndexId, RecordId)],
+    ) -> Result<PageWithTargets, ServerError> {
+        let newest = record_vtable(&self.parts.catalog, plan.record)?;
+        if newest.eventual || links.len() > newest.indexes.len() {
+            return Err(ServerError::malformed("the record type lacks these references"));
+        }
+        let view = self.view_of(newest, seen).await?;
+        let page = self.page_in(view.clone(), client, plan.clone()).await?;
+
+        // The client gets the others itself, also those of an index that has another name here.
+        let mut targets = Vec::new();
+        let mut bytes = page.values.iter().map(Bytes::len).sum::<usize>();
+        for &(index, record) in links {
+            let Ok(keys) = LoadPlan::keys_in(&plan, newest, index, &page.values) else { break };
+            bytes += keys.iter().map(Vec::len).sum::<usize>();
+            if page.next.is_some() || bytes >= PAGE_BYTES || record_vtable(&self.parts.catalog, record)?.eventual {
+                break;
+            }
+
+            let keys: Vec<Bytes> = keys.into_iter().map(Bytes::from).collect();
+            let values = self.get_in(&view, client, record, &keys, ValueForm::Converted)?.values;
+            bytes += values.iter().flatten().map(Bytes::len).sum::<usize>();
+            targets.push((record, keys, values));
+        }
+        Ok(PageWithTargets { page, targets })
     }
 
     pub(super) async fn recorded(&self, seen: Round, id: RequestId) -> Result<RecordedCall, ServerError> {
@@ -181,7 +234,7 @@ impl ClientRequestHandler {
         let permit = self.long_read_permit().await?;
         let view = self.view_of(record_vtable(&self.parts.catalog, plan.record)?, seen).await?;
         let (vtable, access) = (vtable(&self.parts.catalog, &view, &plan, client)?, client.access.clone());
-        Ok((applied(&view, vtable), read_long(permit, move || read(&view, &plan, vtable, &access)).await?))
+        Ok((applied(&view, vtable), read_long(permit, view, move |view| read(view, &plan, vtable, &access)).await?))
     }
 
     pub(super) async fn hash(&self, client: &Client, seen: Round) -> Result<Hash, ServerError> {
@@ -191,10 +244,10 @@ impl ClientRequestHandler {
             });
         }
         let permit = self.long_read_permit().await?;
-        drop(self.view_since(seen).await?);
+        let view = self.view_since(seen).await?;
         let state = Arc::clone(&self.parts.replica).machine().state();
         let applied = state.applied();
-        Ok(Hash { applied, hash: read_long(permit, move || state.hash()).await?.into() })
+        Ok(Hash { applied, hash: read_long(permit, view, move |_| state.hash()).await?.into() })
     }
 
     async fn long_read_permit(&self) -> Result<OwnedSemaphorePermit, ServerError> {
@@ -205,11 +258,12 @@ impl ClientRequestHandler {
 /// Reads on another thread, which holds the permit until it is done.
 async fn read_long<T: Send + 'static>(
     permit: OwnedSemaphorePermit,
-    read: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    view: View,
+    read: impl FnOnce(&View) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, ServerError> {
-    let read = tasks::spawn_blocking(move || {
+    let read = long::patiently(view, move |view| {
         let _permit = permit;
-        read()
+        Ok(read(view))
     });
     Ok(read.await.map_err(|_| stopping_error())??)
 }

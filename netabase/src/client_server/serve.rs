@@ -14,7 +14,7 @@ use super::access::{Client, Logins, Rules, derived_id};
 use super::backup::BackupSender;
 use super::cancel::{CancellableRequests, decode_request};
 use super::lease::Leases;
-use super::limited::is_removable;
+use super::limited::{explain, is_removable};
 use super::managed_node::NodeSlot;
 use super::older_clients::OlderClients;
 use super::read::ValueForm;
@@ -290,6 +290,10 @@ impl ClientRequestHandler {
                         send(reply, self.measure(self.groups(client, seen, plan, form)).await);
                     }
                     Read::Removable { plan } => send(reply, self.read_plan(client, seen, plan, is_removable).await),
+                    Read::Load { plan, links } => {
+                        send(reply, self.measure(self.page_with_targets(client, seen, plan, &links)).await)
+                    }
+                    Read::Explain { plan } => send(reply, self.read_plan(client, seen, plan, explain).await),
                     Read::Version { record } => send(reply, self.newest_version(record)),
                     Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
                     Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),

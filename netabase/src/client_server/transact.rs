@@ -13,7 +13,7 @@ use super::vtables::{record_vtable, vtable};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
 use crate::command::{Refusal, Transaction, Write, entry_bytes_max};
-use crate::machine::OpenTransaction;
+use crate::machine::{Extent, OpenTransaction};
 use crate::schema::{Plan, RecordId};
 use crate::storage::PAGE_ROWS;
 use crate::tasks::time::Instant;
@@ -100,23 +100,15 @@ impl ClientRequestHandler {
     ) -> Result<StepResult<Page>, ServerError> {
         self.step(client, writes, |handler, run| {
             let vtable = vtable(&handler.parts.catalog, run.open_transaction.rows(), &plan, client)?;
-            let (record, limit) = (plan.record, plan.limit.unwrap_or(usize::MAX));
-            if limit == 0 {
-                return Ok(Page { applied: 0, values: Vec::new(), next: None });
-            }
-            let (mut values, mut bytes) = (Vec::new(), 0);
+            let may_read = |record, _: &[u8], value: &[u8]| client.access.may_read(record, value);
+            let extent =
+                Extent { may_read: Some(&may_read), records_max: batch_size(PAGE_ROWS), bytes_max: PAGE_BYTES };
             // Each page notes the range from the last row of the previous page to its own last row. The last page also
             // notes the range after it.
-            let (_, next) = run.open_transaction.page(&Plan { limit: None, ..plan }, vtable, |row| {
-                if client.access.may_read(record, &row.value) {
-                    bytes += row.value.len();
-                    values.push(row.value.clone());
-                }
-                values.len() < limit.min(batch_size(PAGE_ROWS)) && bytes < PAGE_BYTES
-            })?;
+            let (values, next) = run.open_transaction.page(&plan, vtable, extent)?;
             let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
             run.add_bytes(range_bytes, entry_bytes_max(handler.parts.record_bytes_max))?;
-            Ok(Page { applied: 0, next: next.filter(|_| values.len() < limit), values })
+            Ok(Page { applied: 0, values, next })
         })
         .await
     }

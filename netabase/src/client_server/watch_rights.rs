@@ -60,12 +60,6 @@ pub(crate) struct Selection {
     pub(crate) vtable: &'static RecordVtable,
 }
 
-impl Selection {
-    fn whole_plan(&self) -> Plan {
-        Plan { limit: None, reverse: false, after: None, ..self.plan.clone() }
-    }
-}
-
 impl WatchRights {
     /// How often a waiting watch calls [`have_changed`](Self::have_changed).
     pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
@@ -155,7 +149,7 @@ impl WatchRights {
     ) -> bool {
         let record = selection.plan.record;
         let rows_max = if has_new_token { ROWS_MAX } else { ROUTINE_ROWS_MAX };
-        let mut pages = Pages::of(selection.whole_plan());
+        let mut pages = Pages::of(selection.plan.whole());
         let mut compared = 0;
         for _ in 0..rows_max.div_ceil(batch_size(PAGE_ROWS)) {
             for row in pages.read(&view, selection.vtable) {
@@ -176,7 +170,7 @@ impl WatchRights {
     }
 
     async fn add_selected_scopes(&mut self, selection: &Selection, view: View) {
-        let mut plan = selection.whole_plan();
+        let mut plan = selection.plan.whole();
         for _ in 0..ROWS_MAX.div_ceil(batch_size(PAGE_ROWS)) {
             let mut pages = Pages::of(plan.clone());
             // A watch also works while a query would fail, as on an index that is being built.

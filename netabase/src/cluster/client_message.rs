@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::event::Start;
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
-use crate::schema::{After, KeyForm, Plan, RecordId, Summary};
+use crate::schema::{After, IndexId, KeyForm, Plan, RecordId, Summary};
 use crate::storage::{ChangePosition, Ticket};
 
 /// The most bytes of rows or changes in one answer. The last of them may exceed it by any size.
@@ -101,7 +101,9 @@ impl Request {
                 | Request::Read {
                     read: Read::Count { .. }
                         | Read::Groups { .. }
+                        | Read::Explain { .. }
                         | Read::Hash
+                        | Read::Load { .. }
                         | Read::Page { .. }
                         | Read::Removable { .. },
                     view: None,
@@ -198,6 +200,11 @@ pub(crate) enum Read {
     /// Like `Get`, but eventually consistent records keep the version in which they were written, and so their retired fields.
     /// From protocol level 3 on.
     GetAsWritten { record: RecordId, keys: Vec<Bytes> },
+    /// Like `Page`, with the values of these record types to which it refers in these indexes, as far as they fit into the answer:
+    /// [`PageWithTargets`]. From protocol level 3 on.
+    Load { plan: Plan, links: Vec<(IndexId, RecordId)> },
+    /// Which rows a plan reads: `(Round, Explained)`. From protocol level 3 on.
+    Explain { plan: Plan },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -253,6 +260,13 @@ pub(crate) struct Values {
     /// The round of the view, as in the answers below. 0 for eventually consistent records.
     pub(crate) applied: Round,
     pub(crate) values: Vec<Option<Bytes>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PageWithTargets {
+    pub(crate) page: Page,
+    /// Record types with keys, and the values of the first ones.
+    pub(crate) targets: Vec<(RecordId, Vec<Bytes>, Vec<Option<Bytes>>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

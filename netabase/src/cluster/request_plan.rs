@@ -10,7 +10,8 @@ macro_rules! with_plan {
     ($plan:ident) => {
         Request::Read { read: Read::Page { plan: $plan } | Read::Count { plan: $plan }, .. }
             | Request::Read { read: Read::Keys { plan: $plan } | Read::Removable { plan: $plan }, .. }
-            | Request::Read { read: Read::Groups { plan: $plan, .. }, .. }
+            | Request::Read { read: Read::Groups { plan: $plan, .. } | Read::Load { plan: $plan, .. }, .. }
+            | Request::Read { read: Read::Explain { plan: $plan }, .. }
             | Request::Watch { plan: $plan, .. }
             | Request::Follow { watch: WatchRequest { plan: $plan, .. }, .. }
             | Request::Transact { step: Step::Page { plan: $plan }, .. }

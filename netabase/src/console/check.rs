@@ -13,7 +13,7 @@ use super::filter::{Condition, Operator};
 use super::refused;
 use super::values::plain;
 use crate::error::Result;
-use crate::schema::{ValueType, ValueTypeInternal as _, lowercase, split_words};
+use crate::schema::{Searched, ValueType, ValueTypeInternal as _, lowercase};
 
 pub(super) struct Check<'m> {
     /// The names that lead to the field. Empty for the whole record.
@@ -30,7 +30,7 @@ enum Test {
     Contains(String),
     Starts(String),
     StartsInAnyCase(String),
-    Words(Vec<String>),
+    Words(Searched),
 }
 
 #[derive(PartialEq, PartialOrd)]
@@ -69,7 +69,7 @@ impl<'m> Check<'m> {
 
     /// Requires all words of the text, the last one as a prefix.
     pub(super) fn words(path: Vec<&'m str>, of: &'m ValueType, text: &str) -> Check<'m> {
-        Check { path, of, test: Test::Words(split_words(text)), is_negated: false }
+        Check { path, of, test: Test::Words(Searched::of(text)), is_negated: false }
     }
 
     pub(super) fn prefix(path: Vec<&'m str>, of: &'m ValueType, text: &str, ignores_case: bool) -> Check<'m> {
@@ -119,14 +119,13 @@ fn text_of(of: &ValueType, value: &Value) -> String {
     variant.cloned().unwrap_or_else(|| plain(value))
 }
 
-fn has_words(of: &ValueType, value: &Value, wanted: &[String]) -> bool {
-    let Some((last, whole)) = wanted.split_last() else { return false };
-    let mut words = Vec::new();
+fn has_words(of: &ValueType, value: &Value, wanted: &Searched) -> bool {
+    let mut texts = Vec::new();
     any_text(of, value, &mut |text| {
-        words.extend(split_words(text));
+        texts.push(text.to_owned());
         false
     });
-    whole.iter().all(|word| words.contains(word)) && words.iter().any(|word| word.starts_with(last))
+    wanted.is_in(&texts)
 }
 
 impl Comparable {

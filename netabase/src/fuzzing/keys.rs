@@ -6,7 +6,7 @@ use std::ops::{Bound, RangeBounds};
 
 use super::input::Input;
 use super::sample::{Note, Person};
-use crate::schema::{Bounds, IntoRange, IntoSelection, Key, KeyParts, Record, leading, shown, starts_with};
+use crate::schema::{Bounds, IntoRange, IntoSelection, Key, KeyParts, Record, Selection, leading, shown, starts_with};
 
 /// A value that is chosen by the bytes of an input.
 trait FromInput: Sized {
@@ -158,26 +158,31 @@ fn contains(bounds: &Bounds, key: &[u8]) -> bool {
     RangeBounds::<[u8]>::contains(&bounds, key)
 }
 
+fn range(selection: Selection) -> Bounds {
+    let Selection::Range(bounds) = selection else { unreachable!("{selection:?} is no range") };
+    bounds
+}
+
 /// The bounds of a query must select the same keys by their bytes as by their values.
 fn check_selections(input: &mut Input<'_>) {
     type Name = <Person as Record>::Key;
     let (key, from, to) = (input.text(), input.text(), input.text());
     let bytes = Name::from(key.clone()).to_bytes();
-    let is_in = |bounds: Bounds| contains(&bounds, &bytes);
-    assert_eq!(is_in(IntoRange::<Name>::into_bounds(starts_with(from.clone()))), key.starts_with(&from));
-    assert_eq!(is_in(IntoRange::<Name>::into_bounds(&*from..&*to)), from <= key && key < to);
-    assert_eq!(is_in(IntoRange::<Name>::into_bounds(&*from..=&*to)), from <= key && key <= to);
-    assert_eq!(is_in(IntoRange::<Name>::into_bounds(&*from..)), from <= key);
-    assert_eq!(is_in(IntoRange::<Name>::into_bounds(..&*to)), key < to);
-    assert_eq!(is_in(IntoRange::<Name>::into_bounds(..=&*to)), key <= to);
+    let is_in = |selection| contains(&range(selection), &bytes);
+    assert_eq!(is_in(IntoRange::<Name>::into_range(starts_with(from.clone()))), key.starts_with(&from));
+    assert_eq!(is_in(IntoRange::<Name>::into_range(&*from..&*to)), from <= key && key < to);
+    assert_eq!(is_in(IntoRange::<Name>::into_range(&*from..=&*to)), from <= key && key <= to);
+    assert_eq!(is_in(IntoRange::<Name>::into_range(&*from..)), from <= key);
+    assert_eq!(is_in(IntoRange::<Name>::into_range(..&*to)), key < to);
+    assert_eq!(is_in(IntoRange::<Name>::into_range(..=&*to)), key <= to);
     assert_eq!(is_in(IntoSelection::<String>::into_selection(&*from)), key == from);
 
     type Title = <Note as Record>::Key;
     type Fields = <Title as KeyParts>::Parts;
     let (topic, first): (u8, u8) = (FromInput::from_input(input), FromInput::from_input(input));
     let bytes = Title::from((topic, key.clone())).to_bytes();
-    assert_eq!(contains(&IntoSelection::<Fields>::into_selection(leading(first)), &bytes), topic == first);
-    let bounds = IntoSelection::<Fields>::into_selection((first, &*from)..(first, &*to));
+    assert_eq!(contains(&range(IntoSelection::<Fields>::into_selection(leading(first))), &bytes), topic == first);
+    let bounds = range(IntoSelection::<Fields>::into_selection((first, &*from)..(first, &*to)));
     assert_eq!(contains(&bounds, &bytes), (first, &from) <= (topic, &key) && (topic, &key) < (first, &to));
     let above = crate::schema::successor(bytes.clone());
     if let Bound::Excluded(above) = &above {

@@ -106,12 +106,18 @@ fn request(bytes: &[u8]) {
             drop(view.history(record, key.as_deref(), limit as usize).expect("reads cannot fail"));
         }
         Request::Read { read: Read::Page { plan } | Read::Keys { plan } | Read::Removable { plan }, .. }
+        | Request::Read { read: Read::Load { plan, .. }, .. }
         | Request::Remove { plan, .. }
         | Request::MarkRemoval { roots: crate::cluster::Roots::Query(plan) }
         | Request::Tool(ToolRequest::Entries { plan, .. }) => page(&view, plan),
         Request::Read { read: Read::Count { plan }, .. } => {
             if let Some(vtable) = vtable(&plan) {
                 let _ = view.count(&plan, vtable);
+            }
+        }
+        Request::Read { read: Read::Explain { plan }, .. } => {
+            if let Some(vtable) = vtable(&plan) {
+                let _ = view.select(&plan, vtable).and_then(|records| records.explain(&plan));
             }
         }
         Request::Read { read: Read::Groups { plan, form }, .. } => {

@@ -244,6 +244,8 @@ fn read(view: &View) {
                 after: None,
                 version: None,
                 conditions: Vec::new(),
+                order: None,
+                offset: 0,
             };
             if let Ok(rows) = view.select(&plan, vtable) {
                 rows.flatten().for_each(|row| drop((vtable.rows)(&row.value)));

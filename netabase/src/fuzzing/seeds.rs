@@ -198,6 +198,8 @@ fn plan(index: Option<&str>) -> Plan {
         after: index.map(|_| After::Key(b"aa\0\0".to_vec())),
         version: None,
         conditions: Vec::new(),
+        order: None,
+        offset: 0,
     }
 }
 

@@ -65,6 +65,17 @@ impl<T> Answer<T> {
         self.and_then(|value| Ok(convert(value)))
     }
 
+    /// Continues with another answer. If this one is ready, that happens now.
+    pub(crate) fn then<U: Send + 'static>(self, next: impl FnOnce(T) -> Answer<U> + Send + 'static) -> Answer<U>
+    where
+        T: Send + 'static,
+    {
+        match self.0 {
+            Inner::Ready(Some(Ok(value))) => next(value),
+            other => Answer::pending(async move { next(Answer(other).await?).await }),
+        }
+    }
+
     /// Converts the result. If it is ready, that happens now and allocates nothing.
     pub(crate) fn and_then<U>(self, convert: impl FnOnce(T) -> Result<U> + Send + 'static) -> Answer<U>
     where

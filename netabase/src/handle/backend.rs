@@ -7,7 +7,7 @@
 //! InCluster        x        x                                    agreed writes, transactions
 //! ```
 //! Invariants:
-//! - A read of records in this process goes directly to a view, and completes without waiting.
+//! - A read of records in this process goes directly to a view. It completes without waiting, unless it is a long one.
 //! - Everything here works on bytes.
 
 #[cfg(feature = "client")]

@@ -275,9 +275,14 @@ impl JsonRecords {
     /// [`Error::InvalidCall`] if there is no such record type or index, or if a value has another type.
     pub async fn query(&self, record_type: &str, query: &JsonQuery) -> Result<Vec<Value>> {
         let record_type = self.record_type(record_type)?;
-        let plan = query.plan(record_type, self.read_version(record_type)?)?;
+        let plan = query.plan(self, record_type, self.read_version(record_type)?)?;
         let values = self.source(record_type).query(plan, record_type.vtable).await?;
-        Ok(values.into_iter().map(|value| record_type.to_json(&value)).collect())
+        let mut records = Vec::with_capacity(values.len());
+        for value in values {
+            tokio::task::coop::consume_budget().await;
+            records.push(record_type.to_json(&value));
+        }
+        Ok(records)
     }
 
     /// Returns the first record that a query selects, as [`Netabase::first`] does.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Answer, Netabase, Page, PageToken, Records};
+use crate::Loaded;
 use crate::error::Error;
 use crate::schema::{Agreed, IntoKey, Key, Query, RecordOf, Schema};
 use crate::tasks::time;
@@ -171,6 +172,14 @@ impl<S: Schema> Linearizable<S> {
     /// As for [`Netabase::page`] and [`get_record`](Self::get_record).
     pub fn page<R: RecordOf<S> + Agreed>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Page<R>> {
         self.read(move |db| db.page(query, token))
+    }
+
+    /// Like [`page`](Self::page), and also returns the records of the [included](Query::include) types to which the page refers.
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page), and [`Error::InvalidCall`](crate::Error::InvalidCall) if no field refers to an included type.
+    pub fn load<R: RecordOf<S> + Agreed>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Loaded<R>> {
+        self.read(move |db| db.load(query, token))
     }
 
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&Netabase<S>) -> Answer<T> + Send + 'static) -> Answer<T> {

@@ -14,13 +14,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
+use futures::future::try_join_all;
 
 use super::origin::Origin;
 use super::watch::Source;
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
 use crate::event::Start;
-use crate::schema::{Plan, Query, QueryInternal as _, Record, RecordOf, RecordVtable, Schema, Selector};
+use crate::schema::{Condition, Plan, Query, QueryInternal as _, Record, RecordOf, RecordVtable, Schema, Selector};
 use crate::storage::Change;
 use crate::tasks::time;
 
@@ -105,7 +106,8 @@ pub(super) struct LiveValues {
     vtable: &'static RecordVtable,
     /// `None` if the query needs Rust types that a tool lacks. Each change then runs the query again.
     selector: Option<Selector>,
-    changes: Source,
+    /// The changes of the selected records, and then those of each type to which a condition leads.
+    changes: Vec<Source>,
     /// Whether a change may have affected the last result.
     is_stale: bool,
     reading: Option<Answer<Vec<Bytes>>>,
@@ -121,11 +123,21 @@ pub(super) struct LiveValues {
 
 impl LiveValues {
     pub(super) fn start(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Answer<LiveValues> {
-        // The watch refuses an invalid query.
+        // The watch or the first read refuses an invalid query.
         let selector = Selector::new(&plan, vtable).ok();
-        let watched = Plan { limit: None, reverse: false, after: None, ..plan.clone() };
-        let changes = origin.records(vtable).watch(vtable).start(watched, Start::Now, None);
+        let mut watched = plan.whole();
+        watched.conditions.retain(|condition| !condition.crosses_reference());
+        let mut starts = vec![origin.records(vtable).watch(vtable).start(watched, Start::Now, None)];
+        for record in Condition::targets(&plan.conditions) {
+            // Each target is agreed, like the type that refers to it.
+            let target = origin.catalog().ok().and_then(|catalog| catalog.record(record));
+            starts.extend(
+                target.map(|target| origin.records(target).watch(target).start(Plan::all(record), Start::Now, None)),
+            );
+        }
+
         let origin = origin.clone();
+        let changes = Answer::pending(try_join_all(starts));
         changes.map(move |changes| LiveValues {
             origin,
             plan,
@@ -192,11 +204,17 @@ impl LiveValues {
 
     /// Looks at the changes that have arrived. Returns whether more can follow.
     fn take_changes(&mut self, cx: &mut Context<'_>) -> Result<bool> {
+        (0..self.changes.len()).try_fold(true, |continues, watch| Ok(continues && self.take_changes_of(watch, cx)?))
+    }
+
+    fn take_changes_of(&mut self, watch: usize, cx: &mut Context<'_>) -> Result<bool> {
         for _ in 0..CHANGES_PER_POLL {
-            match self.changes.poll_next(cx) {
+            match self.changes[watch].poll_next(cx) {
                 Poll::Pending => return Ok(true),
                 Poll::Ready(None) => return Ok(false),
-                Poll::Ready(Some(Ok(event))) => self.is_stale = self.is_stale || self.is_affected_by(&event.change),
+                Poll::Ready(Some(Ok(event))) => {
+                    self.is_stale = self.is_stale || watch > 0 || self.is_affected_by(&event.change)
+                }
                 Poll::Ready(Some(Err(Error::Lagged { .. }))) => self.is_stale = true,
                 Poll::Ready(Some(Err(error))) => return Err(error),
             }

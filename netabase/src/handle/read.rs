@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{Answer, Netabase, Origin, Page, PageToken, QueryPlan, typed};
 use crate::error::{Error, Result};
+use crate::read::{LoadPlan, Loaded};
 use crate::schema::{IntoKey, Key, Plan, Query, QueryInternal as _, RecordOf, RecordVtable, Schema};
 use crate::storage::Preparation;
 use crate::tasks::time;
@@ -76,7 +77,8 @@ impl<S: Schema> Netabase<S> {
     /// All records are read at the same moment, and returned in one `Vec`. Use [`stream`](Self::stream) if they may not
     /// fit into memory. To read page by page, use [`page`](Self::page).
     ///
-    /// On a node, the call itself reads the records. So a long scan blocks the calling thread, and no timeout can end it.
+    /// On a node, the call itself reads the records. After about a millisecond it moves to another thread, and ends there if you
+    /// drop the future.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -155,8 +157,8 @@ impl<S: Schema> Netabase<S> {
 
     /// Returns the number of records that a query selects.
     ///
-    /// It reads the records only if their type has a `ttl`, the query has a condition, or a record can occur twice in the
-    /// selection. On a node, it runs on the calling thread, like [`query`](Self::query).
+    /// The count of all records takes constant time, except for a user of the rules. Any other reads the records only if some have
+    /// expired, the query has a condition, or a record can occur twice in the selection.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -184,7 +186,7 @@ impl<S: Schema> Netabase<S> {
     /// `K` is the type of the index, or that of its first fields. Without an index, the groups are those of the key. A `limit`
     /// limits the groups. A record with several values in the index counts once for each.
     ///
-    /// A filter has no groups. To count within one, pass it to [`Query::and`].
+    /// After `any_of`, the groups are its values. A filter has no groups. To count within one, pass it to [`Query::and`].
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -242,9 +244,47 @@ impl<S: Schema> Netabase<S> {
         Answer::pending(async move { typed::page::<S, R>(origin.records(&R::__VTABLE), query, token.as_ref()).await })
     }
 
+    /// Like [`page`](Self::page), and also returns the records of the [included](Query::include) types to which the page refers.
+    ///
+    /// All of them are read at the same moment. A client needs one request for that, up to 255 records or 1 MiB.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct User { #[netabase(key)] id: u64, name: String }
+    /// # #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Article { #[netabase(key)] id: u64, #[netabase(references(User))] author: u64 }
+    /// # #[derive(NetabaseSchema)]
+    /// # enum Blog { User(User), Article(Article) }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Blog>::start().data_dir(directory.path()).await?;
+    /// db.put_record(User { id: 7, name: "Ada".into() }).await?;
+    /// db.put_record(Article { id: 1, author: 7 }).await?;
+    /// let newest = db.load(Article::all().reverse().limit(20).include::<User>(), None).await?;
+    /// let author = newest.referenced.get_record::<User>(newest.records[0].author)?;
+    /// assert_eq!(author.map(|user| user.name), Some("Ada".into()));
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page), and [`Error::InvalidCall`] if no field refers to an included type.
+    pub fn load<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Loaded<R>> {
+        let origin = self.origin.clone();
+        Answer::pending(async move {
+            let load = LoadPlan::of::<S, R>(query, token.as_ref())?;
+            let values = origin.records(load.vtable).load(load.clone()).await?;
+            load.decode(values)
+        })
+    }
+
     /// Returns which rows a query reads: the rows that it reads in order, and the records that it looks up one by one.
     ///
-    /// Use it to check that a query has the right index. The call counts the rows, but does not read the records.
+    /// Use it to check that a query has the right index. The node chooses among the indexes while a query runs, so this runs
+    /// one that has conditions or an `order_by`. Of any other it only counts the rows.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -270,8 +310,8 @@ impl<S: Schema> Netabase<S> {
     /// As for [`count`](Self::count).
     pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<QueryPlan> {
         let plan = query.plan::<S>();
-        let rows = self.origin.records(&R::__VTABLE).count(QueryPlan::rows_of(&plan), &R::__VTABLE);
-        Answer::pending(async move { Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &query.form(), &plan, rows.await?)) })
+        let read = self.origin.records(&R::__VTABLE).explain(plan.clone(), &R::__VTABLE);
+        read.map(move |read| QueryPlan::new(R::__NAME, &R::__VTABLE, &Query::<R>::form(read.index), &plan, read))
     }
 }
 

@@ -99,7 +99,7 @@ fn pages(origin: Origin, plan: Plan, vtable: &'static RecordVtable) -> BoxStream
             let part = origin.records(vtable).values(plan.clone(), vtable).await;
             let Part { rows, next } = part.unwrap_or_else(|error| Part { rows: vec![Err(error)], next: None });
             let limit = plan.limit.map(|limit| limit.saturating_sub(rows.len()));
-            let rest = next.map(|after| (origin, Plan { limit, after: Some(after), ..plan }));
+            let rest = next.map(|after| (origin, Plan { limit, after: Some(after), offset: 0, ..plan }));
             Some((rows.into(), rest))
         }
     }))

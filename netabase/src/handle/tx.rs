@@ -23,6 +23,7 @@ use super::transaction::Run;
 use super::typed;
 use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::read::{LoadPlan, Loaded, LoadedValues, StoredType};
 use crate::read::{Page, PageToken};
 use crate::schema::{
     Agreed, Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, apply_change,
@@ -132,6 +133,24 @@ impl<S: Schema> Tx<S> {
     /// As for [`Tx::query`] and [`Netabase::page`](crate::Netabase::page).
     pub fn page<R: RecordOf<S> + Agreed>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Page<R>> {
         typed::page::<S, R>(&*self.run, query, token.as_ref())
+    }
+
+    /// Like [`page`](Self::page), and also returns the records of the [included](Query::include) types to which the page refers.
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page), and [`Error::InvalidCall`](crate::Error::InvalidCall) if no field refers to an included type.
+    pub fn load<R: RecordOf<S> + Agreed>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Loaded<R>> {
+        let run = Arc::clone(&self.run);
+        Answer::pending(async move {
+            let load = LoadPlan::of::<S, R>(query, token.as_ref())?;
+            let mut values = LoadedValues::of(run.query(load.plan().clone(), load.vtable).await?);
+            for link in &load.links {
+                let keys = load.keys(link, &values.selected)?;
+                let referenced = run.get_all(StoredType { id: link.record, vtable: link.vtable }, keys.clone()).await?;
+                values.add(link.record, keys, referenced);
+            }
+            load.decode(values)
+        })
     }
 
     /// Changes the record with this key and returns the new record, or `None` if there is none.

@@ -5,6 +5,10 @@ use super::backend::Reads;
 use crate::read::typed::{decode_found, decode_values};
 use crate::read::{Page, PagePlan, PageToken, StoredType};
 use crate::schema::{IntoKey, Key, Query, QueryInternal as _, RecordOf, Schema};
+use crate::tasks;
+
+/// More records are decoded on another thread.
+const DECODED_AT_ONCE_MAX: usize = 8_192;
 
 pub(super) fn get<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, key: &R::Key) -> Answer<Option<R>> {
     reads.get(StoredType::of::<S, R>(), key.to_bytes()).and_then(decode_found)
@@ -19,7 +23,12 @@ pub(super) fn get_all<S: Schema, R: RecordOf<S>>(
 }
 
 pub(super) fn query<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, query: &Query<R>) -> Answer<Vec<R>> {
-    reads.query(query.plan::<S>(), &R::__VTABLE).and_then(decode_values)
+    reads.query(query.plan::<S>(), &R::__VTABLE).then(|values| {
+        if values.len() <= DECODED_AT_ONCE_MAX {
+            return Answer::ready(decode_values(values));
+        }
+        Answer::pending(async move { tasks::spawn_blocking(move || decode_values(values)).await? })
+    })
 }
 
 pub(super) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
@@ -27,7 +36,7 @@ pub(super) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
     query: &Query<R>,
 ) -> Answer<Vec<(K, u64)>> {
     match query.group_form::<K>() {
-        Ok(form) => reads.groups(query.plan::<S>(), &R::__VTABLE, form).and_then(Query::<R>::decode_groups),
+        Ok(form) => reads.groups(query.group_plan::<S>(), &R::__VTABLE, form).and_then(Query::<R>::decode_groups),
         Err(error) => Answer::ready(Err(error)),
     }
 }

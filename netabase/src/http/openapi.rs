@@ -82,6 +82,13 @@ fn routes_of(
     let page = Components::object([("records", array(entry)), ("next", typed(["string", "null"]))]);
 
     let list = selecting("list", "Read a page of a query").returns_json("200", page).with([
+        parameter("query", "order_by", typed("string"), "Sort by this index or filter instead"),
+        parameter(
+            "query",
+            "offset",
+            json!({"type": "integer", "minimum": 0}),
+            "Leave out this many records of the first page",
+        ),
         parameter("query", "reverse", typed("boolean"), "Begin with the greatest value"),
         parameter(
             "query",

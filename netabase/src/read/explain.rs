@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use crate::error::counted;
 use crate::schema::{Bounds, Condition, KeyForm, Plan, RecordVtable, shown, successor};
+use crate::storage::Explained;
 
 /// Which rows a query reads. Returned by [`Netabase::explain`](crate::Netabase::explain) and
 /// [`Store::explain`](crate::store::Store::explain).
@@ -13,7 +14,7 @@ use crate::schema::{Bounds, Condition, KeyForm, Plan, RecordVtable, shown, succe
 pub struct QueryPlan {
     /// The stored name of the record type.
     pub record: String,
-    /// The index that the query reads. `None` if it reads the records by key.
+    /// The index that the node has chosen. `None` if it reads the records by key.
     pub index: Option<&'static str>,
     /// The selected keys or index values, as text for people.
     pub range: String,
@@ -28,9 +29,10 @@ pub struct QueryPlan {
     pub lookups: u64,
     /// The indexes and filters against which each of these records is checked.
     pub conditions: Vec<&'static str>,
-    /// Whether no range narrows the search, so that the conditions may be checked against every record. Begin such a query
-    /// with an index if the type has many records.
+    /// Whether no range narrows the search, so that the conditions may be checked against every record.
     pub scans: bool,
+    /// Whether the rows are not in the order of the query, so that the node sorts the records in memory.
+    pub sorts: bool,
 }
 
 impl fmt::Display for QueryPlan {
@@ -53,41 +55,53 @@ impl fmt::Display for QueryPlan {
         if !self.conditions.is_empty() {
             write!(f, ", each checked against `{}`", self.conditions.join("`, `"))?;
         }
+        if self.sorts {
+            f.write_str(", sorted in memory")?;
+        }
         if self.scans {
-            f.write_str(". This is a scan: begin with an index to read fewer rows")?;
+            f.write_str(". This is a scan: add a condition with an index to read fewer rows")?;
         }
         Ok(())
     }
 }
 
 impl QueryPlan {
-    /// Returns a plan for the rows that this one reads. With conditions, its limit may not end it.
-    pub(crate) fn rows_of(plan: &Plan) -> Plan {
-        Plan { limit: plan.limit.filter(|_| plan.conditions.is_empty()), conditions: Vec::new(), ..plan.clone() }
-    }
-
-    pub(crate) fn new(record: &str, vtable: &RecordVtable, form: &KeyForm, plan: &Plan, rows: u64) -> Self {
+    /// `form` is the layout of the index that was read, or that of the key.
+    pub(crate) fn new(record: &str, vtable: &RecordVtable, form: &KeyForm, plan: &Plan, read: Explained) -> Self {
         let name = |id| vtable.versions().find_map(|vtable| vtable.index_or_filter(id)).map(|index| index.name);
-        let checked = Condition::leaves(&plan.conditions).into_iter();
+        let is_own_range = read.index == plan.index && read.bounds == plan.bounds();
+        let own =
+            (!is_own_range && (plan.index.is_some() || plan.bounds() != Bounds::everything())).then_some(plan.index);
+        let checked = own.into_iter().chain(Condition::leaves(&plan.conditions));
         let mut conditions: Vec<_> = checked.map(|index| index.and_then(name).unwrap_or("key")).collect();
         conditions.dedup();
+
+        let mut range = range(form, &read.bounds);
+        if read.ranges > 1 {
+            range.push_str(&format!(" and {}", counted(read.ranges - 1, "further range")));
+        }
+        if plan.after.is_some() {
+            range.push_str(", after a record");
+        }
+
         QueryPlan {
             record: record.to_owned(),
-            index: plan.index.and_then(name),
-            range: range(form, plan),
+            index: read.index.and_then(name),
+            range,
             reverse: plan.reverse,
             limit: plan.limit,
-            rows,
-            lookups: if plan.index.is_some() { rows } else { 0 },
-            scans: !conditions.is_empty() && plan.bounds() == Bounds::everything(),
+            rows: read.rows,
+            lookups: if read.index.is_some() { read.rows } else { 0 },
+            scans: (!conditions.is_empty() || read.sorts) && read.bounds == Bounds::everything(),
+            sorts: read.sorts,
             conditions,
         }
     }
 }
 
-fn range(form: &KeyForm, plan: &Plan) -> String {
+fn range(form: &KeyForm, bounds: &Bounds) -> String {
     let key = |bytes: &[u8]| shown(form, bytes);
-    let mut range = match (&plan.lower, &plan.upper) {
+    match (&bounds.lower, &bounds.upper) {
         (Bound::Unbounded, Bound::Unbounded) => "all".to_owned(),
         (Bound::Included(lower), Bound::Included(upper)) if lower == upper => format!("exactly {}", key(lower)),
         // `starts_with("")` selects everything.
@@ -110,11 +124,7 @@ fn range(form: &KeyForm, plan: &Plan) -> String {
             };
             [lower, upper].into_iter().filter(|bound| !bound.is_empty()).collect::<Vec<_>>().join(" ")
         }
-    };
-    if plan.after.is_some() {
-        range.push_str(", after a record");
     }
-    range
 }
 
 #[cfg(test)]
@@ -140,15 +150,15 @@ mod tests {
     }
 
     fn by_key(query: &Query<Entry>) -> String {
-        range(&EntryKey::form(), &query.plan::<Entry>())
+        range(&EntryKey::form(), &query.plan::<Entry>().bounds())
     }
 
     fn by_city(selection: impl IntoSelection<EntryByCityKey>) -> String {
-        range(&EntryByCityKey::form(), &Entry::by_city(selection).plan::<Entry>())
+        range(&EntryByCityKey::form(), &Entry::by_city(selection).plan::<Entry>().bounds())
     }
 
     fn by_amount(selection: impl IntoSelection<EntryByAmountKey>) -> String {
-        range(&EntryByAmountKey::form(), &Entry::by_amount(selection).plan::<Entry>())
+        range(&EntryByAmountKey::form(), &Entry::by_amount(selection).plan::<Entry>().bounds())
     }
 
     #[test]
@@ -170,10 +180,12 @@ mod tests {
             (by_amount(-3), by_amount(-3..), by_amount(..5)),
             ("exactly -3".into(), "from -3".into(), "below 5".into())
         );
-        let by_both = |query: Query<Entry>| range(&EntryByCityAmountKey::form(), &query.plan::<Entry>());
+        let by_both = |query: Query<Entry>| range(&EntryByCityAmountKey::form(), &query.plan::<Entry>().bounds());
         assert_eq!(by_both(Entry::by_city_amount(leading("Paris"))), "beginning with \"Paris\"/…");
         assert_eq!(by_both(Entry::by_city_amount(("Paris", None::<i16>))), "exactly \"Paris\"/none");
-        let after = Entry::all().after(("a", 1));
-        assert_eq!(by_key(&after), "all, after a record");
+        let after = Entry::all().after(("a", 1)).plan::<Entry>();
+        let explained =
+            QueryPlan::new("entry", &Entry::__VTABLE, &EntryKey::form(), &after, Explained::of_range(&after, 0));
+        assert_eq!(explained.range, "all, after a record");
     }
 }

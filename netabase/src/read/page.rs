@@ -58,7 +58,7 @@ struct IndexOrigin {
 
 impl IndexOrigin {
     fn of(plan: &Plan, vtable: &RecordVtable) -> IndexOrigin {
-        let Some(index) = plan.index else { return IndexOrigin::default() };
+        let Some(index) = plan.sorted_by() else { return IndexOrigin::default() };
         let mut origin = IndexOrigin { index: Some(index), keys_since: 0 };
         for earlier in vtable.versions().skip(1) {
             let Some(counterpart) = vtable.counterpart(index, earlier.version) else { break };
@@ -93,7 +93,7 @@ impl PageToken {
         let Position { order, after, keys_since } = self.decode()?;
         let origin = IndexOrigin::of(plan, vtable);
         // The releases up to 0.1.2 write the present name of the index.
-        if ![origin.index, plan.index].iter().any(|index| order == (plan.record, *index, plan.reverse)) {
+        if ![origin.index, plan.sorted_by()].iter().any(|index| order == (plan.record, *index, plan.reverse)) {
             return Err(invalid("the token belongs to a query with another order: start without a token"));
         }
 
@@ -123,6 +123,7 @@ impl FromStr for PageToken {
 }
 
 /// The read of one page.
+#[derive(Clone)]
 pub(crate) struct PagePlan {
     /// Selects one record more than the page has. That record shows whether there is another page.
     pub(crate) plan: Plan,
@@ -132,7 +133,7 @@ pub(crate) struct PagePlan {
 impl PagePlan {
     pub(crate) fn new(mut plan: Plan, vtable: &RecordVtable, token: Option<&PageToken>) -> Result<Self> {
         if let Some(token) = token {
-            plan.after = Some(token.position_in(&plan, vtable)?);
+            plan.continue_after(Some(token.position_in(&plan, vtable)?));
         }
 
         let size = plan.limit.unwrap_or(PAGE_RECORDS).max(1);
@@ -141,9 +142,13 @@ impl PagePlan {
     }
 
     pub(crate) fn of_query<S: Schema, R: RecordOf<S>>(query: Query<R>, token: Option<&PageToken>) -> Result<Self> {
-        let mut page = PagePlan::new(query.plan::<S>(), &R::__VTABLE, token)?;
+        let plan = query.plan::<S>();
+        let is_empty = plan.limit == Some(0);
+        let mut page = PagePlan::new(plan, &R::__VTABLE, token)?;
         // A query that starts after a record outside of its index keeps the limit 0.
-        page.plan.limit = query.limit(page.size.saturating_add(1)).plan::<S>().limit;
+        if is_empty {
+            page.plan.limit = query.limit(page.size.saturating_add(1)).plan::<S>().limit;
+        }
         Ok(page)
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Page, PagePlan, PageToken};
+use super::{LoadPlan, Loaded, Page, PagePlan, PageToken};
 use crate::error::Result;
 use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema};
 use crate::storage::{RowsExt, groups};
@@ -38,7 +38,7 @@ pub(crate) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
 ) -> Result<Vec<(K, u64)>> {
     let vtable = &R::__VTABLE;
     let form = query.group_form::<K>()?;
-    let groups = groups(rows, (&query.plan::<S>(), vtable), &form, |group| rows.count(group, vtable))?;
+    let groups = groups(rows, (&query.group_plan::<S>(), vtable), &form, |group| rows.count(group, vtable))?;
     Query::<R>::decode_groups(groups)
 }
 
@@ -50,4 +50,14 @@ pub(crate) fn page<S: Schema, R: RecordOf<S>>(
     let page = PagePlan::of_query::<S, R>(query, token)?;
     let values = rows.select(&page.plan, &R::__VTABLE)?.map(|row| Ok(row?.value)).collect::<Result<_>>()?;
     page.decode(values)
+}
+
+pub(crate) fn load<S: Schema, R: RecordOf<S>>(
+    rows: &impl RowsExt,
+    query: Query<R>,
+    token: Option<&PageToken>,
+) -> Result<Loaded<R>> {
+    let load = LoadPlan::of::<S, R>(query, token)?;
+    let values = load.read(rows)?;
+    load.decode(values)
 }

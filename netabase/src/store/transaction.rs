@@ -11,7 +11,7 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
-use crate::read::{Page, PageToken, typed};
+use crate::read::{Loaded, Page, PageToken, typed};
 use crate::schema::{
     Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, apply_change, with_key,
 };
@@ -122,6 +122,14 @@ impl<S: Schema> StoreTx<'_, S> {
     /// As for [`Store::page`].
     pub fn page<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Result<Page<R>> {
         typed::page::<S, R>(&*self.draft.borrow(), query, token.as_ref())
+    }
+
+    /// Like [`page`](Self::page), and also returns the records of the [included](Query::include) types to which the page refers.
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page), and [`Error::InvalidCall`](crate::Error::InvalidCall) if no field refers to an included type.
+    pub fn load<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Result<Loaded<R>> {
+        typed::load::<S, R>(&*self.draft.borrow(), query, token.as_ref())
     }
 
     /// Changes the record with this key and returns the new record, or `None` if there is none.

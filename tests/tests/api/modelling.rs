@@ -2,7 +2,9 @@
 
 mod indexes;
 mod keys;
+mod lists;
 mod live;
+mod long_reads;
 mod references;
 mod select;
 mod sqlite;

@@ -43,6 +43,22 @@ impl Table {
         }
     }
 
+    /// Returns the fields that refer to other records, each with its target.
+    pub(crate) fn references(self) -> &'static [(&'static str, Table)] {
+        use Table::{Issue, Project};
+        match self {
+            Issue => &[
+                ("project", Project),
+                ("parent", Issue),
+                ("duplicate_of", Issue),
+                ("moved_from", Project),
+                ("related", Issue),
+            ],
+            Table::Claim => &[("issue", Issue), ("paid_by", Project)],
+            _ => &[],
+        }
+    }
+
     pub(crate) fn key_of(self, row: &Row) -> Key {
         self.key_fields().iter().map(|field| number(&row[field])).collect()
     }
@@ -78,6 +94,8 @@ pub(crate) enum Op {
     CountBy(Select),
     /// Reads all pages. The limit is the size of one.
     Pages(Select),
+    /// Like `Pages`. Returns each record together with those to which it refers.
+    Load(Select),
     Stream(Select),
     Explain(Select),
     /// Reads the record from its last write.
@@ -151,8 +169,35 @@ pub(crate) struct Select {
     pub(crate) by: Selection,
     pub(crate) and: Option<Selection>,
     pub(crate) and_not: Option<Selection>,
+    pub(crate) or: Option<Selection>,
+    pub(crate) order_by: Option<&'static str>,
     pub(crate) reverse: bool,
+    pub(crate) offset: usize,
     pub(crate) limit: Option<usize>,
+}
+
+impl Select {
+    /// Returns whether the node may read another index than that of `by`.
+    pub(crate) fn leaves_choice(&self) -> bool {
+        self.and.is_some() || self.or.is_some() || self.order_by.is_some() || self.by.bounds.has_several()
+    }
+
+    /// Returns the query without the selections that a handle lacks.
+    pub(crate) fn without(self, lacks: fn(Bounds) -> bool) -> Select {
+        let kept = |selection: Option<Selection>| selection.filter(|selection| !lacks(selection.bounds));
+        Select {
+            by: kept(Some(self.by)).unwrap_or_default(),
+            and: kept(self.and),
+            and_not: kept(self.and_not),
+            or: kept(self.or),
+            ..self
+        }
+    }
+
+    /// The parameters of a URL have no lists, and no queries inside a query.
+    pub(crate) fn for_http(self) -> Select {
+        Select { or: None, ..self.without(Bounds::has_several) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -175,6 +220,21 @@ pub(crate) enum Bounds {
     StartsWith(&'static str),
     Words(&'static str),
     Missing,
+    AnyOf([u64; 3]),
+    /// The references to the records with this owner.
+    OwnedBy(u64),
+    /// The references to the issues of the projects with this owner.
+    InProjectOf(u64),
+}
+
+impl Bounds {
+    pub(crate) fn crosses_reference(self) -> bool {
+        matches!(self, Bounds::OwnedBy(_) | Bounds::InProjectOf(_))
+    }
+
+    pub(crate) fn has_several(self) -> bool {
+        matches!(self, Bounds::AnyOf(_)) || self.crosses_reference()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

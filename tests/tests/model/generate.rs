@@ -18,6 +18,7 @@ pub(crate) enum Kind {
     Count,
     CountBy,
     Pages,
+    Load,
     Stream,
     Explain,
     History,
@@ -107,6 +108,7 @@ impl<'g> Generator<'g> {
             Kind::Count => Op::Count(values.select(table)),
             Kind::CountBy => Op::CountBy(values.select_groups(table)),
             Kind::Pages => Op::Pages(Select { limit: Some(1 + values.random.index(5)), ..values.select(table) }),
+            Kind::Load => Op::Load(Select { limit: Some(1 + values.random.index(5)), ..values.select(table) }),
             Kind::Stream => Op::Stream(values.select(table)),
             Kind::Explain => Op::Explain(values.select(table)),
             Kind::History => Op::History(values.key(table)),
@@ -129,7 +131,8 @@ impl<'g> Generator<'g> {
             Kind::Import => Op::Import(self.independent_rows(table)),
             Kind::Transaction => {
                 let count = 1 + self.random.index(5);
-                let calls = self.calls(count, table, &[Kind::READS, Kind::WRITES, Kind::WRITES].concat());
+                let calls =
+                    self.calls(count, table, &[Kind::READS, &[Kind::Load], Kind::WRITES, Kind::WRITES].concat());
                 let aborts = self.random.happens(150);
                 Op::Transaction(Transaction { calls, aborts, uses_try: self.random.happens(500) })
             }

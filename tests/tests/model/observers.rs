@@ -10,7 +10,7 @@ use netabase::{Change, Error, JsonChange, JsonRecords, Netabase, Result};
 use serde_json::{Value, json};
 
 use crate::Checked;
-use crate::call::{Key, Row, Select, Table, show};
+use crate::call::{Bounds, Key, Row, Select, Table, show};
 use crate::coverage::covered;
 use crate::reference::{Model, is_expired, selects};
 use crate::schema::{App, Typed, with_type};
@@ -56,9 +56,16 @@ impl Observer {
     pub(crate) async fn open(way: Way, mut mode: Mode, table: Table, mut select: Select) -> Result<Observer> {
         if matches!(way.interface, Interface::Http(_)) {
             mode = Mode::WatchWithCurrent;
+            select = select.for_http();
         }
         if mode != Mode::Live {
-            select = Select { reverse: false, limit: None, ..select };
+            select = Select {
+                order_by: None,
+                reverse: false,
+                offset: 0,
+                limit: None,
+                ..select.without(Bounds::crosses_reference)
+            };
         }
         if mode == Mode::WatchFromNow && table.is_eventual() {
             // Reads show a received write just before it is durable, and a watch reports it after that.
@@ -110,7 +117,7 @@ impl Observer {
 
     fn apply(&mut self, previous: Option<Row>, record: Option<Row>) -> Checked {
         let key = self.table.key_of(record.as_ref().or(previous.as_ref()).ok_or("a change has no record")?);
-        let is_selected = |row: &Row| selects(self.table, &self.select, row);
+        let is_selected = |row: &Row| selects(&Model::default(), None, self.table, &self.select, row);
         let shown = match record.filter(is_selected) {
             Some(record) => self.rebuilt.insert(key, record),
             None => self.rebuilt.remove(&key),

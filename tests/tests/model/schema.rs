@@ -3,12 +3,12 @@
 use std::time::SystemTime;
 
 use netabase::prelude::*;
-use netabase::{AgreedRecords, ClientRules, Counter, IntoKey, Record, RecordOf, ScopeAccess, Set};
+use netabase::{AgreedRecords, ClientRules, Counter, IntoKey, Record, RecordOf, Referenced, ScopeAccess, Set};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::call::{Bounds, Edit, Row, Select, Selection, elements, number};
+use crate::call::{Bounds, Edit, Row, Select, Selection, Table, elements, number};
 
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
 pub(crate) struct Member {
@@ -167,6 +167,30 @@ pub(crate) trait Typed: RecordOf<App> + Serialize + DeserializeOwned {
         *self = Self::from_row(&edit.apply(json!(self)));
     }
 
+    /// Returns the fields that refer to other records.
+    fn references() -> &'static [(&'static str, Table)] {
+        Table::AGREED.into_iter().find(|table| table.name() == Self::NAME).map_or(&[], Table::references)
+    }
+
+    fn with_references(select: &Select) -> Query<Self> {
+        let query = Self::query(select);
+        if Self::references().is_empty() { query } else { query.include::<Project>().include::<Issue>() }
+    }
+
+    /// Returns this record, and the loaded ones behind each of its references.
+    fn with_targets(&self, referenced: &Referenced) -> netabase::Result<Row> {
+        let row = json!(self);
+        let mut targets = Vec::new();
+        for (field, table) in Self::references() {
+            let target = |key| match table {
+                Table::Project => referenced.get_record::<Project>(number(key)).map(|project| json!(project)),
+                _ => referenced.get_record::<Issue>(number(key)).map(|issue| json!(issue)),
+            };
+            targets.push(elements(&row[field]).iter().map(target).collect::<netabase::Result<Vec<_>>>()?);
+        }
+        Ok(json!([row, targets]))
+    }
+
     fn query(select: &Select) -> Query<Self> {
         let mut query = Self::selection(select.by);
         if let Some(other) = select.and {
@@ -175,9 +199,16 @@ pub(crate) trait Typed: RecordOf<App> + Serialize + DeserializeOwned {
         if let Some(other) = select.and_not {
             query = query.and_not(Self::selection(other));
         }
+        if let Some(other) = select.or {
+            query = query.or(Self::selection(other));
+        }
+        if let Some(index) = select.order_by {
+            query = query.order_by(|_| Self::selection(Selection { index: Some(index), bounds: Bounds::Any }));
+        }
         if let Some(limit) = select.limit {
             query = query.limit(limit);
         }
+        query = query.offset(select.offset);
         if select.reverse { query.reverse() } else { query }
     }
 }
@@ -190,6 +221,9 @@ macro_rules! by_number {
             Bounds::Is(value) => $by(value),
             Bounds::Between(from, below) => $by(from..below),
             Bounds::Missing => $by(None::<u64>),
+            Bounds::AnyOf(values) => $by(any_of(values)),
+            Bounds::OwnedBy(owner) => $by(matching(Issue::by_owner(owner))),
+            Bounds::InProjectOf(owner) => $by(matching(Issue::by_project(matching(Project::by_owner(owner))))),
             bounds => unreachable!("{bounds:?} selects no numbers"),
         }
     };
@@ -241,6 +275,7 @@ impl Typed for Issue {
     fn selection(selection: Selection) -> Query<Self> {
         match (selection.index, selection.bounds) {
             (Some("owner"), bounds) => by_number!(Self::by_owner, bounds),
+            (Some("project"), Bounds::OwnedBy(owner)) => Self::by_project(matching(Project::by_owner(owner))),
             (Some("project"), bounds) => by_number!(Self::by_project, bounds),
             (Some("parent"), bounds) => by_number!(Self::by_parent, bounds),
             (Some("related"), bounds) => by_number!(Self::by_related, bounds),

@@ -10,7 +10,7 @@ use axum::Router;
 use netabase::store::Store;
 use netabase::{Error, JsonRecords, Netabase, QueryPlan, Result};
 
-use crate::call::{Call, Op, Outcome, Refusal, Table};
+use crate::call::{Call, Op, Outcome, Refusal, Select, Table};
 use crate::generate::Kind;
 use crate::reference::Caller;
 use crate::schema::{App, StoreApp};
@@ -61,13 +61,13 @@ impl Way {
     /// Returns the calls that this way has for a table. A kind that occurs several times is drawn more often.
     pub(crate) fn kinds(&self, table: Table) -> Vec<Kind> {
         use Kind::*;
-        let typed = &[Stream, Explain, PutAll, Transaction, Transaction, Transaction, Transaction, Transaction];
+        let typed = &[Load, Stream, Explain, PutAll, Transaction, Transaction, Transaction, Transaction, Transaction];
         let json = &[Explain, History, Put, PutChanged, Insert, Create, Patch, Remove, RemoveAll, PutAll, Import];
         let mut kinds = match (&self.interface, self.request_id) {
             (Interface::Linearizable(_), _) | (_, Some(_)) if table.is_eventual() => vec![],
             (Interface::Store(_) | Interface::Linearizable(_), Some(_)) => vec![],
             (Interface::Store(_), _) => [Kind::READS, Kind::WRITES, Kind::WRITES, typed, &[Backup]].concat(),
-            (Interface::Linearizable(_), _) => [Kind::READS, &[Stream]].concat(),
+            (Interface::Linearizable(_), _) => [Kind::READS, &[Load, Stream]].concat(),
             (Interface::Typed(_), None) => [Kind::READS, Kind::WRITES, Kind::WRITES, typed].concat(),
             (Interface::Typed(_), Some(_)) => vec![Put, Insert, Create, Update, Remove, Transaction, Transaction],
             (Interface::Json(_), None) => [Kind::READS, json, &[HasUsedNumber, SkipNumbers]].concat(),
@@ -150,6 +150,6 @@ fn refusal(error: Error) -> Refusal {
     }
 }
 
-fn plan_outcome(plan: &QueryPlan) -> Outcome {
-    Outcome::of((plan.index.is_some(), plan.reverse, plan.limit))
+fn plan_outcome(select: &Select, plan: &QueryPlan) -> Outcome {
+    Outcome::of(((!select.leaves_choice()).then_some(plan.index.is_some()), plan.reverse, plan.limit))
 }

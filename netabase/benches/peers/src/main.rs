@@ -9,6 +9,7 @@
 
 mod chart;
 mod growth;
+mod lists;
 mod load;
 mod order;
 mod plan;
@@ -17,6 +18,7 @@ mod report;
 mod running;
 mod systems;
 mod tracker;
+mod turns;
 mod usage;
 mod worker;
 
@@ -73,6 +75,9 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
     }
     if plan.tracker > 0 {
         return tracker::run(&plan).await;
+    }
+    if plan.lists > 0 {
+        return lists::run(&plan).await;
     }
     let mut report = Report::new(&plan);
     let mut systems = plan.systems.clone();

@@ -28,7 +28,10 @@ Compares Netabase with other databases. Without arguments, it takes about two ho
   --random         with random keys instead of ascending ones
   --fjall          with the engine fjall instead of redb
 
-  --tracker N      instead: pages of N issues in Netabase, SQLite and native_db, a removal, and live queries";
+  --tracker N      instead: pages of N issues in Netabase, SQLite and native_db, a removal, and live queries
+
+  --lists N        instead: the queries of a list page in Netabase and SQLite, with N articles and a tenth of that
+  --rows TEXT,…    only the rows whose names contain one of these texts";
 
 /// The parts of the benchmark to run, and where its output goes.
 pub(crate) struct Plan {
@@ -43,6 +46,8 @@ pub(crate) struct Plan {
     pub(crate) svg: Option<PathBuf>,
     pub(crate) growth: Growth,
     pub(crate) tracker: u64,
+    pub(crate) lists: u64,
+    rows: Vec<String>,
 }
 
 impl Plan {
@@ -62,6 +67,8 @@ impl Plan {
             svg: None,
             growth: Growth::default(),
             tracker: 0,
+            lists: 0,
+            rows: Vec::new(),
         };
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("`{argument}` needs a value"));
@@ -81,6 +88,8 @@ impl Plan {
                 "--svg" => plan.svg = Some(value()?.into()),
                 "--growth" => plan.growth.records = positive(&value()?)? as u64,
                 "--tracker" => plan.tracker = positive(&value()?)? as u64,
+                "--lists" => plan.lists = positive(&value()?)? as u64,
+                "--rows" => plan.rows = value()?.split(',').map(str::to_owned).collect(),
                 "--random" => plan.growth.random = true,
                 "--fjall" => plan.growth.fjall = true,
                 other => return Err(format!("unknown argument `{other}`: see --help").into()),
@@ -103,6 +112,10 @@ impl Plan {
     pub(crate) fn time(&self, operation: Operation) -> Duration {
         let default = if Operation::GETS.contains(&operation) { 10 } else { 20 };
         Duration::from_secs(self.seconds.unwrap_or(default) as u64)
+    }
+
+    pub(crate) fn has_row(&self, name: &str) -> bool {
+        self.rows.is_empty() || self.rows.iter().any(|text| name.contains(text))
     }
 
     /// Creates a directory for the files of one turn.

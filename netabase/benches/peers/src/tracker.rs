@@ -6,12 +6,12 @@ mod native_db;
 mod netabase;
 mod sqlite;
 
-use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::Result;
 use crate::plan::Plan;
+use crate::turns::{median_times, random};
 
 const PAGE: usize = 20;
 const PROJECTS: u64 = 1_000;
@@ -33,14 +33,6 @@ struct Page {
     index: Index,
     value: u64,
     after: Option<u64>,
-}
-
-/// Returns the same pseudo-random number for the same arguments.
-fn random(seed: u64, salt: u64, bound: u64) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write_u64(seed);
-    hasher.write_u64(salt);
-    hasher.finish() % bound
 }
 
 fn label(number: u64) -> String {
@@ -109,19 +101,7 @@ impl Systems {
                 return Err("the systems return different pages".into());
             }
         }
-        let (mut times, mut number) = ([const { Vec::new() }; 3], 0);
-        for system in (0..3 * turns).map(|turn| turn % 3) {
-            let (began, first) = (Instant::now(), number);
-            while began.elapsed() < TURN {
-                self.page(system, page(number)).await?;
-                number += 1;
-            }
-            times[system].push(began.elapsed() / (number - first) as u32);
-        }
-        Ok(times.map(|mut times| {
-            times.sort_unstable();
-            times[times.len() / 2]
-        }))
+        median_times(turns, TURN, async |system, number| self.page(system, page(number)).await.map(drop)).await
     }
 }
 

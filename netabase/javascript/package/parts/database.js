@@ -69,6 +69,7 @@ export function database(calls, persistent) {
             const encoded = encodeQuery(query);
             // Another owner would apply a limit again.
             if (query.limit !== undefined) throw failure("InvalidCall", "`removeAll` takes no `limit`: select a range instead");
+            if (query.offset !== undefined) throw failure("InvalidCall", "`removeAll` takes no `offset`: select a range instead");
             if ("after" in query && !query.after) throw failure("InvalidCall", "`removeAll` needs a value for `after`");
             return make("removeAll", named(type), encoded);
         },

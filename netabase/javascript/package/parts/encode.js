@@ -6,7 +6,9 @@ import { failure } from "./errors.js";
 /** As in the records. It also ends the descent into an object that contains itself. */
 const DEPTH_MAX = 128;
 /** Without a value, each of these would select more records. */
-const SELECTIONS = ["index", "leading", "equals", "starts_with", "from", "above", "below", "through", "missing", "and", "and_not"];
+const SELECTIONS = [
+    "index", "leading", "equals", "starts_with", "from", "above", "below", "through", "missing", "any_of", "matching", "and", "and_not",
+];
 
 /**
  * Returns a copy that `JSON.stringify` writes exactly.
@@ -96,5 +98,5 @@ function checkSelections(query) {
             throw failure("InvalidCall", `the query needs a value for \`${name}\`: ${advice}`);
         }
     }
-    [query.and ?? [], query.and_not ?? []].flat().forEach(checkSelections);
+    [query.and ?? [], query.and_not ?? [], query.or ?? [], query.matching ?? []].flat().forEach(checkSelections);
 }

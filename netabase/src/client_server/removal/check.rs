@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::client_server::access::Access;
-use crate::client_server::limited::readable;
+use crate::client_server::limited::with_readable;
 use crate::cluster::Roots;
 use crate::collections::HashSet;
 use crate::command::{RecordKey, Refusal};
@@ -136,17 +136,19 @@ impl Check {
             }
         };
 
-        let mut keys = Vec::new();
-        for row in readable(view, plan, newest, &self.access)? {
-            let row = row?;
-            if !may_remove(Some(&row.value)) {
-                return Ok(None);
+        with_readable(view, plan, newest, &self.access, |records| {
+            let mut keys = Vec::new();
+            for row in records {
+                let row = row?;
+                if !may_remove(Some(&row.value)) {
+                    return Ok(None);
+                }
+                if may_grow || Mark::Remove.is_on(view, record, &row.key)? {
+                    keys.push(row.key);
+                }
             }
-            if may_grow || Mark::Remove.is_on(view, record, &row.key)? {
-                keys.push(Bytes::copy_from_slice(&row.key));
-            }
-        }
-        Ok(Some(keys))
+            Ok(Some(keys))
+        })
     }
 
     fn forbidden(&self, view: &View, versions: &Versions, cascade: &Cascade) -> Result<Option<Refusal>> {

@@ -13,9 +13,9 @@ use crate::handle::Answer;
 use crate::handle::change::check_log;
 use crate::handle::watch::{Feed, Source, StartWatch};
 use crate::network::ClusterId;
-use crate::read::StoredType;
+use crate::read::{LoadPlan, LoadedValues, StoredType, long};
 use crate::schema::{After, KeyForm, Plan, RecordVtable};
-use crate::storage::{Change, ChangePosition, Group, PageKeys, Pages, RowsExt, View, as_written, groups};
+use crate::storage::{Change, ChangePosition, Explained, Group, PageKeys, Pages, RowsExt, View, as_written, groups};
 use crate::timing::Timer;
 
 /// The stores of a node, or the copy of a client.
@@ -50,6 +50,23 @@ fn read<T>(records: &impl LocalRecords, vtable: &RecordVtable, read: impl FnOnce
     })
 }
 
+/// Like `read`, but may take long.
+fn query<T: Send + 'static>(
+    records: &impl LocalRecords,
+    vtable: &RecordVtable,
+    read: impl Fn(&View) -> Result<T> + Send + 'static,
+) -> Answer<T> {
+    let _timer = records.read_timer();
+    let mut view = match records.view_of(vtable) {
+        Ok(view) => view,
+        Err(error) => return Answer::ready(Err(error)),
+    };
+    match long::briefly(&mut view, &read) {
+        Some(result) => Answer::ready(result),
+        None => Answer::pending(long::patiently(view, read)),
+    }
+}
+
 fn value_in(view: &View, record: StoredType, key: &[u8]) -> Result<Option<Bytes>> {
     match view.record(record.id, record.vtable, key)? {
         Some((_round, value)) if record.vtable.has_retired_fields => {
@@ -70,34 +87,42 @@ impl<L: LocalRecords> Reads for L {
     }
 
     fn query(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
-        read(self, vtable, |view| view.select(&plan, vtable)?.map(|row| Ok(row?.value)).collect())
+        query(self, vtable, move |view| view.select(&plan, vtable)?.map(|row| Ok(row?.value)).collect())
     }
 
     fn count(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<u64> {
-        read(self, vtable, |view| view.count(&plan, vtable))
+        query(self, vtable, move |view| view.count(&plan, vtable))
     }
 
     fn groups(&self, plan: Plan, vtable: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
-        read(self, vtable, |view| groups(view, (&plan, vtable), &form, |group| view.count(group, vtable)))
+        query(self, vtable, move |view| groups(view, (&plan, vtable), &form, |group| view.count(group, vtable)))
     }
 }
 
 impl<L: LocalRecords> RecordSource for L {
+    fn load(&self, load: LoadPlan) -> Answer<LoadedValues> {
+        query(self, load.vtable, move |view| load.read(view))
+    }
+
+    fn explain(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Explained> {
+        query(self, vtable, move |view| view.select(&plan, vtable)?.explain(&plan))
+    }
+
     fn values(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<Result<Bytes>>> {
-        read(self, vtable, |view| {
-            let mut pages = Pages::of(plan);
+        query(self, vtable, move |view| {
+            let mut pages = Pages::of(plan.clone());
             let rows = pages.read(view, vtable).into_iter().map(|row| Ok(row?.value));
             Ok(Part { rows: rows.collect(), next: pages.next().cloned() })
         })
     }
 
     fn keys(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<PageKeys> {
-        read(self, vtable, |view| Pages::of(plan).read_keys(view, vtable))
+        query(self, vtable, move |view| Pages::of(plan.clone()).read_keys(view, vtable))
     }
 
     fn entries(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<(After, Bytes)>> {
-        read(self, vtable, |view| {
-            let mut pages = Pages::of(plan);
+        query(self, vtable, move |view| {
+            let mut pages = Pages::of(plan.clone());
             let rows = pages.read(view, vtable).into_iter().map(|row| row.map(|row| (row.place(), row.value)));
             Ok(Part { rows: rows.collect::<Result<_>>()?, next: pages.next().cloned() })
         })

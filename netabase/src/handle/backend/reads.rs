@@ -6,9 +6,9 @@ use super::local::LocalRecords;
 use crate::error::Result;
 use crate::handle::Answer;
 use crate::handle::watch::StartWatch;
-use crate::read::StoredType;
+use crate::read::{LoadPlan, LoadedValues, StoredType};
 use crate::schema::{After, KeyForm, Plan, RecordVtable};
-use crate::storage::{Change, Group, PageKeys, groups_of_values};
+use crate::storage::{Change, Explained, Group, PageKeys, groups_of_values};
 
 /// The reads of a view, of the member of a client, and of a transaction. Each call reads one moment.
 pub(crate) trait Reads: Send + Sync {
@@ -28,7 +28,7 @@ pub(crate) trait Reads: Send + Sync {
 
     /// Returns the number of records for each value of the first fields, which have the layout `form`.
     fn groups(&self, plan: Plan, vtable: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
-        let values = self.query(Plan { limit: None, after: None, ..plan.clone() }, vtable);
+        let values = self.query(plan.whole(), vtable);
         values.and_then(move |values| groups_of_values(&values, &plan, vtable, &form))
     }
 }
@@ -36,6 +36,12 @@ pub(crate) trait Reads: Send + Sync {
 /// The newest records, outside of a transaction.
 #[cfg_attr(not(feature = "tools"), allow(dead_code, reason = "typed calls read no entries, histories or counters"))]
 pub(crate) trait RecordSource: Reads {
+    /// Returns the values of a page, and those to which they refer.
+    fn load(&self, load: LoadPlan) -> Answer<LoadedValues>;
+
+    /// Returns which rows a plan reads.
+    fn explain(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Explained>;
+
     /// Returns the first values of a plan. An error can follow some values.
     fn values(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<Result<Bytes>>>;
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::query::stored_name;
+use super::query::{form_or_key, stored_name};
 use super::{JsonQuery, JsonRecords, RecordType, invalid};
 #[cfg(doc)]
 use crate::Netabase;
@@ -171,7 +171,7 @@ impl JsonRecords {
         query: &JsonQuery,
         token: Option<&PageToken>,
     ) -> Result<Plan> {
-        let plan = query.plan(record_type, self.read_version(record_type)?)?;
+        let plan = query.plan(self, record_type, self.read_version(record_type)?)?;
         Ok(PagePlan::new(plan, record_type.shown_vtable(), token)?.plan)
     }
 
@@ -184,12 +184,8 @@ impl JsonRecords {
     /// Those of [`query`](Self::query).
     pub async fn count(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
         let record_type = self.record_type(record_type)?;
-        self.count_plan(record_type, query.plan(record_type, self.read_version(record_type)?)?).await
-    }
-
-    async fn count_plan(&self, record_type: RecordType<'_>, plan: Plan) -> Result<u64> {
-        let vtable = record_type.vtable;
-        self.read_long(vtable, move |source| source.count(plan, vtable)).await
+        let plan = query.plan(self, record_type, self.read_version(record_type)?)?;
+        self.source(record_type).count(plan, record_type.vtable).await
     }
 
     /// Counts the records for each value of the first `fields` of the index, as [`Netabase::count_by`] does. The value of
@@ -203,20 +199,14 @@ impl JsonRecords {
     pub async fn count_by(&self, record_type: &str, query: &JsonQuery, fields: usize) -> Result<Vec<(Value, u64)>> {
         let record_type = self.record_type(record_type)?;
         let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
-        let plan = query.plan(record_type, version)?;
-        let all = query.form(record_type, version, &plan)?.tuple();
+        let (plan, form) = query.group_plan(self, record_type, version)?;
+        let all = form.tuple();
         let form = match all.get(..fields) {
-            _ if plan.index.is_none() && query.index.is_some() => {
-                return Err(invalid(
-                    "groups need the rows of an index: begin with one, and pass this query to `and`".into(),
-                ));
-            }
             Some([only]) => (*only).clone(),
             Some(first @ [_, ..]) => KeyForm::Tuple(first.iter().copied().cloned().collect()),
             _ => return Err(invalid(format!("groups can have 1 to {} fields here, not {fields}", all.len()))),
         };
-        let grouped = form.clone();
-        let groups = self.read_long(vtable, move |source| source.groups(plan, vtable, grouped)).await?;
+        let groups = self.source(record_type).groups(plan, vtable, form.clone()).await?;
         let value =
             |group: &[u8]| key_to_json(&form, group).map_err(|error| record_type.codec_error(error.to_string()));
         groups.into_iter().map(|(group, records)| Ok((value(&group)?, records))).collect()
@@ -232,9 +222,9 @@ impl JsonRecords {
     pub async fn explain(&self, record_type: &str, query: &JsonQuery) -> Result<QueryPlan> {
         let record_type = self.record_type(record_type)?;
         let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
-        let plan = query.plan(record_type, version)?;
-        let rows = self.count_plan(record_type, QueryPlan::rows_of(&plan)).await?;
-        Ok(QueryPlan::new(vtable.name, vtable, query.form(record_type, version, &plan)?, &plan, rows))
+        let plan = query.plan(self, record_type, version)?;
+        let read = self.source(record_type).explain(plan.clone(), vtable).await?;
+        Ok(QueryPlan::new(vtable.name, vtable, form_or_key(version, read.index), &plan, read))
     }
 
     /// Returns the last writes to a record, or without a key to all records of a type, the newest first. The list ends after `limit`

@@ -20,9 +20,9 @@ use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, RecordTy
 use crate::client_server::{Access, Rules, Selection, WatchRights, readable_count, readable_rows};
 use crate::error::{Error, Result};
 use crate::handle::{Cursor, Page, PageToken};
+use crate::read::long;
 use crate::schema::{Plan, RecordId, RecordVtable, VersionDescriptor};
 use crate::storage::View;
-use crate::tasks;
 
 /// How many reads of users may run at a time, each of which may have to pass over many records of others.
 const LONG_READS_MAX: usize = 4;
@@ -94,7 +94,7 @@ impl Caller {
             return self.records.count(name, query).await;
         }
         let (record_type, version) = (self.records.record_type(name)?, self.version(name)?);
-        self.read_long(record_type, query.plan(record_type, version)?, readable_count).await
+        self.read_long(record_type, query.plan(&self.records, record_type, version)?, readable_count).await
     }
 
     /// Starts after a cursor, or else with the current records if `with_current` is set.
@@ -113,7 +113,8 @@ impl Caller {
 
         let mut followed = None;
         if !self.access.is_unlimited() {
-            let selection = Selection { plan: query.plan(record_type, version)?, vtable: record_type.vtable };
+            let selection =
+                Selection { plan: query.plan(&self.records, record_type, version)?, vtable: record_type.vtable };
             let view = self.checked_view(record_type, &selection.plan)?;
             followed = Some((WatchRights::new(&self.access, &selection, view).await, selection));
         }
@@ -134,11 +135,11 @@ impl Caller {
     ) -> Result<T> {
         let permit = Arc::clone(&self.long_reads).acquire_owned().await.map_err(|_| Error::ShutDown)?;
         let (view, vtable, access) = (self.checked_view(record_type, &plan)?, record_type.vtable, self.access.clone());
-        tasks::spawn_blocking(move || {
+        long::patiently(view, move |view| {
             let _permit = permit;
-            read(&view, &plan, vtable, &access)
+            read(view, &plan, vtable, &access)
         })
-        .await?
+        .await
     }
 }
 

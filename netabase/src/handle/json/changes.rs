@@ -94,7 +94,7 @@ impl JsonRecords {
     ) -> Result<JsonChanges> {
         let record_type = self.record_type(record_type)?;
         let version = self.written_version(record_type)?;
-        let mut plan = query.plan(record_type, version)?;
+        let mut plan = query.plan(self, record_type, version)?;
         let start = match (after, plan.after.take()) {
             (None, _) => without_cursor,
             (Some(cursor), Some(last)) if cursor.position() == ChangePosition::of_current(cursor.round()) => {

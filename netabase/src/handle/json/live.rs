@@ -59,7 +59,7 @@ impl LiveQuery {
     async fn start(self) -> Result<Running> {
         let record_type = self.records.record_type(&self.record_type)?;
         let version = self.records.read_version(record_type)?;
-        let plan = self.query.plan(record_type, version)?;
+        let plan = self.query.plan(&self.records, record_type, version)?;
         let values = LiveValues::start(&self.records.origin()?, plan, record_type.vtable).await?;
         Ok(Running { values, version: version.version })
     }

@@ -13,7 +13,7 @@ impl JsonRecords {
     ///
     /// | Name | Value |
     /// |---|---|
-    /// | `index`, `equals`, `starts_with`, `from`, `above`, `below`, `through`, `leading` | as for these methods of [`JsonQuery`] |
+    /// | `index`, `equals`, `starts_with`, `from`, `above`, `below`, `through`, `leading`, `order_by`, `offset` | as for these methods of [`JsonQuery`] |
     /// | `where`, any number of times | a condition on an index or a filter: `NAME=VALUE`, also with `!=`, `<`, `<=`, `>` and `>=`. `NAME` alone needs any value, and `!NAME` none |
     ///
     /// # Errors
@@ -33,6 +33,10 @@ impl JsonRecords {
                     return Err(invalid(format!("`{name}` is given twice: remove one")));
                 }
                 "index" => query,
+                "order_by" => query.order_by(text),
+                "offset" => {
+                    query.offset(text.parse().map_err(|_| invalid("`offset` must be a number of records".to_owned()))?)
+                }
                 "leading" => query.leading(first(text)?),
                 "equals" => query.equals(value(text)?),
                 "starts_with" => query.starts_with(text),
@@ -41,7 +45,8 @@ impl JsonRecords {
                 "below" => query.below(value(text)?),
                 "through" => query.through(value(text)?),
                 _ => {
-                    let known = "index, equals, starts_with, from, above, below, through, leading or where";
+                    let known =
+                        "index, equals, starts_with, from, above, below, through, leading, where, order_by or offset";
                     return Err(invalid(format!("`{name}` does not select records: use {known}")));
                 }
             };

@@ -49,7 +49,7 @@ async fn remove_in_steps(
         if next.is_none() {
             break;
         }
-        rest.after = next;
+        rest.continue_after(next);
         // A record that the query no longer selected at the commit does not count.
         rest.limit = total_limit.map(|limit| limit.saturating_sub(*removed as usize));
     }

@@ -192,7 +192,7 @@ impl Rest {
     fn advance(&mut self, Step { rows, next }: Step) {
         let left = self.plan.limit.map(|limit| limit.saturating_sub(rows.len()));
         self.plan.limit = if next.is_some() { left } else { Some(0) };
-        self.plan.after = next;
+        self.plan.continue_after(next);
         self.step_records = STEP_RECORDS_MAX.min(self.step_records + 1);
     }
 }

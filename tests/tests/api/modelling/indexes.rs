@@ -185,7 +185,9 @@ async fn wrong_queries_and_large_records_are_refused(kind: HandleKind) -> Result
     assert_eq!((narrow.scans, narrow.rows, narrow.conditions), (false, 1, vec!["priority"]));
     let scan = db.explain(Issue::by_assignee(None).limit(1)).await?.to_string();
     assert!(
-        scan.ends_with("each checked against `assignee`. This is a scan: begin with an index to read fewer rows"),
+        scan.ends_with(
+            "each checked against `assignee`. This is a scan: add a condition with an index to read fewer rows"
+        ),
         "{scan}"
     );
     cluster.shutdown().await

@@ -131,17 +131,61 @@ impl Values<'_> {
             by: self.selection(table),
             and: self.condition(table),
             and_not: self.condition(table),
+            or: self.random.happens(120).then(|| self.selection(table)),
+            order_by: self.order(table),
             reverse: self.random.happens(300),
+            offset: if self.random.happens(150) { self.random.index(4) } else { 0 },
             limit: self.random.happens(300).then(|| self.random.index(6)),
         }
     }
 
     pub(super) fn select_groups(&mut self, table: Table) -> Select {
-        let select = self.select(table);
+        let select = Select { or: None, ..self.select(table) };
+        let select =
+            if select.by.bounds.crosses_reference() { Select { by: Selection::default(), ..select } } else { select };
         if select.by.index == Some("title") { Select { by: Selection::default(), ..select } } else { select }
     }
 
+    fn order(&mut self, table: Table) -> Option<&'static str> {
+        let indexes: &[&str] = match table {
+            Table::Member => return None,
+            Table::Project => &["owner"],
+            Table::Issue => &["owner", "project", "parent", "related", "rank"],
+            Table::Claim => &["owner", "desk"],
+            Table::Task | Table::Note => &["owner", "priority"],
+        };
+        self.random.happens(200).then(|| pick(self.random, indexes))
+    }
+
+    /// Returns a list of values, or a condition across a reference.
+    fn several(&mut self, table: Table) -> Selection {
+        let small = [(); 3].map(|()| self.random.below(4));
+        let Some(&(index, target)) = table
+            .references()
+            .get(self.random.index(6))
+            .filter(|it| ["project", "parent", "related", "issue"].contains(&it.0))
+        else {
+            let index = match table {
+                Table::Issue => "rank",
+                Table::Claim => "desk",
+                Table::Task | Table::Note => "priority",
+                _ => "owner",
+            };
+            return Selection { index: Some(index), bounds: Bounds::AnyOf(small) };
+        };
+
+        let bounds = match self.random.below(4) {
+            0 | 1 => Bounds::AnyOf([(); 3].map(|()| self.target(target))),
+            2 if target == Table::Issue => Bounds::InProjectOf(self.owner()),
+            _ => Bounds::OwnedBy(self.owner()),
+        };
+        Selection { index: Some(index), bounds }
+    }
+
     fn selection(&mut self, table: Table) -> Selection {
+        if table != Table::Member && self.random.happens(200) {
+            return self.several(table);
+        }
         let indexes: &[&str] = match table {
             Table::Member => &[],
             Table::Project => &["owner", "name"],
@@ -173,15 +217,19 @@ impl Values<'_> {
         Selection { index: Some(index), bounds }
     }
 
-    /// Returns only comparisons for equality, which every way can express.
+    /// Returns mostly comparisons for equality, which every way can express.
     fn condition(&mut self, table: Table) -> Option<Selection> {
-        if table == Table::Member || !self.random.happens(150) {
+        if table == Table::Member || !self.random.happens(250) {
             return None;
+        }
+        if self.random.happens(300) {
+            return Some(self.several(table));
         }
         let (index, bounds) = match (table, self.random.below(4)) {
             (Table::Issue, 0) => ("labels", Bounds::Text(pick(self.random, LABELS))),
             (Table::Issue, 1) => ("title", Bounds::Words(pick(self.random, &["cra", "cafe cr"]))),
             (Table::Issue, 2) => ("rank", Bounds::Is(self.random.below(3))),
+            (Table::Task | Table::Note, 0 | 1) => ("priority", Bounds::Is(self.random.below(2))),
             _ => ("owner", Bounds::Is(self.owner())),
         };
         Some(Selection { index: Some(index), bounds })

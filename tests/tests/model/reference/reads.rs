@@ -42,10 +42,24 @@ pub(super) fn result(model: &Model, caller: Caller, call: &Call) -> Result<Value
         Op::First(select) => json!(rows(select).first()),
         Op::Count(select) => json!(rows(select).len()),
         Op::Pages(select) => json!(without_limit(select)),
-        Op::Explain(select) => json!([select.by.index.is_some() && !scans(select.by), select.reverse, select.limit]),
+        Op::Load(select) => {
+            let with_targets = |row: &Row| {
+                let targets = table
+                    .references()
+                    .iter()
+                    .map(|(field, target)| readable_targets(model, user, *target, &row[field]));
+                json!([row, targets.collect::<Vec<_>>()])
+            };
+            without_limit(select).into_iter().map(with_targets).collect()
+        }
+        Op::Explain(select) => {
+            let reads_index = (!select.leaves_choice()).then(|| select.by.index.is_some() && !scans(select.by));
+            json!([reads_index, select.reverse, select.limit])
+        }
         Op::CountBy(select) => {
             let mut groups = BTreeMap::<Field, u64>::new();
-            for value in without_limit(select).into_iter().flat_map(|row| selected_values(table, select.by, row)) {
+            let all = rows(&Select { offset: 0, limit: None, ..select.clone() });
+            for value in all.into_iter().flat_map(|row| selected_values(table, select.by, row)) {
                 *groups.entry(value[0].clone()).or_default() += 1;
             }
             json!(reverse_and_limit(groups.into_iter().collect(), select))
@@ -56,11 +70,14 @@ pub(super) fn result(model: &Model, caller: Caller, call: &Call) -> Result<Value
 
 pub(super) fn query<'m>(model: &'m Model, user: Option<u64>, table: Table, select: &Select) -> Vec<&'m Row> {
     let readable = model.rows(table).filter(|row| model.may_read(user, table, row));
-    let mut rows: Vec<_> = readable.filter(|row| selects(table, select, row)).collect();
-    if select.by.index.is_some() && !scans(select.by) {
+    let mut rows: Vec<_> = readable.filter(|row| selects(model, user, table, select, row)).collect();
+    let own_order = Some(select.by)
+        .filter(|by| by.index.is_some() && !scans(*by) && !by.bounds.has_several() && select.or.is_none());
+    let other_order = select.order_by.filter(|index| own_order.is_none_or(|own| own.index != Some(index)));
+    if let Some(order) = other_order.map(|index| Selection { index: Some(index), bounds: Bounds::Any }).or(own_order) {
         // The sort is stable, so records with the same value stay in the order of their keys.
         rows.sort_by_cached_key(|row| {
-            let values = selected_values(table, select.by, row).into_iter();
+            let values = selected_values(table, order, row).into_iter();
             if select.reverse { values.max() } else { values.min() }
         });
     }
@@ -71,6 +88,7 @@ fn reverse_and_limit<T>(mut items: Vec<T>, select: &Select) -> Vec<T> {
     if select.reverse {
         items.reverse();
     }
+    items.drain(..select.offset.min(items.len()));
     items.truncate(select.limit.unwrap_or(usize::MAX));
     items
 }
@@ -80,13 +98,29 @@ fn scans(selection: Selection) -> bool {
     selection.index == Some("owner") || selection.bounds == Bounds::Missing
 }
 
-pub(crate) fn selects(table: Table, select: &Select, row: &Row) -> bool {
+/// Returns the records behind the keys in a field, with `None` for each one that the user may not read.
+fn readable_targets<'m>(model: &'m Model, user: Option<u64>, target: Table, keys: &Value) -> Vec<Option<&'m Row>> {
+    let readable = |key| model.get(target, &[number(key)]).filter(|row| model.may_read(user, target, row));
+    elements(keys).iter().map(readable).collect()
+}
+
+pub(crate) fn selects(model: &Model, user: Option<u64>, table: Table, select: &Select, row: &Row) -> bool {
+    let targets = |table: Table, field: &str, row: &Row| {
+        let (_, target) = table.references().iter().find(|known| known.0 == field).expect("the field is a reference");
+        readable_targets(model, user, *target, &row[field]).into_iter().flatten()
+    };
     let holds = |selection: Selection| match selection.bounds {
+        Bounds::OwnedBy(owner) => {
+            targets(table, selection.index.unwrap_or_default(), row).any(|target| target["owner"] == owner)
+        }
+        Bounds::InProjectOf(owner) => targets(table, selection.index.unwrap_or_default(), row)
+            .any(|issue| targets(Table::Issue, "project", issue).any(|project| project["owner"] == owner)),
         Bounds::Any if selection.index.is_none() => true,
         Bounds::Missing => index_values(table, selection.index, row).is_empty(),
         _ => !selected_values(table, selection, row).is_empty(),
     };
-    holds(select.by) && select.and.is_none_or(holds) && !select.and_not.is_some_and(holds)
+    (holds(select.by) && select.and.is_none_or(holds) && !select.and_not.is_some_and(holds))
+        || select.or.is_some_and(holds)
 }
 
 fn selected_values(table: Table, selection: Selection, row: &Row) -> Vec<Vec<Field>> {
@@ -94,6 +128,7 @@ fn selected_values(table: Table, selection: Selection, row: &Row) -> Vec<Vec<Fie
     let is_selected = |value: &&Vec<Field>| match (selection.bounds, &value[..]) {
         (Bounds::Any, _) => true,
         (Bounds::Is(wanted), [Field::Number(value)]) => *value == wanted,
+        (Bounds::AnyOf(wanted), [Field::Number(value)]) => wanted.contains(value),
         (Bounds::Between(from, below), [Field::Number(value)]) => (from..below).contains(value),
         (Bounds::Leading(wanted, from, below), [Field::Number(first), Field::Number(second)]) => {
             *first == wanted && (from..below).contains(second)

@@ -183,7 +183,10 @@ fn parameters(select: &Select) -> String {
         Bounds::Text(text) | Bounds::Words(text) => format!("{index}equals={}", encode(text)),
         Bounds::StartsWith(prefix) => format!("{index}starts_with={prefix}"),
         Bounds::Missing => format!("where=!{}", select.by.index.expect("a key is never missing")),
+        bounds => unreachable!("HTTP has no {bounds:?}"),
     };
+    parameters += &format!("&offset={}", select.offset);
+    parameters.extend(select.order_by.map(|index| format!("&order_by={index}")));
     for (condition, sign) in [(select.and, "="), (select.and_not, "!=")] {
         let Some(condition) = condition else { continue };
         let value = match condition.bounds {

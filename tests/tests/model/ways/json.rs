@@ -20,7 +20,7 @@ pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<O
         Op::First(select) => Outcome::of(covered!(place, db.first(name, &query(select))).await?),
         Op::Count(select) => Outcome::of(covered!(place, db.count(name, &query(select))).await?),
         Op::CountBy(select) => Outcome::of(covered!(place, db.count_by(name, &query(select), 1)).await?),
-        Op::Explain(select) => plan_outcome(&covered!(place, db.explain(name, &query(select))).await?),
+        Op::Explain(select) => plan_outcome(select, &covered!(place, db.explain(name, &query(select))).await?),
         Op::Pages(select) => {
             let mut rows = Vec::new();
             let mut token = None;
@@ -90,9 +90,16 @@ pub(crate) fn query(select: &Select) -> JsonQuery {
     if let Some(other) = select.and_not {
         query = query.and_not(selection(other));
     }
+    if let Some(other) = select.or {
+        query = query.or(selection(other));
+    }
+    if let Some(index) = select.order_by {
+        query = query.order_by(index);
+    }
     if let Some(limit) = select.limit {
         query = query.limit(limit);
     }
+    query = query.offset(select.offset);
     if select.reverse { query.reverse() } else { query }
 }
 
@@ -106,5 +113,10 @@ fn selection(Selection { index, bounds }: Selection) -> JsonQuery {
         Bounds::Text(text) | Bounds::Words(text) => query.equals(text),
         Bounds::StartsWith(prefix) => query.starts_with(prefix),
         Bounds::Missing => query.missing(),
+        Bounds::AnyOf(values) => query.any_of(values),
+        Bounds::OwnedBy(owner) => query.matching(JsonQuery::index("owner").equals(owner)),
+        Bounds::InProjectOf(owner) => {
+            query.matching(selection(Selection { index: Some("project"), bounds: Bounds::OwnedBy(owner) }))
+        }
     }
 }

@@ -40,6 +40,20 @@ macro_rules! read {
                     }
                 }
             }
+            Op::Load(select) => {
+                let mut rows = Vec::new();
+                let mut token = None;
+                loop {
+                    let page = covered!($place, $db.load(R::with_references(select), token))$(.$wait)??;
+                    for record in page.records {
+                        rows.push(record.with_targets(&page.referenced)?);
+                    }
+                    token = page.next;
+                    if token.is_none() {
+                        break Outcome::of(rows);
+                    }
+                }
+            }
             op => unreachable!("this handle has no {op:?}"),
         }
     };
@@ -119,7 +133,7 @@ async fn other_on_handle<R: Typed>(place: Place, db: &Netabase<App>, op: &Op) ->
         Op::Stream(select) => Outcome::of(covered!(place, db.stream(R::query(select))).try_collect::<Vec<_>>().await?),
         Op::Explain(select) => {
             covered!(place, db.wait_for_index(R::query(select))).await?;
-            plan_outcome(&covered!(place, db.explain(R::query(select))).await?)
+            plan_outcome(select, &covered!(place, db.explain(R::query(select))).await?)
         }
         op => read!(place, db, op, await),
     })
@@ -181,7 +195,7 @@ fn other_on_store<R: Typed + netabase::RecordOf<StoreApp>>(store: &Store<StoreAp
         Op::PutAll(rows) => Outcome::of(covered!(place, store.put_records(rows.iter().map(R::from_row)))?.existed()),
         Op::RemoveAll(select) => Outcome::of(covered!(place, store.remove_records(R::query(select)))?),
         Op::Stream(select) => Outcome::of(covered!(place, store.stream(R::query(select))).collect::<Result<Vec<_>>>()?),
-        Op::Explain(select) => plan_outcome(&covered!(place, store.explain(R::query(select)))?),
+        Op::Explain(select) => plan_outcome(select, &covered!(place, store.explain(R::query(select)))?),
         Op::Backup(select) => {
             let directory = tempfile::tempdir().expect("a temporary directory can be created");
             let path = directory.path().join("backup");

@@ -206,3 +206,12 @@ impl Store for Handle {
         Ok(self.db.status().await?.leader == Some(self.leader))
     }
 }
+
+/// Waits until the store has all applied rounds on its disk, so that no flush runs during the next measurement.
+pub(crate) async fn wait_for_flush<S: netabase::Schema>(db: &Netabase<S>) -> Result<()> {
+    let applied = db.status().await?.applied_round;
+    while db.status().await?.durable_round < applied {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    Ok(())
+}

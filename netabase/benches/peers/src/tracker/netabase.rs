@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 
 use super::{Fields, Index, PAGE, PROJECTS, Page, label, word};
 use crate::Result;
+use crate::systems::netabase::wait_for_flush;
 
 #[derive(Clone, Default, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(index(name = "by_project", fields(project, priority)))]
@@ -43,11 +44,7 @@ impl Issues {
 
     pub(super) async fn add(&self, ids: Range<u64>) -> Result<()> {
         self.db.put_records(ids.map(issue)).await?;
-        let applied = self.db.status().await?.applied_round;
-        while self.db.status().await?.durable_round < applied {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Ok(())
+        wait_for_flush(&self.db).await
     }
 
     pub(super) async fn page(&self, Page { index, value, after }: Page) -> Result<Vec<u64>> {

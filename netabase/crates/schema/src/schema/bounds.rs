@@ -5,7 +5,7 @@ use std::ops::{Bound, RangeBounds};
 
 use serde::{Deserialize, Serialize};
 
-use super::key::Key;
+use super::key::{Key, KeyForm};
 
 /// Bounds on encoded keys.
 #[doc(hidden)]
@@ -28,6 +28,10 @@ impl Bounds {
 
     pub fn everything() -> Bounds {
         Bounds { lower: Bound::Unbounded, upper: Bound::Unbounded }
+    }
+
+    pub fn nothing() -> Bounds {
+        Bounds { lower: Bound::Included(Vec::new()), upper: Bound::Excluded(Vec::new()) }
     }
 
     #[doc(hidden)]
@@ -70,6 +74,25 @@ impl Bounds {
         match (&self.lower, &self.upper) {
             (Bound::Included(lower), Bound::Included(upper)) if lower == upper => Some(lower),
             _ => None,
+        }
+    }
+
+    /// Returns the key if the range has room for only one with this layout.
+    pub fn single_key(&self, form: &KeyForm) -> Option<&[u8]> {
+        let Bound::Included(key) = &self.lower else { return None };
+        let ends_with_key = || self.exact().is_some() || self.upper == successor(key.clone());
+        (form.length_in(key) == Some(key.len()) && ends_with_key()).then_some(key)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        Bounds::is_empty_between(&self.lower, &self.upper)
+    }
+
+    pub(super) fn is_empty_between(lower: &Bound<Vec<u8>>, upper: &Bound<Vec<u8>>) -> bool {
+        match (lower, upper) {
+            (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
+            (Bound::Included(low), Bound::Included(high)) => low > high,
+            (Bound::Included(low) | Bound::Excluded(low), Bound::Included(high) | Bound::Excluded(high)) => low >= high,
         }
     }
 

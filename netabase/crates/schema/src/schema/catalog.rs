@@ -125,8 +125,7 @@ impl Catalog {
 
     /// Returns the record type to which a reference leads.
     pub fn target(&self, reference: &Reference) -> Option<(RecordId, &'static RecordVtable)> {
-        let is_target = |vtable: &RecordVtable| (vtable.format)().is_ok_and(|format| format.id == (reference.target)());
-        self.records().find(|(_, vtable)| vtable.versions().any(is_target))
+        self.records().find(|(_, vtable)| reference.leads_to(vtable))
     }
 
     /// Fails if this schema cannot enforce one of its references. A client need not, and may lack record types.

@@ -38,12 +38,54 @@ pub struct IndexVtable {
     pub reference: Option<Reference>,
     /// Says where the keys come from, if the struct has several versions. Equal definitions give equal keys.
     pub(super) definition: Option<&'static str>,
+    /// Whether each record has a key.
+    pub is_dense: bool,
+    /// Set if its key is a field of a standard type without attributes of serde.
+    pub(super) field: Option<FieldPosition>,
+    /// Set if it ends in words.
+    pub(super) texts: Option<VisitTexts>,
 }
+
+/// The place of a field among the stored ones of its struct.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FieldPosition {
+    pub(super) position: usize,
+    pub(super) fields: usize,
+}
+
+/// Decodes a stored value, and passes each indexed text to the function.
+pub(super) type VisitTexts = fn(value: &[u8], &mut dyn FnMut(&str)) -> Result<(), String>;
 
 impl IndexVtable {
     #[must_use]
     pub const fn new(name: &'static str, unique: bool, form: fn() -> KeyForm) -> Self {
-        IndexVtable { name, unique, form, many: None, is_computed: false, reference: None, definition: None }
+        IndexVtable {
+            name,
+            unique,
+            form,
+            many: None,
+            is_computed: false,
+            reference: None,
+            definition: None,
+            is_dense: false,
+            field: None,
+            texts: None,
+        }
+    }
+
+    #[must_use]
+    pub const fn dense(self) -> Self {
+        IndexVtable { is_dense: true, ..self }
+    }
+
+    #[must_use]
+    pub const fn in_field(self, position: usize, fields: usize) -> Self {
+        IndexVtable { field: Some(FieldPosition { position, fields }), ..self }
+    }
+
+    #[must_use]
+    pub const fn with_texts(self, texts: VisitTexts) -> Self {
+        IndexVtable { texts: Some(texts), ..self }
     }
 
     #[must_use]
@@ -62,8 +104,29 @@ impl IndexVtable {
     }
 
     #[must_use]
-    pub const fn references(self, (target, name): Target, rule: OnRemoval, clear: Option<Clear>) -> Self {
-        IndexVtable { reference: Some(Reference { target, name, rule, clear }), ..self }
+    pub const fn references(self, (target, name, vtable): Target, rule: OnRemoval, clear: Option<Clear>) -> Self {
+        IndexVtable { reference: Some(Reference { target, name, vtable, rule, clear }), ..self }
+    }
+
+    /// Removes the keys of a stored value that the releases up to 0.1.2 do not compute.
+    #[cfg_attr(not(feature = "search"), expect(unused_variables, clippy::ptr_arg, reason = "no index has words then"))]
+    pub(super) fn keep_released_words(&self, value: &[u8], keys: &mut IndexKeys) -> Result<(), String> {
+        #[cfg(feature = "search")]
+        if let Some(texts) = self.texts {
+            use super::key::{length_of, words};
+
+            let mut released = Vec::new();
+            texts(value, &mut |text| released.extend(words::split_as_released(text).iter().map(Key::to_bytes)))?;
+            let released = distinct(released);
+
+            let form = (self.form)();
+            let mut leading = form.fields();
+            leading.pop();
+            keys.retain(|key| {
+                length_of(&leading, key).is_some_and(|start| released.binary_search(&key[start..].to_vec()).is_ok())
+            });
+        }
+        Ok(())
     }
 
     /// Whether both indexes have the same rows and rules.

@@ -7,6 +7,7 @@ use std::slice::from_ref;
 
 use super::ids::IndexId;
 use super::index::{IndexKeys, IndexVtable, check_rows};
+use super::plain_field::PlainField;
 use super::plan::Plan;
 use super::record::{RecordVtable, unknown_version};
 
@@ -65,7 +66,34 @@ impl Lookup {
         Some(Lookup { as_stored_from: follows.then(|| active.unwrap_or(0)), ..found })
     }
 
-    pub(super) fn declared(&self, newest: &RecordVtable) -> Option<&'static IndexVtable> {
+    /// Returns the index if each record from version `floor` on has its keys in the stored rows of that name.
+    pub fn complete_index(&self, newest: &RecordVtable, floor: u8) -> Option<&'static IndexVtable> {
+        let asked = newest.at(self.version)?;
+        let index = self.declared(newest).filter(|_| matches!(self.slot, Some(Slot::Index(_))))?;
+        let has_same_rows = |other| asked.same_index_in(self.id, other).is_some_and(|same| same.name == index.name);
+        newest.versions().take_while(|other| other.version >= floor).all(has_same_rows).then_some(index)
+    }
+
+    pub fn id(&self) -> IndexId {
+        self.id
+    }
+
+    /// Returns the shortcut to the key in a value of its version, if there is one.
+    pub(super) fn plain_field(&self, newest: &RecordVtable) -> Option<&'static PlainField> {
+        self.declared(newest)?.field?;
+        let vtable = newest.at(self.version)?;
+        let plain_field = |index: &IndexVtable| {
+            let id = IndexId::named(index.name);
+            let keys = |value: &[u8]| converted(vtable, Slot::of(vtable, id)?, value).ok();
+            Some((id, PlainField::new(vtable, index.field?, keys)?))
+        };
+
+        let all = &(vtable.format)().ok()?.plain_fields;
+        let all = all.get_or_init(|| vtable.indexes.iter().chain(vtable.filters).filter_map(plain_field).collect());
+        all.iter().find(|(id, _)| *id == self.id).map(|(_, field)| field)
+    }
+
+    pub fn declared(&self, newest: &RecordVtable) -> Option<&'static IndexVtable> {
         let vtable = newest.at(self.version)?;
         match self.slot? {
             Slot::Index(position) => vtable.indexes.get(position),
@@ -113,6 +141,23 @@ impl<'v> LazyKeys<'v> {
             converted(asked, slot, self.value)?
         };
         Ok(&mut self.last_converted)
+    }
+
+    /// Returns whether a text behind an index of words has these letters in a row.
+    #[cfg(feature = "search")]
+    pub(super) fn has_phrase(&self, lookup: Lookup, phrase: &str) -> Result<bool, String> {
+        // The type of the query cannot decode a later version.
+        let later = self
+            .value
+            .first()
+            .filter(|version| **version > lookup.version)
+            .and_then(|version| self.newest.at(*version));
+        let index = later.map_or_else(|| lookup.declared(self.newest), |later| later.index_or_filter(lookup.id));
+        let Some(texts) = index.and_then(|index| index.texts) else { return Ok(true) };
+
+        let mut is_found = false;
+        texts(self.value, &mut |text| is_found = is_found || super::key::words::has_phrase(text, phrase))?;
+        Ok(is_found)
     }
 
     pub fn take(mut self, lookup: Lookup) -> Result<IndexKeys, String> {

@@ -10,6 +10,7 @@
 
 mod bounds;
 mod catalog;
+mod check;
 pub mod codec;
 mod descriptor;
 mod expiry;
@@ -25,9 +26,11 @@ mod log_entry;
 mod lookup;
 pub mod merge;
 mod outline;
+mod plain_field;
 mod plan;
 mod query;
 mod question;
+mod ranges;
 mod recheck;
 mod record;
 mod record_traits;
@@ -45,6 +48,7 @@ mod version_traits;
 
 pub use self::bounds::{Bounds, lower_rank, successor, upper_rank};
 pub use self::catalog::{Catalog, RECORD_TYPES_MAX};
+pub use self::check::{Check, Follow, Indexed, TargetCheck};
 pub use self::codec::Encoding;
 pub use self::descriptor::{Descriptor, describe, missing_version_remedy};
 #[cfg(any(test, feature = "json", feature = "testing"))]
@@ -60,7 +64,7 @@ pub use self::json::{
     refused_field, text_prefix, typescript, unreadable_value,
 };
 #[cfg(feature = "search")]
-pub use self::key::words::split as split_words;
+pub use self::key::words::Searched;
 pub use self::key::{
     DebugPart, FieldForm, IntoField, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants,
     Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, decode_all, deserialize_variant, fields_form,
@@ -72,20 +76,22 @@ pub use self::lookup::{LazyKeys, Lookup};
 pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
 };
-pub use self::plan::{After, Condition, Plan};
+pub use self::plan::{After, Condition, Plan, Target};
 pub use self::query::{Query, QueryInternal};
 pub use self::question::Question;
+pub use self::ranges::Ranges;
 pub use self::record::{
     Record, RecordFor, RecordVtable, apply_change, eventual, filters, generated, is_unused_name, is_version, merged,
-    named, published, retired, vtable,
+    named, published, retired, visit_texts, vtable,
 };
 pub use self::record_traits::{RecordClone, RecordSendSync, RecordSendSyncFor};
-pub use self::reference::{ClearElements, OnRemoval, RefersTo, change_value};
+pub use self::reference::{ClearElements, Link, OnRemoval, RefersTo, change_value};
 pub use self::schema_type::{Agreed, RecordOf, Schema, assert_no_merged_fields, cast};
 pub use self::scope::{IntoScope, ScopeVtable, scoped};
 pub use self::search::Search;
 pub use self::selection::{
-    IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, StartsWith, Then, leading, starts_with,
+    AnyOf, IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, Matching, Selection, StartsWith, Then, any_of,
+    leading, matching, starts_with,
 };
 pub use self::selector::Selector;
 #[cfg(any(test, feature = "testing"))]

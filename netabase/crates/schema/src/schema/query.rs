@@ -1,15 +1,17 @@
 //! `Query<R>`: which records to read, in which order, and how many.
 
+use std::any::TypeId;
 use std::fmt;
 use std::marker::PhantomData;
-use std::ops::Bound;
+use std::ops::{Bound, RangeFull};
 
 use bytes::Bytes;
 
 use super::key::{Key, KeyForm, decode_all};
-use super::plan::{After, Plan};
-use super::record::{Record, all_rows};
-use super::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection};
+use super::plan::{After, Condition, Plan, Target};
+use super::record::{Record, RecordVtable, all_rows};
+use super::reference::Link;
+use super::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Selection};
 use super::selector::counted_key;
 use super::{Bounds, IndexId, IndexKeys, RecordId, Search};
 use super::{RecordOf, Schema};
@@ -22,29 +24,50 @@ use crate::error::{Error, Result};
 #[must_use = "a query reads nothing until you pass it to `db.query(..)`"]
 pub struct Query<R: Record> {
     search: Search,
-    /// The filter with which the query begins, or the index in which it selects missing values. Neither sorts the records.
+    /// The index or filter with which the query begins, if that does not sort the records.
     scanned: Option<IndexId>,
+    order: Option<Order>,
+    offset: usize,
+    /// The Rust types of the records that `load` returns, too.
+    included: Vec<(TypeId, &'static str)>,
     limit: Option<usize>,
     reverse: bool,
     start: Option<Start>,
     record: PhantomData<fn() -> R>,
 }
 
+/// What `order_by` has chosen.
+#[derive(Clone, Copy, Debug)]
+enum Order {
+    Key,
+    Index(IndexId),
+}
+
 /// What a query starts after.
 #[derive(Clone, Debug)]
 enum Start {
     Position(After),
-    /// A record with this key and these keys in the index. The direction decides which of them counts.
-    Record(Vec<u8>, IndexKeys),
+    /// A record with this key, and with these keys in each index and filter. The order decides which of them counts.
+    Record(Vec<u8>, Vec<IndexKeys>),
 }
 
 impl<R: Record> Query<R> {
     fn new(search: Search) -> Self {
-        Query { search, scanned: None, limit: None, reverse: false, start: None, record: PhantomData }
+        Query {
+            search,
+            scanned: None,
+            order: None,
+            offset: 0,
+            included: Vec::new(),
+            limit: None,
+            reverse: false,
+            start: None,
+            record: PhantomData,
+        }
     }
 
     pub(crate) fn range(range: impl IntoRange<R::Key>) -> Self {
-        Query::new(Search::new(None, range.into_bounds()))
+        Query::new(Search::of(None, range.into_range(), None))
     }
 
     pub(crate) fn prefix(prefix: impl IntoPrefix<R::Key>) -> Self {
@@ -54,24 +77,15 @@ impl<R: Record> Query<R> {
     /// Creates the query that a generated `by_…` function returns.
     #[doc(hidden)]
     pub fn __index<P>(index: &'static str, selection: impl IntoSelection<P>) -> Self {
-        let (id, vtable) = (IndexId::named(index), &R::__VTABLE);
-        if selection.is_missing() {
-            return Query { scanned: Some(id), ..Query::new(Search::missing_in(id)) };
-        }
-        let mut search = Search::new(Some(id), selection.into_selection());
-        if let Some(known) = vtable.indexes.iter().chain(vtable.filters).find(|it| it.name == index && it.is_computed) {
-            search = search.by_words(&(known.form)());
-        }
-        if vtable.filters.iter().any(|filter| filter.name == index) {
-            return Query { scanned: Some(id), ..Query::new(search.by_scan()) };
-        }
-        Query::new(search)
+        let id = IndexId::named(index);
+        let search = search_in(&R::__VTABLE, id, selection.into_selection());
+        Query { scanned: search.grouped_by().is_none().then_some(id), ..Query::new(search) }
     }
 
     /// Returns only the records that another query also selects: `Issue::by_project(7).and(Issue::by_priority(3..))`.
     ///
-    /// The node reads the rows of the first query, in its order, and checks each record. So begin with the query that selects
-    /// the fewest records. A `limit` counts only the records that remain. That of `other` has no effect, nor has its order.
+    /// The first query gives the order. The node chooses the index that it reads. A `limit` counts only the records that remain.
+    /// That of `other` has no effect, nor has its order.
     pub fn and(self, other: Query<R>) -> Self {
         Query { search: self.search.and(other.search), ..self }
     }
@@ -79,6 +93,36 @@ impl<R: Record> Query<R> {
     /// Returns only the records that another query does not select. Works like [`and`](Self::and).
     pub fn and_not(self, other: Query<R>) -> Self {
         Query { search: self.search.and_not(other.search), ..self }
+    }
+
+    /// Also returns the records that another query selects: `Issue::by_assignee(7).or(Issue::by_reporter(7))`.
+    ///
+    /// The records come in the order of their keys, and each one once. `a.and(b).or(c)` means `(a and b) or c`. The query scans
+    /// unless each side has an index. The order and the limit of `other` have no effect.
+    pub fn or(self, other: Query<R>) -> Self {
+        Query { search: self.search.or(other.search), scanned: None, ..self }
+    }
+
+    /// Sorts the records by another index or filter, and then by their keys: `.order_by(Article::by_created)`. Pass `Article::range`
+    /// for the order of the keys.
+    ///
+    /// A record without a value comes first. One with several comes at its smallest, or in `reverse` at its greatest. The node reads
+    /// an index in its order, or sorts in memory. Then `offset` and `limit` together, or else the selected records, must not exceed
+    /// 100,000.
+    pub fn order_by(self, by: impl FnOnce(RangeFull) -> Query<R>) -> Self {
+        let other = by(..);
+        Query { order: Some(other.search.index.or(other.scanned).map_or(Order::Key, Order::Index)), ..self }
+    }
+
+    /// Leaves out the first records. The node still reads them, so the token of a `page` is faster for late pages.
+    pub fn offset(self, records: usize) -> Self {
+        Query { offset: records, ..self }
+    }
+
+    /// Makes `load` also return the records of this type to which the selected ones refer. Other calls ignore it.
+    pub fn include<T: Record>(mut self) -> Self {
+        self.included.push((TypeId::of::<T>(), T::NAME));
+        self
     }
 
     /// Returns at most this many records.
@@ -106,32 +150,94 @@ impl<R: Record> Query<R> {
     ///
     /// For a computed index, this computes the keys of the record again. If they may have changed, use `page` instead.
     pub fn after_record(self, record: &R) -> Self {
-        let Some(id) = self.search.index else { return self.after_position(After::Key(record.key().to_bytes())) };
-        let rows = all_rows(record);
-        let mut indexes = R::__VTABLE.indexes.iter().zip(rows.index_keys);
-        let index_keys = indexes.find(|(index, _)| IndexId::named(index.name) == id).map(|(_, keys)| keys);
-        Query { start: Some(Start::Record(rows.key, index_keys.unwrap_or_default())), ..self }
+        let mut rows = all_rows(record);
+        rows.index_keys.extend(record.__filter_keys());
+        Query { start: Some(Start::Record(rows.key, rows.index_keys)), ..self }
     }
 
     fn after_position(self, after: After) -> Self {
         Query { start: Some(Start::Position(after)), ..self }
     }
 
+    pub(super) fn into_target(self) -> Target {
+        let vtable = &R::__VTABLE;
+        self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), |id| form_in(vtable, id))
+    }
+
     /// Converts the query to byte bounds for the record type with this id.
     pub(super) fn plan_of(&self, record: RecordId) -> Plan {
-        let after = self.start.clone().and_then(|start| match start {
-            Start::Position(after) => Some(after),
-            Start::Record(key, index_keys) => {
-                Some(After::Row { index_key: counted_key(index_keys, &self.search.bounds, self.reverse)?, key })
-            }
-        });
-        let form = |id| R::__VTABLE.index_or_filter(id).map(|index| (index.form)());
+        let vtable = &R::__VTABLE;
+        let (search, order) = match self.order {
+            Some(Order::Key) => (self.search.clone().in_key_order(), None),
+            Some(Order::Index(id)) if Some(id) != self.search.index => (self.search.clone(), Some(id)),
+            _ => (self.search.clone(), None),
+        };
+
+        let mut plan = Plan {
+            order,
+            offset: self.offset,
+            reverse: self.reverse,
+            ..search.into_plan(record, |id| form_in(vtable, id))
+        };
+        plan.after = self.start.as_ref().and_then(|start| start.position_in(&plan, vtable));
         // No row comes after a record that is not in the index.
-        let limit = if self.start.is_some() && after.is_none() { Some(0) } else { self.limit };
-        let plan = self.search.clone().into_plan(record, form);
-        let needs_version = plan.index.is_some() || !plan.conditions.is_empty() || R::__VTABLE.has_retired_fields;
-        let version = needs_version.then_some(R::__VTABLE.version);
-        Plan { limit, reverse: self.reverse, after, version, ..plan }
+        plan.limit = if self.start.is_some() && plan.after.is_none() { Some(0) } else { self.limit };
+        let needs_version = plan.sorted_by().is_some() || !plan.conditions.is_empty() || vtable.has_retired_fields;
+        plan.version = needs_version.then_some(vtable.version);
+        plan
+    }
+}
+
+impl Start {
+    fn position_in(&self, plan: &Plan, vtable: &RecordVtable) -> Option<After> {
+        let (key, all_keys) = match self {
+            Start::Position(after) => return Some(after.clone()),
+            Start::Record(key, all_keys) => (key.clone(), all_keys),
+        };
+        let Some(id) = plan.sorted_by() else { return Some(After::Key(key)) };
+
+        let mut indexes = vtable.indexes.iter().chain(vtable.filters).zip(all_keys);
+        let keys = indexes.find(|(index, _)| IndexId::named(index.name) == id)?.1.clone();
+        let index_key = match plan.order {
+            Some(_) => counted_key(keys, &Bounds::everything(), plan.reverse).unwrap_or_default(),
+            None => counted_key(keys, &plan.bounds(), plan.reverse)?,
+        };
+        Some(After::Row { index_key, key })
+    }
+}
+
+fn form_in(vtable: &RecordVtable, id: IndexId) -> Option<KeyForm> {
+    vtable.index_or_filter(id).map(|index| (index.form)())
+}
+
+fn search_in(vtable: &RecordVtable, id: IndexId, mut selection: Selection) -> Search {
+    fn refuse_other_targets(selection: &mut Selection, declared: Option<TypeId>) {
+        match selection {
+            Selection::Matching(rust_type, target) if Some(*rust_type) != declared => target.record = None,
+            Selection::AnyOf(all) => all.iter_mut().for_each(|one| refuse_other_targets(one, declared)),
+            _ => {}
+        }
+    }
+
+    let index = vtable.index(id);
+    refuse_other_targets(&mut selection, index.and_then(|index| index.reference).map(|it| (it.target)()));
+    let words = vtable.index_or_filter(id).filter(|index| index.is_computed).map(|index| (index.form)());
+    let search = Search::of(Some(id), selection, words.as_ref());
+    if index.is_some() { search } else { search.in_key_order() }
+}
+
+/// Gives the targets of conditions the names under which a schema with these record types stores them.
+fn name_targets(conditions: &mut [Condition], vtable: &RecordVtable, records: &[RecordVtable]) {
+    for condition in conditions {
+        match condition {
+            Condition::Not(conditions) => name_targets(conditions, vtable, records),
+            Condition::Refers(id, target) => {
+                let Some(reference) = vtable.index(*id).and_then(|index| index.reference) else { continue };
+                target.record = target.record.map(|_| reference.target_in(records));
+                name_targets(&mut target.conditions, (reference.vtable)(), records);
+            }
+            _ => {}
+        }
     }
 }
 
@@ -143,8 +249,8 @@ pub trait QueryInternal<R: Record>: Sized {
     /// Lowers the limit to one record. A limit of 0 stays.
     fn only_first(self) -> Self;
 
-    /// Returns the layout of the keys by which the query is sorted.
-    fn form(&self) -> KeyForm;
+    /// Returns the layout of an index or a filter, or else that of the key.
+    fn form(index: Option<IndexId>) -> KeyForm;
 
     /// Returns the layout of `K`, if the query can be grouped by it.
     fn group_form<K: Key>(&self) -> Result<KeyForm>;
@@ -155,6 +261,14 @@ pub trait QueryInternal<R: Record>: Sized {
     fn plan<S: Schema>(&self) -> Plan
     where
         R: RecordOf<S>;
+
+    /// Returns the plan for its groups: see [`Plan::parts_to_group`].
+    fn group_plan<S: Schema>(&self) -> Plan
+    where
+        R: RecordOf<S>;
+
+    /// Returns the references to the included types.
+    fn links<S: Schema>(&self) -> Result<Vec<Link>>;
 }
 
 impl<R: Record> QueryInternal<R> for Query<R> {
@@ -167,9 +281,8 @@ impl<R: Record> QueryInternal<R> for Query<R> {
         self.limit(limit)
     }
 
-    fn form(&self) -> KeyForm {
-        let vtable = &R::__VTABLE;
-        self.search.index.and_then(|id| vtable.index(id)).map_or_else(R::Key::form, |index| (index.form)())
+    fn form(index: Option<IndexId>) -> KeyForm {
+        index.and_then(|id| form_in(&R::__VTABLE, id)).unwrap_or_else(R::Key::form)
     }
 
     fn group_form<K: Key>(&self) -> Result<KeyForm> {
@@ -184,7 +297,7 @@ impl<R: Record> QueryInternal<R> for Query<R> {
             return Err(Error::InvalidCall { call: "count_by", reason });
         }
 
-        if self.form().begins_with(&K::form()) {
+        if Self::form(self.search.grouped_by()).begins_with(&K::form()) {
             return Ok(K::form());
         }
         let reason = format!(
@@ -204,13 +317,44 @@ impl<R: Record> QueryInternal<R> for Query<R> {
     where
         R: RecordOf<S>,
     {
-        self.plan_of(RecordId::of_member::<S, R>())
+        let mut plan = self.plan_of(RecordId::of_member::<S, R>());
+        name_targets(&mut plan.conditions, &R::__VTABLE, S::__RECORDS);
+        plan
+    }
+
+    fn group_plan<S: Schema>(&self) -> Plan
+    where
+        R: RecordOf<S>,
+    {
+        let listed = self.search.grouped_by().filter(|_| self.search.index.is_none());
+        Query { order: listed.map(Order::Index), ..self.clone() }.plan::<S>()
+    }
+
+    fn links<S: Schema>(&self) -> Result<Vec<Link>> {
+        let mut links = Vec::new();
+        for &(rust_type, name) in &self.included {
+            let known = links.len();
+            for index in R::__VTABLE.indexes {
+                let Some(reference) = index.reference.filter(|it| (it.target)() == rust_type) else { continue };
+                let record = reference.target_in(S::__RECORDS);
+                links.push(Link { index: IndexId::named(index.name), record, vtable: (reference.vtable)(), rust_type });
+            }
+
+            if links.len() == known {
+                let reason = format!(
+                    "no field of `{}` refers to `{name}`: add `references` to one, or remove the `include`",
+                    R::NAME
+                );
+                return Err(Error::InvalidCall { call: "load", reason });
+            }
+        }
+        Ok(links)
     }
 }
 
 impl<R: Record> Clone for Query<R> {
     fn clone(&self) -> Self {
-        Query { search: self.search.clone(), start: self.start.clone(), ..*self }
+        Query { search: self.search.clone(), start: self.start.clone(), included: self.included.clone(), ..*self }
     }
 }
 
@@ -232,6 +376,8 @@ impl<R: Record> fmt::Debug for Query<R> {
             .field("lower", &Bytes(&self.search.bounds.lower))
             .field("upper", &Bytes(&self.search.bounds.upper))
             .field("conditions", &self.search.conditions.len())
+            .field("order", &self.order)
+            .field("offset", &self.offset)
             .field("limit", &self.limit)
             .field("reverse", &self.reverse)
             .field("after", &self.start)

@@ -58,7 +58,16 @@ impl RecordVtable {
             return Ok(());
         };
         let ours = (stored.convert)(value)?;
-        if computed::stored(stored.plain(value))? == computed::stored(stored.plain(&ours))? {
+        let theirs = computed::stored(stored.plain(value))?;
+        let mut ours = computed::stored(stored.plain(&ours))?;
+        if theirs == ours {
+            return Ok(());
+        }
+
+        for (index, keys) in stored.indexes.iter().filter(|index| index.is_computed).zip(&mut ours) {
+            index.keep_released_words(value, keys)?;
+        }
+        if theirs == ours {
             return Ok(());
         }
         Err("its computed index keys differ from those of the member: build the client with the same functions"

@@ -375,6 +375,16 @@ fn filter_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
     Ok(keys)
 }
 
+/// Decodes a stored value and passes its texts on, for the generated function of an index with words.
+#[doc(hidden)]
+pub fn visit_texts<R: Record>(
+    value: &[u8],
+    visit: &mut dyn FnMut(&str),
+    texts: fn(&R, &mut dyn FnMut(&str)),
+) -> Result<(), String> {
+    catch_panic(value, R::__decode).map(|record| texts(&record, visit))
+}
+
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {
     catch_panic(value, |value| R::__decode(value)?.__encode())
 }

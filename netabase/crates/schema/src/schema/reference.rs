@@ -3,8 +3,9 @@
 use std::any::TypeId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::ids::{IndexId, RecordId};
 use super::key::{Key, KeyParts};
-use super::record::{Record, reason};
+use super::record::{Record, RecordVtable, reason};
 use super::schema_type::Agreed;
 
 /// Each key of an index is the key of a record of another type.
@@ -12,9 +13,31 @@ use super::schema_type::Agreed;
 pub struct Reference {
     pub(super) target: fn() -> TypeId,
     pub(super) name: &'static str,
+    pub(super) vtable: fn() -> &'static RecordVtable,
     pub rule: OnRemoval,
     /// Set for [`OnRemoval::Clear`].
     pub clear: Option<Clear>,
+}
+
+impl Reference {
+    /// Returns whether it leads to a version of this record type.
+    pub(super) fn leads_to(&self, newest: &RecordVtable) -> bool {
+        newest.versions().any(|vtable| (vtable.format)().is_ok_and(|format| format.id == (self.target)()))
+    }
+
+    /// Returns the id of its target among the record types of a schema. That of a client may lack it.
+    pub(super) fn target_in(&self, records: &[RecordVtable]) -> RecordId {
+        RecordId::named(records.iter().find(|known| self.leads_to(known)).map_or(self.name, |known| known.name))
+    }
+}
+
+/// A reference whose targets a read returns, too.
+#[derive(Clone, Copy, Debug)]
+pub struct Link {
+    pub index: IndexId,
+    pub record: RecordId,
+    pub vtable: &'static RecordVtable,
+    pub rust_type: TypeId,
 }
 
 /// What the removal of a record does to one that refers to it.
@@ -72,8 +95,8 @@ impl<K: Key, C: Default + IntoIterator<Item = K> + FromIterator<K>> ClearElement
     }
 }
 
-/// The type and the stored name of a record type.
-pub(super) type Target = (fn() -> TypeId, &'static str);
+/// The type, the stored name and the vtable of a record type.
+pub(super) type Target = (fn() -> TypeId, &'static str, fn() -> &'static RecordVtable);
 
 /// Requires that `R` is a record type on which the nodes agree, and that a field with `references(R)` has the type of its key.
 #[diagnostic::on_unimplemented(
@@ -90,10 +113,10 @@ pub trait RefersTo<R, How> {
 
 #[diagnostic::do_not_recommend]
 impl<R: Agreed + Record<Key = K>, K> RefersTo<R, ()> for K {
-    const TARGET: Target = (TypeId::of::<R>, R::NAME);
+    const TARGET: Target = (TypeId::of::<R>, R::NAME, || &R::__VTABLE);
 }
 
 #[diagnostic::do_not_recommend]
 impl<R: Agreed + Record<Key: KeyParts<Parts = K>>, K> RefersTo<R, ((),)> for K {
-    const TARGET: Target = (TypeId::of::<R>, R::NAME);
+    const TARGET: Target = (TypeId::of::<R>, R::NAME, || &R::__VTABLE);
 }

@@ -1,9 +1,13 @@
-//! What a query selects, and how it finds it: the rows of one index or of the records, and conditions on each of them. Typed
-//! queries and those in JSON both build this.
+//! What a query selects: a range of one index or of the records, and conditions on each of them. Typed queries and those in JSON
+//! both build this. The range gives the order, but the node decides which rows it reads.
+
+#[cfg(feature = "search")]
+mod words;
 
 use std::collections::BTreeSet;
 
-use super::plan::{Condition, Plan};
+use super::plan::{Condition, Plan, Target};
+use super::selection::Selection;
 use super::{Bounds, IndexId, KeyForm, RecordId};
 
 #[derive(Clone, Debug)]
@@ -11,31 +15,93 @@ pub struct Search {
     pub(super) index: Option<IndexId>,
     pub(super) bounds: Bounds,
     pub(super) conditions: Vec<Condition>,
+    /// The index of the values that the first condition lists, if the search has begun with them.
+    listed: Option<IndexId>,
 }
 
 impl Search {
     pub fn new(index: Option<IndexId>, bounds: Bounds) -> Search {
-        Search { index, bounds, conditions: Vec::new() }
+        Search { index, bounds, conditions: Vec::new(), listed: None }
+    }
+
+    /// `words` is the layout of the index, if that may end in words.
+    pub fn of(index: Option<IndexId>, selection: Selection, words: Option<&KeyForm>) -> Search {
+        let words = words.filter(|form| form.fields().last().is_some_and(|last| last.is_words()));
+        match (selection, index) {
+            (Selection::Range(bounds), _) => words.into_iter().fold(Search::new(index, bounds), Search::by_words),
+            (Selection::AnyOf(selections), _) => Search::any_of(index, selections, words),
+            (Selection::Matching(_, target), Some(index)) => Search::referring(index, target),
+            (Selection::Missing, Some(index)) => Search::missing_in(index),
+            // Each record has a key, and a key is no reference.
+            (Selection::Missing | Selection::Matching(..), None) => Search::new(None, Bounds::nothing()),
+        }
+    }
+
+    fn any_of(index: Option<IndexId>, selections: Vec<Selection>, words: Option<&KeyForm>) -> Search {
+        let mut ranges = Vec::with_capacity(selections.len());
+        let mut others = Vec::new();
+        for selection in selections {
+            match selection {
+                Selection::Range(bounds) if words.is_none() => ranges.push(bounds),
+                other => others.push(Search::of(index, other, words)),
+            }
+        }
+
+        let in_ranges = Search { listed: index, ..Search::meeting(Condition::In(index, ranges.into())) };
+        others.into_iter().fold(in_ranges, Search::or)
+    }
+
+    pub fn referring(index: IndexId, target: Target) -> Search {
+        Search::meeting(Condition::Refers(index, target))
     }
 
     /// Selects the records without a key in this index. They have no rows, so this scans.
-    pub fn missing_in(index: IndexId) -> Search {
-        Search::new(None, Bounds::everything()).and_not(Search::new(Some(index), Bounds::everything()))
+    fn missing_in(index: IndexId) -> Search {
+        Search::meeting(Condition::Not(vec![Condition::Has(Some(index), Bounds::everything())]))
     }
 
-    /// Selects the same records without the index, as a filter must.
-    pub fn by_scan(self) -> Search {
-        Search::new(None, Bounds::everything()).and(self)
+    fn meeting(condition: Condition) -> Search {
+        Search { conditions: vec![condition], ..Search::new(None, Bounds::everything()) }
     }
 
+    /// Selects the same records in the order of their keys, as a filter must.
+    #[must_use]
+    pub fn in_key_order(self) -> Search {
+        if self.index.is_none() {
+            Search { listed: None, ..self }
+        } else {
+            Search::new(None, Bounds::everything()).and(self)
+        }
+    }
+
+    #[must_use]
     pub fn and(mut self, other: Search) -> Search {
         self.conditions.extend(other.into_conditions());
         self
     }
 
+    #[must_use]
     pub fn and_not(mut self, other: Search) -> Search {
         self.conditions.push(Condition::Not(other.into_conditions()));
         self
+    }
+
+    /// `a or b` is `not (not a and not b)`, which the members of all releases with conditions can check.
+    #[must_use]
+    pub fn or(self, other: Search) -> Search {
+        let negated = |search: Search| {
+            let mut conditions = search.into_conditions();
+            match &mut conditions[..] {
+                [Condition::Not(negation)] => std::mem::take(negation),
+                _ => vec![Condition::Not(conditions)],
+            }
+        };
+        Search::meeting(Condition::Not([negated(self), negated(other)].concat()))
+    }
+
+    /// Returns the index by whose values the records can be grouped.
+    pub fn grouped_by(&self) -> Option<IndexId> {
+        self.index.or(self.listed)
     }
 
     fn into_conditions(mut self) -> Vec<Condition> {
@@ -53,42 +119,19 @@ impl Search {
         Plan { conditions: self.conditions, ..Plan::of(record, self.index, self.bounds) }
     }
 
-    /// If the index ends in words and the search names a text there, selects the records with all words of that text.
-    #[cfg(feature = "search")]
-    pub fn by_words(self, form: &KeyForm) -> Search {
-        use super::key::{Key, escape, words};
-
-        let Some((prefix, text)) = self.searched_text(form) else { return self };
-        let mut words = words::split(&text);
-        let Some(last) = words.pop() else {
-            let nothing = std::ops::Bound::Excluded(prefix.clone());
-            return Search::new(self.index, Bounds::between(std::ops::Bound::Included(prefix), nothing));
-        };
-        let mut start = prefix.clone();
-        escape(last.as_bytes(), &mut start);
-        // The longest word is probably the rarest one, so its rows are read.
-        words.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
-        words.dedup();
-        let whole = words.iter().map(|word| Bounds::only([&prefix[..], &word.to_bytes()].concat()));
-        let searches = whole.chain([Bounds::starting_with(start)]).map(|bounds| Search::new(self.index, bounds));
-        searches.reduce(Search::and).unwrap_or(self)
+    /// Like [`into_plan`](Self::into_plan), for the records to which those of another query must refer.
+    pub fn into_target(
+        self,
+        record: RecordId,
+        version: Option<u8>,
+        form: impl Fn(IndexId) -> Option<KeyForm>,
+    ) -> Target {
+        let plan = Search::new(None, Bounds::everything()).and(self).into_plan(record, form);
+        Target { record: Some(record), version, conditions: plan.conditions }
     }
 
     #[cfg(not(feature = "search"))]
-    pub fn by_words(self, _: &KeyForm) -> Search {
+    fn by_words(self, _: &KeyForm) -> Search {
         self
-    }
-
-    /// Returns the encoded fields before the words, and the text.
-    #[cfg(feature = "search")]
-    fn searched_text(&self, form: &KeyForm) -> Option<(Vec<u8>, String)> {
-        use super::key::{Key, length_of};
-
-        let mut fields = form.fields();
-        fields.pop().filter(|last| last.is_words())?;
-        let std::ops::Bound::Included(key) = &self.bounds.lower else { return None };
-        let (prefix, mut text) = key.split_at(length_of(&fields, key)?);
-        let text = String::decode(&mut text).ok().filter(|_| self.bounds.all_start_with(key))?;
-        Some((prefix.to_vec(), text))
     }
 }

@@ -3,10 +3,41 @@
 //! The traits are public because they appear in the signatures of queries. Users meet them mainly in compile errors, so
 //! each has its own messages.
 
+mod several;
+
+use std::any::TypeId;
 use std::ops::{Bound, Range, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive};
 
+pub use self::several::{AnyOf, Matching, any_of, matching};
 use super::bounds::Bounds;
 use super::key::{IntoField, Key, KeyParts, KeyValue, Text, escape};
+use super::plan::Target;
+
+/// What the argument of a query selects.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum Selection {
+    Range(Bounds),
+    /// The records that are not in the index.
+    Missing,
+    AnyOf(Vec<Selection>),
+    /// The references to records of this Rust type that meet the conditions.
+    Matching(TypeId, Target),
+}
+
+impl Selection {
+    /// Turns a selection in one field into that of the keys in which it follows `prefix`.
+    #[must_use]
+    pub fn after_fields(self, prefix: &[u8]) -> Selection {
+        match self {
+            Selection::Range(bounds) => Selection::Range(bounds.after_fields(prefix)),
+            Selection::Missing => Selection::Range(Bounds::nothing().after_fields(prefix)),
+            Selection::AnyOf(all) => Selection::AnyOf(all.into_iter().map(|one| one.after_fields(prefix)).collect()),
+            // No index over several fields is a reference, so the query fails.
+            matching @ Selection::Matching(..) => matching,
+        }
+    }
+}
 
 /// A value that converts to the key type `K`: `7`, `"name"`, `(7, 3)`, or the key itself.
 #[diagnostic::on_unimplemented(
@@ -36,7 +67,7 @@ impl<K: Key, T: Into<K>> IntoKey<K> for T {
 )]
 pub trait IntoRange<K> {
     #[doc(hidden)]
-    fn into_bounds(self) -> Bounds;
+    fn into_range(self) -> Selection;
 }
 
 /// The search argument for an index over a field of type `P`: a value, a range of values, or [`starts_with`] for strings.
@@ -51,13 +82,7 @@ pub trait IntoRange<K> {
 )]
 pub trait IntoSelection<P> {
     #[doc(hidden)]
-    fn into_selection(self) -> Bounds;
-
-    /// Whether this is `None`, which selects the records that are not in the index.
-    #[doc(hidden)]
-    fn is_missing(&self) -> bool {
-        false
-    }
+    fn into_selection(self) -> Selection;
 }
 
 /// The first fields of a composite key or of an index over several fields: one value, or a tuple.
@@ -79,16 +104,16 @@ fn between<T>((lower, upper): (Bound<T>, Bound<T>), bytes: impl Fn(T) -> Vec<u8>
 macro_rules! ranges {
     ($($t:ty, $range:ident => $ends:expr;)*) => { $(
         impl<K: Key, T: IntoKey<K>> IntoRange<K> for $t {
-            fn into_bounds(self) -> Bounds {
+            fn into_range(self) -> Selection {
                 let $range = self;
-                between($ends, |value: T| value.into_key().to_bytes())
+                Selection::Range(between($ends, |value: T| value.into_key().to_bytes()))
             }
         }
         #[diagnostic::do_not_recommend]
         impl<P: Key, T: IntoField<P>> IntoSelection<P> for $t {
-            fn into_selection(self) -> Bounds {
+            fn into_selection(self) -> Selection {
                 let $range = self;
-                between($ends, |value: T| value.into_field().to_bytes())
+                Selection::Range(between($ends, |value: T| value.into_field().to_bytes()))
             }
         }
     )* };
@@ -106,15 +131,15 @@ ranges! {
 }
 
 impl<K> IntoRange<K> for RangeFull {
-    fn into_bounds(self) -> Bounds {
-        Bounds::everything()
+    fn into_range(self) -> Selection {
+        Selection::Range(Bounds::everything())
     }
 }
 
 #[diagnostic::do_not_recommend]
 impl<P> IntoSelection<P> for RangeFull {
-    fn into_selection(self) -> Bounds {
-        Bounds::everything()
+    fn into_selection(self) -> Selection {
+        Selection::Range(Bounds::everything())
     }
 }
 
@@ -140,15 +165,15 @@ impl StartsWith {
 
 #[diagnostic::do_not_recommend]
 impl<K: KeyParts<Parts: Text>> IntoRange<K> for StartsWith {
-    fn into_bounds(self) -> Bounds {
-        self.bounds::<K::Parts>()
+    fn into_range(self) -> Selection {
+        Selection::Range(self.bounds::<K::Parts>())
     }
 }
 
 #[diagnostic::do_not_recommend]
 impl<P: Text> IntoSelection<P> for StartsWith {
-    fn into_selection(self) -> Bounds {
-        self.bounds::<P>()
+    fn into_selection(self) -> Selection {
+        Selection::Range(self.bounds::<P>())
     }
 }
 
@@ -167,8 +192,8 @@ pub fn leading<T>(fields: T) -> Leading<T> {
 
 #[diagnostic::do_not_recommend]
 impl<P, T: IntoFirst<P>> IntoSelection<P> for Leading<T> {
-    fn into_selection(self) -> Bounds {
-        Bounds::starting_with(self.0.into_first())
+    fn into_selection(self) -> Selection {
+        Selection::Range(Bounds::starting_with(self.0.into_first()))
     }
 }
 
@@ -187,14 +212,14 @@ impl<T> Leading<T> {
 
 #[diagnostic::do_not_recommend]
 impl<P, T: IntoFirst<P>, S: IntoSelection<T::Next>> IntoSelection<P> for Then<T, S> {
-    fn into_selection(self) -> Bounds {
+    fn into_selection(self) -> Selection {
         self.1.into_selection().after_fields(&self.0.into_first())
     }
 }
 
 #[diagnostic::do_not_recommend]
 impl<K: KeyParts, T: IntoFirst<K::Parts>, S: IntoSelection<T::Next>> IntoRange<K> for Then<T, S> {
-    fn into_bounds(self) -> Bounds {
+    fn into_range(self) -> Selection {
         self.into_selection()
     }
 }
@@ -258,22 +283,15 @@ pub trait NoOption {}
 /// For a field that is itself a key of the type `Option`, in an index over several fields.
 #[diagnostic::do_not_recommend]
 impl<P: Key, T: IntoField<P>> IntoSelection<Option<P>> for Option<T> {
-    fn into_selection(self) -> Bounds {
-        Bounds::exactly(&IntoField::<Option<P>>::into_field(self))
+    fn into_selection(self) -> Selection {
+        Selection::Range(Bounds::exactly(&IntoField::<Option<P>>::into_field(self)))
     }
 }
 
 #[diagnostic::do_not_recommend]
 impl<P: Key + NoOption> IntoSelection<P> for Option<P> {
-    fn into_selection(self) -> Bounds {
-        match self {
-            Some(key) => Bounds::exactly(&key),
-            None => Bounds::between(Bound::Included(Vec::new()), Bound::Excluded(Vec::new())),
-        }
-    }
-
-    fn is_missing(&self) -> bool {
-        self.is_none()
+    fn into_selection(self) -> Selection {
+        self.map_or(Selection::Missing, |key| Selection::Range(Bounds::exactly(&key)))
     }
 }
 
@@ -300,8 +318,8 @@ macro_rules! values {
         where
             $t: IntoField<P>,
         {
-            fn into_selection(self) -> Bounds {
-                Bounds::exactly(&self.into_field())
+            fn into_selection(self) -> $crate::schema::Selection {
+                $crate::schema::Selection::Range(Bounds::exactly(&self.into_field()))
             }
         }
 
@@ -340,8 +358,8 @@ macro_rules! tuples {
         where
             ($($t,)*): IntoField<P>,
         {
-            fn into_selection(self) -> Bounds {
-                Bounds::exactly(&self.into_field())
+            fn into_selection(self) -> Selection {
+                Selection::Range(Bounds::exactly(&self.into_field()))
             }
         }
 

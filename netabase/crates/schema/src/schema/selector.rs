@@ -1,10 +1,11 @@
 //! Decides whether a plan selects a record, and at which of its index keys. Queries and watches share it.
 //!
-//! Invariant: the decision depends on the plan and the record alone, not on the rows that were read before. So a record with
+//! Invariant: the decision depends on the plan, the record and those to which it refers, not on the rows that were read before. So a record with
 //! several keys counts once, also over several pages.
 
 use std::ops::Bound;
 
+use super::check::{Check, Checked, Follow, Indexed, TargetCheck};
 use super::index::{IndexKeys, IndexVtable};
 use super::key::length_of;
 use super::lookup::{LazyKeys, Lookup};
@@ -20,21 +21,16 @@ const CONDITIONS_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub struct Selector {
     pub vtable: RecordVtable,
-    /// `None` if the bounds are those of primary keys.
+    /// What sorts the records. `None` if the bounds are those of primary keys. With an `order`, the range of the plan is a check.
     pub index: Option<Lookup>,
     pub bounds: Bounds,
     reverse: bool,
     /// Whether a record can have several keys between the bounds.
     has_repeats: bool,
+    /// Whether a record without a key in the index has an empty one.
+    keeps_keyless: bool,
+    sort_field: Option<Indexed>,
     checks: Vec<Check>,
-}
-
-/// A [`Condition`], with its index or filter looked up.
-#[derive(Clone, Debug)]
-enum Check {
-    Key(Bounds),
-    Index(Lookup, Bounds),
-    Not(Vec<Check>),
 }
 
 impl Selector {
@@ -49,14 +45,6 @@ impl Selector {
             return Err(invalid(format!("it has more than {CONDITIONS_MAX} conditions and words: use fewer")));
         }
 
-        // The vtable of a tool lacks the indexes that have changed.
-        let index = plan
-            .index
-            .map(|id| Lookup::find(vtable, plan, active, id, None).unwrap_or_else(|| Lookup::new(vtable, id)));
-        let bounds = plan.bounds();
-        let has_repeats =
-            index.and_then(|index| index.declared(vtable)).is_some_and(|index| has_repeats(index, &bounds));
-
         let find = |id: IndexId| {
             let layout = plan.conditions.iter().find_map(|condition| match condition {
                 Condition::Layout(index, layout) if *index == id => Some(*layout),
@@ -64,8 +52,41 @@ impl Selector {
             });
             Lookup::find(vtable, plan, active, id, layout).ok_or_else(|| unknown_index(vtable))
         };
-        let checks = checks(&plan.conditions, &find)?;
-        Ok(Selector { vtable: *vtable, index, bounds, reverse: plan.reverse, has_repeats, checks })
+        let mut checks = Check::all(&plan.conditions, vtable, &find)?;
+
+        // The vtable of a tool lacks the indexes that have changed.
+        let mut index = plan
+            .index
+            .map(|id| Lookup::find(vtable, plan, active, id, None).unwrap_or_else(|| Lookup::new(vtable, id)));
+        let mut bounds = plan.bounds();
+        if let Some(order) = plan.order {
+            let selected = index.replace(find(order)?).map(|lookup| Indexed::new(lookup, vtable));
+            if selected.is_some() || bounds != Bounds::everything() {
+                checks.insert(0, Check::Within(selected, bounds.into()));
+            }
+            bounds = Bounds::everything();
+        }
+
+        let has_repeats =
+            index.and_then(|index| index.declared(vtable)).is_some_and(|index| has_repeats(index, &bounds));
+        let keeps_keyless = plan.order.is_some();
+        // Without conditions, the rows of the index have the positions.
+        let sort_field =
+            index.filter(|_| keeps_keyless || !checks.is_empty()).map(|lookup| Indexed::new(lookup, vtable));
+        Ok(Selector {
+            vtable: *vtable,
+            index,
+            bounds,
+            reverse: plan.reverse,
+            has_repeats,
+            keeps_keyless,
+            sort_field,
+            checks,
+        })
+    }
+
+    pub fn checks(&self) -> &[Check] {
+        &self.checks
     }
 
     pub fn has_conditions(&self) -> bool {
@@ -76,8 +97,9 @@ impl Selector {
         self.has_repeats
     }
 
-    pub fn meets_conditions(&self, key: &[u8], value: &[u8]) -> Result<bool> {
-        meets(&self.checks, key, &mut LazyKeys::new(&self.vtable, value)).map_err(|reason| self.codec_error(reason))
+    #[inline]
+    pub fn meets_conditions(&self, key: &[u8], value: &[u8], follow: Follow<'_>) -> Result<bool> {
+        Checked::new(&self.vtable, key, value, follow).meets(&self.checks)
     }
 
     pub fn key_of(&self, value: &[u8]) -> Result<Vec<u8>> {
@@ -95,16 +117,28 @@ impl Selector {
         if self.index.is_none() {
             return Ok(None);
         }
-        Ok(counted_key(self.sort_keys(value)?, &self.bounds, self.reverse))
+        let key = match self.sort_field.and_then(|field| field.with_plain_key(value, |key| key.map(<[u8]>::to_vec))) {
+            Some(key) => key,
+            None => counted_key(self.sort_keys(value)?, &self.bounds, self.reverse),
+        };
+        Ok(key.or_else(|| self.keeps_keyless.then(Vec::new)))
     }
 
-    /// Returns the index key at which the plan selects a record, which is empty without an index. `None` if it does not select it.
-    pub fn position(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
-        let position = match self.index {
+    /// Returns the index key at which a record is between the bounds, which is empty without an index. Ignores the conditions.
+    pub fn position_in_bounds(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
+        Ok(match self.index {
             None => self.bounds.contains(key).then(Vec::new),
             Some(_) => self.counted_row(value)?.filter(|index_key| self.bounds.contains(index_key)),
+        })
+    }
+
+    /// The same, but `None` unless the record meets the conditions. Fails if one of them crosses a reference.
+    pub fn position(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
+        let position = self.position_in_bounds(key, value)?;
+        let follow = |_: &TargetCheck, _: &[u8]| {
+            Err(invalid("`matching` needs the other records: update the nodes first".to_owned()))
         };
-        Ok(if position.is_some() && self.meets_conditions(key, value)? { position } else { None })
+        Ok(if position.is_some() && self.meets_conditions(key, value, &follow)? { position } else { None })
     }
 
     fn codec_error(&self, reason: String) -> Error {
@@ -128,18 +162,6 @@ fn has_repeats(index: &IndexVtable, bounds: &Bounds) -> bool {
     !fixed.is_some_and(|length| bounds.all_start_with(&lower[..length]))
 }
 
-fn checks(conditions: &[Condition], find: &dyn Fn(IndexId) -> Result<Lookup>) -> Result<Vec<Check>> {
-    let check = |condition: &Condition| {
-        Ok(Some(match condition {
-            Condition::Layout(..) => return Ok(None),
-            Condition::Not(conditions) => Check::Not(checks(conditions, find)?),
-            Condition::Has(None, bounds) => Check::Key(bounds.clone()),
-            Condition::Has(Some(id), bounds) => Check::Index(find(*id)?, bounds.clone()),
-        }))
-    };
-    conditions.iter().filter_map(|condition| check(condition).transpose()).collect()
-}
-
 fn unknown_index(vtable: &RecordVtable) -> Error {
     // A tool has no functions for any index.
     invalid((vtable.format)().err().unwrap_or_else(|| {
@@ -150,20 +172,6 @@ fn unknown_index(vtable: &RecordVtable) -> Error {
     }))
 }
 
-fn invalid(reason: String) -> Error {
+pub(super) fn invalid(reason: String) -> Error {
     Error::InvalidCall { call: "query", reason }
-}
-
-fn meets(checks: &[Check], key: &[u8], keys: &mut LazyKeys<'_>) -> Result<bool, String> {
-    for check in checks {
-        let is_met = match check {
-            Check::Key(bounds) => bounds.contains(key),
-            Check::Index(index, bounds) => keys.get(*index)?.iter().any(|key| bounds.contains(key)),
-            Check::Not(checks) => !meets(checks, key, keys)?,
-        };
-        if !is_met {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }

@@ -79,7 +79,11 @@ impl Current {
         let plan = Plan { after, ..self.plan.clone() };
         let (mut page, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
         let mut over = true;
-        let mut rows = view.select(&plan, &self.filter.selector.vtable)?.with_doomed().limited_to_page();
+        let mut rows = view
+            .select(&plan, &self.filter.selector.vtable)?
+            .with_doomed()
+            .at_most(batch_size(PAGE_ROWS))
+            .limited_to_page();
         for row in rows.by_ref() {
             let row = row?;
             let at = (row.index_key.map_or_else(Vec::new, |key| key.to_vec()), row.key);

@@ -3,8 +3,8 @@
 //! A change matches if the record was selected before it, or is selected after it. So a watcher of a city also gets the records
 //! that leave the city.
 
-use crate::error::Result;
-use crate::schema::{Plan, RecordId, RecordVtable, Selector};
+use crate::error::{Error, Result};
+use crate::schema::{Condition, Plan, RecordId, RecordVtable, Selector};
 use crate::storage::Change;
 
 /// Decides which changes a watcher gets.
@@ -17,6 +17,16 @@ pub(crate) struct Filter {
 impl Filter {
     /// Creates the filter of a plan. Order, limit and start position of the plan do not matter for changes.
     pub(crate) fn new(plan: &Plan, vtable: RecordVtable, active: Option<u8>) -> Result<Filter> {
+        let refused = |reason: &str| Err(Error::InvalidCall { call: "watch", reason: reason.to_owned() });
+        if plan.order.is_some() || plan.offset > 0 {
+            return refused(
+                "a watch reports changes in the order of the writes: remove `order_by` and `offset`, or use `live`",
+            );
+        }
+        if plan.conditions.iter().any(Condition::crosses_reference) {
+            return refused("a write to another record could change what `matching` selects: use `live`");
+        }
+
         Ok(Filter {
             record: plan.record,
             selector: Selector::with_active(&Plan { reverse: false, ..plan.clone() }, &vtable, active)?,

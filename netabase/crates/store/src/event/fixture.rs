@@ -71,6 +71,8 @@ pub(super) fn plan(record: RecordId) -> Plan {
         after: None,
         version: None,
         conditions: Vec::new(),
+        order: None,
+        offset: 0,
     }
 }
 

@@ -56,7 +56,7 @@ pub use self::{
     level::announcement,
     machine::{Attempt, CommandAnswer, DueUpgrade, Flush, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
-    read_set::{are_unchanged, explain_changed_index},
+    read_set::{Extent, are_unchanged, explain_changed_index},
     requests::{Recorded, recorded},
     roster::{Roster, Voter},
     sessions::WriteReply,

@@ -21,7 +21,7 @@ use super::write_rules::{Affected, Cascade, CascadeBudget, WriteRules};
 use crate::Error;
 use crate::command::{Read, Refusal, Write};
 use crate::schema::{After, Catalog, Plan, RecordId, RecordVtable};
-use crate::storage::{Lifetimes, Row, Rows, RowsExt, TransactionView, View};
+use crate::storage::{Lifetimes, Rows, RowsExt, TransactionView, View};
 
 /// After refused cascades have read this many records, all further ones are too large. That bounds the work for one request.
 const REFUSED_RECORDS_MAX: usize = 16_384;
@@ -75,18 +75,17 @@ impl OpenTransaction {
 
     /// Returns the stored values that the plan selects.
     pub fn query(&mut self, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>, Error> {
-        self.read_set.query(&self.branch, plan, vtable, Extent::All).map(|(values, _)| values)
+        self.read_set.query(&self.branch, plan, vtable, Extent::ALL).map(|(values, _)| values)
     }
 
-    /// Returns the first of these values, up to the row for which `more` returns `false`, and the position after which
-    /// the next page starts, if there is one.
+    /// Returns the first of these values, and the position after which the next page starts, if there is one.
     pub fn page(
         &mut self,
         plan: &Plan,
         vtable: &RecordVtable,
-        mut more: impl FnMut(&Row) -> bool,
+        extent: Extent<'_>,
     ) -> Result<(Vec<Bytes>, Option<After>), Error> {
-        self.read_set.query(&self.branch, plan, vtable, Extent::Page(&mut more))
+        self.read_set.query(&self.branch, plan, vtable, extent)
     }
 
     /// Makes each write to this record type a conflict, so that the transaction may read any number of its records.

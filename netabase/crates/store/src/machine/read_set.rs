@@ -7,10 +7,12 @@
 //! - A record that had expired when it was read, and was therefore not returned, counts like a removed one. Its removal
 //!   causes no conflict.
 //! - The transaction's own writes are not noted.
+//! - A query notes ranges in which each record of its result has a row. So no record can enter the result unnoticed.
 //! - Ranges are those of stored rows, also during an upgrade: an old program checks them, too, and cannot convert a record. If an
 //!   index may have other keys than its stored rows, the whole record type counts (`machine::quiet`).
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -20,7 +22,10 @@ use crate::Error;
 use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, Refusal, Write};
 use crate::level::Level;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{Doomed, Lifetimes, MixedIndex, Row, Rows, RowsExt, TransactionView, as_slice, layout};
+use crate::storage::{
+    Doomed, Lifetimes, MayRead, MixedIndex, ReadRange, Rows, RowsExt, RowsRead, TransactionView, as_slice, layout,
+    own_range,
+};
 
 /// The reads of a transaction so far.
 #[derive(Debug)]
@@ -53,10 +58,16 @@ impl RowBudget {
 }
 
 /// How much of a plan is read.
-pub(crate) enum Extent<'a> {
-    All,
-    /// Reads until the closure returns `false` for a row, which is then the last one.
-    Page(&'a mut dyn FnMut(&Row) -> bool),
+#[derive(Clone, Copy)]
+pub struct Extent<'a> {
+    pub may_read: Option<MayRead<'a>>,
+    pub records_max: usize,
+    /// The record that reaches this size of all values is the last one.
+    pub bytes_max: usize,
+}
+
+impl Extent<'_> {
+    pub(crate) const ALL: Self = Extent { may_read: None, records_max: usize::MAX, bytes_max: usize::MAX };
 }
 
 impl Default for ReadSet {
@@ -87,14 +98,14 @@ impl ReadSet {
         vtable: &RecordVtable,
         extent: Extent<'_>,
     ) -> Result<(Vec<Bytes>, Option<After>), Error> {
-        if let (Some(_), Some(After::Key(key))) = (plan.index, &plan.after) {
+        if let (Some(_), Some(After::Key(key))) = (plan.sorted_by(), &plan.after) {
             // The page starts at the position that this record has in the index.
             self.add_record(branch, plan.record, None, key)?;
         }
         if plan.limit == Some(0) {
             return Ok((Vec::new(), None));
         }
-        let mixed = MixedIndex::of(branch, plan, vtable)?;
+        let mixed = if plan.order.is_none() { MixedIndex::of(branch, plan, vtable)? } else { None };
         if let Some(index) = &mixed
             && may_get_other_keys(branch, plan.record, index)?
         {
@@ -102,42 +113,77 @@ impl ReadSet {
         }
         let is_whole = self.whole_types.contains_key(&plan.record);
 
-        let (mut lower, mut upper) = branch.plan_bounds(plan, vtable)?;
-        let (mut values, mut last, mut is_full) = (Vec::new(), None, false);
+        let targets = RefCell::new(BTreeSet::new());
+        let on_follow = |record, key: &[u8]| _ = targets.borrow_mut().insert((record, Bytes::copy_from_slice(key)));
         // No range may end at a skipped row, whose key a client may not know. More skipped rows than this exceed the budget.
         let skipped_max = if is_whole { usize::MAX } else { (RANGE_ROWS_MAX + HIDDEN_ROWS_MAX) as usize + 1 };
-        let mut rows = branch.select(plan, vtable)?.skipping_at_most(skipped_max);
-        let mut more = match extent {
-            Extent::All => None,
-            Extent::Page(more) => Some(more),
-        };
+        let rows = branch.select(plan, vtable)?.readable(extent.may_read).reporting_targets(&on_follow);
+        let mut rows = rows.at_most(extent.records_max).skipping_at_most(skipped_max);
+
+        let mut values = Vec::new();
+        let mut bytes = 0;
+        let mut last = None;
         for row in rows.by_ref() {
             let row = row?;
             last = Some(row.place());
-            is_full = more.as_mut().is_some_and(|more| !more(&row));
+            bytes += row.value.len();
             values.push(row.value);
-            if is_full {
+            if bytes >= extent.bytes_max {
                 break;
             }
         }
-        let is_over = plan.limit == Some(values.len());
-        if rows.cut().is_some() {
+        if rows.cut().is_some() || targets.borrow().len() as u64 > RANGE_ROWS_MAX {
             return Err(too_many_rows());
         }
-        if (is_full || is_over)
-            && let Some(last) = &last
-        {
-            // The rows after the last one were not read.
-            *(if plan.reverse { &mut lower } else { &mut upper }) = Bound::Included(row_key(plan, last));
+
+        let is_over = plan.limit == Some(values.len());
+        // The rows after this one were not read.
+        let end = last.filter(|_| is_over || values.len() == extent.records_max || bytes >= extent.bytes_max);
+        let RowsRead { chosen, of_targets } = rows.rows_read(end.as_ref());
+        of_targets.into_iter().try_for_each(|range| self.add_range(branch, Range::of(range, None)))?;
+        for (record, key) in targets.borrow().iter() {
+            self.add_record(branch, *record, None, key)?;
         }
-        let hidden_by_ms = branch.read_at_ms().filter(|_| vtable.expires()).unwrap_or(0);
-        let read = Range { record: plan.record, index: plan.index, lower, upper, hides: Some((hidden_by_ms, vtable)) };
-        match mixed {
-            _ if is_whole => {}
-            Some(index) => self.add_mixed_range(branch, &index, read)?,
-            None => self.add_range(branch, read)?,
+
+        let hides = Some((branch.read_at_ms().filter(|_| vtable.expires()).unwrap_or(0), vtable));
+        let chosen = chosen.filter(|_| plan.order.is_some() || rows.has_chosen());
+        match chosen.filter(|_| !is_whole).map(|ranges| self.add_ranges(branch, ranges, hides)) {
+            // The planner may have misjudged how soon the query ends among its own rows.
+            None | Some(Err(Error::TransactionTooLarge { .. })) if !is_whole && plan.order.is_none() => {
+                let mut own = own_range(branch, plan, vtable)?;
+                end.iter().for_each(|end| own.end_at(end, plan.reverse));
+                match mixed {
+                    Some(index) => self.add_mixed_range(branch, &index, Range::of(own, hides))?,
+                    None => self.add_range(branch, Range::of(own, hides))?,
+                }
+            }
+            added => added.unwrap_or(Ok(()))?,
         }
-        Ok((values, last.filter(|_| is_full && !is_over)))
+        Ok((values, end.filter(|_| !is_over)))
+    }
+
+    /// Notes all of these ranges, or none.
+    fn add_ranges(
+        &mut self,
+        branch: &TransactionView,
+        ranges: Vec<ReadRange>,
+        hides: Option<(u64, &RecordVtable)>,
+    ) -> Result<(), Error> {
+        let budget = self.budget;
+        let known = self.ranges.len();
+        for range in ranges {
+            // Each page of a sorted result has read the same rows.
+            let is_same = |noted: &RangeRead| (&noted.lower, &noted.upper) == (&range.rows.0, &range.rows.1);
+            if self.ranges[..known].iter().any(is_same) {
+                continue;
+            }
+            if let Err(error) = self.add_range(branch, Range::of(range, hides)) {
+                self.budget = budget;
+                self.ranges.truncate(known);
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Notes what a refused write revealed, since the transaction may depend on it. `vtable` is that of the version in
@@ -339,11 +385,12 @@ struct Range<'g> {
     hides: Option<(u64, &'g RecordVtable)>,
 }
 
-/// Returns the row key of this position in the plan.
-fn row_key(plan: &Plan, place: &After) -> Bytes {
-    match (plan.index, place) {
-        (Some(index), After::Row { index_key, key }) => layout::index_key(plan.record, index, index_key, key),
-        (_, After::Row { key, .. } | After::Key(key)) => layout::record_key(plan.record, key),
+impl<'g> Range<'g> {
+    fn of(
+        ReadRange { record, index, rows: (lower, upper) }: ReadRange,
+        hides: Option<(u64, &'g RecordVtable)>,
+    ) -> Self {
+        Range { record, index, lower, upper, hides }
     }
 }
 

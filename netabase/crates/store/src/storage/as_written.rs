@@ -50,10 +50,12 @@ impl EarlierReader {
         matches!(self, EarlierReader::Older(_))
     }
 
-    pub fn can_read(self, newest: &RecordVtable, written: &Bytes) -> bool {
+    pub fn can_read(self, newest: &RecordVtable, written: &[u8]) -> bool {
         match self {
             EarlierReader::WithRetiredFields => true,
-            EarlierReader::Older(version) => newest.seen_in(written, version).is_some(),
+            EarlierReader::Older(version) => {
+                written.first() <= Some(&version) || newest.in_version(written, version).is_some()
+            }
         }
     }
 }

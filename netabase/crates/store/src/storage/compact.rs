@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::cursor::BoxedCursor;
 use super::engine::{Engine, Rows, Snapshot, StoreError};
 use super::redb::row_bytes;
 use super::view::EngineKeepAlive;
@@ -418,6 +419,15 @@ impl Snapshot for SnapshotWithEngine {
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
         self.snapshot.scan(lower, upper, reverse)
+    }
+
+    fn cursor<'a>(
+        &'a self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        reverse: bool,
+    ) -> Result<BoxedCursor<'a>, StoreError> {
+        self.snapshot.cursor(lower, upper, reverse)
     }
 }
 

@@ -1,13 +1,14 @@
 //! A round that is being applied, and the rows that its writes change.
 
 use std::ops::Bound;
-use std::sync::RwLockReadGuard;
+use std::sync::{Arc, RwLockReadGuard};
 
 use bytes::Bytes;
 
 use super::change::Change;
 use super::changes::{ChangeTable, Mark, RoundChanges};
 use super::corrections::written_keys;
+use super::counts::CountChanges;
 use super::layout;
 use super::numbers::{RemovedNumbers, raise_counter};
 use super::scan::Scan;
@@ -42,6 +43,7 @@ pub struct WriteSet {
     pub cascaded: Vec<Change>,
     /// The contribution of the rows to the checksum of the store.
     pub sum: Sum,
+    pub counts: CountChanges,
 }
 
 impl WriteSet {
@@ -55,6 +57,11 @@ impl WriteSet {
 
     /// Puts or removes a row. `before` must be its current value, because the checksum subtracts it.
     pub fn replace(&mut self, key: Bytes, before: Option<&[u8]>, after: Option<Bytes>) {
+        if before.is_some() != after.is_some()
+            && let Some(record) = layout::type_of_record_row(&key)
+        {
+            self.counts.add(record, if after.is_some() { 1 } else { -1 });
+        }
         if let Some(before) = before {
             self.sum.subtract(&key, before);
         }
@@ -84,6 +91,7 @@ pub struct Draft<'s> {
     pending: Pending,
     changes: RoundChanges,
     sum: Sum,
+    counts: CountChanges,
     table: &'s mut ChangeTable,
     unflushed: &'s mut Unflushed,
     undo: Option<Undo>,
@@ -99,6 +107,7 @@ struct Undo {
     rows: Vec<(Bytes, Option<Option<Bytes>>)>,
     changes: Mark,
     sum: Sum,
+    counts: CountChanges,
 }
 
 impl<'s> Draft<'s> {
@@ -114,6 +123,7 @@ impl<'s> Draft<'s> {
             pending: Pending::new(),
             changes: RoundChanges::new(table),
             sum: below.sum,
+            counts: CountChanges::default(),
             undo: None,
             read_at_ms: None,
             removed_numbers: keeps_removed_numbers.then(RemovedNumbers::default),
@@ -140,6 +150,7 @@ impl<'s> Draft<'s> {
     /// Adds the rows to the round.
     pub fn write(&mut self, rows: WriteSet) {
         self.sum.join(rows.sum);
+        self.counts.join(&rows.counts);
         for change in rows.cascaded.into_iter().chain(rows.change) {
             if let Some(removed_numbers) = &mut self.removed_numbers {
                 removed_numbers.note(&change);
@@ -164,7 +175,8 @@ impl<'s> Draft<'s> {
 
     /// Begins a transaction: everything written from now on can be rolled back.
     pub fn begin(&mut self) {
-        self.undo = Some(Undo { rows: Vec::new(), changes: self.changes.mark(), sum: self.sum });
+        self.undo =
+            Some(Undo { rows: Vec::new(), changes: self.changes.mark(), sum: self.sum, counts: self.counts.clone() });
     }
 
     /// Ends the transaction and keeps its writes.
@@ -177,6 +189,7 @@ impl<'s> Draft<'s> {
         let Some(undo) = self.undo.take() else { return };
         self.changes.roll_back(undo.changes);
         self.sum = undo.sum;
+        self.counts = undo.counts;
         for (key, before) in undo.rows.into_iter().rev() {
             match before {
                 Some(row) => self.pending.insert(key, row),
@@ -190,7 +203,7 @@ impl<'s> Draft<'s> {
     pub fn install(mut self, round: u64) -> Result<(), Error> {
         self.count_removed_numbers()?;
         let has_removal = self.may_have_removal && self.get(layout::REMOVAL_KEY)?.is_some();
-        let Draft { views, below, mut pending, changes, sum, table, unflushed, .. } = self;
+        let Draft { views, below, mut pending, changes, sum, counts, table, unflushed, .. } = self;
         unflushed.changes += table.append(round, &changes, &below.layers, &mut pending)?;
         unflushed.writes += changes.count();
         below.corrections.on_round(round, &pending);
@@ -199,6 +212,9 @@ impl<'s> Draft<'s> {
         debug_assert!(round > newest.applied, "rounds are installed in order");
         (newest.applied, newest.sum) = (round, sum);
         newest.has_removal = has_removal;
+        if !counts.is_empty() {
+            Arc::make_mut(&mut newest.counts).changes.join(&counts);
+        }
         for (key, value) in pending {
             let key_bytes = key.len() + ROW_OVERHEAD_BYTES;
             let bytes = key_bytes + value.as_ref().map_or(0, Bytes::len);

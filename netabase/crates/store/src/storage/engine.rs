@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::cursor::{BoxedCursor, cursor_of};
 use super::disk_full::FailedSync;
 use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, damaged_directory, store_advice};
 
@@ -62,6 +63,16 @@ pub trait Snapshot: Send + Sync {
 
     /// Returns the rows between the bounds in key order, or in reverse. The result is empty if the bounds cross.
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError>;
+
+    /// Like `scan`, but lends the rows.
+    fn cursor<'a>(
+        &'a self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        reverse: bool,
+    ) -> Result<BoxedCursor<'a>, StoreError> {
+        self.scan(lower, upper, reverse).map(cursor_of)
+    }
 }
 
 /// A row to write. `None` removes it.

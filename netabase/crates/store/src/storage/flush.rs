@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::counts::RecordCounts;
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::layout::applied_row;
 use super::sum::Sum;
-use super::view::{Overlay, OverlayKey};
+use super::view::{Overlay, OverlayKey, View};
 use crate::Error;
 
 const LOG_TARGET: &str = "netabase::storage::flush";
@@ -24,11 +25,12 @@ pub struct Flush {
     rows: Overlay,
     round: u64,
     sum: Sum,
+    counts: Arc<RecordCounts>,
 }
 
 impl Flush {
-    pub(super) fn new(engine: Arc<dyn Engine>, rows: Overlay, round: u64, sum: Sum) -> Self {
-        Flush { engine, rows, round, sum }
+    pub(super) fn new(engine: Arc<dyn Engine>, rows: Overlay, newest: &View) -> Self {
+        Flush { engine, rows, round: newest.applied, sum: newest.sum, counts: Arc::clone(&newest.counts) }
     }
 
     /// The round that will be durable after this flush.
@@ -46,12 +48,14 @@ impl Flush {
         let owned = |(key, value): (&OverlayKey, &Option<Bytes>)| (key.bytes.clone(), value.clone());
         let below = self.rows.range::<_, [u8]>((Bound::Unbounded, Bound::Excluded(&between[..]))).map(owned);
         let above = self.rows.range::<_, [u8]>((Bound::Included(&between[..]), Bound::Unbounded)).map(owned);
-        let mut rows = below.chain(extra).chain(above).chain([applied_row(self.round), self.sum.row()]);
+        let mut rows =
+            below.chain(extra).chain(above).chain([applied_row(self.round), self.counts.row(self.sum), self.sum.row()]);
         self.engine.write(&mut rows, true).map_err(StoreError::into_error)?;
         Ok(FlushDone {
             base: self.engine.snapshot().map_err(StoreError::into_error)?,
             round: self.round,
             sum: self.sum,
+            counts: Arc::clone(&self.counts),
         })
     }
 }
@@ -61,6 +65,7 @@ pub struct FlushDone {
     pub(super) base: Arc<dyn Snapshot>,
     pub(super) round: u64,
     pub(super) sum: Sum,
+    pub(super) counts: Arc<RecordCounts>,
 }
 
 /// Change rows to move out of memory before their rounds are flushed.

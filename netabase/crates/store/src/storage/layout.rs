@@ -58,6 +58,8 @@ pub(super) const META_FORMAT: &str = "format";
 pub(super) const META_APPLIED: &str = "applied";
 /// The checksum of the rows, BE16: see the module `sum`.
 pub(super) const META_SUM: &str = "sum";
+/// codec(the checksum of the rows, and the number of records of each type): see the module `counts`.
+pub(super) const META_COUNTS: &str = "counts";
 /// Whether a node or a program without a node (`netabase::store`) assigns the round numbers: `node` or `alone`.
 pub(crate) const META_ROUND_SOURCE: &str = "keeper";
 /// codec(Descriptor) of all versions that were ever in use.
@@ -71,8 +73,8 @@ pub const META_STARTS: &str = "starts";
 /// codec(the last change row of this store that is in `changes.redb`): see the module `spill`.
 pub(super) const META_SPILLED: &str = "spilled";
 
-const ROUND_BYTES: usize = 8;
-const RECORD_PREFIX_BYTES: usize = 1 + 4;
+pub(super) const ROUND_BYTES: usize = 8;
+pub(super) const RECORD_PREFIX_BYTES: usize = 1 + 4;
 pub(super) const INDEX_PREFIX_BYTES: usize = 1 + 4 + 4;
 const SESSION_KEY_BYTES: usize = 1 + 8 + 4;
 
@@ -101,8 +103,12 @@ pub fn record_value(round: u64, stored: &[u8]) -> Bytes {
 
 /// Returns the round of the last write and the stored value, which shares the row's memory.
 pub fn split_record_value(row: &Bytes) -> Option<(u64, Bytes)> {
-    let round = u64::from_be_bytes(*row.first_chunk()?);
-    Some((round, row.slice(ROUND_BYTES..)))
+    record_value_parts(row).map(|(round, _)| (round, row.slice(ROUND_BYTES..)))
+}
+
+#[inline]
+pub(super) fn record_value_parts(row: &[u8]) -> Option<(u64, &[u8])> {
+    row.split_first_chunk().map(|(round, value)| (u64::from_be_bytes(*round), value))
 }
 
 pub(crate) fn index_prefix(record: RecordId, index: IndexId) -> [u8; INDEX_PREFIX_BYTES] {
@@ -136,12 +142,19 @@ pub(crate) fn index_value(index_key: &[u8]) -> Bytes {
 
 /// Returns the index key and the primary key of an index row. They share the row's memory.
 pub fn split_index_row(row_key: &Bytes, row_value: &[u8]) -> Option<(Bytes, Bytes)> {
+    let (index_key, key) = index_row_parts(row_key, row_value)?;
+    Some((row_key.slice_ref(index_key), row_key.slice_ref(key)))
+}
+
+#[inline]
+pub(super) fn index_row_parts<'r>(row_key: &'r [u8], row_value: &[u8]) -> Option<(&'r [u8], &'r [u8])> {
     let index_key_bytes = u32::from_be_bytes(row_value.try_into().ok()?) as usize;
-    let key_at = INDEX_PREFIX_BYTES.checked_add(index_key_bytes)?;
-    if key_at > row_key.len() {
-        return None;
-    }
-    Some((row_key.slice(INDEX_PREFIX_BYTES..key_at), row_key.slice(key_at..)))
+    row_key.get(INDEX_PREFIX_BYTES..)?.split_at_checked(index_key_bytes)
+}
+
+/// Returns the record type of a record row. `None` for any other row.
+pub(super) fn type_of_record_row(row_key: &[u8]) -> Option<RecordId> {
+    row_key.strip_prefix(&[SPACE_RECORD])?.first_chunk().map(|id| RecordId(u32::from_be_bytes(*id)))
 }
 
 /// Returns the primary key of a record row. It shares the row's memory.

@@ -22,6 +22,8 @@ mod changes;
 mod compact;
 mod conversion_pass;
 mod corrections;
+mod counts;
+mod cursor;
 mod disk_full;
 mod draft;
 mod engine;
@@ -89,8 +91,8 @@ pub use self::redb::{CACHE_BYTES, RedbEngine, UncheckedDatabase, file_backend, o
 pub use self::scan::Scan;
 pub use self::scrub::{Scrubbed, ScrubbedEngine};
 pub use self::select::{
-    Group, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, groups, groups_of_values, not_in_index,
-    not_ready,
+    Explained, Group, MayRead, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, Select, groups,
+    groups_of_values, not_in_index, not_ready,
 };
 #[cfg(feature = "sled")]
 pub use self::sled::SledEngine;
@@ -111,5 +113,5 @@ pub(crate) use self::preparation::{
 };
 #[cfg(test)]
 pub(crate) use self::select::PAGE_SKIPPED_MAX;
-pub(crate) use self::select::as_slice;
+pub(crate) use self::select::{ReadRange, RowsRead, as_slice, own_range};
 pub(crate) use self::transaction_view::TransactionView;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::catch_panic::catch_panic;
+use super::cursor::{BoxedCursor, RowCursor, rows_of};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
 
 /// A file of records, and what to do if it is damaged.
@@ -71,7 +72,35 @@ impl Snapshot for NamedSnapshot {
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        let rows = self.snapshot.scan(lower, upper, reverse).map_err(|error| self.file.explain(error))?;
-        Ok(Box::new(rows.map(|row| row.map_err(|error| self.file.explain(error)))))
+        self.cursor(lower, upper, reverse).map(rows_of)
+    }
+
+    fn cursor<'a>(
+        &'a self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        reverse: bool,
+    ) -> Result<BoxedCursor<'a>, StoreError> {
+        let cursor = self.snapshot.cursor(lower, upper, reverse).map_err(|error| self.file.explain(error))?;
+        Ok(Box::new(NamedCursor { cursor, file: &self.file }))
+    }
+}
+
+struct NamedCursor<'a> {
+    cursor: BoxedCursor<'a>,
+    file: &'a NamedFile,
+}
+
+impl RowCursor for NamedCursor<'_> {
+    fn advance(&mut self) -> Result<(), StoreError> {
+        self.cursor.advance().map_err(|error| self.file.explain(error))
+    }
+
+    fn row(&self) -> Option<(&[u8], &[u8])> {
+        self.cursor.row()
+    }
+
+    fn owned_row(&self) -> Option<(Bytes, Bytes)> {
+        self.cursor.owned_row()
     }
 }

@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
+use super::cursor::{BoxedCursor, RowCursor, rows_of};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
 use super::layout;
 use super::patch::{Base, Patch};
@@ -224,12 +225,46 @@ impl Snapshot for PatchedSnapshot {
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+        self.cursor(lower, upper, reverse).map(rows_of)
+    }
+
+    fn cursor<'a>(
+        &'a self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        reverse: bool,
+    ) -> Result<BoxedCursor<'a>, StoreError> {
         let end: &[u8] = &[SPACE_REFERENCE];
         let is_below = matches!(upper, Bound::Included(key) | Bound::Excluded(key) if key < end);
-        let rows = self.0.scan(lower, if is_below { upper } else { Bound::Excluded(end) }, reverse)?;
-        let rows = rows.map(|row| row.and_then(|(key, row)| Ok((key, self.restore(row)?))));
-        // A scan ends after its first error.
-        Ok(Box::new(rows.scan(false, |has_failed, row| (!std::mem::replace(has_failed, row.is_err())).then_some(row))))
+        let stored = self.0.cursor(lower, if is_below { upper } else { Bound::Excluded(end) }, reverse)?;
+        Ok(Box::new(PatchedCursor { snapshot: self, stored: Some(stored), restored: None }))
+    }
+}
+
+struct PatchedCursor<'a> {
+    snapshot: &'a PatchedSnapshot,
+    /// `None` after an error.
+    stored: Option<BoxedCursor<'a>>,
+    /// The value of the current row, if it is stored as a patch.
+    restored: Option<Bytes>,
+}
+
+impl RowCursor for PatchedCursor<'_> {
+    fn advance(&mut self) -> Result<(), StoreError> {
+        let Some(mut stored) = self.stored.take() else { return Ok(()) };
+        stored.advance()?;
+        let patch = stored.row().filter(|(_, row)| row.starts_with(MARK));
+        self.restored = patch.map(|(_, row)| self.snapshot.restore(Bytes::copy_from_slice(row))).transpose()?;
+        self.stored = Some(stored);
+        Ok(())
+    }
+
+    fn row(&self) -> Option<(&[u8], &[u8])> {
+        self.stored.as_ref()?.row().map(|(key, row)| (key, self.restored.as_deref().unwrap_or(row)))
+    }
+
+    fn owned_row(&self) -> Option<(Bytes, Bytes)> {
+        self.stored.as_ref()?.owned_row().map(|(key, row)| (key, self.restored.clone().unwrap_or(row)))
     }
 }
 

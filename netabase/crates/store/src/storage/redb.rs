@@ -19,16 +19,17 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use redb::backends::FileBackend;
 use redb::{
-    Builder, CursorError, Database, DatabaseError, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata,
-    StorageBackend, StorageError, Table, TableDefinition, TableHandle,
+    Builder, CursorError, Database, DatabaseError, Durability, ReadableDatabase, ReadableTableMetadata, StorageBackend,
+    StorageError, Table, TableDefinition, TableHandle,
 };
 
 pub use self::newest_commit::prefer_newest_commit;
 use self::shared_file::SharedFile;
+use self::snapshot::RedbSnapshot;
 pub use self::unchecked::UncheckedDatabase;
 use super::catch_panic::{catch_page_panic, catch_panic};
 use super::disk_full::{DiskFullPolicy, OverflowFile};
-use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, is_empty_range};
+use super::engine::{Engine, NewRow, Snapshot, StoreError};
 use super::file_lock::lock_file;
 use super::layout::ROWS_TABLE;
 use crate::system::sync_entry;
@@ -160,7 +161,7 @@ impl RedbEngine {
 
 impl Engine for RedbEngine {
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
-        Ok(Arc::new(RedbSnapshot { table: open_rows(&self.database)?, _database: None }))
+        Ok(Arc::new(RedbSnapshot::of(&self.database)?))
     }
 
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError> {
@@ -168,9 +169,7 @@ impl Engine for RedbEngine {
     }
 
     fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
-        let database = UncheckedDatabase::open(Arc::clone(&self.file))?;
-        let table = open_rows(&database)?;
-        Ok(Arc::new(RedbSnapshot { table, _database: Some(database) }))
+        Ok(Arc::new(RedbSnapshot::owning(UncheckedDatabase::open(Arc::clone(&self.file))?)?))
     }
 
     fn live_bytes(&self) -> Option<u64> {
@@ -254,47 +253,6 @@ fn insert_run(
     }
     cursor.close().map_err(from_redb)?;
     Ok(next)
-}
-
-/// The table keeps its transaction open, so all readers of a snapshot share one. Beginning a transaction takes a lock and costs
-/// as much as reading one row.
-fn open_rows(database: &Database) -> Result<ReadOnlyTable<&'static [u8], &'static [u8]>, StoreError> {
-    catch_page_panic(|| database.begin_read().map_err(from_redb)?.open_table(ROWS).map_err(from_redb))
-}
-
-struct RedbSnapshot {
-    table: ReadOnlyTable<&'static [u8], &'static [u8]>,
-    /// The database of an uncached snapshot. It must be dropped after the table.
-    _database: Option<UncheckedDatabase>,
-}
-
-impl Snapshot for RedbSnapshot {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        catch_page_panic(|| {
-            let row = self.table.get(key).map_err(from_redb)?;
-            Ok(row.map(|value| Bytes::copy_from_slice(value.value())))
-        })
-    }
-
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        if is_empty_range(lower, upper) {
-            return Ok(Box::new(std::iter::empty()));
-        }
-        let mut range = catch_page_panic(|| self.table.range::<&[u8]>((lower, upper)).map_err(from_redb)).map(Some)?;
-        Ok(Box::new(std::iter::from_fn(move || {
-            let rows = range.as_mut()?;
-            let row = catch_page_panic(|| {
-                let row = if reverse { rows.next_back() } else { rows.next() };
-                let Some(row) = row else { return Ok(None) };
-                let (key, value) = row.map_err(from_redb)?;
-                Ok(Some((Bytes::copy_from_slice(key.value()), Bytes::copy_from_slice(value.value()))))
-            });
-            if !matches!(row, Ok(Some(_))) {
-                range = None;
-            }
-            row.transpose()
-        })))
-    }
 }
 
 fn open_or_make(path: &Path) -> Result<FileBackend, StoreError> {
@@ -399,4 +357,5 @@ mod damage;
 mod growth;
 mod newest_commit;
 mod shared_file;
+mod snapshot;
 mod unchecked;

@@ -9,16 +9,18 @@ use std::ops::Bound;
 use bytes::Bytes;
 use imbl::shared_ptr::DefaultSharedPtr;
 
-use super::engine::{self, StoreError, is_empty_range};
+use super::cursor::BoxedCursor;
+use super::engine::{StoreError, is_empty_range};
 use super::view::{Layers, Overlay, OverlayKey, Pending};
 use crate::Error;
 
-/// Rows in key order, or in reverse. Ends after the first error.
+/// Rows in key order, or in reverse. Ends after the first error. As an iterator it copies each row, and `advance` only lends it.
 pub struct Scan<'a> {
     /// The rows of the round that is being applied, `active`, and `flushing`: the uppermost layer first.
     overlays: [Option<Cursor<'a>>; 3],
-    base: Option<engine::Rows<'a>>,
-    base_head: Option<(Bytes, Bytes)>,
+    base: Option<BoxedCursor<'a>>,
+    /// The current row, if it is in an overlay. The base is then at its next row.
+    in_overlay: Option<(&'a Bytes, &'a Bytes)>,
     reverse: bool,
 }
 
@@ -30,7 +32,7 @@ impl<'a> Scan<'a> {
         upper: Bound<&[u8]>,
         reverse: bool,
     ) -> Result<Self, Error> {
-        let mut scan = Scan { overlays: [None, None, None], base: None, base_head: None, reverse };
+        let mut scan = Scan { overlays: [None, None, None], base: None, in_overlay: None, reverse };
         if is_empty_range(lower, upper) {
             return Ok(scan);
         }
@@ -40,17 +42,37 @@ impl<'a> Scan<'a> {
             overlay(&layers.active),
             layers.flushing.as_ref().and_then(overlay),
         ];
-        scan.base = Some(layers.base.scan(lower, upper, reverse).map_err(StoreError::into_error)?);
-        scan.advance_base()?;
+        scan.base = Some(layers.base.cursor(lower, upper, reverse).map_err(StoreError::into_error)?);
         Ok(scan)
     }
 
-    fn advance_base(&mut self) -> Result<(), Error> {
-        self.base_head = self.base.as_mut().and_then(Iterator::next).transpose().map_err(StoreError::into_error)?;
-        Ok(())
+    /// Moves to the next row, and returns its key and its value.
+    #[inline]
+    pub fn advance(&mut self) -> Result<Option<(&[u8], &[u8])>, Error> {
+        self.move_on()?;
+        Ok(self.row())
     }
 
-    fn order(&self, ours: &Bytes, theirs: &Bytes) -> Ordering {
+    /// Returns the same row again.
+    #[inline]
+    pub fn row(&self) -> Option<(&[u8], &[u8])> {
+        match self.in_overlay {
+            Some((key, value)) => Some((key, value)),
+            None => self.base.as_ref()?.row(),
+        }
+    }
+
+    #[inline]
+    fn advance_base(&mut self) -> Result<(), Error> {
+        let advanced = self.base.as_mut().map_or(Ok(()), |base| base.advance());
+        advanced.map_err(|error| {
+            self.overlays = [None, None, None];
+            self.base = None;
+            error.into_error()
+        })
+    }
+
+    fn order(&self, ours: &[u8], theirs: &[u8]) -> Ordering {
         if self.reverse { theirs.cmp(ours) } else { ours.cmp(theirs) }
     }
 
@@ -69,30 +91,27 @@ impl<'a> Scan<'a> {
         }
     }
 
-    fn next_row(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
-        loop {
-            let base_key = self.base_head.as_ref().map(|(key, _)| key);
-            let overlay = self.overlay_head();
-            let against_base = match (overlay, base_key) {
-                (Some((key, _)), Some(base_key)) => self.order(key, base_key),
-                (Some(_), None) => Ordering::Less,
-                (None, _) => Ordering::Greater,
-            };
-            let Some((key, value)) = overlay.filter(|_| against_base != Ordering::Greater) else {
-                let row = self.base_head.take();
-                if row.is_some() {
-                    self.advance_base()?;
-                }
-                return Ok(row);
-            };
-            self.advance_overlays(key);
-            if against_base == Ordering::Equal {
-                self.advance_base()?;
+    #[inline]
+    fn move_on(&mut self) -> Result<(), Error> {
+        if self.in_overlay.take().is_none() {
+            self.advance_base()?;
+        }
+
+        while let Some((key, value)) = self.overlay_head() {
+            let base = self.base.as_ref().and_then(|base| base.row());
+            match base.map_or(Ordering::Less, |(base_key, _)| self.order(key, base_key)) {
+                Ordering::Greater => break,
+                Ordering::Equal => self.advance_base()?,
+                Ordering::Less => {}
             }
+
+            self.advance_overlays(key);
             if let Some(value) = value {
-                return Ok(Some((key.clone(), value.clone())));
+                self.in_overlay = Some((key, value));
+                break;
             }
         }
+        Ok(())
     }
 }
 
@@ -100,11 +119,13 @@ impl Iterator for Scan<'_> {
     type Item = Result<(Bytes, Bytes), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let row = self.next_row();
-        if row.is_err() {
-            (self.overlays, self.base, self.base_head) = ([None, None, None], None, None);
+        if let Err(error) = self.move_on() {
+            return Some(Err(error));
         }
-        row.transpose()
+        match self.in_overlay {
+            Some((key, value)) => Some(Ok((key.clone(), value.clone()))),
+            None => self.base.as_ref()?.owned_row().map(Ok),
+        }
     }
 }
 

@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::ChangePosition;
 use super::changes::{self, Floor};
+use super::cursor::{BoxedCursor, cursor_of};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, is_empty_range};
 use super::layout;
 use crate::schema::codec;
@@ -193,7 +194,31 @@ struct MergedSnapshot {
     last: Bytes,
 }
 
+impl MergedSnapshot {
+    fn spilled_bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
+        (Bound::Included(&self.first), Bound::Included(&self.last))
+    }
+
+    fn has_spilled(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> bool {
+        let (first, last) = self.spilled_bounds();
+        !(is_empty_range(first, upper) || is_empty_range(lower, last) || is_empty_range(first, last))
+    }
+}
+
 impl Snapshot for MergedSnapshot {
+    fn cursor<'a>(
+        &'a self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        reverse: bool,
+    ) -> Result<BoxedCursor<'a>, StoreError> {
+        if self.has_spilled(lower, upper) {
+            self.scan(lower, upper, reverse).map(cursor_of)
+        } else {
+            self.rows.cursor(lower, upper, reverse)
+        }
+    }
+
     /// Does not find spilled rows: the change table is only scanned.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.rows.get(key)
@@ -201,10 +226,10 @@ impl Snapshot for MergedSnapshot {
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
         let rows = self.rows.scan(lower, upper, reverse)?;
-        let (first, last) = (Bound::Included(&self.first[..]), Bound::Included(&self.last[..]));
-        if is_empty_range(first, upper) || is_empty_range(lower, last) || is_empty_range(first, last) {
+        if !self.has_spilled(lower, upper) {
             return Ok(rows);
         }
+        let (first, last) = self.spilled_bounds();
         let lower = if is_empty_range(lower, first) { lower } else { first };
         let upper = if is_empty_range(last, upper) { upper } else { last };
         // A copy of all rows has the spilled ones, so it must not also refer to the file.

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::archive::DurableState;
 use super::changes::{CHANGE_BYTES_MAX, ChangeTable};
+use super::counts::RecordCounts;
 use super::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed};
 use super::engine::{Engine, Snapshot, StoreError};
 use super::flush::{Flush, FlushDone, RetiredRows};
@@ -34,6 +35,7 @@ pub struct Store {
     durable_base: Arc<dyn Snapshot>,
     /// The checksum of the rows as of the round `durable`.
     durable_sum: Sum,
+    durable_counts: Arc<RecordCounts>,
     keeps_removed_numbers: bool,
 }
 
@@ -58,11 +60,20 @@ impl Store {
         let engine = PatchedEngine::open_if_needed(engine).map_err(StoreError::into_error)?;
         let base = snapshot_or_create(&*engine).map_err(StoreError::into_error)?;
         let (applied, sum) = read_applied_state(&*base).map_err(StoreError::into_error)?;
+        let durable_counts = Arc::new(RecordCounts::load(&*base, sum).map_err(StoreError::into_error)?);
         let (durable_base, unflushed) = (Arc::clone(&base), Unflushed::default());
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive: EngineKeepAlive::default() };
         let has_removal = layers.get(layout::REMOVAL_KEY)?.is_some();
-        let views =
-            Views::new(View { layers, applied, sum, has_removal, corrections: Arc::default(), taken_at_ms: None });
+        let views = Views::new(View {
+            layers,
+            applied,
+            sum,
+            counts: Arc::clone(&durable_counts),
+            has_removal,
+            corrections: Arc::default(),
+            taken_at_ms: None,
+            pace: None,
+        });
         Ok(Store {
             engine: ScrubbedEngine::new(engine),
             views,
@@ -72,6 +83,7 @@ impl Store {
             durable: applied,
             durable_base,
             durable_sum: sum,
+            durable_counts,
             keeps_removed_numbers: false,
         })
     }
@@ -86,7 +98,16 @@ impl Store {
         let layers = Layers { active: Overlay::new(), flushing: None, base, keep_alive };
         let has_removal = !matches!(layers.get(layout::REMOVAL_KEY), Ok(None));
         let corrections = Arc::clone(&self.views.read().corrections);
-        View { layers, has_removal, corrections, applied: self.durable, sum: self.durable_sum, taken_at_ms: None }
+        View {
+            layers,
+            has_removal,
+            corrections,
+            applied: self.durable,
+            sum: self.durable_sum,
+            counts: Arc::clone(&self.durable_counts),
+            taken_at_ms: None,
+            pace: None,
+        }
     }
 
     pub fn views(&self) -> Views {
@@ -143,13 +164,13 @@ impl Store {
         let rows = std::mem::take(&mut newest.layers.active);
         newest.layers.flushing = Some(rows.clone());
         self.flushing_bytes = std::mem::take(&mut self.unflushed).memory;
-        Some(Flush::new(self.engine.clone(), rows, newest.applied, newest.sum))
+        Some(Flush::new(self.engine.clone(), rows, &newest))
     }
 
     /// Lets readers find the flushed rows in the engine. Drop the returned value on another thread, because it may be
     /// the last handle to a large map.
     pub fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
-        let FlushDone { base, round, sum } = done;
+        let FlushDone { base, round, sum, counts } = done;
         let mut newest = self.views.write();
         let Some(flushed) = newest.layers.flushing.take() else {
             return Err(StoreError::Failed("`end_flush` was called without a running flush".to_owned()).into_error());
@@ -158,6 +179,7 @@ impl Store {
         let before = std::mem::replace(&mut self.durable_base, base);
         self.flushing_bytes = 0;
         (self.durable, self.durable_sum) = (round, sum);
+        self.durable_counts = counts;
         Ok(RetiredRows { _rows: flushed, _base: before })
     }
 
@@ -195,6 +217,7 @@ impl Store {
         (newest.layers.active, newest.layers.flushing) = (Overlay::new(), None);
         newest.layers.base = Arc::clone(&self.durable_base);
         (newest.applied, newest.sum) = (self.durable, self.durable_sum);
+        newest.counts = Arc::clone(&self.durable_counts);
         newest.corrections = Arc::default();
         (self.unflushed, self.flushing_bytes) = (Unflushed::default(), 0);
     }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 
 use super::corrections::CorrectionCache;
+use super::counts::RecordCounts;
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::scan::Scan;
@@ -87,6 +88,11 @@ pub trait Rows {
         None
     }
 
+    /// A query reports the work that it does, in rows. An error ends it.
+    fn on_rows(&self, _rows: usize) -> Result<(), Error> {
+        Ok(())
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
     /// Returns the rows between the bounds in key order, or in reverse.
@@ -144,13 +150,23 @@ pub struct View {
     pub(super) layers: Layers,
     pub(super) applied: u64,
     pub(super) sum: Sum,
+    pub(super) counts: Arc<RecordCounts>,
     pub(super) has_removal: bool,
     pub(super) corrections: Arc<CorrectionCache>,
     /// When a reader took the view.
     pub(super) taken_at_ms: Option<u64>,
+    pub(super) pace: Option<Pace>,
 }
 
+/// Gets the number of further rows that a query has read, and returns whether it may continue.
+type Pace = Arc<dyn Fn(usize) -> bool + Send + Sync>;
+
 impl View {
+    /// Ends the queries of this view with [`Error::Timeout`] once the function returns `false`.
+    pub fn set_pace(&mut self, may_continue: impl Fn(usize) -> bool + Send + Sync + 'static) {
+        self.pace = Some(Arc::new(may_continue));
+    }
+
     /// The last round whose writes are in this view.
     pub fn applied(&self) -> u64 {
         self.applied
@@ -173,6 +189,11 @@ impl Rows for View {
 
     fn view_below(&self) -> Option<&View> {
         Some(self)
+    }
+
+    #[inline]
+    fn on_rows(&self, rows: usize) -> Result<(), Error> {
+        if self.pace.as_ref().is_none_or(|may_continue| may_continue(rows)) { Ok(()) } else { Err(Error::Timeout) }
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {

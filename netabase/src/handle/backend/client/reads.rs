@@ -15,9 +15,9 @@ use crate::handle::backend::{Part, Reads, RecordSource};
 use crate::handle::change::check_log;
 use crate::handle::watch::{Feed, Source, StartWatch};
 use crate::network::ClusterId;
-use crate::read::StoredType;
+use crate::read::{LoadPlan, LoadedValues, StoredType};
 use crate::schema::{After, KeyForm, Plan, RecordVtable};
-use crate::storage::{Change, ChangePosition, Group, PageKeys};
+use crate::storage::{Change, ChangePosition, Explained, Group, PageKeys};
 use crate::sync::lock;
 
 /// The records at the member. A read does not keep the client running.
@@ -52,6 +52,16 @@ impl Reads for RemoteRecords {
 }
 
 impl RecordSource for RemoteRecords {
+    fn load(&self, load: LoadPlan) -> Answer<LoadedValues> {
+        let reader = self.0.clone();
+        Answer::pending(async move { reader.load(&load).await })
+    }
+
+    fn explain(&self, plan: Plan, _: &'static RecordVtable) -> Answer<Explained> {
+        let reader = self.0.clone();
+        Answer::pending(async move { reader.explain(plan).await })
+    }
+
     fn values(&self, plan: Plan, _: &'static RecordVtable) -> Answer<Part<Result<Bytes>>> {
         let reader = self.0.clone();
         Answer::pending(async move {

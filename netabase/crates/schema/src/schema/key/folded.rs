@@ -74,7 +74,7 @@ pub trait Texts {
     #[doc(hidden)]
     fn word_keys(&self) -> IndexKeys {
         let mut keys = Vec::new();
-        self.visit(&mut |text| keys.extend(super::words::split(text).iter().map(Key::to_bytes)));
+        self.visit(&mut |text| keys.extend(super::words::indexed(text).iter().map(Key::to_bytes)));
         distinct(keys)
     }
 }

@@ -74,7 +74,6 @@ impl KeyForm {
     }
 
     /// Whether a text for its first field is a search for words.
-    #[cfg(any(feature = "json", feature = "search"))]
     pub fn is_words(&self) -> bool {
         matches!(self.fields()[..], [KeyForm::Spelled(Spelling::Words, _)])
     }

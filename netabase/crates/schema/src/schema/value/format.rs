@@ -2,13 +2,16 @@
 
 use std::any::TypeId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
 use super::{FieldNotes, computed};
 use crate::schema::codec::{CodecError, Encoding, Gap};
+use crate::schema::ids::IndexId;
 use crate::schema::index::IndexKeys;
 use crate::schema::outline::Outline;
+use crate::schema::plain_field::PlainField;
 use crate::schema::shape::{self, Added, Mode, Shape, Traced, Tracer};
 
 /// What the derive knows about the stored values of a version.
@@ -48,6 +51,8 @@ pub struct ValueFormat {
     pub(super) gaps: Vec<Gap>,
     pub(super) field_aliases: Vec<&'static [&'static str]>,
     pub(super) read: Read,
+    /// The keys that can be read without decoding a value, from their first use on.
+    pub(in crate::schema) plain_fields: OnceLock<Vec<(IndexId, PlainField)>>,
 }
 
 pub(super) type Read<R = Box<dyn AnyRecord>> = fn(Encoding, &[Gap], &[u8]) -> Result<R, String>;
@@ -98,6 +103,7 @@ impl ValueFormat {
             gaps: Vec::new(),
             field_aliases: Vec::new(),
             read: serde.read,
+            plain_fields: OnceLock::new(),
         };
         // A type that those releases accept may have stored records, so it stays in bincode.
         let released = serde.trace(Mode::Released).map(|traced| traced.shape);

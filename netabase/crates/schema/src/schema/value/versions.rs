@@ -96,7 +96,7 @@ impl RecordVtable {
     }
 
     /// Returns a value with these plain fields, and empty merged ones.
-    fn decodable(&self, plain: &[u8]) -> Option<Vec<u8>> {
+    pub(in crate::schema) fn decodable(&self, plain: &[u8]) -> Option<Vec<u8>> {
         match self.merged {
             Some(fields) => JoinedFields::new(fields).value(plain).ok().map(Vec::from),
             None => Some(plain.to_vec()),

@@ -45,12 +45,14 @@ fn people(reverse: bool) -> Plan {
         after: None,
         version: None,
         conditions: Vec::new(),
+        order: None,
+        offset: 0,
     }
 }
 
 fn read_plan(view: View, plan: &Plan) -> Read {
     let mut read_set = ReadSet::default();
-    read_set.query(&TransactionView::new(view), plan, &RECORDS[0], Extent::All).expect("few rows");
+    read_set.query(&TransactionView::new(view), plan, &RECORDS[0], Extent::ALL).expect("few rows");
     read_set.into_reads().remove(0)
 }
 
@@ -268,8 +270,10 @@ fn run(write_rules: &WriteRules, view: View, steps: &[Step]) -> (Vec<String>, Tr
                     after: None,
                     version: None,
                     conditions: Vec::new(),
+                    order: None,
+                    offset: 0,
                 };
-                let (found, _) = read_set.query(&branch, &plan, vtable, Extent::All).expect("few rows");
+                let (found, _) = read_set.query(&branch, &plan, vtable, Extent::ALL).expect("few rows");
                 seen.push(format!("{found:?}"));
             }
             Step::Write(write) => {

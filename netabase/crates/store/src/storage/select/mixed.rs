@@ -134,7 +134,8 @@ impl MixedIndex {
             let mut rest = source.scan(as_slice(&lower), as_slice(&upper), reverse)?;
             stored.push(StoredRows { id, head: rest.next().transpose()?, rest });
         }
-        let mut merged = MergedRows { source, index: self, stored, corrected: None, corrected_rest: bounds, reverse };
+        let mut merged =
+            MergedRows { source, index: self, stored, corrected: None, corrected_rest: bounds, reverse, row: None };
         merged.take_corrected();
         Ok(PlanRows::Merged(Box::new(merged)))
     }
@@ -147,13 +148,23 @@ pub enum PlanRows<'a, R: ?Sized> {
     Merged(Box<MergedRows<'a, R>>),
 }
 
-impl<R: Rows + ?Sized> Iterator for PlanRows<'_, R> {
-    type Item = Result<(Bytes, Bytes)>;
-
-    fn next(&mut self) -> Option<Self::Item> {
+impl<R: Rows + ?Sized> PlanRows<'_, R> {
+    /// Like [`Scan::advance`].
+    #[inline]
+    pub(super) fn advance(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         match self {
-            PlanRows::Stored(rows) => rows.next(),
-            PlanRows::Merged(rows) => rows.next_row().inspect_err(|_| rows.end()).transpose(),
+            PlanRows::Stored(rows) => rows.advance(),
+            PlanRows::Merged(rows) => {
+                rows.row = rows.next_row().inspect_err(|_| rows.end())?;
+                Ok(rows.row.as_ref().map(|(key, value)| (&key[..], &value[..])))
+            }
+        }
+    }
+
+    pub(super) fn row(&self) -> Option<(&[u8], &[u8])> {
+        match self {
+            PlanRows::Stored(rows) => rows.row(),
+            PlanRows::Merged(rows) => rows.row.as_ref().map(|(key, value)| (&key[..], &value[..])),
         }
     }
 }
@@ -172,6 +183,7 @@ pub struct MergedRows<'a, R: ?Sized> {
     corrected: Option<(Bytes, Bytes)>,
     corrected_rest: RowBounds,
     reverse: bool,
+    row: Option<(Bytes, Bytes)>,
 }
 
 impl<R: Rows + ?Sized> MergedRows<'_, R> {

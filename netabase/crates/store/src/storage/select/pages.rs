@@ -70,9 +70,9 @@ impl Pages {
         vtable: &RecordVtable,
     ) -> Result<(), Error> {
         let rows_max = self.left.min(batch_size(PAGE_ROWS));
-        self.plan.limit = Some(rows_max);
+        self.plan.limit = self.plan.limit.map(|_| self.left);
         let mut bytes = 0;
-        let mut rows = source.select(&self.plan, vtable)?.limited_to_page();
+        let mut rows = source.select(&self.plan, vtable)?.at_most(rows_max).limited_to_page();
         for row in rows.by_ref() {
             let row = row?;
             bytes += row.value.len();
@@ -86,7 +86,7 @@ impl Pages {
         self.ended = self.left == 0 || (cut.is_none() && page.len() < rows_max && bytes < PAGE_BYTES);
         let last = page.back().and_then(|row| row.as_ref().ok());
         if let Some(after) = cut.or_else(|| last.map(Row::place)) {
-            self.plan.after = Some(after);
+            self.plan.continue_after(Some(after));
         }
         Ok(())
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use std::ops::Bound;
+
 use super::*;
 use crate::schema::{IndexVtable, KeyForm, RecordRows};
 use crate::storage::{MemoryEngine, Store, WriteSet};
@@ -61,6 +63,8 @@ fn plan(index: Option<IndexId>) -> Plan {
         after: None,
         version: None,
         conditions: Vec::new(),
+        order: None,
+        offset: 0,
     }
 }
 

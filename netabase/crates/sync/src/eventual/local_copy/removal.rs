@@ -16,7 +16,7 @@ use super::stored::stored_value;
 use crate::command::{Applied, Refusal, Write};
 use crate::error::{ErrorInternal as _, Result};
 use crate::schema::{Plan, RecordVtable, Selector};
-use crate::storage::{EarlierReader, Rows, RowsExt, as_written, layout as store_layout};
+use crate::storage::{EarlierReader, Rows, RowsExt, as_written};
 
 /// The most keys in one step. Other writes wait for it.
 pub const REMOVAL_KEYS_MAX: usize = 128;
@@ -91,8 +91,7 @@ fn selects(rows: &dyn Rows, user: &User, plan: &Plan, selector: &Selector, key: 
     let Some(index_key) = selector.position(key, &value)? else { return Ok(false) };
 
     // In an index, a change can move the record before the start of the plan.
-    let Some(index) = plan.index else { return Ok(true) };
-    let row = store_layout::index_key(plan.record, index, &index_key, key);
-    let start = rows.row_to_resume_after(plan, index, &selector.vtable)?;
-    Ok(start.is_none_or(|start| if plan.reverse { row < start } else { row > start }))
+    let start = if plan.sorted_by().is_some() { rows.start_of(plan, &selector.vtable)? } else { None };
+    let position = (&index_key[..], key);
+    Ok(start.is_none_or(|start| if plan.reverse { position < start.keys() } else { position > start.keys() }))
 }

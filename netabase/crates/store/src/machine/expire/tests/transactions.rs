@@ -1,6 +1,7 @@
 //! How transactions handle expired records: reads of single records, pages and ranges, and writes.
 
 use super::*;
+use crate::machine::Extent;
 
 /// Regression: on a node whose clock was a day ahead, a write removed a record that others still saw, because it took
 /// its unique value or key.
@@ -80,7 +81,7 @@ fn a_page_ends_after_a_limited_number_of_expired_records() {
     let first_page = || {
         let mut open_transaction = OpenTransaction::new(node.machine.views().view());
         let plan = Login::all().limit(1).plan::<Login>();
-        let (rows, _) = open_transaction.page(&plan, &Login::__VTABLE, |_| true).expect("in-memory read");
+        let (rows, _) = open_transaction.page(&plan, &Login::__VTABLE, Extent::ALL).expect("in-memory read");
         assert_eq!(rows.len(), 1);
         Action::Transact(Arc::new(Transaction { reads: open_transaction.into_reads(), ..Transaction::default() }))
     };

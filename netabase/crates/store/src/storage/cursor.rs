@@ -1,0 +1,51 @@
+//! A position among the rows of a snapshot. It lends each row, so a reader copies only those that it keeps.
+
+use bytes::Bytes;
+
+use super::engine::{Rows, StoreError};
+
+/// Starts before the first row. It has no row after the last one, and after an error.
+pub trait RowCursor {
+    fn advance(&mut self) -> Result<(), StoreError>;
+
+    /// Returns the key and the value.
+    fn row(&self) -> Option<(&[u8], &[u8])>;
+
+    fn owned_row(&self) -> Option<(Bytes, Bytes)> {
+        self.row().map(|(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)))
+    }
+}
+
+pub(super) type BoxedCursor<'a> = Box<dyn RowCursor + 'a>;
+
+pub(super) fn rows_of(mut cursor: BoxedCursor<'_>) -> Rows<'_> {
+    Box::new(std::iter::from_fn(move || cursor.advance().map(|()| cursor.owned_row()).transpose()))
+}
+
+/// Returns the cursor of an engine that returns owned rows anyway.
+pub(super) fn cursor_of(rows: Rows<'_>) -> BoxedCursor<'_> {
+    Box::new(OwnedRows { rest: Some(rows), row: None })
+}
+
+struct OwnedRows<'a> {
+    rest: Option<Rows<'a>>,
+    row: Option<(Bytes, Bytes)>,
+}
+
+impl RowCursor for OwnedRows<'_> {
+    fn advance(&mut self) -> Result<(), StoreError> {
+        self.row = None;
+        let Some(mut rest) = self.rest.take() else { return Ok(()) };
+        self.row = rest.next().transpose()?;
+        self.rest = self.row.is_some().then_some(rest);
+        Ok(())
+    }
+
+    fn row(&self) -> Option<(&[u8], &[u8])> {
+        self.row.as_ref().map(|(key, value)| (&key[..], &value[..]))
+    }
+
+    fn owned_row(&self) -> Option<(Bytes, Bytes)> {
+        self.row.clone()
+    }
+}

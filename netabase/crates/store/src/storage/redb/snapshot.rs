@@ -1,0 +1,83 @@
+//! The rows of a redb database as of one commit.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use redb::{AccessGuard, Database, Range, ReadOnlyTable, ReadableDatabase};
+
+use super::{ROWS, UncheckedDatabase, from_redb};
+use crate::storage::catch_panic::catch_page_panic;
+use crate::storage::cursor::{BoxedCursor, RowCursor, rows_of};
+use crate::storage::engine::{Rows, Snapshot, StoreError, is_empty_range};
+
+type Slice = &'static [u8];
+
+pub(super) struct RedbSnapshot {
+    /// It keeps its transaction open, so all readers of a snapshot share one. Beginning a transaction takes a lock and costs as much
+    /// as reading one row.
+    table: ReadOnlyTable<Slice, Slice>,
+    /// The database of an uncached snapshot. It must be dropped after the table.
+    _database: Option<UncheckedDatabase>,
+}
+
+impl RedbSnapshot {
+    pub(super) fn of(database: &Database) -> Result<Self, StoreError> {
+        let table = catch_page_panic(|| database.begin_read().map_err(from_redb)?.open_table(ROWS).map_err(from_redb))?;
+        Ok(RedbSnapshot { table, _database: None })
+    }
+
+    pub(super) fn owning(database: UncheckedDatabase) -> Result<Self, StoreError> {
+        Ok(RedbSnapshot { table: RedbSnapshot::of(&database)?.table, _database: Some(database) })
+    }
+}
+
+impl Snapshot for RedbSnapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        catch_page_panic(|| {
+            let row = self.table.get(key).map_err(from_redb)?;
+            Ok(row.map(|value| Bytes::copy_from_slice(value.value())))
+        })
+    }
+
+    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+        self.cursor(lower, upper, reverse).map(rows_of)
+    }
+
+    fn cursor<'a>(
+        &'a self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        reverse: bool,
+    ) -> Result<BoxedCursor<'a>, StoreError> {
+        let open = || self.table.range::<&[u8]>((lower, upper)).map_err(from_redb);
+        let rest = if is_empty_range(lower, upper) { None } else { Some(catch_page_panic(open)?) };
+        Ok(Box::new(RedbCursor { rest, row: None, reverse }))
+    }
+}
+
+struct RedbCursor {
+    rest: Option<Range<'static, Slice, Slice>>,
+    row: Option<(AccessGuard<'static, Slice>, AccessGuard<'static, Slice>)>,
+    reverse: bool,
+}
+
+impl RowCursor for RedbCursor {
+    fn advance(&mut self) -> Result<(), StoreError> {
+        let Some(rest) = &mut self.rest else { return Ok(()) };
+        let advanced = catch_page_panic(|| {
+            self.row = if self.reverse { rest.next_back() } else { rest.next() }.transpose().map_err(from_redb)?;
+            // In a damaged page, the row may end outside of it. That must panic here, and not in `row`.
+            Ok(self.row.as_ref().map(|(key, value)| key.value().len() + value.value().len()))
+        });
+
+        if !matches!(advanced, Ok(Some(_))) {
+            self.rest = None;
+            self.row = None;
+        }
+        advanced.map(drop)
+    }
+
+    fn row(&self) -> Option<(&[u8], &[u8])> {
+        self.row.as_ref().map(|(key, value)| (key.value(), value.value()))
+    }
+}
