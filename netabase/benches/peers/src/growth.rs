@@ -87,7 +87,7 @@ pub(crate) async fn load_step(store: &impl Store, first: u64, random: bool) -> R
 }
 
 /// Returns the space that a file or a directory takes. The parts of a file that were never written take none.
-fn disk_bytes(path: &Path) -> Result<u64> {
+pub(crate) fn disk_bytes(path: &Path) -> Result<u64> {
     if path.is_dir() {
         path.read_dir()?.map(|entry| disk_bytes(&entry?.path())).sum()
     } else {

@@ -11,6 +11,8 @@ use crate::order::Order;
 pub(crate) const KEYS: u64 = 100_000;
 pub(crate) const VALUE_BYTES: usize = 256;
 
+/// The records with the first keys are the shops of the checkouts.
+const SHOPS: u64 = 4;
 /// How many records are stored at once before the measurements. By default, a transaction of etcd has at most 128.
 const RECORDS_PER_WRITE: u64 = 100;
 /// How many of these writes run in parallel.
@@ -35,6 +37,11 @@ pub(crate) trait Store: Clone + Send + Sync + 'static {
         async { Err("this system has no indexes".into()) }
     }
 
+    /// Reads two records, changes them with [`add_sale`], and stores a third one. Repeats that transaction until it commits.
+    fn checkout(&self, _changed: [u64; 2], _order: u64, _value: Vec<u8>) -> impl Future<Output = Result<()>> + Send {
+        async { Err("this system has no checkout".into()) }
+    }
+
     /// Returns the value of a record. A linearizable read returns the latest acknowledged write. A local read returns what the
     /// node has that the callers use. With only one node, there is no difference.
     fn get(&self, id: u64, linearizable: bool) -> impl Future<Output = Result<Option<Vec<u8>>>> + Send;
@@ -49,6 +56,8 @@ pub(crate) trait Store: Clone + Send + Sync + 'static {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Operation {
     Put,
+    /// A transaction that changes one of a few shops and a customer, and adds an order.
+    Checkout,
     LinearizableGet,
     LocalGet,
     /// Replaces many records with one call.
@@ -63,7 +72,7 @@ impl Operation {
     pub(crate) const LOADS: [Operation; 2] = [Operation::Load, Operation::IndexedLoad];
 
     pub(crate) fn all() -> Vec<Operation> {
-        [&Self::PUTS[..], &Self::GETS, &Self::LOADS].concat()
+        [&Self::PUTS[..], &[Operation::Checkout], &Self::GETS, &Self::LOADS].concat()
     }
 
     fn records_per_call(self) -> u64 {
@@ -73,12 +82,17 @@ impl Operation {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Operation::Put => "put",
+            Operation::Checkout => "checkout",
             Operation::LinearizableGet => "linearizable get",
             Operation::LocalGet => "local get",
             Operation::Load => "load",
             Operation::IndexedLoad => "indexed load",
         }
     }
+}
+
+pub(crate) fn add_sale(value: &mut [u8]) {
+    value[0] = value[0].wrapping_add(1);
 }
 
 /// `1 caller`, `16 callers`.
@@ -171,6 +185,10 @@ async fn call_once(store: &impl Store, operation: Operation, caller: u64, call: 
     let numbers = call * RECORDS_PER_LOAD..(call + 1) * RECORDS_PER_LOAD;
     match operation {
         Operation::Put => store.put(id, value()).await,
+        Operation::Checkout => {
+            let order = KEYS + (caller << 40) + call;
+            store.checkout([mix(order) % SHOPS, id.max(SHOPS)], order, value()).await
+        }
         // The factor is prime to the number of keys, so the keys of one call are scattered and differ.
         Operation::Load => store.put_all(numbers.map(|number| (number * 7_919 % KEYS, value())).collect()).await,
         Operation::IndexedLoad => store.put_orders(numbers.map(Order::numbered).collect()).await,

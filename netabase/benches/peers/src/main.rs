@@ -16,6 +16,7 @@ mod plan;
 mod process;
 mod report;
 mod running;
+mod shop;
 mod systems;
 mod tracker;
 mod turns;
@@ -78,6 +79,9 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
     }
     if plan.lists > 0 {
         return lists::run(&plan).await;
+    }
+    if plan.shop > 0 {
+        return shop::run(&plan).await;
     }
     let mut report = Report::new(&plan);
     let mut systems = plan.systems.clone();

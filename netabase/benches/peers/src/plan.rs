@@ -15,7 +15,7 @@ Compares Netabase with other databases. Without arguments, it takes about two ho
   --short          one turn with 3 seconds per measurement: about 10 minutes
   --only NAME,…    these systems: etcd, client, client_follower, embedded, http, alone, redb,
                    native_db, sqlite, and hiqlite with the cargo feature of that name
-  --puts, --gets, --loads, --idle
+  --puts, --checkouts, --gets, --loads, --idle
                    only these measurements
   --callers N,…    these numbers of callers (1,16,64,256)
   --seconds N      the time of each measurement (10 for gets, 20 for the others)
@@ -31,7 +31,8 @@ Compares Netabase with other databases. Without arguments, it takes about two ho
   --tracker N      instead: pages of N issues in Netabase, SQLite and native_db, a removal, and live queries
 
   --lists N        instead: the queries of a list page in Netabase and SQLite, with N articles and a tenth of that
-  --rows TEXT,…    only the rows whose names contain one of these texts";
+  --shop N         instead: the writes of a shop with N orders in Netabase and SQLite, for 3 seconds in each turn
+  --rows NAME;…    only the rows with these names";
 
 /// The parts of the benchmark to run, and where its output goes.
 pub(crate) struct Plan {
@@ -47,6 +48,7 @@ pub(crate) struct Plan {
     pub(crate) growth: Growth,
     pub(crate) tracker: u64,
     pub(crate) lists: u64,
+    pub(crate) shop: u64,
     rows: Vec<String>,
 }
 
@@ -68,6 +70,7 @@ impl Plan {
             growth: Growth::default(),
             tracker: 0,
             lists: 0,
+            shop: 0,
             rows: Vec::new(),
         };
         while let Some(argument) = arguments.next() {
@@ -76,6 +79,7 @@ impl Plan {
                 "--help" | "-h" => return Ok(None),
                 "--short" => short = true,
                 "--puts" => plan.operations.extend(Operation::PUTS),
+                "--checkouts" => plan.operations.push(Operation::Checkout),
                 "--gets" => plan.operations.extend(Operation::GETS),
                 "--loads" => plan.operations.extend(Operation::LOADS),
                 "--idle" => plan.idle = true,
@@ -89,7 +93,8 @@ impl Plan {
                 "--growth" => plan.growth.records = positive(&value()?)? as u64,
                 "--tracker" => plan.tracker = positive(&value()?)? as u64,
                 "--lists" => plan.lists = positive(&value()?)? as u64,
-                "--rows" => plan.rows = value()?.split(',').map(str::to_owned).collect(),
+                "--shop" => plan.shop = positive(&value()?)? as u64,
+                "--rows" => plan.rows = value()?.split(';').map(str::to_owned).collect(),
                 "--random" => plan.growth.random = true,
                 "--fjall" => plan.growth.fjall = true,
                 other => return Err(format!("unknown argument `{other}`: see --help").into()),
@@ -114,8 +119,13 @@ impl Plan {
         Duration::from_secs(self.seconds.unwrap_or(default) as u64)
     }
 
+    /// Returns how long `--shop` repeats one kind of write in each turn.
+    pub(crate) fn turn_time(&self) -> Duration {
+        Duration::from_secs(self.seconds.unwrap_or(3) as u64)
+    }
+
     pub(crate) fn has_row(&self, name: &str) -> bool {
-        self.rows.is_empty() || self.rows.iter().any(|text| name.contains(text))
+        self.rows.is_empty() || self.rows.iter().any(|row| row == name)
     }
 
     /// Creates a directory for the files of one turn.

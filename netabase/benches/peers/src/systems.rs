@@ -82,6 +82,12 @@ impl System {
             }
             // A transaction of etcd, and one over HTTP, has too few records.
             Operation::Load => !matches!(self, System::Etcd | System::Http),
+            Operation::Checkout => {
+                matches!(
+                    self,
+                    System::Etcd | System::Client | System::ClientFollower | System::Embedded | System::Alone
+                )
+            }
             Operation::IndexedLoad => !matches!(self, System::Etcd | System::Http | System::Redb),
         }
     }

@@ -86,11 +86,9 @@ impl Articles {
 
     fn select(&self, sql: &str, parameters: impl Params) -> Result<Found> {
         let mut statement = self.connection.prepare_cached(sql)?;
-        let ids = statement.query_map(parameters, |row| {
-            let (id, ..): (i64, i64, u8, u32, String, String) = std::hint::black_box(row.try_into()?);
-            Ok(id as u64)
-        })?;
-        Ok(Found { ids: ids.collect::<rusqlite::Result<_>>()?, count: 0 })
+        let rows = statement.query_map(parameters, |row| row.try_into())?;
+        let articles: Vec<(i64, i64, u8, u32, String, String)> = rows.collect::<rusqlite::Result<_>>()?;
+        Ok(Found { ids: articles.iter().map(|(id, ..)| *id as u64).collect(), count: 0 })
     }
 
     fn count(&self, sql: &str, parameters: impl Params) -> Result<Found> {

@@ -16,11 +16,12 @@ use tonic_prost::ProstCodec;
 
 use super::NODES;
 use crate::Result;
-use crate::load::Store;
+use crate::load::{Store, add_sale};
 use crate::process::{Process, Worker, free_ports};
 use crate::running::Running;
 use crate::worker::Role;
 
+const TXN: &str = "/etcdserverpb.KV/Txn";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The addresses of the servers.
@@ -94,9 +95,30 @@ impl Store for Handle {
     }
 
     async fn put_all(&self, records: Vec<(u64, Vec<u8>)>) -> Result<()> {
-        let puts = records.into_iter().map(|(id, value)| RequestOp { put: Some(Put::new(id, value)) }).collect();
-        let Empty {} = self.call("/etcdserverpb.KV/Txn", Txn { success: puts }).await?;
+        let puts = records.into_iter().map(|(id, value)| RequestOp::put(id, value)).collect();
+        let Empty {} = self.call(TXN, Txn { success: puts, ..Txn::default() }).await?;
         Ok(())
+    }
+
+    /// As in the software transactional memory of etcd's own client, a failed attempt returns the values for the next one.
+    async fn checkout(&self, changed: [u64; 2], order: u64, value: Vec<u8>) -> Result<()> {
+        let reads = || changed.map(RequestOp::get).to_vec();
+        let mut answer: TxnAnswer = self.call(TXN, Txn { success: reads(), ..Txn::default() }).await?;
+        loop {
+            let mut attempt =
+                Txn { success: vec![RequestOp::put(order, value.clone())], failure: reads(), ..Txn::default() };
+            for (id, response) in changed.into_iter().zip(answer.responses) {
+                let mut found = response.range.and_then(|mut range| range.kvs.pop()).ok_or("a record is missing")?;
+                add_sale(&mut found.value);
+                attempt.compare.push(Compare::unchanged(id, found.mod_revision));
+                attempt.success.push(RequestOp::put(id, found.value));
+            }
+
+            answer = self.call(TXN, attempt).await?;
+            if answer.succeeded {
+                return Ok(());
+            }
+        }
     }
 
     async fn get(&self, id: u64, linearizable: bool) -> Result<Option<Vec<u8>>> {
@@ -132,15 +154,62 @@ impl Put {
 
 #[derive(Clone, PartialEq, Message)]
 struct Txn {
-    /// The operations if all conditions hold. There are none.
+    #[prost(message, repeated, tag = "1")]
+    compare: Vec<Compare>,
+    /// The operations if all conditions hold.
     #[prost(message, repeated, tag = "2")]
     success: Vec<RequestOp>,
+    #[prost(message, repeated, tag = "3")]
+    failure: Vec<RequestOp>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Compare {
+    #[prost(int32, tag = "2")]
+    target: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    key: Vec<u8>,
+    #[prost(int64, tag = "6")]
+    mod_revision: i64,
+}
+
+impl Compare {
+    fn unchanged(id: u64, mod_revision: i64) -> Self {
+        const MOD_REVISION: i32 = 2;
+        Compare { target: MOD_REVISION, key: id.to_be_bytes().to_vec(), mod_revision }
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TxnAnswer {
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
+    #[prost(message, repeated, tag = "3")]
+    responses: Vec<ResponseOp>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ResponseOp {
+    #[prost(message, optional, tag = "1")]
+    range: Option<RangeAnswer>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct RequestOp {
+    #[prost(message, optional, tag = "1")]
+    range: Option<Range>,
     #[prost(message, optional, tag = "2")]
     put: Option<Put>,
+}
+
+impl RequestOp {
+    fn get(id: u64) -> Self {
+        RequestOp { range: Some(Range { key: id.to_be_bytes().to_vec(), serializable: false }), put: None }
+    }
+
+    fn put(id: u64, value: Vec<u8>) -> Self {
+        RequestOp { range: None, put: Some(Put::new(id, value)) }
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -159,6 +228,8 @@ struct RangeAnswer {
 
 #[derive(Clone, PartialEq, Message)]
 struct KeyValue {
+    #[prost(int64, tag = "3")]
+    mod_revision: i64,
     #[prost(bytes = "vec", tag = "5")]
     value: Vec<u8>,
 }

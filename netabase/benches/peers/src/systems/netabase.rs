@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NODES, http};
 use crate::Result;
-use crate::load::Store;
+use crate::load::{Store, add_sale};
 use crate::order::Order;
 use crate::process::{Worker, free_ports};
 use crate::running::Running;
@@ -185,6 +185,22 @@ impl Store for Handle {
 
     async fn put_all(&self, records: Vec<(u64, Vec<u8>)>) -> Result<()> {
         self.db.put_records(records.into_iter().map(|(id, value)| Blob { id, value })).await?;
+        Ok(())
+    }
+
+    async fn checkout(&self, changed: [u64; 2], order: u64, value: Vec<u8>) -> Result<()> {
+        let checkout = move |tx: Tx<Records>| {
+            let order = Blob { id: order, value: value.clone() };
+            async move {
+                for found in tx.get_records::<Blob>(changed).await? {
+                    let mut blob = found.ok_or_else(|| Error::abort("a record is missing"))?;
+                    add_sale(&mut blob.value);
+                    tx.put_record(blob)?;
+                }
+                tx.put_record(order)
+            }
+        };
+        self.db.transaction(checkout).await?;
         Ok(())
     }
 
