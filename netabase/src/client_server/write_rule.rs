@@ -47,7 +47,7 @@ impl RuleRecords {
 
     pub(crate) fn query(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>> {
         match self {
-            RuleRecords::View(view) => view.select(plan, vtable)?.map(|row| Ok(row?.value)).collect(),
+            RuleRecords::View(view) => view.select(plan, vtable)?.values(),
             RuleRecords::Transaction(transaction) => lock(transaction).query(plan, vtable),
         }
     }

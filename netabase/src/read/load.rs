@@ -114,8 +114,7 @@ impl LoadPlan {
 
     /// Reads rows in this process.
     pub(crate) fn read(&self, rows: &impl RowsExt) -> Result<LoadedValues> {
-        let selected = rows.select(self.plan(), self.vtable)?.map(|row| Ok(row?.value));
-        let mut loaded = LoadedValues::of(selected.collect::<Result<_>>()?);
+        let mut loaded = LoadedValues::of(rows.select(self.plan(), self.vtable)?.values()?);
         for link in &self.links {
             let keys = self.keys(link, &loaded.selected)?;
             let values = keys.iter().map(|key| Ok(rows.record(link.record, link.vtable, key)?.map(|(_, value)| value)));

@@ -1,6 +1,6 @@
 //! Keeps long reads away from the thread of their caller.
 //!
-//! Most reads take microseconds, and another thread would cost more than that. So each read begins in place. After about a millisecond of
+//! Most reads take microseconds, and another thread would cost more than that. So each read begins in place. After a few milliseconds of
 //! work, it starts over on a thread that may block, with the same view.
 
 use std::sync::Arc;

@@ -48,7 +48,7 @@ pub(crate) fn page<S: Schema, R: RecordOf<S>>(
     token: Option<&PageToken>,
 ) -> Result<Page<R>> {
     let page = PagePlan::of_query::<S, R>(query, token)?;
-    let values = rows.select(&page.plan, &R::__VTABLE)?.map(|row| Ok(row?.value)).collect::<Result<_>>()?;
+    let values = rows.select(&page.plan, &R::__VTABLE)?.values()?;
     page.decode(values)
 }
 

@@ -87,7 +87,7 @@ impl<L: LocalRecords> Reads for L {
     }
 
     fn query(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
-        query(self, vtable, move |view| view.select(&plan, vtable)?.map(|row| Ok(row?.value)).collect())
+        query(self, vtable, move |view| view.select(&plan, vtable)?.values())
     }
 
     fn count(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<u64> {

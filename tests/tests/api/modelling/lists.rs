@@ -1,7 +1,7 @@
 //! The queries of a list page: which rows the node chooses, and what happens above the sizes that the model test reaches.
 
-use netabase::prelude::*;
 use netabase::Result;
+use netabase::prelude::*;
 use netabase::store::Store;
 use netabase_tests::tracker::{Issue, Project, User};
 use netabase_tests::{HandleKind, test_with_node_and_client};

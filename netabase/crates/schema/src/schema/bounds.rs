@@ -1,7 +1,7 @@
 //! Ranges of encoded keys.
 
 use std::cmp::Ordering;
-use std::ops::{Bound, RangeBounds};
+use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
@@ -65,8 +65,21 @@ impl Bounds {
         Bounds { lower, upper }
     }
 
+    #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
-        RangeBounds::<[u8]>::contains(&(as_slice(&self.lower), as_slice(&self.upper)), key)
+        // Most keys differ from a bound in their first bytes. A loop finds that faster than a call of `memcmp`.
+        let compared_with = |bound: &[u8]| key.iter().cmp(bound);
+        let is_above_lower = match &self.lower {
+            Bound::Included(first) => compared_with(first).is_ge(),
+            Bound::Excluded(before) => compared_with(before).is_gt(),
+            Bound::Unbounded => true,
+        };
+        is_above_lower
+            && match &self.upper {
+                Bound::Included(last) => compared_with(last).is_le(),
+                Bound::Excluded(end) => compared_with(end).is_lt(),
+                Bound::Unbounded => true,
+            }
     }
 
     /// Returns the key if the range consists of exactly one.
@@ -107,10 +120,6 @@ impl Bounds {
     pub(super) fn all_start_with(&self, prefix: &[u8]) -> bool {
         self.and(&Bounds::starting_with(prefix.to_vec())) == *self
     }
-}
-
-fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
-    bound.as_ref().map(Vec::as_slice)
 }
 
 /// Sorts lower bounds by where they begin.

@@ -88,6 +88,13 @@ impl Check {
         Ok(checks)
     }
 
+    /// Returns `true` only if a record fails this check, and one field of its value shows that without decoding.
+    #[inline]
+    pub fn plainly_rejects(&self, value: &[u8]) -> bool {
+        let Check::Within(Some(index), ranges) = self else { return false };
+        index.with_plain_key(value, |key| key.is_some_and(|key| ranges.contains(key))) == Some(false)
+    }
+
     /// Recognizes an `or`, for which there may be indexes.
     fn not(checks: Vec<Check>) -> Check {
         if checks.len() < 2 {

@@ -1,6 +1,6 @@
 //! The ids of record types and indexes in rows and messages.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -19,14 +19,6 @@ impl RecordId {
 
     pub fn named(name: &str) -> RecordId {
         RecordId(id("record:", name))
-    }
-
-    /// Every read needs an id, usually the same as the one before.
-    pub(super) fn cached(name: &'static str) -> RecordId {
-        thread_local!(static LAST: Cell<Option<(&'static str, RecordId)>> = const { Cell::new(None) });
-        let id = LAST.get().filter(|(last, _)| *last == name).map_or_else(|| RecordId::named(name), |(_, id)| id);
-        LAST.set(Some((name, id)));
-        id
     }
 }
 
@@ -57,7 +49,23 @@ impl fmt::Debug for IndexId {
     }
 }
 
-pub(super) fn id(space: &str, name: &str) -> u32 {
+/// A query needs several ids, and hashing their names again would take as long as reading a record. So each thread keeps some.
+pub(super) fn id(space: &'static str, name: &str) -> u32 {
+    const SLOTS: usize = 64;
+    thread_local!(static KNOWN: RefCell<[(&'static str, String, u32); SLOTS]> = const { RefCell::new([const { ("", String::new(), 0) }; SLOTS]) });
+
+    let slot = name.bytes().fold(space.len(), |slot, byte| slot.wrapping_mul(31).wrapping_add(byte.into())) % SLOTS;
+    let cached = KNOWN.try_with(|known| {
+        let known = &mut known.borrow_mut()[slot];
+        if known.0 != space || known.1 != name {
+            *known = (space, name.to_owned(), hash(space, name));
+        }
+        known.2
+    });
+    cached.unwrap_or_else(|_| hash(space, name))
+}
+
+fn hash(space: &str, name: &str) -> u32 {
     let hash = blake3::Hasher::new().update(space.as_bytes()).update(name.as_bytes()).finalize();
     let [a, b, c, d, ..] = *hash.as_bytes();
     u32::from_be_bytes([a, b, c, d])

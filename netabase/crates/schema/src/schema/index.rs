@@ -43,6 +43,7 @@ pub struct IndexVtable {
     /// Set if its key is a field of a standard type without attributes of serde.
     pub(super) field: Option<FieldPosition>,
     /// Set if it ends in words.
+    #[cfg_attr(not(feature = "search"), allow(dead_code, reason = "only a search reads the texts"))]
     pub(super) texts: Option<VisitTexts>,
 }
 

@@ -13,7 +13,11 @@ use super::bounds::{Bounds, lower_rank, upper_rank};
 pub struct Ranges(Arc<[Bounds]>);
 
 impl Ranges {
+    #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
+        if let [only] = &self[..] {
+            return only.contains(key);
+        }
         let ends_before_key = |range: &Bounds| match &range.upper {
             Bound::Included(last) => last[..] < *key,
             Bound::Excluded(end) => end[..] <= *key,

@@ -77,7 +77,7 @@ pub const fn assert_no_merged_fields<S: Schema>() {
 impl RecordId {
     /// Returns the id of `R` in the schema `S`, whose variant may store it under another name.
     pub fn of_member<S: Schema, R: RecordOf<S>>() -> RecordId {
-        RecordId::cached(R::__NAME)
+        RecordId::named(R::__NAME)
     }
 }
 

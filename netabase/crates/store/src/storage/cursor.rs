@@ -4,9 +4,21 @@ use bytes::Bytes;
 
 use super::engine::{Rows, StoreError};
 
+/// Gets the key and the value of a row.
+pub(super) type IsSkipped<'f> = &'f mut dyn FnMut(&[u8], &[u8]) -> bool;
+
 /// Starts before the first row. It has no row after the last one, and after an error.
 pub trait RowCursor {
     fn advance(&mut self) -> Result<(), StoreError>;
+
+    /// Advances to the first row that is not skipped. An engine may do that faster than row by row.
+    fn advance_past(&mut self, is_skipped: IsSkipped<'_>) -> Result<(), StoreError> {
+        self.advance()?;
+        while self.row().is_some_and(|(key, value)| is_skipped(key, value)) {
+            self.advance()?;
+        }
+        Ok(())
+    }
 
     /// Returns the key and the value.
     fn row(&self) -> Option<(&[u8], &[u8])>;

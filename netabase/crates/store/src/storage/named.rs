@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::catch_panic::catch_panic;
-use super::cursor::{BoxedCursor, RowCursor, rows_of};
+use super::cursor::{BoxedCursor, IsSkipped, RowCursor, rows_of};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
 
 /// A file of records, and what to do if it is damaged.
@@ -94,6 +94,10 @@ struct NamedCursor<'a> {
 impl RowCursor for NamedCursor<'_> {
     fn advance(&mut self) -> Result<(), StoreError> {
         self.cursor.advance().map_err(|error| self.file.explain(error))
+    }
+
+    fn advance_past(&mut self, is_skipped: IsSkipped<'_>) -> Result<(), StoreError> {
+        self.cursor.advance_past(is_skipped).map_err(|error| self.file.explain(error))
     }
 
     fn row(&self) -> Option<(&[u8], &[u8])> {

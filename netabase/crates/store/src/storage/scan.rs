@@ -53,6 +53,28 @@ impl<'a> Scan<'a> {
         Ok(self.row())
     }
 
+    /// Like `advance`, but first passes rows of the engine for as long as they are skipped, and at most `rows_max`. Returns their number.
+    ///
+    /// This is only a shortcut: the row at which it ends may be one to skip, too.
+    #[inline]
+    pub(super) fn advance_past(&mut self, rows_max: usize, is_skipped: impl Fn(&[u8]) -> bool) -> Result<usize, Error> {
+        let overlay_key = self.overlay_head().map(|(key, _)| &key[..]);
+        let before = if self.reverse { Ordering::Greater } else { Ordering::Less };
+        let mut skipped = 0;
+        if let (None, Some(base)) = (self.in_overlay.take(), &mut self.base) {
+            let advanced = base.advance_past(&mut |key, value| {
+                let skips =
+                    skipped < rows_max && overlay_key.is_none_or(|next| key.cmp(next) == before) && is_skipped(value);
+                skipped += usize::from(skips);
+                skips
+            });
+            advanced.map_err(|error| self.end_with(error))?;
+        }
+
+        self.merge_overlays()?;
+        Ok(skipped)
+    }
+
     /// Returns the same row again.
     #[inline]
     pub fn row(&self) -> Option<(&[u8], &[u8])> {
@@ -65,11 +87,14 @@ impl<'a> Scan<'a> {
     #[inline]
     fn advance_base(&mut self) -> Result<(), Error> {
         let advanced = self.base.as_mut().map_or(Ok(()), |base| base.advance());
-        advanced.map_err(|error| {
-            self.overlays = [None, None, None];
-            self.base = None;
-            error.into_error()
-        })
+        advanced.map_err(|error| self.end_with(error))
+    }
+
+    #[cold]
+    fn end_with(&mut self, error: StoreError) -> Error {
+        self.overlays = [None, None, None];
+        self.base = None;
+        error.into_error()
     }
 
     fn order(&self, ours: &[u8], theirs: &[u8]) -> Ordering {
@@ -96,7 +121,12 @@ impl<'a> Scan<'a> {
         if self.in_overlay.take().is_none() {
             self.advance_base()?;
         }
+        self.merge_overlays()
+    }
 
+    /// Makes the next row of the overlays the current one, unless that of the base comes first.
+    #[inline]
+    fn merge_overlays(&mut self) -> Result<(), Error> {
         while let Some((key, value)) = self.overlay_head() {
             let base = self.base.as_ref().and_then(|base| base.row());
             match base.map_or(Ordering::Less, |(base_key, _)| self.order(key, base_key)) {

@@ -17,6 +17,7 @@ mod mixed;
 mod own_rows;
 mod pages;
 mod planner;
+mod probes;
 mod race;
 mod records;
 mod row_bounds;
@@ -47,6 +48,8 @@ use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable, Selector};
 
 /// Finding a row by its key takes about as long as reading this many rows in order.
 const ROWS_PER_SEEK: usize = 12;
+/// A query reports its work, and asks its planner, after it has passed at most this many rows in one run.
+const RUN_ROWS_MAX: usize = 256;
 
 /// A record that a plan selected, in encoded form.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use redb::{AccessGuard, Database, Range, ReadOnlyTable, ReadableDatabase};
 
 use super::{ROWS, UncheckedDatabase, from_redb};
 use crate::storage::catch_panic::catch_page_panic;
-use crate::storage::cursor::{BoxedCursor, RowCursor, rows_of};
+use crate::storage::cursor::{BoxedCursor, IsSkipped, RowCursor, rows_of};
 use crate::storage::engine::{Rows, Snapshot, StoreError, is_empty_range};
 
 type Slice = &'static [u8];
@@ -63,18 +63,27 @@ struct RedbCursor {
 
 impl RowCursor for RedbCursor {
     fn advance(&mut self) -> Result<(), StoreError> {
+        self.advance_past(&mut |_, _| false)
+    }
+
+    fn advance_past(&mut self, is_skipped: IsSkipped<'_>) -> Result<(), StoreError> {
+        self.row = None;
         let Some(rest) = &mut self.rest else { return Ok(()) };
         let advanced = catch_page_panic(|| {
-            self.row = if self.reverse { rest.next_back() } else { rest.next() }.transpose().map_err(from_redb)?;
-            // In a damaged page, the row may end outside of it. That must panic here, and not in `row`.
-            Ok(self.row.as_ref().map(|(key, value)| key.value().len() + value.value().len()))
+            loop {
+                let next = if self.reverse { rest.next_back() } else { rest.next() };
+                match &next {
+                    // In a damaged page, the row may end outside of it. That panics here, and so not in `row`.
+                    Some(Ok((key, value))) if is_skipped(key.value(), value.value()) => {}
+                    _ => return next.transpose().map(|row| self.row = row).map_err(from_redb),
+                }
+            }
         });
 
-        if !matches!(advanced, Ok(Some(_))) {
+        if self.row.is_none() {
             self.rest = None;
-            self.row = None;
         }
-        advanced.map(drop)
+        advanced
     }
 
     fn row(&self) -> Option<(&[u8], &[u8])> {

@@ -3,13 +3,10 @@
 use super::cover::StoredIndexes;
 use super::mixed::PlanRows;
 use super::records::{Feed, Select};
-use super::{ROWS_PER_SEEK, RowsExt};
+use super::{ROWS_PER_SEEK, RUN_ROWS_MAX, RowsExt};
 use crate::error::Result;
 use crate::schema::{Bounds, Check, Plan, RecordVtable};
 use crate::storage::Rows;
-
-/// A count reports its work after this many rows.
-const REPORTED_ROWS: u64 = 256;
 
 pub(super) fn count<R: Rows + ?Sized>(source: &R, plan: &Plan, vtable: &RecordVtable) -> Result<u64> {
     // Only a start depends on the order.
@@ -63,12 +60,15 @@ fn count_rows<R: Rows + ?Sized>(Select { judge, feed, .. }: &mut Select<'_, R>, 
 fn rows_in<R: Rows + ?Sized>(source: &R, rows: &mut PlanRows<'_, R>, limit: u64) -> Result<u64> {
     source.on_rows(ROWS_PER_SEEK)?;
     let mut count = 0;
-    while count < limit && rows.advance()?.is_some() {
-        count += 1;
-        if count % REPORTED_ROWS == 0 {
-            // Such a row takes less time than one that a query judges.
-            source.on_rows(REPORTED_ROWS as usize / 2)?;
+    while count < limit {
+        let passed = rows.advance_past((limit - count - 1).min(RUN_ROWS_MAX as u64) as usize, |_| true)?;
+        // Such a row takes less time than one that a query judges.
+        source.on_rows(1 + passed / 2)?;
+        count += passed as u64;
+        if rows.row().is_none() {
+            break;
         }
+        count += 1;
     }
     Ok(count)
 }

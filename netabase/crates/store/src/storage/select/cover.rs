@@ -2,8 +2,10 @@
 
 use std::ops::Bound;
 
+use bytes::Bytes;
+
 use super::row_bounds::{ReadRange, key_bounds};
-use crate::schema::{Bounds, Check, IndexId, Indexed, Ranges, RecordId, RecordVtable};
+use crate::schema::{Bounds, Check, IndexId, Lookup, Ranges, RecordId, RecordVtable};
 use crate::storage::layout;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +48,13 @@ impl Cover {
         Some(ReadRange { record, index, rows })
     }
 
+    /// Returns what all rows have before the key of their record, if they are those of one index key.
+    pub(super) fn prefix_of_only_key(&self, record: RecordId) -> Option<Bytes> {
+        let [(Some(index), ranges)] = &self.parts[..] else { return None };
+        let [Bounds { lower: Bound::Included(index_key), .. }] = &ranges[..] else { return None };
+        self.is_in_key_order.then(|| layout::index_key_prefix(record, *index, index_key))
+    }
+
     pub(super) fn all_rows(&self, record: RecordId, keys: Option<&Bounds>) -> impl Iterator<Item = ReadRange> {
         (0..).map_while(move |position| self.rows(record, position, keys))
     }
@@ -64,7 +73,7 @@ impl StoredIndexes<'_> {
     pub(super) fn cover(self, check: &Check) -> Option<Cover> {
         match check {
             Check::Within(None, ranges) => Some(Cover::of_keys(ranges.clone())),
-            Check::Within(Some(index), ranges) => self.within(index, ranges.clone()),
+            Check::Within(Some(index), ranges) => self.within(index.lookup, ranges.clone()),
             Check::Any(branches) => {
                 let mut union = Cover { parts: Vec::new(), is_in_key_order: true };
                 for checks in branches {
@@ -82,7 +91,7 @@ impl StoredIndexes<'_> {
         }
     }
 
-    pub(super) fn within(self, Indexed { lookup, .. }: &Indexed, ranges: Ranges) -> Option<Cover> {
+    pub(super) fn within(self, lookup: Lookup, ranges: Ranges) -> Option<Cover> {
         let form = (lookup.complete_index(self.vtable, self.floor)?.form)();
         let is_in_key_order = ranges.iter().all(|bounds| bounds.single_key(&form).is_some());
         Some(Cover { parts: vec![(Some(lookup.id()), ranges)], is_in_key_order })

@@ -33,7 +33,8 @@ pub fn groups<R: RowsExt + ?Sized>(
         while !found.is_complete() {
             rows.on_rows(ROWS_PER_SEEK)?;
             let mut scan = rows.scan_plan(&within(rest.clone()), vtable)?;
-            let Some((row_key, row_value)) = scan.advance()? else { break };
+            scan.advance_past(0, |_| false)?;
+            let Some((row_key, row_value)) = scan.row() else { break };
             let key = if part.index.is_some() { index_row(row_key, row_value)?.0 } else { record_key(row_key)? };
 
             let group = first_fields(form, key).to_vec();

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::probes::Probes;
 use super::{RowsExt, damaged};
 use crate::error::Result;
 use crate::schema::{Plan, RecordId, Selector, TargetCheck};
@@ -33,6 +34,9 @@ pub(super) struct Judge<'a, R: ?Sized> {
     pub(super) selector: Selector,
     pub(super) caller: Caller<'a>,
     pub(super) doomed: Doomed,
+    pub(super) probes: Probes,
+    /// Otherwise the keys in each [`Row`](super::Row) are empty.
+    pub(super) copies_keys: bool,
     /// With the time of the read, if expired records are still stored and must be hidden.
     expiry: Option<Box<(Lifetimes, u64)>>,
     reader: Option<EarlierReader>,
@@ -51,6 +55,8 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
             record: plan.record,
             caller: Caller::default(),
             doomed: Doomed::of(source)?,
+            probes: Probes::default(),
+            copies_keys: true,
             expiry,
             reader: EarlierReader::of(plan, vtable),
             crosses_reference: plan.conditions.iter().any(|condition| condition.crosses_reference()),
@@ -66,6 +72,11 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
     /// Returns whether the reader gets other values than those in the rows of the records.
     pub(super) fn needs_written_values(&self) -> bool {
         self.reader.is_some()
+    }
+
+    #[inline]
+    pub(super) fn copy_of_key(&self, key: &[u8]) -> Bytes {
+        if self.copies_keys { Bytes::copy_from_slice(key) } else { Bytes::new() }
     }
 
     /// Returns the round and the value of a record that has a row.

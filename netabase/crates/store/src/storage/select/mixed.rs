@@ -149,14 +149,14 @@ pub enum PlanRows<'a, R: ?Sized> {
 }
 
 impl<R: Rows + ?Sized> PlanRows<'_, R> {
-    /// Like [`Scan::advance`].
+    /// Like [`Scan::advance_past`].
     #[inline]
-    pub(super) fn advance(&mut self) -> Result<Option<(&[u8], &[u8])>> {
+    pub(super) fn advance_past(&mut self, rows_max: usize, is_skipped: impl Fn(&[u8]) -> bool) -> Result<usize> {
         match self {
-            PlanRows::Stored(rows) => rows.advance(),
+            PlanRows::Stored(rows) => rows.advance_past(rows_max, is_skipped),
             PlanRows::Merged(rows) => {
                 rows.row = rows.next_row().inspect_err(|_| rows.end())?;
-                Ok(rows.row.as_ref().map(|(key, value)| (&key[..], &value[..])))
+                Ok(0)
             }
         }
     }

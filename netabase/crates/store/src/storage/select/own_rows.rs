@@ -26,25 +26,39 @@ impl<'a, R: Rows + ?Sized> OwnRows<'a, R> {
         OwnRows { rows, over_index, repeats: Repeats { is_from_start, ..Repeats::default() } }
     }
 
+    /// Moves to the next row that needs a `step`. Returns how many it has skipped before that one.
+    #[inline]
+    pub(super) fn advance(&mut self, judge: &Judge<'a, R>, skipped_max: usize) -> Result<usize> {
+        let checks = if self.over_index || judge.needs_written_values() { &[] } else { judge.selector.checks() };
+        let skipped = self.rows.advance_past(skipped_max, |row| {
+            let value = row.get(layout::ROUND_BYTES..).unwrap_or_default();
+            checks.iter().any(|check| check.plainly_rejects(value))
+        })?;
+        if skipped > 0 {
+            judge.source.on_rows(skipped)?;
+        }
+        Ok(skipped)
+    }
+
+    /// Judges the current row.
     #[inline]
     pub(super) fn step(&mut self, judge: &Judge<'a, R>) -> Result<Step> {
-        let Some((row_key, row_value)) = self.rows.advance()? else { return Ok(Step::End) };
+        let Some((row_key, row_value)) = self.rows.row() else { return Ok(Step::End) };
         if !self.over_index {
             return step_at_record(judge, row_key, row_value);
         }
 
         judge.source.on_rows(ROWS_PER_SEEK)?;
         let (index_key, key) = index_row(row_key, row_value)?;
+        if judge.probes.exclude(judge.source, key)? {
+            return Ok(Step::Skipped);
+        }
+
         let (round, value) = judge.look_up(key)?;
         let is_selected = judge.exists(key, &value)?
             && (!judge.selector.has_repeats() || self.repeats.counts_at(&judge.selector, index_key, key, &value)?)
             && judge.accepts(key, &value)?;
-        let row = || Row {
-            key: Bytes::copy_from_slice(key),
-            index_key: Some(Bytes::copy_from_slice(index_key)),
-            round,
-            value,
-        };
+        let row = || Row { key: judge.copy_of_key(key), index_key: Some(judge.copy_of_key(index_key)), round, value };
         Ok(if is_selected { Step::Selected(row()) } else { Step::Skipped })
     }
 
@@ -73,7 +87,7 @@ pub(super) fn step_at_record<R: Rows + ?Sized>(judge: &Judge<'_, R>, row_key: &[
         return Ok(Step::Skipped);
     }
     Ok(Step::Selected(Row {
-        key: Bytes::copy_from_slice(key),
+        key: judge.copy_of_key(key),
         index_key: None,
         round,
         value: Bytes::copy_from_slice(value),
@@ -83,11 +97,15 @@ pub(super) fn step_at_record<R: Rows + ?Sized>(judge: &Judge<'_, R>, row_key: &[
 /// Judges the record with a key that some row has named.
 pub(super) fn step_at_key<R: Rows + ?Sized>(judge: &Judge<'_, R>, key: &[u8]) -> Result<Step> {
     judge.source.on_rows(ROWS_PER_SEEK)?;
+    if judge.probes.exclude(judge.source, key)? {
+        return Ok(Step::Skipped);
+    }
+
     let (round, value) = judge.look_up(key)?;
     if !judge.exists(key, &value)? || !judge.accepts(key, &value)? {
         return Ok(Step::Skipped);
     }
-    Ok(Step::Selected(Row { key: Bytes::copy_from_slice(key), index_key: None, round, value }))
+    Ok(Step::Selected(Row { key: judge.copy_of_key(key), index_key: None, round, value }))
 }
 
 #[inline]

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::cover::{Cover, StoredIndexes};
 use super::judge::Judge;
+use super::probes::Probes;
 use super::race::{Course, INDEX_ROW_COST, Race, Runner, Winner};
 use super::row_bounds::ReadRange;
 use super::sorted::SORTED_MAX;
@@ -53,6 +54,8 @@ pub(super) struct Planner<'a, R: ?Sized> {
     /// The rows from which the targets were selected, if `chosen` has the references to them.
     pub(super) target_rows: Vec<ReadRange>,
     floor: u8,
+    /// Those of the conditions.
+    covers: Vec<Cover>,
     /// `None` before the first step.
     race: Option<Race<'a, R>>,
     /// It replaces a scan once that has cost as much as finding all its ranges.
@@ -79,6 +82,7 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
             chosen: None,
             target_rows: Vec::new(),
             floor,
+            covers: selector.checks().iter().filter_map(|check| StoredIndexes { vtable, floor }.cover(check)).collect(),
             race: None,
             merge: None,
             winner: None,
@@ -123,12 +127,22 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
         Ok(true)
     }
 
+    /// Returns the probes for the equalities whose rows the query does not read now.
+    pub(super) fn probes(&self, judge: &Judge<'a, R>) -> Probes {
+        let selector = &judge.selector;
+        let indexes = StoredIndexes { vtable: &selector.vtable, floor: self.floor };
+        let left_index = selector.index.filter(|_| self.chosen.is_some());
+        let own = left_index.and_then(|index| indexes.within(index, selector.bounds.clone().into()));
+        Probes::in_all(
+            judge.record,
+            self.covers.iter().chain(&own).filter(|cover| Some(*cover) != self.chosen.as_ref()),
+        )
+    }
+
     fn line_up(&mut self, judge: &Judge<'a, R>) -> Result<Race<'a, R>> {
-        let indexes = StoredIndexes { vtable: &judge.selector.vtable, floor: self.floor };
-        let checks = judge.selector.checks();
-        let mut covers: Vec<Cover> = checks.iter().filter_map(|check| indexes.cover(check)).collect();
+        let mut covers = self.covers.clone();
         let mut runners = Vec::new();
-        for check in checks {
+        for check in judge.selector.checks() {
             if let Check::Refers(index, target) = check {
                 runners.push(Runner::through(judge, *index, target)?);
             }

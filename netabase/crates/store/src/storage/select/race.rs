@@ -115,8 +115,10 @@ impl<'a, R: Rows + ?Sized> Runner<'a, R> {
             Step::Skipped => {}
             Step::End => {
                 self.target_rows = targets.rows_read(None).all();
-                self.track =
-                    course.indexes.within(index, std::mem::take(keys).into()).map_or(Track::GivenUp, Track::Cover);
+                self.track = course
+                    .indexes
+                    .within(index.lookup, std::mem::take(keys).into())
+                    .map_or(Track::GivenUp, Track::Cover);
             }
         }
         Ok(())

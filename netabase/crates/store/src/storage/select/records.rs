@@ -1,5 +1,7 @@
 //! The records that a plan selects, one after the other.
 
+use bytes::Bytes;
+
 use super::explain::Explained;
 use super::judge::{Caller, Judge, MayRead, OnFollow};
 use super::merged::Merged;
@@ -8,11 +10,13 @@ use super::own_rows::OwnRows;
 use super::planner::{Planner, Progress};
 use super::row_bounds::ReadRange;
 use super::sorted::{Needed, Sorted};
-use super::{PAGE_SKIPPED_MAX, Row, RowsExt, Step, as_slice};
+use super::{PAGE_SKIPPED_MAX, RUN_ROWS_MAX, Row, RowsExt, Step, as_slice};
 use crate::batch_size::batch_size;
 use crate::error::Result;
 use crate::schema::{After, Plan, Selector};
 use crate::storage::{Doomed, Rows};
+
+const RESERVED_VALUES_MAX: usize = 32;
 
 /// Ends after the first error.
 pub struct Select<'a, R: ?Sized> {
@@ -56,7 +60,7 @@ impl RowsRead {
 
 impl<'a, R: Rows + ?Sized> Select<'a, R> {
     pub(super) fn new(source: &'a R, plan: &Plan, selector: Selector) -> Result<Self> {
-        let judge = Judge::new(source, plan, selector)?;
+        let mut judge = Judge::new(source, plan, selector)?;
         let vtable = &judge.selector.vtable;
         // A tool that reads a directory cannot compute the positions of records.
         let has_choice = (plan.order.is_some() || judge.selector.has_conditions()) && (vtable.format)().is_ok();
@@ -70,6 +74,10 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             }
             None => Feed::Unchosen,
         };
+
+        if let Some(planner) = &planner {
+            judge.probes = planner.probes(&judge);
+        }
 
         let limit = plan.limit.unwrap_or(usize::MAX);
         Ok(Select {
@@ -108,6 +116,16 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
     #[must_use]
     pub fn at_most(self, records: usize) -> Self {
         Select { left: self.left.min(records), ..self }
+    }
+
+    /// Returns the stored values without their positions.
+    pub fn values(mut self) -> Result<Vec<Bytes>> {
+        self.judge.copies_keys = false;
+        let mut values = Vec::with_capacity(self.left.min(RESERVED_VALUES_MAX));
+        while let Some(row) = self.next_row()? {
+            values.push(row.value);
+        }
+        Ok(values)
     }
 
     /// Limits how many rows the query skips, because the reader of a page waits for them, too.
@@ -175,7 +193,12 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         }
 
         let step = match &mut self.feed {
-            Feed::Own(own) => own.step(&self.judge)?,
+            Feed::Own(own) => {
+                // The runs grow from one row on, so that the planner is asked early.
+                let before_cut = self.skipped_max.saturating_sub(self.skipped + 1);
+                self.skipped += own.advance(&self.judge, self.skipped.min(RUN_ROWS_MAX).min(before_cut))?;
+                own.step(&self.judge)?
+            }
             Feed::Merged(merged) => merged.step(&self.judge)?,
             Feed::Sorted(sorted) => sorted.step(&self.judge)?,
             Feed::Unchosen => Step::End,
@@ -196,6 +219,7 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             return Ok(());
         };
         let start = position.as_ref().or(planner.start.as_ref());
+        self.judge.probes = planner.probes(&self.judge);
 
         self.feed = match planner.key_order.as_ref().filter(|_| cover.is_in_key_order) {
             Some(order) => {
@@ -203,6 +227,7 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
                 Feed::Merged(Merged::new(&self.judge, cover, &keys, order.index_key.clone(), self.reverse)?)
             }
             None => {
+                self.judge.copies_keys = true;
                 let records = self.left.saturating_add(self.offset);
                 // Otherwise the planner has made sure that they are few enough.
                 let records_in_all = if planner.own.is_none() { self.limit.saturating_add(self.offset) } else { 0 };

@@ -28,7 +28,8 @@ fn people() -> Store {
         let mut rows = WriteSet::default();
         for record in [RecordId(0), PERSON, RecordId(2)] {
             let city = city_of(round);
-            rows.put(layout::record_key(record, &[round]), layout::record_value(u64::from(round), &[1, round, round]));
+            let value = layout::record_value(u64::from(round), &[1, round, round]);
+            rows.replace(layout::record_key(record, &[round]), None, Some(value));
             rows.put(layout::index_key(record, by_city(), &city, &[round]), layout::index_value(&city));
         }
         let mut draft = store.draft();
