@@ -13,6 +13,7 @@
 //! Invariants:
 //! - A node does not campaign while a majority still receives heartbeats from a leader, or because the node itself was
 //!   stalled.
+//! - Voters that lose their leader together leave the campaign to one of them. Each does so only once, in case that one cannot win.
 //! - A heartbeat does not count if its ballot is lower than the one that this node promised.
 //! - A leader takes no new commands while no majority answers its heartbeats.
 
@@ -32,6 +33,9 @@ const REJECTION_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// After this many lost campaigns, the random delay before the next one grows no further.
 const LOST_CAMPAIGNS_MAX: u32 = 3;
+
+/// The round trips from a pre-vote to the first heartbeat: the pre-vote, the prepare, a round of the last leader, and the no-op.
+const CAMPAIGN_ROUND_TRIPS: u32 = 4;
 
 /// A busy node may need this long for an answer, even on the fastest network.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(200);
@@ -114,6 +118,8 @@ pub(crate) struct Leadership {
     campaigns_first_until: Option<Instant>,
     /// The campaigns that this node has lost since there was a leader.
     lost_campaigns: u32,
+    /// The voter to which this node has left the campaign since there was a leader.
+    deferred_to: Option<PeerId>,
     /// Returns a random number from 0 to 1 for each wait.
     jitter: fn() -> f64,
 }
@@ -135,6 +141,7 @@ impl Leadership {
             can_cancel: false,
             campaigns_first_until: None,
             lost_campaigns: 0,
+            deferred_to: None,
             jitter,
         };
         if leadership.voters.len() > 1 {
@@ -221,6 +228,26 @@ impl Leadership {
         }
     }
 
+    /// Another voter asks whether this node has no leader either. Returns the answer.
+    ///
+    /// Of two campaigns that overlap, the one with the greater ballot deposes the winner even if it loses: its promises outlast it. So
+    /// this node gives the other voter time. If their pre-votes have crossed, the voter with the smaller id continues.
+    pub(crate) fn on_pre_vote_request(&mut self, now: Instant, from: PeerId) -> bool {
+        let agrees = self.suspects_leader(now);
+        let comes_second = match self.role {
+            LeadershipRole::Follower => true,
+            LeadershipRole::PreCandidate => from < self.me,
+            LeadershipRole::Candidate | LeadershipRole::Leader { .. } => false,
+        };
+
+        if agrees && comes_second && self.deferred_to.is_none() && self.voters.position(&from).is_some() {
+            self.role = LeadershipRole::Follower;
+            self.deferred_to = Some(from);
+            self.wait(now, CAMPAIGN_ROUND_TRIPS * self.timing.answer_timeout());
+        }
+        agrees
+    }
+
     /// Another voter has no leader either. Returns `true` if a majority agrees and this node now campaigns.
     pub(crate) fn on_pre_vote_granted(&mut self) -> bool {
         if self.role != LeadershipRole::PreCandidate {
@@ -289,6 +316,7 @@ impl Leadership {
         self.role = LeadershipRole::Leader { ballot };
         self.leader = Some((ballot, self.me));
         self.lost_campaigns = 0;
+        self.deferred_to = None;
         self.next = now;
         self.answered = self.voters.iter().map(|voter| (*voter, now)).collect();
         true
@@ -333,6 +361,7 @@ impl Leadership {
         }
         self.leader = Some((ballot, from));
         self.lost_campaigns = 0;
+        self.deferred_to = None;
         self.last_heartbeat = Some(now);
         self.wait(now, self.timing.election_timeout);
         true
@@ -358,15 +387,16 @@ impl Leadership {
 
     /// Handles a closed connection to a peer.
     pub(crate) fn on_disconnected(&mut self, now: Instant, peer: PeerId) {
-        if self.leader.is_some_and(|(_, leader)| leader == peer) {
+        let was_leader = self.leader.is_some_and(|(_, leader)| leader == peer);
+        if was_leader {
             self.last_heartbeat = None;
-            if self.role == LeadershipRole::Follower {
-                self.wait(now, Duration::ZERO);
-            }
+        }
+        if self.role == LeadershipRole::Follower && self.deferred_to.map_or(was_leader, |candidate| candidate == peer) {
+            self.wait(now, Duration::ZERO);
         }
     }
 
-    /// Returns whether this node has no leader. This is also its answer to the pre-vote of another voter.
+    /// Returns whether this node has no leader.
     pub(crate) fn suspects_leader(&self, now: Instant) -> bool {
         match self.role {
             LeadershipRole::Leader { .. } => !self.has_quorum(now),

@@ -37,6 +37,27 @@ fn writes_continue_within_a_second_after_the_leader_is_lost() {
     });
 }
 
+/// Regression test: with a round trip above the jitter, all voters passed their pre-votes and campaigned. Each promise to a loser
+/// deposed the winner, and 31 voters needed 8 s.
+#[test]
+fn many_distant_voters_need_one_campaign() {
+    const ROUND_TRIP: Duration = Duration::from_millis(180);
+    Simulation::seeds(3).run(async |_| {
+        let mut cluster = Cluster::<Note>::start(15).await?;
+        cluster.node(0).put_record(Note::of(0)).await?;
+        cluster.delay_messages(ROUND_TRIP..ROUND_TRIP);
+        sleep(Duration::from_secs(1)).await;
+
+        let leader = cluster.leader().await?;
+        let others: Vec<usize> = (0..15).filter(|node| *node != leader).collect();
+        cluster.partition([&others]);
+        let lost = Instant::now();
+        while cluster.node(others[0]).put_record(Note::of(1)).await.is_err() {}
+        assert!(lost.elapsed() < Duration::from_secs(2), "the write took {:?}", lost.elapsed());
+        Ok::<(), Error>(())
+    });
+}
+
 /// Regression test: a follower paused for 20 ms after the stopping leader had refused a write, even if a new one was elected.
 #[test]
 fn a_refusal_of_the_old_leader_does_not_delay_a_write_to_the_new_one() {

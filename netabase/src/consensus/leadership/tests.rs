@@ -307,3 +307,32 @@ fn only_the_current_leader_can_transfer_leadership() {
     assert_eq!((node.leadership.role(), node.leadership.next()), (LeadershipRole::Candidate, None));
     assert!(!transfer(&mut node, 290, 1, 4, 4), "it already campaigns");
 }
+
+#[test]
+fn a_follower_leaves_the_campaign_to_another_voter_only_once() {
+    let mut node = node(3);
+    assert!(node.leadership.on_pre_vote_request(node.at(10), node.peers[1]));
+    assert!(node.leadership.on_pre_vote_request(node.at(800), node.peers[1]));
+    assert_eq!(node.act(859), None);
+    assert_eq!(node.act(860), Some(LeadershipAction::RequestPreVotes));
+
+    assert!(node.heartbeat(900, 1, 4, 4));
+    assert!(!node.leadership.on_pre_vote_request(node.at(910), node.peers[2]));
+    assert!(node.leadership.on_pre_vote_request(node.at(1_160), node.peers[2]));
+    assert_eq!(node.leadership.next(), Some(node.at(2_010)));
+    node.leadership.on_disconnected(node.at(1_200), node.peers[2]);
+    assert_eq!(node.leadership.next(), Some(node.at(1_250)));
+}
+
+#[test]
+fn of_two_crossing_pre_votes_the_one_of_the_smaller_id_continues() {
+    let start = Instant::now();
+    let mut peers = [PeerId::random(), PeerId::random(), PeerId::random()];
+    peers.sort_unstable();
+    for (me, other, role) in [(0, 1, LeadershipRole::PreCandidate), (1, 0, LeadershipRole::Follower)] {
+        let mut leadership = Leadership::new(TIMING, peers[me], Voters::new(peers.to_vec()), start, || 0.0);
+        assert_eq!(leadership.act(start), Some(LeadershipAction::RequestPreVotes));
+        assert!(leadership.on_pre_vote_request(start, peers[other]));
+        assert_eq!(leadership.role(), role);
+    }
+}

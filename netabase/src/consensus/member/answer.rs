@@ -185,7 +185,7 @@ impl ConsensusTask {
                 HeartbeatAnswer::Heartbeat { promised, applied, durable, checkpoints, clock_ms: clock::now_ms() }
             }
             HeartbeatRequest::PreVote => HeartbeatAnswer::PreVote {
-                agrees: self.paxos.leadership().suspects_leader(now),
+                agrees: self.paxos.on_pre_vote_request(now, from),
                 decided: self.context.decided(),
             },
             HeartbeatRequest::TransferLeadership { ballot, decided } => {

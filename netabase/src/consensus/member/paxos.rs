@@ -217,6 +217,11 @@ impl PaxosDriver {
         None
     }
 
+    /// Returns whether this node has no leader either.
+    pub(super) fn on_pre_vote_request(&mut self, now: Instant, from: PeerId) -> bool {
+        self.leadership.on_pre_vote_request(now, from)
+    }
+
     /// Returns whether a majority now agrees that there is no leader.
     pub(super) fn on_pre_vote_answer(&mut self, now: Instant, peer: PeerId, agrees: bool) -> bool {
         if !agrees {
