@@ -4,7 +4,7 @@
 //! transactions that had a conflict. So each node keeps the same queue of their sessions per record, and delays its own
 //! transactions until its session is the first.
 //!
-//! The updates of one session have no order in those queues, so they first wait for each other.
+//! The transactions of one session have no order in those queues, so they first wait for each other (`handle/transaction/places.rs`).
 //!
 //! Invariants:
 //! - Turns only delay transactions, and no outcome depends on them. Older programs and clients have no queues, and never wait.
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, Semaphore};
 
 use crate::collections::HashMap;
 use crate::collections::prune;
@@ -35,8 +35,6 @@ const QUEUE_LENGTH_MAX: usize = 64;
 pub(crate) struct Turns {
     queues: Mutex<HashMap<RecordKey, Queue>>,
     changed: Notify,
-    /// The one place per record for the updates of this session. Those inside a transaction have another one, because they
-    /// must not wait for an update that waits for the end of a transaction.
     local_places: Mutex<HashMap<(RecordKey, bool), Weak<Semaphore>>>,
 }
 
@@ -74,19 +72,15 @@ impl Queue {
 }
 
 impl Turns {
-    /// Waits for the earlier updates of this record in this session. The later ones wait until the result is dropped.
-    ///
-    /// The wait is limited, because an application can stop polling an update without dropping it.
-    pub(crate) async fn wait_in_session(&self, key: &RecordKey, is_nested: bool) -> Option<OwnedSemaphorePermit> {
-        let place = {
-            let mut places = lock(&self.local_places);
-            prune(&mut places, |place| place.strong_count() > 0);
-            let known = places.entry((key.clone(), is_nested)).or_default();
-            let place = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(1)));
-            *known = Arc::downgrade(&place);
-            place
-        };
-        time::timeout(WAIT_MAX, place.acquire_owned()).await.ok()?.ok()
+    /// Returns the one place that this session has for transactions that change a record. Those inside a transaction have another one,
+    /// because they must not wait for the end of that transaction.
+    pub(crate) fn local_place(&self, key: &RecordKey, is_nested: bool) -> Arc<Semaphore> {
+        let mut places = lock(&self.local_places);
+        prune(&mut places, |place| place.strong_count() > 0);
+        let known = places.entry((key.clone(), is_nested)).or_default();
+        let place = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+        *known = Arc::downgrade(&place);
+        place
     }
 
     /// Updates the queues after a round was applied.

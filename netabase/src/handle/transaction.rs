@@ -2,6 +2,7 @@
 
 mod generated_keys;
 mod own_error;
+mod places;
 mod renewable;
 mod retry;
 mod run;

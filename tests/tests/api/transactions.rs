@@ -57,6 +57,7 @@ test_in_simulation!(
     an_aborted_transaction_has_no_effect,
     a_read_only_transaction_needs_no_round,
     a_transaction_runs_again_after_a_conflict,
+    transactions_on_one_record_take_turns,
     a_refused_write_returns_its_error_in_the_closure,
     invalid_calls_return_errors,
     a_transaction_that_reads_too_long_runs_again,
@@ -331,6 +332,26 @@ async fn updates_on_all_nodes_are_all_applied() -> netabase::Result<()> {
     }
     cluster.converged().await?;
     assert_eq!(balance(&cluster.node(2), 1).await, 60);
+    cluster.shutdown().await
+}
+
+/// Regression test: all but one lost in each round, and slept. With enough of them, some lost 64 times and failed.
+async fn transactions_on_one_record_take_turns(handle_kind: HandleKind) -> netabase::Result<()> {
+    let cluster = start_one().await?;
+    let db = handle_kind.of(&cluster).await?;
+    db.put_records((0..=100).map(|id| account(id, 1))).await?;
+
+    let runs = &AtomicU32::new(0);
+    let pay = |payer: u64| {
+        db.transaction(move |tx| async move {
+            runs.fetch_add(1, Ordering::Relaxed);
+            tx.update_record::<Account>(payer, |account| account.balance -= 1).await?;
+            tx.update_record::<Account>(0, |account| account.balance += 1).await
+        })
+    };
+    futures::future::try_join_all((1..=100).map(pay)).await?;
+    assert_eq!(balance(&db, 0).await, 101);
+    assert!(runs.load(Ordering::Relaxed) <= 200, "{runs:?} runs");
     cluster.shutdown().await
 }
 

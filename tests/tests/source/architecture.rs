@@ -79,6 +79,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     (
         "client_server",
         &[
+            "read",
             "cluster",
             "entropy",
             "schema",
@@ -119,6 +120,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     (
         "client",
         &[
+            "read",
             "cluster",
             "entropy",
             "schema",
@@ -132,7 +134,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "tasks",
         ],
     ),
-    ("read", &["schema", "storage"]),
+    ("read", &["schema", "storage", "tasks"]),
     ("receipt", &["command"]),
     (
         "handle",

@@ -12,9 +12,10 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 
 use super::generated_keys::GeneratedKeys;
+use super::places::{Places, changed_records};
 use super::renewable::RenewableReads;
 use super::run::{Run, VIEW_LIFETIME, check_size};
-use crate::client::nesting::{is_nested, with_nesting};
+use crate::client::nesting::with_nesting;
 use crate::client::{PredictedRefusals, RunResult};
 use crate::command::{Action, Applied, Read, RecordKey, RequestId, Transaction};
 use crate::error::{Error, Result};
@@ -72,10 +73,8 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
 
     // The only record that the closure reads, if that is known.
     let mut contended = updated.cloned();
-    let _place = match updated {
-        Some(key) => origin.submitter()?.turns.wait_in_session(key, is_nested()).await,
-        None => None,
-    };
+    let mut places = Places::default();
+    places.move_to(origin, updated.into_iter().cloned().collect()).await?;
     while conflicts < runs_max.unwrap_or(RUNS_MAX) {
         if let Some(key) = &contended {
             origin.submitter()?.wait_for_turn(key).await;
@@ -110,6 +109,11 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
                     }
                 }
                 return result.map(|()| Receipt::nothing());
+            }
+
+            if updated.is_none() && places.move_to(origin, changed_records(&transaction, origin.catalog()?)).await? {
+                conflicts += 1;
+                continue;
             }
 
             transaction.name = request.map(|request| request.returning(run.stored_result()));

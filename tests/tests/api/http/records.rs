@@ -133,7 +133,7 @@ async fn eventual_records_are_written_alone(kind: HandleKind) -> Result<()> {
 
 async fn bad_requests_get_a_short_problem(kind: HandleKind) -> Result<()> {
     let (cluster, user) = started(kind).await?;
-    let (long_name, deep) = (format!("{{\"{}\": 1}}", "a".repeat(1 << 20)), "[".repeat(100_000));
+    let (long_name, deep) = (format!("{{\"{}\": 1}}", "a".repeat(1 << 20)), "[".repeat(100_000) + &"]".repeat(100_000));
     let too_many = json!({"operations": vec![json!({"op": "remove", "type": "project", "key": 1}); 101]}).to_string();
     let only =
         |op, record_type, key: Value| json!({"operations": [{"op": op, "type": record_type, "key": key}]}).to_string();

@@ -134,8 +134,7 @@ struct Score {
 
 #[test]
 fn a_query_sorts_up_to_100_000_records_in_memory() -> Result<()> {
-    let directory = tempfile::tempdir().expect("a directory");
-    let store = Store::<Score>::open(directory.path(), StoreKind::Redb)?;
+    let store = Store::<Score>::open("", StoreKind::Memory)?;
     store.transaction(|tx| (0..=100_000).try_for_each(|id| tx.put_record(Score { id, points: 100_000 - id })))?;
 
     let sorted = Score::all().order_by(Score::by_points);

@@ -24,29 +24,33 @@ use crate::{Error, clock};
 /// Rows that are not in the engine yet. `None` is a removed row.
 pub(super) type Overlay = OrdMap<OverlayKey, Option<Bytes>>;
 
+const HEAD_BYTES: usize = 24;
+
 /// The key of a row, with a copy of its first bytes. Most comparisons in a search then need only the node of the tree, instead
 /// of one cache miss for each key. The order is that of the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct OverlayKey {
-    /// Big-endian, filled up with zeros.
-    head: u128,
+    /// Big-endian, filled up with zeros. An index row has 9 bytes before its index key, so this reaches beyond a number there.
+    head: [u64; HEAD_BYTES / 8],
     pub(super) bytes: Bytes,
 }
 
 impl OverlayKey {
     pub(super) fn new(bytes: Bytes) -> Self {
-        let mut head = [0; 16];
-        let length = bytes.len().min(head.len());
-        head[..length].copy_from_slice(&bytes[..length]);
-        OverlayKey { head: u128::from_be_bytes(head), bytes }
+        let mut head = [[0; 8]; HEAD_BYTES / 8];
+        let length = bytes.len().min(HEAD_BYTES);
+        head.as_flattened_mut()[..length].copy_from_slice(&bytes[..length]);
+        OverlayKey { head: head.map(u64::from_be_bytes), bytes }
     }
 }
 
 impl Ord for OverlayKey {
     fn cmp(&self, other: &Self) -> Ordering {
         let (ours, theirs) = (&self.bytes, &other.bytes);
-        // With equal heads, a key of at most 16 bytes is a prefix of the longer key.
-        let rest = || if ours.len().min(theirs.len()) <= 16 { ours.len().cmp(&theirs.len()) } else { ours.cmp(theirs) };
+        // With equal heads, a key that fits into its head is a prefix of the longer key.
+        let rest = || {
+            if ours.len().min(theirs.len()) <= HEAD_BYTES { ours.len().cmp(&theirs.len()) } else { ours.cmp(theirs) }
+        };
         self.head.cmp(&other.head).then_with(rest)
     }
 }
