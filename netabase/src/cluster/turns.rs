@@ -10,11 +10,12 @@
 //! - Turns only delay transactions, and no outcome depends on them. Older programs and clients have no queues, and never wait.
 //! - A session that does not try again loses its place after [`PLACE_LIFETIME`].
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::collections::HashMap;
 use crate::collections::prune;
@@ -35,7 +36,41 @@ const QUEUE_LENGTH_MAX: usize = 64;
 pub(crate) struct Turns {
     queues: Mutex<HashMap<RecordKey, Queue>>,
     changed: Notify,
-    local_places: Mutex<HashMap<(RecordKey, bool), Weak<Semaphore>>>,
+    local_places: Mutex<HashMap<(RecordKey, bool), Weak<LocalPlace>>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct LocalPlace {
+    free: Arc<Semaphore>,
+    /// How often it was taken.
+    takers: AtomicU64,
+}
+
+/// Frees the place when it is dropped.
+pub(crate) struct TakenPlace {
+    _permit: OwnedSemaphorePermit,
+    _place: Arc<LocalPlace>,
+}
+
+impl LocalPlace {
+    pub(crate) fn is_free(&self) -> bool {
+        self.free.available_permits() > 0
+    }
+
+    /// Waits for as long as the queue moves. It may stand still, because an application can stop polling a call without dropping it.
+    pub(crate) async fn take(self: Arc<Self>) -> Option<TakenPlace> {
+        let mut permit = std::pin::pin!(Arc::clone(&self.free).acquire_owned());
+        loop {
+            let takers = self.takers.load(Ordering::Relaxed);
+            if let Ok(permit) = time::timeout(WAIT_MAX, &mut permit).await {
+                self.takers.fetch_add(1, Ordering::Relaxed);
+                return Some(TakenPlace { _permit: permit.ok()?, _place: self });
+            }
+            if self.takers.load(Ordering::Relaxed) == takers {
+                return None;
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -74,11 +109,13 @@ impl Queue {
 impl Turns {
     /// Returns the one place that this session has for transactions that change a record. Those inside a transaction have another one,
     /// because they must not wait for the end of that transaction.
-    pub(crate) fn local_place(&self, key: &RecordKey, is_nested: bool) -> Arc<Semaphore> {
+    pub(crate) fn local_place(&self, key: &RecordKey, is_nested: bool) -> Arc<LocalPlace> {
         let mut places = lock(&self.local_places);
         prune(&mut places, |place| place.strong_count() > 0);
         let known = places.entry((key.clone(), is_nested)).or_default();
-        let place = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+        let place = known
+            .upgrade()
+            .unwrap_or_else(|| Arc::new(LocalPlace { free: Arc::new(Semaphore::new(1)), takers: 0.into() }));
         *known = Arc::downgrade(&place);
         place
     }

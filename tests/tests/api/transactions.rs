@@ -341,10 +341,12 @@ async fn transactions_on_one_record_take_turns(handle_kind: HandleKind) -> netab
     let db = handle_kind.of(&cluster).await?;
     db.put_records((0..=100).map(|id| account(id, 1))).await?;
 
+    // The last one waits for several seconds.
     let runs = &AtomicU32::new(0);
     let pay = |payer: u64| {
         db.transaction(move |tx| async move {
             runs.fetch_add(1, Ordering::Relaxed);
+            tokio::time::sleep(Duration::from_millis(50)).await;
             tx.update_record::<Account>(payer, |account| account.balance -= 1).await?;
             tx.update_record::<Account>(0, |account| account.balance += 1).await
         })

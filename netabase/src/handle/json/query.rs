@@ -33,8 +33,8 @@ pub struct JsonQuery {
     and: Vec<JsonQuery>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     and_not: Vec<JsonQuery>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    or: Vec<JsonQuery>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    or: Option<Vec<JsonQuery>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     any_of: Option<Vec<Value>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -132,7 +132,7 @@ impl JsonQuery {
 
     /// Also selects the records of another query, as [`Query::or`](crate::Query::or) does. It applies after all of `and` and `and_not`.
     pub fn or(mut self, other: JsonQuery) -> Self {
-        self.or.push(other);
+        self.or.get_or_insert_default().push(other);
         self
     }
 

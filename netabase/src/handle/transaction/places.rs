@@ -8,33 +8,28 @@
 //! - A transaction takes its places in the order of their keys, so no two wait for each other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::client::nesting::is_nested;
+use crate::cluster::TakenPlace;
 use crate::command::{Read, RecordKey, Transaction, Write};
 use crate::error::Result;
 use crate::handle::Origin;
 use crate::schema::Catalog;
-use crate::tasks::time;
 
-/// The wait is limited, because an application can stop polling a transaction without dropping it.
-const WAIT_MAX: Duration = Duration::from_secs(1);
 /// A transaction with more writes takes no places. Finding their keys would cost more than it is likely to save.
 const WRITES_MAX: usize = 16;
 
 /// The places of one transaction. It keeps them from run to run.
 #[derive(Default)]
 pub(super) struct Places {
-    taken: BTreeMap<RecordKey, OwnedSemaphorePermit>,
+    taken: BTreeMap<RecordKey, TakenPlace>,
     /// A transaction waits only once. If each run changes another record, such as the first job of a queue, waiting would not help it.
     has_waited: bool,
 }
 
 impl Places {
-    /// Takes the places of these records, and leaves all others. Returns whether it has got one from another transaction, which has
-    /// probably changed that record.
+    /// Takes the places of these records, and leaves all others. Returns whether it has waited for another transaction, which has
+    /// probably changed one of them.
     pub(super) async fn move_to(&mut self, origin: &Origin, keys: BTreeSet<RecordKey>) -> Result<bool> {
         self.taken.retain(|key, _| keys.contains(key));
         if self.has_waited || self.taken.len() == keys.len() {
@@ -42,12 +37,10 @@ impl Places {
         }
 
         self.taken.clear();
-        let deadline = time::now() + WAIT_MAX;
         for key in keys {
             let place = origin.submitter()?.turns.local_place(&key, is_nested());
-            self.has_waited |= place.available_permits() == 0;
-            let Ok(Ok(permit)) = time::timeout_at(deadline, place.acquire_owned()).await else { return Ok(false) };
-            self.taken.insert(key, permit);
+            self.has_waited |= !place.is_free();
+            self.taken.extend(place.take().await.map(|taken| (key, taken)));
         }
         Ok(self.has_waited)
     }

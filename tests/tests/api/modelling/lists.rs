@@ -1,5 +1,6 @@
 //! The queries of a list page: which rows the node chooses, and what happens above the sizes that the model test reaches.
 
+use netabase::JsonQuery;
 use netabase::Result;
 use netabase::prelude::*;
 use netabase::store::Store;
@@ -97,6 +98,9 @@ async fn wrong_queries_name_their_remedy(kind: HandleKind) -> Result<()> {
         db.remove_records(Issue::all().and_not(Issue::by_priority(matching(User::all())))).await,
         "references",
     );
+    assert_refused(db.remove_records(Issue::by_project(matching(Project::all().limit(0)))).await, "`any_of`");
+    assert_refused(db.count_by::<u64, _>(Issue::by_project(1).or(Issue::by_project(2))).await, "`any_of`");
+    assert_refused(db.json()?.count("issue", &JsonQuery::all().or(JsonQuery::all())).await, "first condition");
     assert_refused(db.load(Project::all().include::<Issue>(), None).await, "references");
     assert_refused(db.load(Issue::all(), None).await?.referenced.get_record::<Project>(1), "include");
     assert_refused(db.watch(Issue::all().order_by(Issue::by_priority)).await, "live");

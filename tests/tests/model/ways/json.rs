@@ -91,7 +91,8 @@ pub(crate) fn query(select: &Select) -> JsonQuery {
         query = query.and_not(selection(other));
     }
     if let Some(other) = select.or {
-        query = query.or(selection(other));
+        // Without a condition of its own, a query cannot have an `or`.
+        query = query.and(JsonQuery::all()).or(selection(other));
     }
     if let Some(index) = select.order_by {
         query = query.order_by(index);

@@ -116,6 +116,11 @@ impl TargetCheck {
             )));
         };
 
+        if target.is_cut {
+            let reason = "the query in `matching` cannot have a limit, an offset or a start: run it first, and pass its keys to `any_of`";
+            return Err(invalid(reason.to_owned()));
+        }
+
         let vtable = (reference.vtable)();
         if target.version > Some(vtable.version) {
             return Err(invalid(format!(

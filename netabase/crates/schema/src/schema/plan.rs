@@ -127,6 +127,8 @@ pub struct Target {
     /// As in a [`Plan`].
     pub version: Option<u8>,
     pub conditions: Vec<Condition>,
+    /// Whether its query had a limit, an offset or a start. Without them, it would select more than the caller has meant.
+    pub is_cut: bool,
 }
 
 impl Condition {

@@ -26,6 +26,8 @@ pub struct Query<R: Record> {
     search: Search,
     /// The index or filter with which the query begins, if that does not sort the records.
     scanned: Option<IndexId>,
+    /// Whether `or` has replaced the order of the index with which it begins.
+    is_union: bool,
     order: Option<Order>,
     offset: usize,
     /// The Rust types of the records that `load` returns, too.
@@ -56,6 +58,7 @@ impl<R: Record> Query<R> {
         Query {
             search,
             scanned: None,
+            is_union: false,
             order: None,
             offset: 0,
             included: Vec::new(),
@@ -100,7 +103,7 @@ impl<R: Record> Query<R> {
     /// The records come in the order of their keys, and each one once. `a.and(b).or(c)` means `(a and b) or c`. The query scans
     /// unless each side has an index. The order and the limit of `other` have no effect.
     pub fn or(self, other: Query<R>) -> Self {
-        Query { search: self.search.or(other.search), scanned: None, ..self }
+        Query { search: self.search.or(other.search), scanned: None, is_union: true, ..self }
     }
 
     /// Sorts the records by another index or filter, and then by their keys: `.order_by(Article::by_created)`. Pass `Article::range`
@@ -161,7 +164,11 @@ impl<R: Record> Query<R> {
 
     pub(super) fn into_target(self) -> Target {
         let vtable = &R::__VTABLE;
-        self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), |id| form_in(vtable, id))
+        let is_cut = self.limit.is_some() || self.offset > 0 || self.start.is_some();
+        Target {
+            is_cut,
+            ..self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), |id| form_in(vtable, id))
+        }
     }
 
     /// Converts the query to byte bounds for the record type with this id.
@@ -286,6 +293,12 @@ impl<R: Record> QueryInternal<R> for Query<R> {
     }
 
     fn group_form<K: Key>(&self) -> Result<KeyForm> {
+        if self.is_union {
+            let reason =
+                "`or` has no groups: use `any_of`, or begin with an index and pass this query to `and`".to_owned();
+            return Err(Error::InvalidCall { call: "count_by", reason });
+        }
+
         // With a `u64` filter `owner` and a `u64` key, the caller would take the keys for owners.
         let scanned = self.scanned.and_then(|id| R::__VTABLE.index_or_filter(id));
         if let Some(scanned) = scanned.filter(|scanned| (scanned.form)().begins_with(&K::form())) {

@@ -375,13 +375,12 @@ fn filter_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
     Ok(keys)
 }
 
+/// Passes each text of an index of words to a function.
+type TextsOf<R> = fn(&R, &mut dyn FnMut(&str));
+
 /// Decodes a stored value and passes its texts on, for the generated function of an index with words.
 #[doc(hidden)]
-pub fn visit_texts<R: Record>(
-    value: &[u8],
-    visit: &mut dyn FnMut(&str),
-    texts: fn(&R, &mut dyn FnMut(&str)),
-) -> Result<(), String> {
+pub fn visit_texts<R: Record>(value: &[u8], visit: &mut dyn FnMut(&str), texts: TextsOf<R>) -> Result<(), String> {
     catch_panic(value, R::__decode).map(|record| texts(&record, visit))
 }
 

@@ -127,7 +127,7 @@ impl Search {
         form: impl Fn(IndexId) -> Option<KeyForm>,
     ) -> Target {
         let plan = Search::new(None, Bounds::everything()).and(self).into_plan(record, form);
-        Target { record: Some(record), version, conditions: plan.conditions }
+        Target { record: Some(record), version, conditions: plan.conditions, is_cut: false }
     }
 
     #[cfg(not(feature = "search"))]

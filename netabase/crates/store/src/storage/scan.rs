@@ -14,6 +14,9 @@ use super::engine::{StoreError, is_empty_range};
 use super::view::{Layers, Overlay, OverlayKey, Pending};
 use crate::Error;
 
+/// A key and a value.
+type LentRow<'r> = (&'r [u8], &'r [u8]);
+
 /// Rows in key order, or in reverse. Ends after the first error. As an iterator it copies each row, and `advance` only lends it.
 pub struct Scan<'a> {
     /// The rows of the round that is being applied, `active`, and `flushing`: the uppermost layer first.
@@ -48,7 +51,7 @@ impl<'a> Scan<'a> {
 
     /// Moves to the next row, and returns its key and its value.
     #[inline]
-    pub fn advance(&mut self) -> Result<Option<(&[u8], &[u8])>, Error> {
+    pub fn advance(&mut self) -> Result<Option<LentRow<'_>>, Error> {
         self.move_on()?;
         Ok(self.row())
     }
@@ -77,7 +80,7 @@ impl<'a> Scan<'a> {
 
     /// Returns the same row again.
     #[inline]
-    pub fn row(&self) -> Option<(&[u8], &[u8])> {
+    pub fn row(&self) -> Option<LentRow<'_>> {
         match self.in_overlay {
             Some((key, value)) => Some((key, value)),
             None => self.base.as_ref()?.row(),

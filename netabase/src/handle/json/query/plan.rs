@@ -8,8 +8,8 @@ use super::JsonQuery;
 use crate::error::Result;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::schema::{
-    After, Bounds, IndexDescriptor, IndexId, KeyForm, Plan, Question, Search, Selection, Selector, VersionDescriptor,
-    key_from_json, successor, text_prefix,
+    After, Bounds, IndexDescriptor, IndexId, KeyForm, Plan, Question, Search, Selection, Selector, Target,
+    VersionDescriptor, key_from_json, successor, text_prefix,
 };
 
 impl JsonQuery {
@@ -40,7 +40,7 @@ impl JsonQuery {
         version: &'v VersionDescriptor,
     ) -> Result<(Plan, &'v KeyForm)> {
         let index = self.search(records, record_type, version)?.grouped_by();
-        if index.is_none() && self.index.is_some() {
+        if index.is_none() && (self.index.is_some() || self.or.is_some()) {
             return Err(invalid(
                 "groups need the rows of an index: begin with one, and pass this query to `and`".into(),
             ));
@@ -75,8 +75,15 @@ impl JsonQuery {
             search = search.in_key_order();
         }
 
+        if self.or.is_some() && selects_all && name.is_none() && self.and.is_empty() && self.and_not.is_empty() {
+            return Err(invalid(
+                "`or` adds to a query that selects all records: move its first condition out of the list".to_owned(),
+            ));
+        }
+
+        let or = self.or.as_deref().unwrap_or_default();
         let combinations: [(_, fn(_, _) -> _); 3] =
-            [(&self.and, Search::and), (&self.and_not, Search::and_not), (&self.or, Search::or)];
+            [(&self.and[..], Search::and), (&self.and_not, Search::and_not), (or, Search::or)];
         for (others, combine) in combinations {
             for other in others {
                 search = combine(search, other.search(records, record_type, version)?);
@@ -93,10 +100,9 @@ impl JsonQuery {
         let version = records.read_version(record_type)?;
 
         let search = self.search(records, record_type, version)?;
-        Ok(Search::referring(
-            IndexId::named(index),
-            search.into_target(record_type.id, None, |id| form_in(version, id).cloned()),
-        ))
+        let target = search.into_target(record_type.id, None, |id| form_in(version, id).cloned());
+        let is_cut = self.limit.is_some() || self.offset.is_some() || self.after.is_some();
+        Ok(Search::referring(IndexId::named(index), Target { is_cut, ..target }))
     }
 
     fn selection(&self, form: &KeyForm) -> Result<Selection> {

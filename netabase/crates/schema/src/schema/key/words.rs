@@ -44,7 +44,7 @@ impl Searched {
 /// Returns the words under which a text is indexed. Those of the releases are among them, so that their programs still find it.
 pub(in crate::schema) fn indexed(text: &str) -> Vec<String> {
     let mut words = split_as_released(text);
-    if text.contains(|letter| is_sign(letter) || is_katakana(letter)) {
+    if text.contains(|letter| is_sign(letter) || is_katakana(letter) || is_variation_selector(letter)) {
         words.extend(split(text));
     }
     words
@@ -78,7 +78,7 @@ pub(in crate::schema) fn has_phrase(text: &str, phrase: &str) -> bool {
     const ZERO_WIDTH_SPACE: char = '\u{200b}';
 
     let mut plain = fold(text);
-    plain.retain(|letter| !matches!(letter, ZERO_WIDTH_SPACE | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}'));
+    plain.retain(|letter| letter != ZERO_WIDTH_SPACE && !is_variation_selector(letter));
 
     // With such a mark, the last letter is another one: すじ does not contain すし.
     let mut rest = &plain[..];
@@ -103,7 +103,12 @@ fn fold(text: &str) -> String {
 }
 
 fn without_signs(text: &str) -> String {
-    text.replace(is_sign, " ")
+    text.replace(is_sign, " ").replace(is_variation_selector, "")
+}
+
+/// Such a mark only chooses the shape of the letter before it, as in some Japanese names.
+fn is_variation_selector(mark: char) -> bool {
+    matches!(mark, '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}')
 }
 
 /// Whether this is no letter, although Unicode decomposes it into some.
@@ -183,6 +188,8 @@ mod tests {
             ("我在上海的iPhone店", "iphone 上海", true),
             ("すじこ、しお", "すし", false),
             ("すじことすし", "すし", true),
+            ("葛\u{e0100}城", "葛城", true),
+            ("葛城", "葛\u{e0100}城", true),
             ("ﾉｰﾄﾊﾟｿｺﾝ", "パソコン", true),
         ] {
             assert_eq!(Searched::of(search).is_in(&[text.to_owned()]), matches, "{search} in {text}");

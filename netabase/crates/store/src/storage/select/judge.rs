@@ -109,7 +109,10 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
         let may_read = || self.caller.may_read(self.record, key, value);
         let meets = || self.selector.meets_conditions(key, value, &|target, key| self.follow(target, key));
         // A rule costs more than a condition. But the notes of a transaction must not show to what a hidden record refers.
-        Ok(if self.crosses_reference { may_read() && meets()? } else { meets()? && may_read() })
+        if self.crosses_reference && !may_read() {
+            return Ok(false);
+        }
+        Ok(meets()? && (self.crosses_reference || may_read()))
     }
 
     /// No target has a `ttl` or is eventually consistent.
