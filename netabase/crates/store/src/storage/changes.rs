@@ -16,7 +16,7 @@ use super::change::{Change, ChangePosition};
 use super::engine::{Snapshot, StoreError};
 use super::layout;
 use super::scan::Scan;
-use super::view::{Layers, Pending, Rows, View};
+use super::view::{Layers, OverlayKey, Pending, Rows, View};
 use crate::Error;
 use crate::schema::RecordId;
 
@@ -110,13 +110,13 @@ impl ChangeTable {
             let all = next.prune(u64::MAX, round, below, rows)?;
             debug_assert_eq!(all, next.written);
             next.floor = Floor { round: round + 1, dropped: next.written };
-            rows.extend([next.floor.row()]);
+            rows.extend([next.floor.row()].map(|(key, row)| (OverlayKey::new(key), row)));
         } else {
             next.write(round, &changes.list, rows);
             if next.written - next.floor.dropped > next.bytes_max {
                 let target_bytes = next.bytes_max - next.bytes_max / PRUNE_PARTS;
                 next.prune(next.written.saturating_sub(target_bytes), round, below, rows)?;
-                rows.extend([next.floor.row()]);
+                rows.extend([next.floor.row()].map(|(key, row)| (OverlayKey::new(key), row)));
             }
         }
         let added = next.written - self.written;
@@ -141,7 +141,7 @@ impl ChangeTable {
                 change.encode_into(&mut row);
                 position += 1;
             }
-            rows.insert(key, Some(row.freeze()));
+            rows.insert(OverlayKey::new(key), Some(row.freeze()));
             rest = &rest[count..];
         }
     }
@@ -164,7 +164,7 @@ impl ChangeTable {
                 return Err(damaged("the byte counters are inconsistent").into_error());
             }
             self.floor = Floor { round: place.round + 1, dropped };
-            rows.insert(key, None);
+            rows.insert(OverlayKey::new(key), None);
         }
         Ok(self.floor.dropped)
     }

@@ -158,7 +158,9 @@ fn memory(key: &[u8], row_keys: &[Bytes]) -> usize {
 pub(super) fn written_keys(pending: &Pending, record: RecordId) -> impl Iterator<Item = Bytes> {
     let prefix = layout::record_prefix(record);
     let (lower, upper) = layout::prefix_range(&prefix);
-    pending.range::<[u8], _>((lower, as_slice(&upper))).filter_map(|(row_key, _)| layout::split_record_key(row_key))
+    pending
+        .range::<[u8], _>((lower, as_slice(&upper)))
+        .filter_map(|(row_key, _)| layout::split_record_key(&row_key.bytes))
 }
 
 /// The newest corrections of each index. All views of one store share it.

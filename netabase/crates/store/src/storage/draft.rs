@@ -104,7 +104,7 @@ pub struct Draft<'s> {
 /// The state of the round when a transaction in it began.
 struct Undo {
     /// The earlier values of the rows that were written since. To be restored in reverse order.
-    rows: Vec<(Bytes, Option<Option<Bytes>>)>,
+    rows: Vec<(OverlayKey, Option<Option<Bytes>>)>,
     changes: Mark,
     sum: Sum,
     counts: CountChanges,
@@ -158,11 +158,12 @@ impl<'s> Draft<'s> {
             self.changes.push(change);
         }
         self.may_have_removal |= rows.rows.iter().any(|(key, _)| key == layout::REMOVAL_KEY);
+        let rows = rows.rows.into_iter().map(|(key, row)| (OverlayKey::new(key), row));
         let Some(undo) = &mut self.undo else {
-            self.pending.extend(rows.rows);
+            self.pending.extend(rows);
             return;
         };
-        for (key, row) in rows.rows {
+        for (key, row) in rows {
             let before = self.pending.insert(key.clone(), row);
             undo.rows.push((key, before));
         }
@@ -216,11 +217,11 @@ impl<'s> Draft<'s> {
             Arc::make_mut(&mut newest.counts).changes.join(&counts);
         }
         for (key, value) in pending {
-            let key_bytes = key.len() + ROW_OVERHEAD_BYTES;
+            let key_bytes = key.bytes.len() + ROW_OVERHEAD_BYTES;
             let bytes = key_bytes + value.as_ref().map_or(0, Bytes::len);
             unflushed.memory += bytes;
             unflushed.written += bytes;
-            if let Some(before) = newest.layers.active.insert(OverlayKey::new(key), value) {
+            if let Some(before) = newest.layers.active.insert(key, value) {
                 unflushed.memory -= key_bytes + before.map_or(0, |before| before.len());
             }
         }

@@ -171,17 +171,18 @@ struct Cursor<'a> {
 
 enum Run<'a> {
     Overlay(imbl::ordmap::RangedIter<'a, OverlayKey, Option<Bytes>, DefaultSharedPtr>),
-    Pending(btree_map::Range<'a, Bytes, Option<Bytes>>),
+    Pending(btree_map::Range<'a, OverlayKey, Option<Bytes>>),
 }
 
 impl<'a> Run<'a> {
     fn next(&mut self, reverse: bool) -> Option<(&'a Bytes, &'a Option<Bytes>)> {
-        match (self, reverse) {
-            (Run::Overlay(rows), false) => rows.next().map(|(key, value)| (&key.bytes, value)),
-            (Run::Overlay(rows), true) => rows.next_back().map(|(key, value)| (&key.bytes, value)),
+        let row = match (self, reverse) {
+            (Run::Overlay(rows), false) => rows.next(),
+            (Run::Overlay(rows), true) => rows.next_back(),
             (Run::Pending(rows), false) => rows.next(),
             (Run::Pending(rows), true) => rows.next_back(),
-        }
+        };
+        row.map(|(key, value)| (&key.bytes, value))
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::draft::WriteSet;
 use super::scan::Scan;
-use super::view::{Pending, Rows, View};
+use super::view::{OverlayKey, Pending, Rows, View};
 use crate::Error;
 
 /// A view with private rows on top.
@@ -28,7 +28,7 @@ impl TransactionView {
 
     /// Adds private rows.
     pub(crate) fn write(&mut self, rows: WriteSet) {
-        self.pending.extend(rows.rows);
+        self.pending.extend(rows.rows.into_iter().map(|(key, row)| (OverlayKey::new(key), row)));
     }
 }
 

@@ -28,8 +28,8 @@ const HEAD_BYTES: usize = 24;
 
 /// The key of a row, with a copy of its first bytes. Most comparisons in a search then need only the node of the tree, instead
 /// of one cache miss for each key. The order is that of the bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct OverlayKey {
+#[derive(Clone, Debug, Eq)]
+pub struct OverlayKey {
     /// Big-endian, filled up with zeros. An index row has 9 bytes before its index key, so this reaches beyond a number there.
     head: [u64; HEAD_BYTES / 8],
     pub(super) bytes: Bytes,
@@ -37,14 +37,32 @@ pub(super) struct OverlayKey {
 
 impl OverlayKey {
     pub(super) fn new(bytes: Bytes) -> Self {
-        let mut head = [[0; 8]; HEAD_BYTES / 8];
-        let length = bytes.len().min(HEAD_BYTES);
-        head.as_flattened_mut()[..length].copy_from_slice(&bytes[..length]);
-        OverlayKey { head: head.map(u64::from_be_bytes), bytes }
+        OverlayKey { head: head_of(&bytes), bytes }
+    }
+
+    /// Returns a key that is only good for comparisons. They need only the head and the length of a short one, so it needs no copy.
+    fn to_find(key: &[u8]) -> Self {
+        static ZEROS: [u8; HEAD_BYTES] = [0; HEAD_BYTES];
+        let bytes = ZEROS.get(..key.len()).map_or_else(|| Bytes::copy_from_slice(key), Bytes::from_static);
+        OverlayKey { head: head_of(key), bytes }
+    }
+}
+
+fn head_of(key: &[u8]) -> [u64; HEAD_BYTES / 8] {
+    let mut head = [[0; 8]; HEAD_BYTES / 8];
+    let length = key.len().min(HEAD_BYTES);
+    head.as_flattened_mut()[..length].copy_from_slice(&key[..length]);
+    head.map(u64::from_be_bytes)
+}
+
+impl PartialEq for OverlayKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
     }
 }
 
 impl Ord for OverlayKey {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let (ours, theirs) = (&self.bytes, &other.bytes);
         // With equal heads, a key that fits into its head is a prefix of the longer key.
@@ -68,7 +86,7 @@ impl Borrow<[u8]> for OverlayKey {
 }
 
 /// The rows of the round that is being applied. Changed in place, then moved into an overlay.
-pub(super) type Pending = BTreeMap<Bytes, Option<Bytes>>;
+pub(super) type Pending = BTreeMap<OverlayKey, Option<Bytes>>;
 
 /// A source of rows: a view, or a round that is being applied.
 pub trait Rows {
@@ -121,7 +139,12 @@ pub(super) struct Layers {
 impl Layers {
     /// Reads a row that `pending` may have changed.
     pub(super) fn get_below(&self, pending: &Pending, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        pending.get(key).map_or_else(|| self.get(key), |row| Ok(row.clone()))
+        let wanted = OverlayKey::to_find(key);
+        let in_overlays = || self.active.get(&wanted).or_else(|| self.flushing.as_ref()?.get(&wanted));
+        match pending.get(&wanted).or_else(in_overlays) {
+            Some(row) => Ok(row.clone()),
+            None => self.base.get(key).map_err(StoreError::into_error),
+        }
     }
 }
 
@@ -132,13 +155,7 @@ pub(super) type EngineKeepAlive = Arc<OnceLock<Arc<dyn Engine>>>;
 
 impl Rows for Layers {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        if !self.active.is_empty() || self.flushing.is_some() {
-            let key = OverlayKey::new(Bytes::copy_from_slice(key));
-            if let Some(row) = self.active.get(&key).or_else(|| self.flushing.as_ref()?.get(&key)) {
-                return Ok(row.clone());
-            }
-        }
-        self.base.get(key).map_err(StoreError::into_error)
+        self.get_below(&Pending::new(), key)
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {
