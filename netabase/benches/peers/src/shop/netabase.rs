@@ -109,15 +109,15 @@ impl Orders {
     async fn write(&self, write: Write, orders: u64, number: u64) -> Result<()> {
         let db = &self.0;
         match write {
-            Write::Put => drop(db.put_record(order(order_id(number, orders), number)).await?),
+            Write::Put => _ = db.put_record(order(order_id(number, orders), number)).await?,
             Write::Update => {
                 let updated = db.update_record::<Order>(order_id(number, orders), |order| order.price += 1).await?;
                 updated.ok_or("the order is missing")?;
             }
-            Write::Create => drop(db.create_record(order(0, number)).await?),
+            Write::Create => _ = db.create_record(order(0, number)).await?,
             Write::Checkout => _ = db.transaction(move |tx| checkout(tx, number)).await?,
             Write::EventualPut => {
-                drop(db.put_record(Note { id: note_id(number), text: Fields::of(number).text }).await?)
+                _ = db.put_record(Note { id: note_id(number), text: Fields::of(number).text }).await?
             }
         }
         Ok(())
