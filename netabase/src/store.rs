@@ -236,7 +236,7 @@ impl<S: Schema> Store<S> {
     /// Like [`page`](Self::page), and also returns the records of the [included](Query::include) types to which the page refers.
     ///
     /// # Errors
-    /// As for [`page`](Self::page), and [`Error::InvalidCall`](crate::Error::InvalidCall) if no field refers to an included type.
+    /// As for [`page`](Self::page), and [`Error::InvalidCall`] if no field refers to an included type.
     pub fn load<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Result<Loaded<R>> {
         typed::load::<S, R>(&self.view(), query, token.as_ref())
     }
