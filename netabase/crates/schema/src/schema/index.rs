@@ -110,7 +110,7 @@ impl IndexVtable {
     }
 
     /// Removes the keys of a stored value that the releases up to 0.1.2 do not compute.
-    #[cfg_attr(not(feature = "search"), expect(unused_variables, clippy::ptr_arg, reason = "no index has words then"))]
+    #[cfg_attr(not(feature = "search"), expect(unused_variables, reason = "no index has words then"))]
     pub(super) fn keep_released_words(&self, value: &[u8], keys: &mut IndexKeys) -> Result<(), String> {
         #[cfg(feature = "search")]
         if let Some(texts) = self.texts {
