@@ -21,7 +21,9 @@ use super::watch::Source;
 use super::{Answer, Netabase};
 use crate::error::{Error, Result};
 use crate::event::Start;
-use crate::schema::{Condition, Plan, Query, QueryInternal as _, Record, RecordOf, RecordVtable, Schema, Selector};
+use crate::schema::{
+    Condition, Plan, Query, QueryInternal as _, Record, RecordId, RecordOf, RecordVtable, Schema, Selector,
+};
 use crate::storage::Change;
 use crate::tasks::time;
 
@@ -121,19 +123,25 @@ pub(super) struct LiveValues {
     end: Option<(Vec<u8>, Vec<u8>)>,
 }
 
+#[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "only the records of a cluster have references"))]
+fn target_type(origin: &Origin, record: RecordId) -> Option<&'static RecordVtable> {
+    #[cfg(feature = "client")]
+    if let Ok(catalog) = origin.catalog() {
+        return catalog.record(record);
+    }
+    None
+}
+
 impl LiveValues {
     pub(super) fn start(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Answer<LiveValues> {
         // The watch or the first read refuses an invalid query.
         let selector = Selector::new(&plan, vtable).ok();
         let mut watched = plan.whole();
         watched.conditions.retain(|condition| !condition.crosses_reference());
-        let mut starts = vec![origin.records(vtable).watch(vtable).start(watched, Start::Now, None)];
+        let watch = |vtable, plan| origin.records(vtable).watch(vtable).start(plan, Start::Now, None);
+        let mut starts = vec![watch(vtable, watched)];
         for record in Condition::targets(&plan.conditions) {
-            // Each target is agreed, like the type that refers to it.
-            let target = origin.catalog().ok().and_then(|catalog| catalog.record(record));
-            starts.extend(
-                target.map(|target| origin.records(target).watch(target).start(Plan::all(record), Start::Now, None)),
-            );
+            starts.extend(target_type(origin, record).map(|target| watch(target, Plan::all(record))));
         }
 
         let origin = origin.clone();
