@@ -16,9 +16,8 @@ for (const { document, pages } of apis) {
         const validate = ajv.compile({ ...schema, components: document.components });
         assert.ok(page.records.length > 0, `${name} has records`);
         assert.ok(validate(page), `${name}: ${ajv.errorsText(validate.errors)} in ${JSON.stringify(page)}`);
-        // The required fields of a record in JSON are unknown if a field rejects each sample, as `Tagged` does.
         const acceptsNoFields = validate({ ...page, records: [{ ...page.records[0], record: {} }] });
-        assert.equal(acceptsNoFields, ["all_in_json", "paid"].includes(name), `${name} has required fields`);
+        assert.ok(!acceptsNoFields, `${name} has required fields`);
     }
 }
 

@@ -18,6 +18,7 @@ mod names;
 mod passes;
 mod sample;
 mod skipped;
+mod tags;
 mod tracer;
 mod walk;
 

@@ -28,6 +28,9 @@ impl Mode {
 pub(crate) struct PassAborted {
     /// The own name of a field that the visitor has got twice.
     pub(super) repeated_field: Option<&'static str>,
+    pub(super) missing_field: Option<&'static str>,
+    /// The variants that the visitor has expected instead of the offered one.
+    pub(super) variants: &'static [&'static str],
 }
 
 impl serde::de::Error for PassAborted {
@@ -36,6 +39,14 @@ impl serde::de::Error for PassAborted {
     }
 
     fn duplicate_field(field: &'static str) -> Self {
-        PassAborted { repeated_field: Some(field) }
+        PassAborted { repeated_field: Some(field), ..PassAborted::default() }
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        PassAborted { missing_field: Some(field), ..PassAborted::default() }
+    }
+
+    fn unknown_variant(_: &str, variants: &'static [&'static str]) -> Self {
+        PassAborted { variants, ..PassAborted::default() }
     }
 }

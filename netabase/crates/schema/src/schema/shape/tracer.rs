@@ -12,6 +12,7 @@ use serde::de::{Deserializer, Visitor};
 use super::access::{ChosenVariant, Elements, Tuple};
 use super::fields::Fields;
 use super::mode::{Mode, PassAborted};
+use super::tags::EMPTY_MAP_ATTEMPT;
 use super::walk::{Identity, PassResult, TypeWalk, ValuePath};
 use super::{Form, IDENTIFIER, JSON_VALUE, UNTRACED, meaning, sample};
 
@@ -71,14 +72,22 @@ impl<'w, 'f> Tracer<'w, 'f> {
             return self.walk.borrow_mut().abort(PassResult::Refused);
         }
         self.leaf(name);
-        match self.attempt {
+        let tag = self.walk.borrow().tags.entry(type_name::<V>(), self.attempt);
+        let outcome = match self.attempt {
             _ if !self.is_json => self.dead_end(),
+            _ if tag.is_some() => visitor.visit_map(MapDeserializer::new(tag.into_iter())),
             0 => visitor.visit_u64(0),
             2 => visitor.visit_unit(),
             4 => visitor.visit_bool(true),
-            6 => visitor.visit_map(MapDeserializer::new(std::iter::empty::<((), ())>())),
+            EMPTY_MAP_ATTEMPT => visitor.visit_map(MapDeserializer::new(std::iter::empty::<((), ())>())),
             _ => visitor.visit_borrowed_str(self.text()),
+        };
+
+        let mut walk = self.walk.borrow_mut();
+        if let (Err(error), Mode::Described) = (&outcome, walk.mode) {
+            walk.tags.on_rejection(type_name::<V>(), error);
         }
+        outcome
     }
 
     fn dead_end<T>(&self) -> Result<T, PassAborted> {

@@ -10,6 +10,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::mode::{Mode, PassAborted};
 use super::names::{Member, Names};
+use super::tags::Tags;
 use super::{Field, Form, Kind, Shape, TypeShape, Variant, meaning, sample};
 
 /// A type, and its variant (0 for a struct).
@@ -85,6 +86,7 @@ pub(super) struct TypeWalk {
     pub(super) tracing: Vec<usize>,
     pub(super) sampling: Vec<usize>,
     pub(super) progress: bool,
+    pub(super) tags: Tags,
     pub(super) field_names: HashMap<Owner, Names>,
     /// For the structs and variants that never produce a value: the field that is traced next.
     pub(super) traced_by_name: HashMap<Owner, usize>,

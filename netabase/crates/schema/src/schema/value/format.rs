@@ -126,7 +126,11 @@ impl ValueFormat {
             computed::append(sample, None);
         }
 
-        let described = serde.trace(Mode::Described).map(|traced| traced.shape);
+        let (described, more_samples) =
+            serde.trace(Mode::Described).map(|traced| (traced.shape, traced.samples)).unzip();
+        if samples.is_empty() {
+            samples = more_samples.unwrap_or_default();
+        }
         format.notes = FieldNotes::of(&format, described.as_ref(), &samples);
         Ok(format)
     }
