@@ -273,7 +273,7 @@ pub use crate::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, PeerStatus, RecordStatus,
         Records, Status, Watch,
     },
-    network::{Identity, Refused},
+    network::{AddressError, DialFailure, Identity, PeerConnection, Refused, Route},
 };
 
 #[cfg(feature = "client")]

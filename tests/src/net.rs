@@ -14,6 +14,7 @@ mod link;
 mod namespace;
 mod nat;
 mod relay;
+mod topology;
 
 use std::net::{Ipv4Addr, UdpSocket};
 
@@ -22,6 +23,7 @@ use namespace::Namespace;
 pub use nat::{NatHost, NatMapping};
 pub use relay::Counts;
 use relay::Relay;
+pub use topology::{Machine, Topology};
 
 use crate::{Host, TestError};
 

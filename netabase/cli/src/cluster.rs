@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use indicatif::{HumanBytes, HumanCount};
-use netabase::JsonIndex;
-use netabase::tools::{self, Finding};
+use netabase::tools::{self, Finding, MemberOverview};
+use netabase::{JsonIndex, PeerId, Route};
 use serde_json::json;
 
 use crate::arguments::{Options, is_standard_stream};
@@ -129,11 +129,31 @@ impl Session<'_> {
 pub(crate) async fn doctor(options: &Options) -> Result {
     let invite = options.invite.as_deref().map(|invite| cluster_invite(invite, options)).transpose()?;
     let progress = progress("examining");
-    let findings = tools::diagnose(invite.as_ref(), options.dir.as_deref(), options.timeout).await?;
+    let examination = tools::examine(invite.as_ref(), options.dir.as_deref(), options.timeout).await?;
     drop(progress);
+
+    let findings = &examination.findings;
     let summary = findings.is_empty().then(|| "No fault found.".to_owned());
-    options.print(&json!({"findings": findings}), || paragraphs(summary, &findings))?;
-    fail_if_any(&findings)
+    let first = summary.into_iter().chain(connections(&examination.members));
+    options.print(&json!(examination), || paragraphs(first, findings))?;
+    fail_if_any(findings)
+}
+
+/// Returns a table of the connections between the nodes. `None` if all are direct.
+fn connections(members: &[MemberOverview]) -> Option<String> {
+    let pairs = || members.iter().flat_map(|member| member.connections.iter().map(|to| (member.peer_id, to)));
+    let rows = pairs().map(|(from, to)| {
+        let route = to.route.map_or("none".to_owned(), |route| route.to_string());
+        let errors: Vec<_> = to.errors.iter().map(ToString::to_string).collect();
+        vec![short_id(from), short_id(to.peer_id), route, errors.join("\n")]
+    });
+    let is_direct = pairs().all(|(_, to)| to.route == Some(Route::Direct));
+    (!is_direct).then(|| table(&["FROM", "TO", "CONNECTION", "FAILED ADDRESSES"], rows))
+}
+
+fn short_id(peer: PeerId) -> String {
+    let id = peer.to_string();
+    format!("…{}", &id[id.len() - SHORT_ID_CHARS..])
 }
 
 fn fail_if_any(findings: &[Finding]) -> Result {

@@ -108,7 +108,7 @@ impl Shared {
         ask_node(&self.network(), peer, request, timeout).await
     }
 
-    /// Greets a member. If this client has a copy, the greeting may wait behind its records on a slow link.
+    /// Greets a member. On a slow link, the greeting may wait behind writes, or behind the records of a copy.
     pub(super) async fn greet_peer(
         &self,
         peer: libp2p::PeerId,
@@ -116,11 +116,7 @@ impl Shared {
     ) -> Result<Welcome, RequestFailure> {
         let token = self.token.text();
         let hello = self.hello_with(token.clone());
-        let welcome = if self.copy.get().is_none() {
-            self.ask_peer(peer, &hello, silence_max).await?
-        } else {
-            self.ask_until_silent(peer, &hello, silence_max).await?
-        };
+        let welcome = self.ask_until_silent(peer, &hello, silence_max).await?;
         self.token.on_accepted(peer, &token);
         Ok(welcome)
     }

@@ -25,7 +25,7 @@ use crate::sync::lock;
 use crate::tasks::time::Instant;
 use crate::tasks::{self, time};
 
-/// How long a member may take to report outcomes. It is longer than the member itself waits for them.
+/// How long a member may be silent before it reports outcomes. It is longer than the member itself waits for them.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a client that stops waits until a member has received its last request.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
@@ -105,7 +105,7 @@ impl CommandSender {
             tasks::spawn_local(async move {
                 let commands = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().clone()).collect();
                 let request = Request::Submit { commands };
-                let mut answer = pin!(command_sender.shared.ask_peer(member.peer, &request, SUBMIT_TIMEOUT));
+                let mut answer = pin!(command_sender.shared.ask_until_silent(member.peer, &request, SUBMIT_TIMEOUT));
                 let answered = tokio::select! {
                     biased;
                     answer = &mut answer => Some(answer),
@@ -135,6 +135,7 @@ impl CommandSender {
         answer: Result<Submitted, RequestFailure>,
     ) {
         let submitter = &self.shared.submitter;
+        submitter.end_transit(outgoing, None);
         match answer {
             Ok(submitted) if submitted.settled.len() == outgoing.len() => self.on_settled(member, outgoing, submitted),
             // The member may have accepted the commands.

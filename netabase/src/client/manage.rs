@@ -9,7 +9,7 @@ use super::ask::{RETRY_DELAY, ask_node, into_error};
 use super::failure::RequestFailure;
 use super::shared::Shared;
 use crate::cluster::client_message::{Request, ServerError};
-use crate::cluster::tool_message::{AdminRequest, Description, Health, StuckRecords, ToolRequest};
+use crate::cluster::tool_message::{AdminRequest, Description, Health, ToolRequest};
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::network::Network;
@@ -55,10 +55,10 @@ pub(crate) async fn ask_health(
     }
 }
 
-/// Returns the records that a node cannot convert. Empty if it does not answer, or has a protocol level below 3.
-pub(crate) async fn ask_stuck(network: &Network, node: PeerId) -> Vec<StuckRecords> {
+/// Asks a node for a list that exists from protocol level 3 on. Empty if the node has a lower level, or does not answer.
+pub(crate) async fn ask_list<T: DeserializeOwned>(network: &Network, node: PeerId, request: ToolRequest) -> Vec<T> {
     if network.level_with(node) < Some(Level::THIRD) {
         return Vec::new();
     }
-    ask_node(network, node, &Request::Tool(ToolRequest::Stuck), HEALTH_TIMEOUT).await.unwrap_or_default()
+    ask_node(network, node, &Request::Tool(request), HEALTH_TIMEOUT).await.unwrap_or_default()
 }

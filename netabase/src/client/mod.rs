@@ -50,10 +50,12 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use self::copy::CopyFiles;
 pub(crate) use self::erase::erase_copy;
 #[cfg(feature = "tools")]
-pub(crate) use self::manage::{ask_health, ask_stuck};
+pub(crate) use self::manage::{ask_health, ask_list};
 pub(crate) use self::read::MemberReader;
 pub(crate) use self::run::{PredictedRefusals, Run, RunResult};
 pub(crate) use self::shared::Shared;
+#[cfg(feature = "tools")]
+pub(crate) use self::thread::unreachable_members;
 pub(crate) use self::thread::{Client, ClientParts, no_shared_invite};
 pub(crate) use self::watch::Watch;
 use crate::cluster::Invite;

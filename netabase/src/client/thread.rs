@@ -16,7 +16,7 @@ use super::shared::{GetQueues, Shared};
 use super::{ClientTarget, get_sender};
 use crate::cluster::{Invite, MembersFile, NetworkSource, Role};
 use crate::error::{Error, Result};
-use crate::network::{Identity, Sockets};
+use crate::network::{Identity, Sockets, describe_addresses};
 use crate::schema::Catalog;
 use crate::sync::lock;
 use crate::tasks;
@@ -120,19 +120,12 @@ impl Client {
     }
 
     fn unreachable_error(&self) -> Error {
+        let connections = self.shared.network().connections();
         let member = |(peer, addresses): &(libp2p::PeerId, Vec<libp2p::Multiaddr>)| {
-            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            format!("{peer} ({})", addresses.join(", "))
+            format!("{peer} ({})", describe_addresses(&connections, *peer, addresses))
         };
         let members: Vec<String> = self.shared.target().members.iter().map(member).collect();
-        Error::Network {
-            reason: format!(
-                "no member of the cluster could be reached, at {}: check that one is running and reachable from here, \
-                 and that the invite was not revoked. If these members are down or have moved, {}",
-                members.join(", "),
-                Invite::ADD_PEERS
-            ),
-        }
+        Error::Network { reason: format!("{UNREACHABLE}{}{}", members.join(", "), unreachable_advice()) }
     }
 
     /// Continues with another shared invite.
@@ -217,4 +210,20 @@ async fn run(
     }
     shared.close();
     shared.close_session().await;
+}
+
+const UNREACHABLE: &str = "no member of the cluster could be reached, at ";
+
+fn unreachable_advice() -> String {
+    format!(
+        ": check that one is running and reachable from here, and that the invite was not revoked. If these members are down or \
+         have moved, {}",
+        Invite::ADD_PEERS
+    )
+}
+
+/// Returns the members and their failures from the reason why a client could not connect, for a tool with advice of its own.
+#[cfg(feature = "tools")]
+pub(crate) fn unreachable_members(reason: &str) -> &str {
+    reason.trim_start_matches(UNREACHABLE).trim_end_matches(&unreachable_advice())
 }

@@ -197,6 +197,7 @@ impl ClientRequestHandler {
             match codec::decode(&payload) {
                 Ok(Request::Tool(ToolRequest::Health)) => return send(reply, self.health()),
                 Ok(Request::Tool(ToolRequest::Stuck)) => return send(reply, self.stuck()),
+                Ok(Request::Tool(ToolRequest::Connections)) => return send(reply, self.connections()),
                 _ => {}
             }
         }

@@ -21,7 +21,7 @@ use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
 use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, StuckRecords, ToolRequest};
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
-use crate::network::Reply;
+use crate::network::{PeerConnection, Reply};
 use crate::schema::{Plan, Question, RecordId};
 use crate::tasks;
 
@@ -46,6 +46,7 @@ impl ClientRequestHandler {
             }
             ToolRequest::Health => send(reply, self.health()),
             ToolRequest::Stuck => send(reply, self.stuck()),
+            ToolRequest::Connections => send(reply, self.connections()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client.peer, &*node, request, reply).await,
                 Err(error) => send::<()>(reply, Err(error)),
@@ -94,6 +95,10 @@ impl ClientRequestHandler {
 
     pub(super) fn stuck(&self) -> Result<Vec<StuckRecords>, ServerError> {
         Ok(self.node()?.stuck()?)
+    }
+
+    pub(super) fn connections(&self) -> Result<Vec<PeerConnection>, ServerError> {
+        Ok(self.node()?.connections())
     }
 
     fn describe(&self) -> Description {

@@ -23,7 +23,7 @@ use super::message::{HeartbeatMessage, JoinAnswer, JoinRequest};
 use super::network_source::NetworkSource;
 use crate::error::{Error, Result};
 use crate::network::NetworkLimitsInternal as _;
-use crate::network::{Channel, Identity, Network, NetworkEvent, NetworkLimits};
+use crate::network::{Channel, Identity, Network, NetworkEvent, NetworkLimits, describe_addresses};
 use crate::schema::{Catalog, codec};
 use crate::tasks::time::{Instant, interval};
 
@@ -130,8 +130,10 @@ async fn ask_members(
     if has_answer {
         return Err(Error::NoQuorum);
     }
+    let connections = network.connections();
+    let with_addresses = invite.members().into_iter().filter(|(_, addresses)| !addresses.is_empty());
     let members: Vec<String> =
-        invite.members().iter().flat_map(|(_, addresses)| addresses.iter().map(ToString::to_string)).collect();
+        with_addresses.map(|(peer, addresses)| describe_addresses(&connections, peer, &addresses)).collect();
     Err(Error::InvalidInvite {
         reason: format!(
             "no member accepted it, at {}: if these members are down or have moved, {}. If one runs and is reachable from \

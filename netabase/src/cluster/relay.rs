@@ -83,6 +83,8 @@ struct State {
     named: HashMap<CommandKey, Vec<RelayId>>,
     /// The commands to send. May contain some that no one waits for any more.
     queue: VecDeque<RelayId>,
+    /// The commands that are in transit to the leader, although no one waits for them any more. Their clients send them again.
+    abandoned: HashMap<RelayId, CommandKey>,
     bytes: usize,
     closed: bool,
 }
@@ -92,6 +94,7 @@ struct PendingCommand {
     name: CommandKey,
     command: EncodedCommand,
     queued: bool,
+    is_in_transit: bool,
     /// How often the command was sent without a definite refusal.
     uncertain_sends: u32,
     settled: oneshot::Sender<CommandStatus>,
@@ -124,8 +127,13 @@ impl Relay {
         let ticket = RelayId(state.last);
         state.bytes += bytes;
         state.named.entry(name).or_default().push(ticket);
-        state.queue.push_back(ticket);
-        state.waiting.insert(ticket, PendingCommand { name, command, queued: true, uncertain_sends: 0, settled });
+        // The outcome of the copy in transit also settles this one.
+        let has_copy = state.abandoned.values().any(|other| *other == name);
+        state.queue.extend((!has_copy).then_some(ticket));
+        let uncertain_sends = u32::from(has_copy);
+        let pending =
+            PendingCommand { name, command, queued: !has_copy, is_in_transit: false, uncertain_sends, settled };
+        state.waiting.insert(ticket, pending);
         drop(state);
         self.wake.notify_one();
         Ok(RelayedCommand { relay: Arc::clone(self), ticket, outcome })
@@ -148,14 +156,25 @@ impl Relay {
             commands += 1;
             bytes += waiting.command.as_bytes().len();
             waiting.queued = false;
+            waiting.is_in_transit = true;
             waiting.uncertain_sends += 1;
             outgoing.push(OutgoingCommand { source: CommandSource::Client(ticket), command: waiting.command.clone() });
             state.queue.pop_front();
         }
     }
 
+    /// The request with this command has ended.
+    pub(super) fn end_transit(&self, ticket: RelayId) {
+        let mut state = lock(&self.state);
+        match state.waiting.get_mut(&ticket) {
+            Some(waiting) => waiting.is_in_transit = false,
+            None => drop(state.abandoned.remove(&ticket)),
+        }
+    }
+
     /// The command was definitely not taken, and is sent again.
     pub(super) fn requeue(&self, ticket: RelayId) {
+        self.end_transit(ticket);
         let mut state = lock(&self.state);
         if let Some(waiting) = state.waiting.get_mut(&ticket) {
             waiting.uncertain_sends = waiting.uncertain_sends.saturating_sub(1);
@@ -166,6 +185,7 @@ impl Relay {
     /// The leader changed, so all commands are sent again.
     pub(super) fn resend_all(&self) {
         let mut state = lock(&self.state);
+        state.abandoned.clear();
         let mut tickets: Vec<RelayId> = state.waiting.keys().copied().collect();
         // Keep the order in which they were submitted.
         tickets.sort_unstable();
@@ -222,6 +242,15 @@ impl State {
         }
     }
 
+    /// Like `forget`, for a command that has no outcome.
+    fn abandon(&mut self, ticket: RelayId) -> Option<PendingCommand> {
+        let waiting = self.forget(ticket)?;
+        if waiting.is_in_transit {
+            self.abandoned.insert(ticket, waiting.name);
+        }
+        Some(waiting)
+    }
+
     fn forget(&mut self, ticket: RelayId) -> Option<PendingCommand> {
         let waiting = self.waiting.remove(&ticket)?;
         self.bytes -= waiting.command.as_bytes().len();
@@ -261,7 +290,7 @@ impl RelayedCommand {
 
     /// Stops waiting. Returns `NotTaken`, or `Unknown` if the command can still be applied.
     pub(crate) fn cancel(self) -> CommandStatus {
-        match lock(&self.relay.state).forget(self.ticket) {
+        match lock(&self.relay.state).abandon(self.ticket) {
             Some(waiting) if waiting.uncertain_sends == 0 => CommandStatus::NotTaken,
             _ => CommandStatus::Unknown,
         }
@@ -270,7 +299,7 @@ impl RelayedCommand {
 
 impl Drop for RelayedCommand {
     fn drop(&mut self) {
-        lock(&self.relay.state).forget(self.ticket);
+        lock(&self.relay.state).abandon(self.ticket);
     }
 }
 

@@ -231,7 +231,7 @@ impl Submitter {
     }
 
     /// Returns the commands to send to the leader now: those of this node and of clients that were never sent, or not
-    /// answered for too long.
+    /// answered for too long. The caller must call `end_transit` or `requeue` for them.
     pub(crate) fn take(&self, now: Instant, commands_max: usize, bytes_max: usize) -> Vec<OutgoingCommand> {
         let mut outgoing = lock(&self.state).session.take(now, commands_max, bytes_max, &self.wake);
         let bytes: usize = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().len()).sum();
@@ -243,6 +243,19 @@ impl Submitter {
                 .push(OutgoingCommand { source: CommandSource::Closing, command: Command::Close { session }.encode() });
         }
         outgoing
+    }
+
+    /// The request with these commands has ended. `taken_at` is the present time if a leader has taken them, and will answer
+    /// through the log.
+    pub(crate) fn end_transit(&self, outgoing: &[OutgoingCommand], taken_at: Option<Instant>) {
+        let mut state = lock(&self.state);
+        for outgoing in outgoing {
+            match outgoing.source {
+                CommandSource::ThisNode(number) => state.session.end_transit(number, taken_at),
+                CommandSource::Client(ticket) => self.relay.end_transit(ticket),
+                CommandSource::Opening | CommandSource::Closing => {}
+            }
+        }
     }
 
     /// These commands were definitely not taken, and are sent again.
@@ -279,8 +292,9 @@ impl Submitter {
             return;
         }
         self.relay.on_answers(&answers);
+        let now = Instant::now();
         let mut state = lock(&self.state);
-        answers.into_iter().for_each(|answer| state.session.on_answer(answer, &self.wake));
+        answers.into_iter().for_each(|answer| state.session.on_answer(answer, now, &self.wake));
     }
 
     /// Returns the error for a command that fails without a quorum.

@@ -21,7 +21,7 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. Other nodes may send only this request and `Stuck`.
+    /// [`Health`]. Other nodes may send only this request, `Stuck` and `Connections`.
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
@@ -31,6 +31,8 @@ pub(crate) enum ToolRequest {
     Example { record: RecordId, version: u8 },
     /// The records that cannot be converted: `Vec<StuckRecords>`. From protocol level 3 on.
     Stuck,
+    /// The connections to the other nodes: `Vec<PeerConnection>`. From protocol level 3 on.
+    Connections,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

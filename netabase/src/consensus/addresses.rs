@@ -10,7 +10,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::id::Voters;
 use crate::command::{InviteHash, MemberId};
 use crate::machine::Roster;
-use crate::network::{Access, Channel, Network, RestrictedPeers};
+use crate::network::{Access, Channel, Network, Reach, RestrictedPeers};
 
 /// The addresses and identities that this node was started with, and those that a recall named.
 #[derive(Clone, Debug, Default)]
@@ -27,9 +27,21 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    /// Returns the addresses at which others reach this node.
+    /// Returns the addresses at which others reach this node, the best one first.
     pub(crate) fn of_this_node(&self, network: &Network) -> Vec<Multiaddr> {
-        if self.announced.is_empty() { network.listen_addresses() } else { self.announced.clone() }
+        if !self.announced.is_empty() {
+            return self.announced.clone();
+        }
+        let listening = network.listen_addresses();
+        if listening.is_empty() {
+            return listening;
+        }
+
+        // The list of founders can have a name or a public address for this node, which none of its interfaces shows.
+        let told = self.told.get(&network.peer_id()).into_iter().flatten();
+        let mut addresses: Vec<_> = told.filter(|address| Reach::of(address) <= Reach::Internet).cloned().collect();
+        add_missing(&mut addresses, listening.into_iter());
+        names_first(addresses)
     }
 
     /// Returns the peers that this node was started with, and those that the last recall named.
@@ -43,11 +55,13 @@ impl Addresses {
         let nodes = roster.members().filter(|(_, membership)| membership.role.is_node());
         let nodes = nodes.filter_map(|(member, membership)| {
             let peer = peer_of(member)?;
-            let mut addresses = self.told.get(&peer).cloned().unwrap_or_default();
+            // Invites have room only for the first ones, and those in the log are the newest.
+            let mut addresses: Vec<_> =
+                membership.addresses.iter().filter_map(|address| address.parse().ok()).collect();
+            add_missing(&mut addresses, self.told.get(&peer).into_iter().flatten().cloned());
             let recalled = self.recalled_by.iter().filter(|(named, _)| *named == peer);
             add_missing(&mut addresses, recalled.flat_map(|(_, addresses)| addresses.iter().cloned()));
-            add_missing(&mut addresses, membership.addresses.iter().filter_map(|address| address.parse().ok()));
-            Some((peer, addresses))
+            Some((peer, names_first(addresses)))
         });
         nodes.collect::<BTreeMap<_, _>>().into_iter().collect()
     }
@@ -125,6 +139,12 @@ const JOIN_CHANNELS: &[Channel] = &[Channel::Heartbeat];
 pub(crate) fn has_room_for_unreachable_voter(roster: &Roster, unreachable: &[MemberId]) -> bool {
     let without_address = roster.voters.iter().filter(|voter| unreachable.contains(&voter.id)).count();
     2 * without_address < roster.voters.len()
+}
+
+/// Moves names and public addresses to the front. The others keep their order: only their own machine can tell a bridge.
+fn names_first(mut addresses: Vec<Multiaddr>) -> Vec<Multiaddr> {
+    addresses.sort_by_key(|address| Reach::of(address).min(Reach::LocalNetwork));
+    addresses
 }
 
 /// Adds the addresses that are not in the list yet.

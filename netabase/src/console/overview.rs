@@ -9,6 +9,7 @@ use super::monitor::Tone;
 use super::schema::index_tags;
 use super::values::{ago, bytes, counted, number, prose};
 use crate::cluster::Role;
+use crate::network::PeerConnection;
 use crate::tools::{MemberOverview, Overview, short_id};
 
 pub(super) async fn show(site: Site) -> Response {
@@ -83,6 +84,24 @@ fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Mar
             header { h3 title=(member.peer_id) { (short_id(member.peer_id)) } span.badge.(class) { (label) } }
             @for address in &member.addresses { p.muted.value { (address) } }
             dl { @for (name, figure) in figures { div { dt { (name) } dd { (figure.as_deref().unwrap_or("–")) } } } }
+            @if !member.connections.is_empty() {
+                ul.connections aria-label="Connections" { @for connection in &member.connections { (connection_row(connection)) } }
+            }
+        }
+    }
+}
+
+/// The errors at the other addresses of a connected node do not matter.
+fn connection_row(connection: &PeerConnection) -> Markup {
+    html! {
+        li {
+            span title=(connection.peer_id) { (short_id(connection.peer_id)) } ": "
+            @if let Some(route) = connection.route {
+                (route)
+            } @else {
+                strong { "not connected" }
+                @for error in &connection.errors { p.muted.value { (error) } }
+            }
         }
     }
 }

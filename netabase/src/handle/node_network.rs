@@ -7,7 +7,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{Netabase, Origin};
 use crate::error::{Error, Result};
-use crate::network::parse_peer_address;
+use crate::network::{describe_addresses, parse_peer_address};
 use crate::schema::Schema;
 use crate::tasks::time;
 
@@ -128,12 +128,15 @@ impl NodeNetwork {
         if let Ok(connected) = time::timeout(DIAL_TIMEOUT, connected).await {
             return connected;
         }
+
+        let (_, place) = parse_argument("add_address", address)?;
+        let failure = describe_addresses(&self.0.network().connections(), peer, &[place]);
         if is_new {
             self.remove_address(address)?;
         }
         Err(Error::Network {
             reason: format!(
-                "no connection to {address} after {} s: check that the node runs there and belongs to the same network",
+                "no connection to {peer} after {} s, at {failure}: check that the node runs there and belongs to the same network",
                 DIAL_TIMEOUT.as_secs()
             ),
         })

@@ -1,6 +1,7 @@
 //! `put_records`: keeps many writes in flight.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -17,14 +18,17 @@ use crate::collections::HashSet;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::schema::{Key, RecordId, RecordOf, Schema};
-use crate::tasks;
+use crate::tasks::{self, time::Instant};
 
 /// The maximum number of writes of one call that are in flight.
 const IN_FLIGHT_MAX: usize = 512;
-/// Their maximum size, except for a single larger one. The timeout of a write also runs while it waits for the earlier ones.
-const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
-/// The same on a client, whose link may be slow. At 1 Mbit/s, this is sent within the default timeout.
-const CLIENT_IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
+/// Their size, except for a single larger one, begins at the second value and stays between the others. The timeout of a write also
+/// runs while it waits for the earlier ones. At 1 Mbit/s, the first window is sent within the default timeout.
+const WINDOW_BYTES_MIN: usize = 128 << 10;
+const WINDOW_BYTES_FIRST: usize = 1 << 20;
+const WINDOW_BYTES_MAX: usize = 8 << 20;
+/// A faster write widens the window by its size, and a slower one narrows it by half of its size.
+const WRITE_TIME_TARGET: Duration = Duration::from_secs(1);
 
 #[cfg(feature = "client")]
 const _: () = assert!(
@@ -43,16 +47,14 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
         Ok((record.key().to_bytes(), value.len(), value))
     });
     let put = |value| submit(origin.clone(), &R::__VTABLE, None, Write::Put { record: record_id, value });
-    run_all(origin, writes, put).await
+    run_all(writes, put).await
 }
 
 /// Runs `put` for each value, which comes with its key and its size in bytes. Values with the same key are stored in their order.
 pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'static>(
-    origin: &Origin,
     keys_and_values: impl Iterator<Item = Result<(Vec<u8>, usize, V)>>,
     put: impl Fn(V) -> F,
 ) -> Result<Receipt> {
-    let bytes_max = if origin.is_client() { CLIENT_IN_FLIGHT_BYTES_MAX } else { IN_FLIGHT_BYTES_MAX };
     let mut pipeline = Pipeline::start();
     for (index, next) in (0..).zip(keys_and_values) {
         let (key, bytes, value) = match next {
@@ -63,7 +65,7 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
             }
         };
         // Commands of one session may be applied in any order, so only one write to a key may be in flight.
-        while !pipeline.can_start(bytes, bytes_max) || pipeline.keys.contains(&key) {
+        while !pipeline.can_start(bytes) || pipeline.keys.contains(&key) {
             pipeline.finish_one().await;
         }
         if pipeline.failed.is_some() {
@@ -80,6 +82,7 @@ struct RunningWrite {
     index: u64,
     key: Vec<u8>,
     bytes: usize,
+    began: Instant,
 }
 
 /// The writes of one `put_records` call that are in flight, in the order of their records.
@@ -89,6 +92,7 @@ struct Pipeline {
     outcomes: mpsc::Receiver<Result<Receipt>>,
     running: VecDeque<RunningWrite>,
     running_bytes: usize,
+    window_bytes: usize,
     keys: HashSet<Vec<u8>>,
     applied: u64,
     receipt: Receipt,
@@ -124,6 +128,7 @@ impl Pipeline {
             outcomes,
             running: VecDeque::new(),
             running_bytes: 0,
+            window_bytes: WINDOW_BYTES_FIRST,
             keys: HashSet::default(),
             applied: 0,
             receipt: Receipt::nothing(),
@@ -132,9 +137,9 @@ impl Pipeline {
         }
     }
 
-    fn can_start(&self, bytes: usize, bytes_max: usize) -> bool {
+    fn can_start(&self, bytes: usize) -> bool {
         self.running.is_empty()
-            || (self.running.len() < batch_size(IN_FLIGHT_MAX) && self.running_bytes + bytes <= bytes_max)
+            || (self.running.len() < batch_size(IN_FLIGHT_MAX) && self.running_bytes + bytes <= self.window_bytes)
     }
 
     fn push(
@@ -148,7 +153,7 @@ impl Pipeline {
         let _ = self.writes.try_send(Box::pin(write));
         self.keys.insert(key.clone());
         self.running_bytes += bytes;
-        self.running.push_back(RunningWrite { index, key, bytes });
+        self.running.push_back(RunningWrite { index, key, bytes, began: Instant::now() });
     }
 
     fn fail(&mut self, index: u64, source: Error) {
@@ -161,10 +166,15 @@ impl Pipeline {
 
     /// Waits for the oldest write.
     async fn finish_one(&mut self) {
-        let Some(RunningWrite { index, key, bytes }) = self.running.pop_front() else { return };
+        let Some(RunningWrite { index, key, bytes, began }) = self.running.pop_front() else { return };
         // A task that panicked or was cancelled may have sent its write.
         let result = self.outcomes.recv().await.unwrap_or(Err(Error::ConnectionLost));
         self.running_bytes -= bytes;
+        self.window_bytes = if began.elapsed() < WRITE_TIME_TARGET {
+            WINDOW_BYTES_MAX.min(self.window_bytes + bytes)
+        } else {
+            WINDOW_BYTES_MIN.max(self.window_bytes.saturating_sub(bytes / 2))
+        };
         self.keys.remove(&key);
         match result {
             Ok(receipt) => {

@@ -5,6 +5,7 @@
 //! ```
 
 mod content;
+mod marker;
 mod progress;
 mod providers;
 mod publishing;

@@ -4,7 +4,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::cluster::Role;
 use crate::eventual::SyncProgress;
-use crate::network::{ClusterId, Refused};
+use crate::network::{ClusterId, PeerConnection, Refused};
 #[cfg(feature = "paxos")]
 use crate::node::Recovery;
 use crate::schema::{Catalog, RecordId};
@@ -54,8 +54,11 @@ pub struct Status {
     /// - After it has refused an eventually consistent record, it fetches the other new records repeatedly. That ends with
     ///   its upgrade, or when the record is no longer in the future or too large.
     pub protocol_level: u8,
-    /// The addresses on which this node listens. Empty on a client.
+    /// The addresses on which this node listens: public ones first, bridges of containers last. Empty on a client.
     pub listen_addresses: Vec<Multiaddr>,
+    /// The nodes to which this node or client is connected, or tries to connect. Each entry says whether the connection is direct,
+    /// and what went wrong at each address.
+    pub connections: Vec<PeerConnection>,
     /// The full addresses of this node in the distributed hash table, for `Discovery::global` on other nodes. Empty on a
     /// client, and without that option.
     pub dht_addresses: Vec<Multiaddr>,
@@ -64,6 +67,7 @@ pub struct Status {
     pub dht_nodes: usize,
     /// Whether the distributed hash table has the current version of all records with `#[netabase(publish)]` that this node
     /// has to publish. The nodes of a cluster share this task, so all records are there when every node returns `true`.
+    /// A node checks regularly that the table has not lost them: every 4 seconds per node that it knows, and at least every 5 minutes.
     pub published: bool,
     /// The last round that is applied here. Local reads return all writes up to this round.
     pub applied_round: u64,
@@ -116,6 +120,7 @@ impl Status {
             epoch: 0,
             protocol_level: level,
             listen_addresses: Vec::new(),
+            connections: Vec::new(),
             dht_addresses: Vec::new(),
             dht_nodes: 0,
             published: false,

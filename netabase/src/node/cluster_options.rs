@@ -16,12 +16,14 @@ use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
 use crate::network::Channel;
 use crate::network::NetworkLimitsInternal as _;
-use crate::network::{ClusterId, NetworkLimits};
+use crate::network::{ClusterId, NetworkLimits, parse_announced_address};
 use crate::schema::Catalog;
 use crate::storage::StoreKind;
 
 /// Longer than members take to recall a node that does not answer.
 pub(crate) const RECALL_WAIT: Duration = Duration::from_millis(1_500);
+/// The longest pause between two dials of a member. A recall follows such a dial, and must arrive within `RECALL_WAIT`.
+const REDIAL_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterOptions {
@@ -117,13 +119,14 @@ impl Limits {
         self.record_bytes_max.max(NetworkLimits::default().payload_bytes_max(Channel::Sync) / 2)
     }
 
-    /// Raises the limits of the channels so that they fit the largest record of this schema.
+    /// Returns the limits of a member. Those of its channels fit the largest record of this schema.
     pub(super) fn raise(self, configured: NetworkLimits, catalog: &Catalog) -> NetworkLimits {
         let has_merged_fields = catalog.records().any(|(_, vtable)| vtable.merged.is_some());
         let merged_bytes_max = if has_merged_fields { MERGED_BYTES_MAX } else { 0 };
         let entry = entry_bytes_max(self.record_bytes_max) + MESSAGE_OVERHEAD_BYTES;
         let at_least = |channel, bytes: usize| bytes.max(configured.payload_bytes_max(channel));
         configured
+            .with_redial_max(REDIAL_MAX)
             // A promise may carry every open round.
             .with_payload_bytes_max(Channel::Paxos, at_least(Channel::Paxos, OPEN_ROUNDS_MAX * entry))
             .with_payload_bytes_max(Channel::Forward, at_least(Channel::Forward, 2 * entry))
@@ -220,16 +223,7 @@ impl Options {
 
     /// Returns the addresses at which other nodes reach this one, if they differ from those it listens on.
     pub(crate) fn announced(&self) -> Result<Vec<Multiaddr>> {
-        let parse = |address: &String| {
-            address.parse().map_err(|error| Error::Configuration {
-                option: "announce",
-                reason: format!(
-                    "`{address}` is not a valid address ({error}): write it like `/dns4/node-0.example/tcp/4001` or \
-                     `/ip4/203.0.113.7/tcp/4001`"
-                ),
-            })
-        };
-        self.cluster.announce.iter().map(parse).collect()
+        self.cluster.announce.iter().map(|text| parse_announced_address(text)).collect()
     }
 }
 

@@ -16,6 +16,7 @@ use crate::directory::LOW_WATER_BYTES;
 use crate::error::{Error, Result};
 use crate::eventual::{ClusterNodes as _, stuck_records};
 use crate::machine::Versions;
+use crate::network::PeerConnection;
 use crate::schema::Catalog;
 use crate::storage::View;
 
@@ -68,6 +69,10 @@ impl ManagedNode for Node {
     fn stuck(&self) -> Result<Vec<StuckRecords>> {
         let eventual = self.eventual()?.map(|exchanged| exchanged.records.view());
         stuck_in(&self.catalog, &self.replica()?.versions(), eventual.as_ref())
+    }
+
+    fn connections(&self) -> Vec<PeerConnection> {
+        self.network.connections()
     }
 
     fn damaged_rows(&self) -> Option<String> {

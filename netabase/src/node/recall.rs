@@ -11,6 +11,7 @@
 //! Invariants:
 //! - A node that was removed is not recalled.
 //! - A node that answers as a member is not recalled.
+//! - A node that does not answer at all is not recalled: only the main network dials it, with a limited number of sockets.
 //!
 //! Runs on the node's thread, next to the member.
 
@@ -37,6 +38,8 @@ use crate::tasks::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member may be missing before it is recalled. Most return sooner.
 const RECALL_DELAY: Duration = Duration::from_millis(250);
+/// How long a handshake in the main network shows that a node runs. That network repeats it sooner.
+const RUNS_FOR: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before the same node is recalled again, regardless of its answer.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -64,7 +67,7 @@ impl Recaller {
             interval.tick().await;
             let missing = Arc::clone(&this.local_status.borrow().missing);
             calls.retain(|peer, call| {
-                let is_pending = missing.contains(peer) && call.now_or_never().is_none();
+                let is_pending = missing.contains(peer) && this.runs(*peer) && call.now_or_never().is_none();
                 if !is_pending {
                     call.abort();
                 }
@@ -75,6 +78,7 @@ impl Recaller {
                 let is_gone = since.entry(peer).or_insert_with(Instant::now).elapsed() >= RECALL_DELAY;
                 if is_gone
                     && !calls.contains_key(&peer)
+                    && this.runs(peer)
                     && let Some((incarnation, addresses)) = this.incarnation_and_addresses(peer)
                 {
                     let this = std::rc::Rc::clone(&this);
@@ -88,6 +92,10 @@ impl Recaller {
                 }
             }
         }
+    }
+
+    fn runs(&self, peer: PeerId) -> bool {
+        self.network.answered_at(peer).is_some_and(|at| at.elapsed() < RUNS_FOR)
     }
 
     /// Returns the incarnation and the addresses of a member, as recorded in the log.

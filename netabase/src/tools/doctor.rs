@@ -9,15 +9,37 @@ use std::time::Duration;
 pub(super) use self::cluster::of_cluster;
 pub(super) use self::directory::{damage, of_stopped};
 use super::survey::{CONNECT_WAIT, Survey};
-use super::{Fault, Finding, connect};
+use super::{Fault, Finding, MemberOverview, connect, overview};
+use crate::client::unreachable_members;
 use crate::cluster::Invite;
 use crate::error::{Error, Result};
 use crate::node::LockedDirectory;
 use crate::schema::Catalog;
 use crate::tasks::{self, time};
 
+/// The result of [`examine`].
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct Examination {
+    /// The faults, the most urgent one first.
+    pub findings: Vec<Finding>,
+    /// The nodes, with their connections. Empty without an invite, and if no node answers.
+    pub members: Vec<MemberOverview>,
+}
+
+/// Returns the findings of [`examine`].
+///
+/// # Cancel safety
+/// Dropping the future closes what the call has opened.
+///
+/// # Errors
+/// Those of [`examine`].
+pub async fn diagnose(invite: Option<&Invite>, data_dir: Option<&Path>, timeout: Duration) -> Result<Vec<Finding>> {
+    Ok(examine(invite, data_dir, timeout).await?.findings)
+}
+
 /// Examines the cluster of an invite, the directory of a stopped node, or both, which also shows whether they belong together.
-/// Returns the faults, the most urgent one first. Reads all files of the directory.
+/// Reads all files of the directory.
 ///
 /// # Cancel safety
 /// Dropping the future closes what the call has opened.
@@ -25,22 +47,24 @@ use crate::tasks::{self, time};
 /// # Errors
 /// [`Error::DataDirectory`] if the directory does not exist or its node is running, and [`Error::InvalidInvite`] or
 /// [`Error::NotAuthorized`] if the invite does not allow this.
-pub async fn diagnose(invite: Option<&Invite>, data_dir: Option<&Path>, timeout: Duration) -> Result<Vec<Finding>> {
+pub async fn examine(invite: Option<&Invite>, data_dir: Option<&Path>, timeout: Duration) -> Result<Examination> {
     let (mut findings, node) = match data_dir.map(LockedDirectory::open).transpose()? {
         Some(directory) => tasks::spawn_blocking(move || directory::examine(directory)).await??,
         None => (Vec::new(), None),
     };
+    let mut members = Vec::new();
     if let Some(invite) = invite {
         match survey(invite, timeout).await? {
             Ok(survey) => {
                 findings.extend(of_cluster(&survey));
                 findings.extend(node.iter().flat_map(|node| directory::in_cluster(node, &survey)));
+                members = overview::members(survey);
             }
             Err(finding) => findings.push(finding),
         }
     }
     findings.sort_by_key(|finding| finding.fault);
-    Ok(findings)
+    Ok(Examination { findings, members })
 }
 
 /// Asks the nodes, or returns the fault that prevents it.
@@ -55,11 +79,9 @@ async fn survey(invite: &Invite, timeout: Duration) -> Result<Result<Survey, Fin
         )));
     }
     let client = match connect(invite, Catalog::new(&[])?, timeout).await {
-        Err(Error::Network { .. }) => {
-            let mut invite = invite.clone();
-            invite.load_members(&invite.invite_holder()?, None);
-            let addresses = cluster::listed(invite.members().iter().flat_map(|(_, addresses)| addresses));
-            let problem = format!("No node accepts a connection at the known addresses: {addresses}.");
+        Err(Error::Network { reason }) => {
+            let problem =
+                format!("No node accepts a connection at the known addresses: {}.", unreachable_members(&reason));
             let advice = "Check that a node runs there, and that no firewall blocks its port. If these nodes are down or have moved, add the full address of a running one with `--peer`. If the invite was revoked, create a new one.";
             return Ok(Err(Finding::new(Fault::UnreachableAddress, None, problem, advice)));
         }

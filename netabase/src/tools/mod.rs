@@ -41,7 +41,7 @@ use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
 pub use self::backup::{restore, restore_as, restore_from, restore_from_as};
-pub use self::doctor::diagnose;
+pub use self::doctor::{Examination, diagnose, examine};
 #[cfg(feature = "console")]
 pub(crate) use self::finding::short_id;
 pub use self::finding::{Fault, Finding};

@@ -8,6 +8,7 @@ use super::{Finding, Inspector, doctor};
 use crate::cluster::Role;
 use crate::consensus::{Addresses, member_id};
 use crate::error::Result;
+use crate::network::PeerConnection;
 use crate::node::StoppedNode;
 
 /// The state of a cluster. Returned by [`Inspector::overview`].
@@ -36,6 +37,8 @@ pub struct MemberOverview {
     pub role: Role,
     /// The addresses that it has announced.
     pub addresses: Vec<Multiaddr>,
+    /// Its connections to the other nodes. Empty if it does not answer, if it runs 0.1.2 or earlier, and in a directory.
+    pub connections: Vec<PeerConnection>,
     /// `None` if it does not answer. A directory has only the state of its own node.
     pub state: Option<NodeState>,
 }
@@ -81,12 +84,26 @@ fn role(is_voter: bool) -> Role {
 }
 
 fn of_survey(survey: Survey) -> Overview {
-    let round = survey.answers().map(|(_, health)| health.applied).max().unwrap_or(0);
-    let (leader, findings) = (survey.leader(), doctor::of_cluster(&survey));
+    Overview {
+        cluster: Some(survey.cluster.to_string()),
+        leader: survey.leader(),
+        round: last_round(&survey),
+        findings: doctor::of_cluster(&survey),
+        members: members(survey),
+    }
+}
+
+fn last_round(survey: &Survey) -> u64 {
+    survey.answers().map(|(_, health)| health.applied).max().unwrap_or(0)
+}
+
+pub(super) fn members(survey: Survey) -> Vec<MemberOverview> {
+    let round = last_round(&survey);
     let members = survey.nodes.into_iter().map(|node| MemberOverview {
         peer_id: node.peer,
         role: role(node.is_voter),
         addresses: node.addresses,
+        connections: node.connections,
         state: node.health.map(|health| NodeState {
             applied_round: health.applied,
             lag: round - health.applied,
@@ -95,7 +112,7 @@ fn of_survey(survey: Survey) -> Overview {
             free_bytes: health.free_bytes,
         }),
     });
-    Overview { cluster: Some(survey.cluster.to_string()), leader, round, members: members.collect(), findings }
+    members.collect()
 }
 
 fn of_stopped(node: &StoppedNode) -> Result<Overview> {
@@ -107,6 +124,7 @@ fn of_stopped(node: &StoppedNode) -> Result<Overview> {
         peer_id,
         role: role(roster.is_voter(&member_id(&peer_id))),
         addresses,
+        connections: Vec::new(),
         state: metadata.is_some_and(|metadata| metadata.peer == peer_id).then(|| state.clone()),
     });
     let cluster = metadata.map(|metadata| metadata.cluster().to_string());

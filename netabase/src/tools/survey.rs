@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join, try_join_all};
 use libp2p::{Multiaddr, PeerId};
 
-use crate::client::{Shared, ask_health, ask_stuck};
+use crate::client::{Shared, ask_health, ask_list};
 use crate::client_server::ManagedNode as _;
 use crate::clock;
-use crate::cluster::tool_message::{Health, StuckRecords};
+use crate::cluster::tool_message::{Health, StuckRecords, ToolRequest};
 use crate::error::{Error, Result};
-use crate::network::{ClusterId, Network};
+use crate::network::{ClusterId, Network, PeerConnection};
 use crate::node::Node;
 use crate::tasks::time::{self, Instant};
 
@@ -21,6 +21,8 @@ pub(super) struct Survey {
     pub(super) cluster: ClusterId,
     /// The voters first, and sorted by id.
     pub(super) nodes: Vec<SurveyedNode>,
+    /// The connections of the node or client that has asked.
+    pub(super) connections: Vec<PeerConnection>,
 }
 
 pub(super) struct SurveyedNode {
@@ -30,6 +32,7 @@ pub(super) struct SurveyedNode {
     /// `None` if the node does not answer.
     pub(super) health: Option<Health>,
     pub(super) stuck: Vec<StuckRecords>,
+    pub(super) connections: Vec<PeerConnection>,
     /// How far its clock is ahead of that of this machine.
     pub(super) clock_offset_ms: i128,
 }
@@ -38,7 +41,7 @@ impl Survey {
     pub(super) async fn of_client(client: &Shared, connect_by: Instant) -> Result<Self> {
         let welcome = client.greet().await?;
         let nodes = ask_all(&client.network(), welcome.members, &welcome.voters, connect_by).await?;
-        Ok(Survey { cluster: client.target().cluster, nodes })
+        Ok(Survey { cluster: client.target().cluster, nodes, connections: client.network().connections() })
     }
 
     pub(super) async fn of_node(node: &Node) -> Result<Self> {
@@ -48,8 +51,9 @@ impl Survey {
         if let Some(this_node) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
             this_node.health = Some(node.health()?);
             this_node.stuck = node.stuck()?;
+            this_node.connections = node.connections();
         }
-        Ok(Survey { cluster: node.cluster, nodes })
+        Ok(Survey { cluster: node.cluster, nodes, connections: node.connections() })
     }
 
     pub(super) fn answers(&self) -> impl Iterator<Item = (&SurveyedNode, &Health)> {
@@ -79,13 +83,18 @@ async fn ask_all(
         let clock_offset_ms = answer.as_ref().map_or(0, |(health, round_trip)| {
             i128::from(health.clock_ms) + (round_trip.as_millis() / 2) as i128 - i128::from(clock::now_ms())
         });
-        let stuck = if answer.is_some() { ask_stuck(network, peer).await } else { Vec::new() };
+        let (stuck, connections) = if answer.is_some() {
+            join(ask_list(network, peer, ToolRequest::Stuck), ask_list(network, peer, ToolRequest::Connections)).await
+        } else {
+            Default::default()
+        };
         Ok(SurveyedNode {
             peer,
             is_voter: voters.contains(&peer),
             addresses,
             health: answer.map(|(health, _)| health),
             stuck,
+            connections,
             clock_offset_ms,
         })
     };

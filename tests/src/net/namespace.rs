@@ -43,13 +43,15 @@ impl Namespace {
         ["ip", "netns", "exec", &self.name].map(str::to_owned).to_vec()
     }
 
+    /// Moves the calling thread into this namespace.
+    pub(super) fn enter(&self) -> io::Result<()> {
+        let here = File::open(Path::new(NETNS_DIR).join(&self.name))?;
+        Ok(move_into_link_name_space(here.as_fd(), Some(LinkNameSpaceType::Network))?)
+    }
+
     /// Runs `what` in this namespace. The sockets and devices that it opens stay in the namespace.
     pub(super) fn inside<T: Send>(&self, what: impl FnOnce() -> io::Result<T> + Send) -> Result<T, TestError> {
-        let enter = || {
-            let here = File::open(Path::new(NETNS_DIR).join(&self.name))?;
-            move_into_link_name_space(here.as_fd(), Some(LinkNameSpaceType::Network))?;
-            what()
-        };
+        let enter = || self.enter().and_then(|()| what());
         // A separate thread enters the namespace, so that the calling thread does not.
         let done = std::thread::scope(|scope| scope.spawn(enter).join());
         done.map_err(|_| TestError("a thread in a namespace panicked".into()))?

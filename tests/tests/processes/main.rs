@@ -12,6 +12,7 @@ mod hosts;
 mod large;
 mod nat;
 mod net;
+mod networks;
 mod released_scopes;
 mod releases;
 mod upgrading;

@@ -38,6 +38,22 @@ fn done(number: u64) -> CommandAnswer {
 }
 
 #[test]
+fn a_repeated_command_waits_for_its_copy_in_transit() {
+    let relay = relay();
+    let first = submit(&relay, 1);
+    let tickets = take(&relay);
+    assert_eq!(first.cancel(), CommandStatus::Unknown);
+
+    let second = submit(&relay, 1);
+    assert!(take(&relay).is_empty());
+    assert_eq!(second.cancel(), CommandStatus::Unknown, "the first copy may still be applied");
+
+    relay.end_transit(tickets[0]);
+    let _third = submit(&relay, 1);
+    assert_eq!(take(&relay).len(), 1);
+}
+
+#[test]
 fn all_copies_of_a_command_get_its_outcome() {
     let relay = relay();
     let mut copies = [submit(&relay, 1), submit(&relay, 1), submit(&relay, 2)];

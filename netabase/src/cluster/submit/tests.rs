@@ -50,7 +50,9 @@ impl TestSubmitter {
     }
 
     fn take(&self) -> Vec<OutgoingCommand> {
-        self.submitter.take(self.now, 10_000, 1 << 20)
+        let outgoing = self.submitter.take(self.now, 10_000, 1 << 20);
+        self.submitter.end_transit(&outgoing, None);
+        outgoing
     }
 
     /// Returns the number and floor of each command that is sent now.
@@ -157,6 +159,22 @@ async fn the_floor_is_the_lowest_awaited_number() {
     three = fixture.submit().await;
     assert_eq!(fixture.take_numbers(), [(6, 4)]);
     assert!(waits(&mut three).await);
+}
+
+/// Regression: on a slow link, the copies filled the link, and a bulk write timed out.
+#[tokio::test(start_paused = true)]
+async fn a_command_is_not_sent_again_while_it_is_in_transit() {
+    crate::testing::follow_paused_clock();
+    let mut fixture = TestSubmitter::open().await;
+    let _waiting = fixture.submit().await;
+    let outgoing = fixture.submitter.take(fixture.now, 1, 1 << 20);
+    fixture.now += 3 * SEND_AGAIN;
+    assert!(fixture.take().is_empty());
+
+    fixture.submitter.end_transit(&outgoing, Some(fixture.now));
+    assert!(fixture.take().is_empty(), "the leader has only just taken it");
+    fixture.now += SEND_AGAIN;
+    assert_eq!(fixture.take_numbers(), [(1, 1)]);
 }
 
 #[tokio::test(start_paused = true)]

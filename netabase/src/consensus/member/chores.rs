@@ -119,7 +119,7 @@ impl Chores {
         let roster = context.replica.roster();
         let me = member_id(&context.config.me);
         let Some(known) = roster.member(&me) else { return };
-        let addresses = sorted_addresses(context, addresses);
+        let addresses = addresses_to_announce(context, addresses);
         let moved = !addresses.is_empty() && known.addresses != addresses;
         let reads = context.replica.machine().announcement();
         let is_same = known.vote_log == Some(vote_log) && known.reads == reads;
@@ -276,12 +276,10 @@ impl Chores {
     }
 }
 
-/// The addresses of this node, sorted so that the list is stable.
-fn sorted_addresses(context: &EpochContext, addresses: &Addresses) -> Vec<String> {
+/// Returns the best addresses of this node. Their order is stable.
+fn addresses_to_announce(context: &EpochContext, addresses: &Addresses) -> Vec<String> {
     let mut addresses: Vec<String> = addresses.of_this_node(&context.network).iter().map(ToString::to_string).collect();
     addresses.retain(|address| address.len() <= ADDRESS_BYTES_MAX);
-    addresses.sort_unstable();
-    addresses.dedup();
     addresses.truncate(ADDRESSES_MAX);
     addresses
 }

@@ -7,17 +7,17 @@ use libp2p::PeerId;
 use tokio::sync::oneshot;
 
 use super::report::{Report, Reporter};
-use super::wire::ask_leader;
+use super::wire::{answer_of_leader, ask_leader};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX};
 use crate::consensus::context::EpochContext;
 use crate::consensus::message::{ForwardAnswer, ForwardRequest};
 use crate::consensus::submit::{OutgoingCommand, Submitter};
 use crate::error::{Error, Result};
-use crate::network::RequestError;
+use crate::network::{Channel, RequestError};
 use crate::tasks;
 use crate::tasks::time::Instant;
 
-/// Timeout of a request that forwards commands to the leader.
+/// How long the link may be silent before a request that forwards commands to the leader fails.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after the leader refused forwarded commands.
 const FORWARD_PAUSE: Duration = Duration::from_millis(20);
@@ -68,9 +68,13 @@ impl Forwarder {
                 return;
             }
             let commands = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().clone()).collect();
-            let Ok(payload) = context.envelope(ForwardRequest::Commands(commands)).encode() else { return };
+            let Ok(payload) = context.envelope(ForwardRequest::Commands(commands)).encode() else {
+                return self.submitter.end_transit(&outgoing, None);
+            };
             self.requests_in_flight += 1;
-            let (leader_number, answer) = (self.leader_number, ask_leader(context, leader, payload, FORWARD_TIMEOUT));
+            let leader_number = self.leader_number;
+            let request = context.network.request_until_silent(leader, Channel::Forward, payload, FORWARD_TIMEOUT);
+            let answer = answer_of_leader(context, request);
             self.reporter.spawn(async move { Report::Forwarded { leader_number, outgoing, answer: answer.await } });
         }
     }
@@ -86,7 +90,7 @@ impl Forwarder {
             self.requests_in_flight = self.requests_in_flight.saturating_sub(1);
         }
         match answer {
-            Ok(ForwardAnswer::Taken) => {}
+            Ok(ForwardAnswer::Taken) => self.submitter.end_transit(outgoing, Some(now)),
             Ok(ForwardAnswer::NoQuorum) => {
                 self.submitter.requeue(outgoing);
                 self.submitter.fail_unproposed();
@@ -108,7 +112,7 @@ impl Forwarder {
                 self.pause(now, leader_number);
             }
             // The leader may have accepted the commands. The submitter resends them if no outcome arrives.
-            Err(RequestError::Timeout | RequestError::ConnectionLost) => {}
+            Err(RequestError::Timeout | RequestError::ConnectionLost) => self.submitter.end_transit(outgoing, None),
         }
     }
 

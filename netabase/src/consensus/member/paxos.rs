@@ -369,6 +369,7 @@ impl PaxosDriver {
                 self.submitter.requeue(&outgoing);
                 return;
             }
+            self.submitter.end_transit(&outgoing, None);
         }
     }
 

@@ -50,7 +50,14 @@ pub(super) fn ask_leader(
     payload: Bytes,
     timeout: Duration,
 ) -> impl Future<Output = Result<ForwardAnswer, RequestError>> + use<> {
-    let answer = context.network.request(leader, Channel::Forward, payload, timeout);
+    answer_of_leader(context, context.network.request(leader, Channel::Forward, payload, timeout))
+}
+
+/// Decodes the answer to a request on the forward channel.
+pub(super) fn answer_of_leader<F: Future<Output = Result<Bytes, RequestError>>>(
+    context: &Arc<EpochContext>,
+    answer: F,
+) -> impl Future<Output = Result<ForwardAnswer, RequestError>> + use<F> {
     let context = Arc::clone(context);
     async move {
         match Envelope::<ForwardAnswer>::decode(&answer.await?) {

@@ -113,7 +113,7 @@ impl JsonRecords {
             let (records, name) = (JsonRecords { request: None, ..self.clone() }, record_type.vtable.name);
             async move { records.put(records.record_type(name)?, &record, key, value).await }
         };
-        run_all(&self.origin()?, writes.into_iter(), put).await
+        run_all(writes.into_iter(), put).await
     }
 
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:

@@ -31,8 +31,10 @@ pub(super) struct PublishedLog {
 /// The walks through all records.
 #[derive(Clone, Copy, Debug, Default)]
 struct Walks {
-    /// How many nodes of the DHT this one knew when the last complete walk began.
-    nodes: usize,
+    /// How many other nodes of the DHT this one knew, at least, while it published the records. `None` before the first walk has ended.
+    nodes: Option<usize>,
+    /// The same for the walk in progress.
+    nodes_of_running: usize,
     /// Whether a record may have reached too few nodes since then.
     is_repeat_due: bool,
 }
@@ -47,7 +49,7 @@ impl Progress {
     /// Whether the DHT has the current version of all records that this node has to publish.
     pub(in crate::handle) fn is_complete(&self) -> bool {
         !self.is_walk_due()
-            && self.dht.known_nodes() > 0
+            && self.dht.neighbours.borrow().is_in_dht()
             && self.logs.iter().all(|log| log.round() >= applied(&log.hub))
     }
 
@@ -62,19 +64,26 @@ impl Progress {
         let _ = timeout(FINISH_TIMEOUT, join_all(logs)).await;
     }
 
-    /// Must be called before a walk, and its result given to [`end_walk`](Self::end_walk).
-    pub(super) fn begin_walk(&self) -> usize {
+    pub(super) fn begin_walk(&self) {
         self.walks.send_modify(|walks| {
             // The previous walk no longer counts, so the records stay unpublished until this one has ended.
             if walks.is_repeat_due {
                 *walks = Walks::default();
             }
+            walks.nodes_of_running = self.dht.known_nodes();
         });
-        self.dht.known_nodes()
     }
 
-    pub(super) fn end_walk(&self, nodes: usize) {
-        self.walks.send_modify(|walks| walks.nodes = nodes);
+    pub(super) fn end_walk(&self) {
+        self.walks.send_modify(|walks| walks.nodes = Some(walks.nodes_of_running));
+    }
+
+    /// Must be called when only this node has stored a record. Other nodes need a walk when they appear.
+    pub(super) fn on_stored_alone(&self) {
+        self.walks.send_modify(|walks| {
+            walks.nodes = walks.nodes.and(Some(0));
+            walks.nodes_of_running = 0;
+        });
     }
 
     /// Must be called when a record may have reached too few nodes.
@@ -85,13 +94,13 @@ impl Progress {
     /// While this node knew only some of the closest nodes, it published to these. So it must do so again when it knows more.
     fn is_walk_due(&self) -> bool {
         let walks = *self.walks.borrow();
-        let nodes = self.dht.known_nodes();
-        nodes > 0 && (walks.is_repeat_due || walks.nodes < nodes.min(DhtHandle::COPIES))
+        let neighbours = *self.dht.neighbours.borrow();
+        neighbours.is_in_dht() && (walks.is_repeat_due || walks.nodes < Some(neighbours.count.min(DhtHandle::COPIES)))
     }
 
     /// Resolves when all records must be published again.
     pub(super) async fn wait_until_walk_is_due(&self) -> Result<()> {
-        let (mut walks, mut nodes) = (self.walks.subscribe(), self.dht.nodes.clone());
+        let (mut walks, mut nodes) = (self.walks.subscribe(), self.dht.neighbours.clone());
         while !self.is_walk_due() {
             tokio::select! {
                 biased;
@@ -122,24 +131,25 @@ fn applied(hub: &Hub) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::Discovery;
     use crate::network::DiscoveryInternal as _;
+    use crate::network::{Discovery, Neighbours};
 
     /// Regression: the start of the repeated walk made the records count as published.
     #[test]
     fn a_missing_record_is_not_published_until_a_walk_has_ended() {
         let discovery = Discovery::global::<&str>([]).dht_listen("/ip4/127.0.0.1/tcp/0").start_dht().unwrap().unwrap();
         let mut dht = discovery.dht().unwrap();
-        dht.nodes = watch::channel(1).1;
+        dht.neighbours = watch::channel(Neighbours { count: 1, is_bootstrap_node: false }).1;
         let progress = Progress::new([], dht);
-        progress.end_walk(progress.begin_walk());
+        progress.begin_walk();
+        progress.end_walk();
         assert!(progress.is_complete());
 
         progress.repeat_walk();
         assert!(!progress.is_complete());
-        let nodes = progress.begin_walk();
+        progress.begin_walk();
         assert!(!progress.is_complete(), "the walk has not reached the record yet");
-        progress.end_walk(nodes);
+        progress.end_walk();
         assert!(progress.is_complete());
     }
 }

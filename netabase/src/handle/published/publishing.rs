@@ -24,6 +24,7 @@ use libp2p::PeerId;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::content;
+use super::marker::{Marker, enough_copies};
 use super::progress::{Progress, PublishedLog};
 use crate::collections::{HashMap, HashSet};
 use crate::error::{Error, Result};
@@ -31,7 +32,7 @@ use crate::event::{Hub, PAGE_BYTES};
 use crate::handle::backend::Running;
 use crate::handle::backend::local::LocalRecords;
 use crate::handle::origin::Origin;
-use crate::network::{CONTENT_BYTES_MAX, ClusterId, DhtHandle, SignedValue, Unsigned};
+use crate::network::{CONTENT_BYTES_MAX, ClusterId, DhtHandle, Publisher, SignedValue, Unsigned};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{ChangePosition, Changes, Pages, RowsExt};
 use crate::{clock, tasks};
@@ -133,7 +134,11 @@ impl Publishing {
         loop {
             self.dht.wait_until_connected().await?;
             let next_walk = Instant::now() + WALK_INTERVAL;
-            let known_nodes = self.progress.begin_walk();
+            self.progress.begin_walk();
+            let publisher = self.publisher().await?;
+            let me = self.node()?.network().peer_id();
+            let marker = Marker::publish(&self.dht, &publisher, me).await?;
+
             let (mut sent, mut missed) = (0, 0);
             for (record, vtable) in &self.types {
                 let mut pages = Pages::of(Plan::all(*record));
@@ -150,7 +155,7 @@ impl Publishing {
                     tokio::task::yield_now().await;
                 }
             }
-            self.progress.end_walk(known_nodes);
+            self.progress.end_walk();
             // A single walk can miss records while the DHT is forming.
             if std::mem::replace(&mut missed_before, missed) > 0 && missed > 0 {
                 tracing::warn!(
@@ -162,7 +167,7 @@ impl Publishing {
             tokio::select! {
                 biased;
                 () = sleep_until(next_walk) => pause = REPEAT_PAUSE_MIN,
-                due = self.progress.wait_until_walk_is_due() => {
+                due = self.wait_until_walk_is_due(marker) => {
                     due?;
                     sleep(pause).await;
                     pause = (2 * pause).min(WALK_INTERVAL);
@@ -171,14 +176,35 @@ impl Publishing {
         }
     }
 
+    async fn wait_until_walk_is_due(&self, marker: Option<Marker>) -> Result<()> {
+        let Some(marker) = marker else { return self.progress.wait_until_walk_is_due().await };
+        tokio::select! {
+            biased;
+            due = self.progress.wait_until_walk_is_due() => due,
+            lost = marker.wait_until_lost(&self.dht) => lost.map(|()| self.progress.repeat_walk()),
+        }
+    }
+
+    /// Waits until the cluster has agreed on the key that signs its records.
+    async fn publisher(&self) -> Result<Publisher> {
+        loop {
+            let publisher = self.node()?.publisher().cloned();
+            match publisher {
+                Err(Error::NoQuorum) => sleep(REPEAT_PAUSE_MIN).await,
+                publisher => return publisher,
+            }
+        }
+    }
+
     /// Publishes the current version of a record.
     async fn publish(&self, record: RecordId, key: &[u8]) -> Result<Outcome> {
-        while matches!(self.node()?.publisher(), Err(Error::NoQuorum)) {
-            sleep(REPEAT_PAUSE_MIN).await;
-        }
-        let Some(signed) = self.sign(record, key)? else { return Ok(Outcome::Skipped) };
+        let publisher = self.publisher().await?;
+        let Some(signed) = self.sign(&publisher, record, key)? else { return Ok(Outcome::Skipped) };
         // A connection can close just when it is needed.
         for _ in 0..ATTEMPTS_MAX {
+            if self.dht.known_nodes() == 0 {
+                self.progress.on_stored_alone();
+            }
             let copies = self.dht.publish(signed.clone()).await?;
             if copies >= enough_copies(self.dht.known_nodes()) {
                 return Ok(Outcome::Published);
@@ -189,7 +215,7 @@ impl Publishing {
     }
 
     /// Returns the current version of a record for the DHT. `None` if this node does not publish it.
-    fn sign(&self, record: RecordId, key: &[u8]) -> Result<Option<SignedValue>> {
+    fn sign(&self, publisher: &Publisher, record: RecordId, key: &[u8]) -> Result<Option<SignedValue>> {
         let Some(vtable) = self.types.get(&record) else { return Ok(None) };
         let (node, type_name) = (self.node()?, vtable.name);
         let name = content::name(type_name, key);
@@ -206,7 +232,6 @@ impl Publishing {
                 Some(content) => content,
             },
         };
-        let publisher = node.publisher()?;
         let sign = |content: &[u8]| {
             let value = Unsigned { name, version, signed_at_ms: clock::now_ms(), content };
             SignedValue::sign(publisher, &value)
@@ -234,13 +259,6 @@ impl Publishing {
         let my_rank = rank(&node.network().peer_id());
         others.map(rank).all(|rank| rank < my_rank)
     }
-}
-
-/// Returns how many other nodes must store a record if this one knows so many: half of the nodes that should, but three if
-/// possible. The next walk reaches the others.
-fn enough_copies(known_nodes: usize) -> usize {
-    let expected = known_nodes.min(DhtHandle::COPIES);
-    (expected / 2).max(expected.min(3)).max(1)
 }
 
 /// Returns the number of the current version, which is the same on every node, and the stored value. That is `None` if the

@@ -30,6 +30,7 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
     Ok(Status {
         leader: welcome.leader,
         members: with_roles(&welcome.voters, &nodes).into_iter().map(member).collect(),
+        connections: client.network().connections(),
         epoch: welcome.epoch,
         applied_round: welcome.applied,
         lag: welcome.leader.map(|_| welcome.known.saturating_sub(welcome.applied)),

@@ -52,6 +52,7 @@ pub(super) fn of_node(
 ) -> Result<Status> {
     Ok(Status {
         listen_addresses: network.listen_addresses(),
+        connections: network.connections(),
         dht_addresses: network.dht_addresses(),
         dht_nodes: network.dht_nodes(),
         refused: network.refusals().all(),

@@ -1,10 +1,11 @@
 //! Finds faults in the reports of the nodes. It is pure.
 
-use libp2p::{Multiaddr, PeerId};
+use libp2p::PeerId;
 
 use crate::cluster::tool_message::{Health, StuckRecords};
 use crate::collections::SortedMap;
 use crate::directory::LOW_WATER_BYTES;
+use crate::network::describe_addresses;
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::{Survey, SurveyedNode};
 
@@ -48,9 +49,9 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
         let reports = move |health: &Health| {
             health.peers.iter().any(|peer| peer.peer == node.peer && peer.is_connected == is_connected)
         };
-        survey.answers().filter(move |(_, health)| reports(health)).map(|(other, _)| other.peer)
+        survey.answers().filter(move |(_, health)| reports(health)).map(|(other, _)| other)
     };
-    let (id, addresses) = (short_id(node.peer), listed(&node.addresses));
+    let (id, addresses) = (short_id(node.peer), describe_addresses(&survey.connections, node.peer, &node.addresses));
     let problem = match (&node.health, others(true).next()) {
         (None, None) => {
             let problem = format!("Node {id} does not answer at {addresses}, and no other node is connected to it.");
@@ -64,10 +65,11 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
             format!("Node {id} is connected to other nodes, but does not answer this machine at {addresses}.")
         }
         // One finding for each pair.
-        (Some(_), _) => format!(
-            "Node {} cannot reach node {id} at {addresses}.",
-            short_id(others(false).find(|other| *other < node.peer)?)
-        ),
+        (Some(_), _) => {
+            let other = others(false).find(|other| other.peer < node.peer)?;
+            let addresses = describe_addresses(&other.connections, node.peer, &node.addresses);
+            format!("Node {} cannot reach node {id} at {addresses}.", short_id(other.peer))
+        }
     };
     let advice = "Check the firewall. If that is the wrong address, start the node with the right one in `announce`. After a start with `rebuild`, wait until it has all records.";
     Some(Finding::new(Fault::UnreachableAddress, Some(node.peer), problem, advice))
@@ -157,9 +159,4 @@ fn schemas(survey: &Survey) -> Vec<Finding> {
         Some(Finding::new(Fault::OtherSchema, Some(node.peer), problem, advice))
     });
     other.collect()
-}
-
-pub(super) fn listed<'a>(addresses: impl IntoIterator<Item = &'a Multiaddr>) -> String {
-    let addresses: Vec<String> = addresses.into_iter().map(ToString::to_string).collect();
-    if addresses.is_empty() { "any address".to_owned() } else { addresses.join(", ") }
 }

@@ -1,4 +1,4 @@
-//! Parses the addresses of founders and peers that users write.
+//! Parses the addresses that users write.
 
 use std::{fmt::Display, net::IpAddr};
 
@@ -47,6 +47,25 @@ pub fn parse_peer_address(option: &'static str, text: &str) -> Result<(PeerId, M
         ));
     }
     Ok((peer, address))
+}
+
+/// Parses an address at which others are to reach this node. They may have other cargo features, or be browsers.
+///
+/// # Errors
+/// `Error::Configuration` for `announce` if no program can dial it.
+pub fn parse_announced_address(text: &str) -> Result<Multiaddr, Error> {
+    let wrong = |what: &str| Error::Configuration {
+        option: "announce",
+        reason: format!(
+            "`{text}` {what}: write it like `/dns4/node-0.example/tcp/4001` or `/ip4/203.0.113.7/tcp/4001`"
+        ),
+    };
+    let address: Multiaddr = text.parse().map_err(|error| wrong(&format!("is not a valid address ({error})")))?;
+    match address.iter().collect::<Vec<_>>()[..] {
+        [ref host, ..] if !is_host(host) => Err(wrong("does not name a machine that others can dial")),
+        [_, Protocol::Tcp(1..), ..] | [_, Protocol::Udp(1..), Protocol::QuicV1, ..] => Ok(address),
+        _ => Err(wrong("has no port that others can dial")),
+    }
 }
 
 /// Returns the IP address with which this address begins.
@@ -112,6 +131,17 @@ mod tests {
         ] {
             let parsed = parse_peer_address("founders", &format!("{place}/p2p/{peer}")).unwrap();
             assert_eq!(parsed, (peer, place.parse().unwrap()));
+        }
+    }
+
+    #[test]
+    fn only_an_address_that_someone_can_dial_is_announced() {
+        for text in ["/dns4/db.test/tcp/443/tls/ws", "/ip6/2001:db8::1/udp/1/quic-v1", "/ip4/10.0.0.1/tcp/1"] {
+            assert_eq!(parse_announced_address(text).unwrap().to_string(), text);
+        }
+        for text in ["", "/ip4/0.0.0.0/tcp/1", "/ip6/::/tcp/1", "/dns4/db.test", "/dns4/db.test/tcp/0", "/tcp/1"] {
+            let error = parse_announced_address(text).unwrap_err();
+            assert!(matches!(error, Error::Configuration { option: "announce", .. }), "{text}: {error}");
         }
     }
 

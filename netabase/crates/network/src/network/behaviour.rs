@@ -26,7 +26,9 @@ use super::{
     handle::Transport,
     handler::{Handler, ProtocolViolation},
     inbound::NetworkEvent,
+    reachability::Route,
     refused::RefusalReason,
+    stranger_warnings::StrangerWarnings,
 };
 use crate::tasks::time::Instant;
 
@@ -44,6 +46,7 @@ pub(super) struct PaxosBehaviour {
     established: HashMap<ConnectionId, PeerId>,
     /// Actions for the swarm. At most two per connection, since a handler reports one violation.
     actions: VecDeque<ToSwarm<ClosedForViolation, Infallible>>,
+    stranger_warnings: StrangerWarnings,
 }
 
 /// The connection of this peer is being closed because the peer broke the protocol. The kernel may take long to close
@@ -59,6 +62,7 @@ impl PaxosBehaviour {
             opening: HashMap::new(),
             established: HashMap::new(),
             actions: VecDeque::new(),
+            stranger_warnings: StrangerWarnings::default(),
         }
     }
 
@@ -76,8 +80,7 @@ impl PaxosBehaviour {
             if let Some(from) = from {
                 self.directory.strangers.count(from, Instant::now());
             }
-            // Logged at each power of two only, so that strangers cannot fill the log.
-            if refused.is_power_of_two() {
+            if self.stranger_warnings.on_refused(peer, Instant::now()) {
                 tracing::warn!(
                     target: LOG_TARGET,
                     %peer, refused, "refused a connection: the peer does not belong to the cluster"
@@ -151,9 +154,10 @@ impl NetworkBehaviour for PaxosBehaviour {
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
-            FromSwarm::ConnectionEstablished(ConnectionEstablished { peer_id, connection_id, .. }) => {
+            FromSwarm::ConnectionEstablished(ConnectionEstablished { peer_id, connection_id, endpoint, .. }) => {
                 self.established.insert(connection_id, peer_id);
-                if let Some(outbound) = self.opening.remove(&connection_id) {
+                if let Some(mut outbound) = self.opening.remove(&connection_id) {
+                    outbound.route = if endpoint.is_relayed() { Route::Relayed } else { Route::Direct };
                     self.directory.add_connection(peer_id, connection_id, outbound);
                 }
             }

@@ -4,23 +4,26 @@
 //! A *found* peer is one that only discovery or a relay has named. In a private network it is dialled, too, but may be a stranger. So
 //! it is dialled less often.
 //!
+//! A dial takes one socket per address, and keeps it for seconds if no answer comes. So absent peers take turns: while one waits for
+//! sockets, the dial of another one is given up early. With 100 absent peers of four addresses, each has its turn every 4 seconds.
+//!
 //! It has no I/O: the driver dials. Time and jitter are arguments.
+
+mod target;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use libp2p::{Multiaddr, PeerId};
 
+use self::target::{Pauses, Target};
 use crate::tasks::time::Instant;
 
-/// If a dial has no result after this time, another one starts next to it. The kernel repeats its first packet only
-/// after one, three and seven seconds, and the peer may be reachable long before.
-const PARALLEL_DIAL_AFTER: Duration = Duration::from_millis(500);
-/// The longest pause before a found peer is dialled again. A peer that starts again dials this node itself.
-const FOUND_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The pause before a found peer is dialled again whose handshake has shown that it belongs to another network.
-const STRANGER_PAUSE: Duration = Duration::from_secs(600);
+/// No dial starts while those in progress have this many sockets.
+const SOCKETS_MAX: usize = 80;
+/// The same for a further dial to a peer that is being dialled already.
+const PARALLEL_SOCKETS_MAX: usize = SOCKETS_MAX / 2;
 /// The dials to found peers that may be in progress, so that silent ones do not keep out others.
-const FOUND_DIALS_MAX: u32 = 16;
+const FOUND_DIALS_MAX: usize = 16;
 
 /// The addresses at which discovery has found peers.
 pub(super) type FoundPeers = Arc<HashMap<PeerId, Vec<Multiaddr>>>;
@@ -39,8 +42,7 @@ pub(super) fn merge_found<'a>(results: impl IntoIterator<Item = &'a FoundPeers>)
 
 #[derive(Debug)]
 pub(super) struct Dialer {
-    pause_min: Duration,
-    pause_max: Duration,
+    pauses: Pauses,
     targets: HashMap<PeerId, Target>,
     /// Targets are dialled at these addresses, too.
     found: FoundPeers,
@@ -48,22 +50,27 @@ pub(super) struct Dialer {
     dials_found: bool,
 }
 
-#[derive(Debug)]
-struct Target {
-    /// Empty for a found peer.
-    addresses: Vec<Multiaddr>,
-    state: State,
-    /// The number of dials that are in progress.
-    pending: u32,
-    /// The pause after the next failure.
-    pause: Duration,
+/// What the dials in progress occupy.
+#[derive(Clone, Copy)]
+struct Load {
+    sockets: usize,
+    found_dials: usize,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    Absent { due: Instant },
-    Dialing { again: Instant },
-    Connected { since: Instant },
+impl Load {
+    fn has_room_for(self, target: &Target) -> bool {
+        let sockets_max = if target.dials() > 0 { PARALLEL_SOCKETS_MAX } else { SOCKETS_MAX };
+        self.sockets < sockets_max && self.allows_kind_of(target)
+    }
+
+    /// Whether the target has no dial, and lacks only the sockets for one.
+    fn keeps_waiting(self, target: &Target) -> bool {
+        self.sockets >= SOCKETS_MAX && target.dials() == 0 && self.allows_kind_of(target)
+    }
+
+    fn allows_kind_of(self, target: &Target) -> bool {
+        !target.is_found() || self.found_dials < FOUND_DIALS_MAX
+    }
 }
 
 impl Dialer {
@@ -75,8 +82,8 @@ impl Dialer {
         pause_max: Duration,
         now: Instant,
     ) -> Self {
-        let (targets, found) = (HashMap::new(), FoundPeers::default());
-        let mut dialer = Dialer { pause_min, pause_max, targets, found, dials_found: false };
+        let pauses = Pauses { min: pause_min, max: pause_max };
+        let mut dialer = Dialer { pauses, targets: HashMap::new(), found: FoundPeers::default(), dials_found: false };
         dialer.set_targets(peers, now);
         dialer
     }
@@ -84,19 +91,19 @@ impl Dialer {
     /// Replaces the peers to dial, except found ones. Those that were there before keep their state. New ones, and those with a
     /// new address, are due now.
     pub(super) fn set_targets(&mut self, peers: impl IntoIterator<Item = (PeerId, Vec<Multiaddr>)>, now: Instant) {
-        let mut known = std::mem::take(&mut self.targets);
-        let target = |(peer, addresses): (PeerId, Vec<Multiaddr>)| {
-            let mut target = known.remove(&peer).unwrap_or_else(|| Target::new(self.pause_min, now));
-            if let State::Absent { due } = &mut target.state
-                && addresses.iter().any(|address| !target.addresses.contains(address))
-            {
-                *due = now.min(*due);
+        let mut earlier = std::mem::take(&mut self.targets);
+        for (peer, addresses) in peers.into_iter().filter(|(_, addresses)| !addresses.is_empty()) {
+            let mut target = earlier.remove(&peer).unwrap_or_else(|| Target::new(self.pauses, now));
+            target.set_addresses(addresses, now);
+            self.targets.insert(peer, target);
+        }
+
+        for (peer, mut target) in earlier {
+            if self.dials_found && self.found.contains_key(&peer) {
+                target.set_addresses(Vec::new(), now);
+                self.targets.insert(peer, target);
             }
-            (peer, Target { addresses, ..target })
-        };
-        self.targets = peers.into_iter().filter(|(_, addresses)| !addresses.is_empty()).map(target).collect();
-        let found = known.into_iter().filter(|(peer, _)| self.dials_found && self.found.contains_key(peer));
-        self.targets.extend(found.map(|(peer, target)| (peer, Target { addresses: Vec::new(), ..target })));
+        }
     }
 
     /// Replaces the addresses that discovery has found. `dials_all` adds a target for each found peer.
@@ -104,12 +111,9 @@ impl Dialer {
     pub(super) fn set_found(&mut self, found: FoundPeers, dials_all: bool, now: Instant) {
         self.targets.retain(|peer, target| !target.is_found() || found.contains_key(peer));
         for (peer, addresses) in found.iter().filter(|_| dials_all) {
-            let target = self.targets.entry(*peer).or_insert_with(|| Target::new(self.pause_min, now));
-            // The peer has started again, perhaps with another key.
-            if let State::Absent { due } = &mut target.state
-                && self.found.get(peer) != Some(addresses)
-            {
-                *due = (*due).min(now + FOUND_PAUSE_MAX);
+            let target = self.targets.entry(*peer).or_insert_with(|| Target::new(self.pauses, now));
+            if self.found.get(peer) != Some(addresses) {
+                target.on_found_elsewhere(now);
             }
         }
         (self.found, self.dials_found) = (found, dials_all);
@@ -120,116 +124,89 @@ impl Dialer {
         self.targets.contains_key(&peer)
     }
 
-    /// Returns the time at which `take_due` will have a peer.
+    /// Returns the time at which `take_due` or `take_overdue` will have a peer.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let may_dial = self.may_dial();
-        self.targets.values().filter(|target| may_dial(target)).filter_map(Target::due).min()
+        let load = self.load();
+        let dial = self.targets.values().filter(|target| load.has_room_for(target)).filter_map(Target::due).min();
+        let give_up = self.next_overdue(load).map(|(at, _)| at);
+        dial.into_iter().chain(give_up).min()
     }
 
     /// Returns a peer to dial now. The driver must report the result.
-    pub(super) fn take_due(&mut self, now: Instant) -> Option<(PeerId, Vec<Multiaddr>)> {
-        let may_dial = self.may_dial();
-        let is_due = |target: &Target| may_dial(target) && target.due().is_some_and(|due| due <= now);
-        // The one that has waited the longest, so that silent peers do not keep out others.
+    pub(super) fn take_due(&mut self, now: Instant, jitter: f64) -> Option<(PeerId, Vec<Multiaddr>)> {
+        let load = self.load();
+        let is_due = |target: &Target| load.has_room_for(target) && target.due().is_some_and(|due| due <= now);
         let due = self.targets.iter_mut().filter(|(_, target)| is_due(target));
-        let (peer, target) = due.min_by_key(|(_, target)| target.due())?;
-        target.state = State::Dialing { again: now + PARALLEL_DIAL_AFTER };
-        target.pending += 1;
-        let found = self.found.get(peer).into_iter().flatten();
-        Some((*peer, found.chain(&target.addresses).cloned().collect()))
+        let (peer, target) = due.max_by_key(|(_, target)| target.urgency(now))?;
+
+        let mut addresses = self.found.get(peer).cloned().unwrap_or_default();
+        let known: Vec<_> = target.addresses().iter().filter(|known| !addresses.contains(known)).cloned().collect();
+        addresses.extend(known);
+        target.begin_dial(addresses.len(), now, jitter);
+        Some((*peer, addresses))
     }
 
-    /// Returns whether a target may be dialled now, as far as the number of dials is concerned.
-    fn may_dial(&self) -> impl Fn(&Target) -> bool + use<> {
-        let found_dials: u32 =
-            self.targets.values().filter(|target| target.is_found()).map(|target| target.pending).sum();
-        move |target| !target.is_found() || found_dials < FOUND_DIALS_MAX
+    /// Returns a peer whose dials must end now, to make room for another one. The driver must not report their results.
+    pub(super) fn take_overdue(&mut self, now: Instant, jitter: f64) -> Option<PeerId> {
+        let (_, peer) = self.next_overdue(self.load()).filter(|(at, _)| *at <= now)?;
+        self.targets.get_mut(&peer)?.give_up(now, jitter);
+        Some(peer)
+    }
+
+    /// Returns the next dial to give up, with the time from which another peer needs its sockets and may have them.
+    fn next_overdue(&self, load: Load) -> Option<(Instant, PeerId)> {
+        let waiting = self.targets.values().filter(|target| load.keeps_waiting(target));
+        let needed_at = waiting.filter_map(Target::due).min()?;
+        let (at, peer) = self.targets.iter().filter_map(|(peer, target)| Some((target.turn_end()?, *peer))).min()?;
+        Some((at.max(needed_at), peer))
+    }
+
+    fn load(&self) -> Load {
+        Load {
+            sockets: self.targets.values().map(Target::sockets).sum(),
+            found_dials: self.targets.values().filter(|target| target.is_found()).map(Target::dials).sum(),
+        }
     }
 
     pub(super) fn on_connected(&mut self, peer: PeerId, now: Instant) {
-        if let Some(target) = self.targets.get_mut(&peer)
-            && !matches!(target.state, State::Connected { .. })
-        {
-            target.state = State::Connected { since: now };
-        }
+        self.with_target(peer, |target| target.on_connected(now));
+    }
+
+    pub(super) fn on_round_trip(&mut self, peer: PeerId, round_trip: Duration) {
+        self.with_target(peer, |target| target.on_round_trip(round_trip));
     }
 
     /// The peer is connected and does not answer: dials it again, next to the old connection.
     pub(super) fn on_silent(&mut self, peer: PeerId, now: Instant) {
-        if let Some(target) = self.targets.get_mut(&peer)
-            && let State::Connected { .. } = target.state
-        {
-            target.state = State::Absent { due: now };
-        }
+        self.with_target(peer, |target| target.on_silent(now));
     }
 
-    /// The last connection to the peer was closed. If it was short, it counts as a failed dial, so that a peer that
-    /// accepts and hangs up is not dialled in a busy loop.
+    /// The last connection to the peer was closed.
     pub(super) fn on_disconnected(&mut self, peer: PeerId, now: Instant, jitter: f64) {
-        if let Some(target) = self.targets.get_mut(&peer)
-            && let State::Connected { since } = target.state
-        {
-            if now.duration_since(since) >= self.pause_max {
-                target.pause = self.pause_min;
-            }
-            target.postpone(now, jitter, self.pause_max);
-        }
+        self.with_target(peer, |target| target.on_disconnected(now, jitter));
     }
 
-    /// A dial has ended, with or without a connection.
+    /// A dial has ended with a connection.
     pub(super) fn on_dialled(&mut self, peer: PeerId) {
-        if let Some(target) = self.targets.get_mut(&peer) {
-            target.pending = target.pending.saturating_sub(1);
-        }
+        self.with_target(peer, Target::end_dial);
     }
 
     pub(super) fn on_dial_failed(&mut self, peer: PeerId, now: Instant, jitter: f64) {
-        self.on_dialled(peer);
-        if let Some(target) = self.targets.get_mut(&peer)
-            && let State::Dialing { .. } = target.state
-            && target.pending == 0
-        {
-            target.postpone(now, jitter, self.pause_max);
-        }
+        self.with_target(peer, |target| target.on_dial_failed(now, jitter));
     }
 
     /// The handshake with this peer has failed because it belongs to another network. Returns whether that is normal: on a
     /// local network there can be found peers of other networks.
     pub(super) fn on_stranger(&mut self, peer: PeerId, now: Instant) -> bool {
         let Some(target) = self.targets.get_mut(&peer).filter(|target| target.is_found()) else { return false };
-        target.pending = target.pending.saturating_sub(1);
-        target.state = State::Absent { due: now + STRANGER_PAUSE };
+        target.on_stranger(now);
         true
     }
-}
 
-impl Target {
-    /// Creates a found peer that is due now.
-    fn new(pause: Duration, now: Instant) -> Self {
-        Target { addresses: Vec::new(), state: State::Absent { due: now }, pending: 0, pause }
-    }
-
-    fn is_found(&self) -> bool {
-        self.addresses.is_empty()
-    }
-
-    /// Returns the time of the next dial if nothing changes. `None` while the peer is connected, and while a found peer is
-    /// being dialled.
-    fn due(&self) -> Option<Instant> {
-        match self.state {
-            State::Absent { due } => Some(due),
-            State::Dialing { .. } if self.is_found() => None,
-            State::Dialing { again } => Some(again),
-            State::Connected { .. } => None,
+    fn with_target(&mut self, peer: PeerId, change: impl FnOnce(&mut Target)) {
+        if let Some(target) = self.targets.get_mut(&peer) {
+            change(target);
         }
-    }
-
-    /// Schedules the next dial after the pause plus up to half of it. The jitter keeps two nodes from dialling each
-    /// other in step.
-    fn postpone(&mut self, now: Instant, jitter: f64, pause_max: Duration) {
-        let pause_max = if self.is_found() { FOUND_PAUSE_MAX } else { pause_max };
-        self.state = State::Absent { due: now + self.pause.mul_f64(1.0 + jitter / 2.0) };
-        self.pause = (2 * self.pause).min(pause_max);
     }
 }
 
@@ -237,7 +214,9 @@ impl Target {
 mod tests {
     #[cfg(feature = "discovery")]
     mod found_peers;
+    mod many_absent;
 
+    use super::target::PARALLEL_DIAL_AFTER;
     use super::*;
 
     const MIN: Duration = Duration::from_millis(50);
@@ -255,15 +234,15 @@ mod tests {
         let (mut dialer, peer) = dialer(now);
         let mut pauses = Vec::new();
         for _ in 0..7 {
-            assert_eq!(dialer.take_due(now).map(|(peer, _)| peer), Some(peer));
-            assert!(dialer.take_due(now).is_none(), "the peer is being dialled already");
+            assert_eq!(dialer.take_due(now, 0.0).map(|(peer, _)| peer), Some(peer));
+            assert!(dialer.take_due(now, 0.0).is_none(), "the peer is being dialled already");
             dialer.on_dial_failed(peer, now, 0.0);
             let due = dialer.next_due().unwrap();
             pauses.push((due - now).as_millis());
             now = due;
         }
         assert_eq!(pauses, [50, 100, 200, 400, 800, 1000, 1000]);
-        dialer.take_due(now);
+        dialer.take_due(now, 0.0);
         dialer.on_dial_failed(peer, now, 1.0);
         assert_eq!(dialer.next_due(), Some(now + MAX.mul_f64(1.5)));
     }
@@ -274,7 +253,7 @@ mod tests {
         let (mut dialer, peer) = dialer(now);
         for turn in 0..3 {
             let now = now + turn * PARALLEL_DIAL_AFTER;
-            assert!(dialer.take_due(now).is_some());
+            assert!(dialer.take_due(now, 0.0).is_some());
             assert_eq!(dialer.next_due(), Some(now + PARALLEL_DIAL_AFTER));
         }
         let later = now + 3 * PARALLEL_DIAL_AFTER;
@@ -295,12 +274,12 @@ mod tests {
     async fn remaining_targets_keep_their_state() {
         let now = Instant::now();
         let (mut dialer, peer) = dialer(now);
-        dialer.take_due(now);
+        dialer.take_due(now, 0.0);
         dialer.on_connected(peer, now);
         let (other, addresses) = (PeerId::random(), vec!["/ip4/127.0.0.1/tcp/2".parse().unwrap()]);
         dialer.set_targets([(peer, addresses.clone()), (other, addresses.clone())], now);
-        assert_eq!(dialer.take_due(now).map(|(peer, _)| peer), Some(other), "the first one is connected");
-        assert!(dialer.take_due(now).is_none());
+        assert_eq!(dialer.take_due(now, 0.0).map(|(peer, _)| peer), Some(other), "the first one is connected");
+        assert!(dialer.take_due(now, 0.0).is_none());
         dialer.on_connected(other, now);
         dialer.set_targets([(other, addresses)], now);
         dialer.on_disconnected(peer, now, 0.0);
@@ -311,14 +290,14 @@ mod tests {
     async fn connected_peers_are_not_dialled() {
         let now = Instant::now();
         let (mut dialer, peer) = dialer(now);
-        dialer.take_due(now);
+        dialer.take_due(now, 0.0);
         dialer.on_connected(peer, now);
         dialer.on_dial_failed(peer, now, 0.0);
         assert!(dialer.next_due().is_none(), "the peer had connected first");
         dialer.on_disconnected(peer, now, 0.0);
         assert_eq!(dialer.next_due(), Some(now + MIN));
         let later = now + MIN;
-        dialer.take_due(later);
+        dialer.take_due(later, 0.0);
         dialer.on_connected(peer, later);
         dialer.on_disconnected(peer, later, 0.0);
         assert_eq!(dialer.next_due(), Some(later + 2 * MIN), "the connection was short");

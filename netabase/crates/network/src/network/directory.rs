@@ -5,7 +5,7 @@
 
 use std::{
     array,
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::Duration,
 };
@@ -24,6 +24,7 @@ use super::{
     peer_level::PeerLevel,
     peer_limits::{Access, PeerLimits},
     protocol::Channel,
+    reachability::{DialResults, PeerConnection, Route},
     refused::{RefusalCounters, RefusalReason},
     strangers::StrangerLimits,
     transfer::{NewTransfers, Transfer},
@@ -52,6 +53,7 @@ pub(super) struct OutboundQueues {
     queues: PerChannel<(mpsc::Sender<Outgoing>, Arc<InFlightLimit>)>,
     pub(super) level: PeerLevel,
     pub(super) transfer: Arc<Transfer>,
+    pub(super) route: Route,
 }
 
 impl OutboundQueues {
@@ -63,7 +65,8 @@ impl OutboundQueues {
             (sender, InFlightLimit::new(OUTBOUND_QUEUE_MAX, OUTBOUND_QUEUE_BYTES_MAX))
         });
         let receivers = receivers.map(|receiver| receiver.expect("the loop above creates a queue for every channel"));
-        (OutboundQueues { queues, level: PeerLevel::new(Level::of_program()), transfer: Arc::default() }, receivers)
+        let level = PeerLevel::new(Level::of_program());
+        (OutboundQueues { queues, level, transfer: Arc::default(), route: Route::Direct }, receivers)
     }
 
     fn is_open(&self) -> bool {
@@ -125,6 +128,7 @@ pub(super) struct Directory {
     pub(super) strangers: StrangerLimits,
     pub(super) new_transfers: Arc<NewTransfers>,
     pub(super) routes: Arc<Routes>,
+    pub(super) dial_results: DialResults,
 }
 
 impl Directory {
@@ -141,6 +145,7 @@ impl Directory {
             strangers: StrangerLimits::new(limits.strangers_per_second_max, Instant::now()),
             new_transfers: Arc::default(),
             routes: Arc::default(),
+            dial_results: DialResults::default(),
         })
     }
 
@@ -282,6 +287,21 @@ impl Transport for Directory {
         let peers = self.peers();
         let is_connected = |peer: &Peer| peer.connections.iter().any(|(_, outbound)| outbound.is_open());
         peers.iter().filter(|(_, peer)| peer.peer_limits.is_node() && is_connected(peer)).map(|(id, _)| *id).collect()
+    }
+
+    fn connections(&self) -> Vec<PeerConnection> {
+        let mut errors: BTreeMap<_, _> = self.dial_results.errors().into_iter().collect();
+        let peers = self.peers();
+        for (id, _) in peers.iter().filter(|(_, peer)| peer.peer_limits.is_node()) {
+            errors.entry(*id).or_default();
+        }
+
+        let route = |id| peers.get(&id)?.newest_open().map(|(_, outbound)| outbound.route);
+        errors.into_iter().map(|(peer_id, errors)| PeerConnection { peer_id, route: route(peer_id), errors }).collect()
+    }
+
+    fn answered_at(&self, peer: PeerId) -> Option<Instant> {
+        if self.is_connected(peer) { Some(time::now()) } else { self.dial_results.answered_at(peer) }
     }
 
     fn refusals(&self) -> &RefusalCounters {

@@ -36,7 +36,7 @@ pub use self::dht::PublisherId;
 #[cfg(feature = "dht")]
 pub(super) use self::dht::Rendezvous;
 #[cfg(feature = "dht")]
-pub use self::dht::{CONTENT_BYTES_MAX, DhtHandle, Publisher, SignedValue, Unsigned, ValueKey};
+pub use self::dht::{CONTENT_BYTES_MAX, DhtHandle, Neighbours, Publisher, SignedValue, Unsigned, ValueKey};
 
 /// How a node finds the addresses of other nodes, for `Start::discover`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,12 +98,14 @@ impl Discovery {
 
     /// Sets the address on which [`global`](Self::global) listens for other nodes of the DHT, such as
     /// `/ip4/0.0.0.0/tcp/4002`. The default is any free port. A bootstrap node needs a fixed one, which a firewall must let
-    /// through. Has no effect without `global`.
+    /// through. For both IP versions, call this twice. Has no effect without `global`.
+    ///
+    /// With this option, the node also keeps what it stores for others in the file `dht.store`, so that it survives a restart.
     #[cfg(feature = "dht")]
     #[must_use]
     pub fn dht_listen(mut self, address: impl Into<String>) -> Self {
         if let Some(dht) = &mut self.dht {
-            dht.listen = Some(address.into());
+            dht.listen_on(address.into());
         }
         self
     }

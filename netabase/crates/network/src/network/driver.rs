@@ -3,6 +3,7 @@
 //!
 //! The network works only while the driver is polled. It ends when the node drops its receiver of events.
 
+mod dialing;
 #[cfg(any(feature = "discovery", feature = "nat"))]
 mod found;
 #[cfg(feature = "nat")]
@@ -13,19 +14,14 @@ use std::{collections::HashMap, io, sync::Arc, time::Duration};
 use futures::StreamExt;
 use libp2p::{
     Multiaddr, PeerId, Swarm, connection_limits,
-    core::{
-        ConnectedPoint,
-        transport::{ListenerId, PortUse},
-    },
+    core::transport::ListenerId,
     multiaddr::Protocol,
-    noise, ping,
-    swarm::{
-        ConnectionId, DialError, ListenError, SwarmEvent,
-        dial_opts::{DialOpts, PeerCondition},
-    },
+    ping,
+    swarm::{ConnectionId, ListenError, SwarmEvent},
 };
 use tokio::sync::mpsc;
 
+use self::dialing::Dials;
 use super::address::is_relayed;
 use super::behaviour::ClosedForViolation;
 use super::dialer::Dialer;
@@ -34,9 +30,10 @@ use super::directory::Directory;
 use super::discovery::RunningDiscovery;
 use super::handle::Transport;
 use super::inbound::NetworkEvent;
+use super::interfaces::best_first;
 use super::listen;
 #[cfg(feature = "nat")]
-use super::nat::Relays;
+use super::nat::{RelayedConnections, Relays};
 use super::peer_limits::AllowedPeers;
 use super::refused::RefusalReason;
 use super::swarm::{Behaviour, BehaviourEvent};
@@ -58,6 +55,7 @@ pub(super) struct Driver {
     swarm: Swarm<Behaviour>,
     directory: Arc<Directory>,
     dialer: Dialer,
+    dials: Dials,
     /// The peers of the configuration or of the cluster, and the addresses that the program has added.
     known_peers: AllowedPeers,
     added_addresses: Vec<(PeerId, Multiaddr)>,
@@ -78,7 +76,7 @@ pub(super) struct Driver {
     #[cfg(feature = "nat")]
     relays: Relays,
     #[cfg(feature = "nat")]
-    relayed: nat::RelayedConnections,
+    relayed: RelayedConnections,
 }
 
 impl Driver {
@@ -95,10 +93,11 @@ impl Driver {
             #[cfg(feature = "nat")]
             relays: Relays::new(*swarm.local_peer_id()),
             #[cfg(feature = "nat")]
-            relayed: HashMap::new(),
+            relayed: RelayedConnections::default(),
             swarm,
             directory,
             dialer,
+            dials: Dials::new(Instant::now()),
             known_peers: peers,
             added_addresses: Vec::new(),
             peers: ids,
@@ -163,7 +162,10 @@ impl Driver {
                     self.update_relays(now);
                     #[cfg(any(feature = "discovery", feature = "nat"))]
                     self.update_found_peers(now);
+                    #[cfg(feature = "dht")]
+                    self.search_while_alone();
                     self.check_for_silence(now);
+                    self.directory.dial_results.retain(|peer| self.dialer.is_target(peer));
                     for (peer, _) in self.revoked_peers.extract_if(.., |(_, close_at)| *close_at <= now) {
                         let _ = self.swarm.disconnect_peer_id(peer);
                     }
@@ -255,56 +257,29 @@ impl Driver {
         })
     }
 
-    fn dial(&mut self) {
-        let now = Instant::now();
-        while let Some((peer, addresses)) = self.dialer.take_due(now) {
-            // Uses a new port instead of the listening port, which is the default of libp2p: else two nodes that dial
-            // each other could collide on the same pair of addresses. Dials even if the peer is connected: a dead
-            // connection may take long to close and must not block a new one.
-            let opts = DialOpts::peer_id(peer)
-                .condition(PeerCondition::Always)
-                .addresses(addresses)
-                .allocate_new_port()
-                .build();
-            if let Err(error) = self.swarm.dial(opts) {
-                tracing::debug!(target: LOG_TARGET, %peer, %error, "a dial could not be started");
-                self.dialer.on_dial_failed(peer, now, entropy::fraction());
-            }
-        }
-    }
-
     fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
-            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+            #[cfg_attr(not(feature = "nat"), expect(unused_variables, reason = "only relays depend on `endpoint`"))]
+            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, concurrent_dial_errors, .. } => {
                 #[cfg(feature = "nat")]
                 self.on_endpoint(peer_id, connection_id, &endpoint);
-                // Hole punching dials from the listening port. Those connections are never redundant.
-                let is_dial = matches!(endpoint, ConnectedPoint::Dialer { port_use: PortUse::New, .. });
-                self.on_connected(peer_id, connection_id, is_dial);
+                // The connections of hole punching are never redundant.
+                let errors = concurrent_dial_errors.unwrap_or_default();
+                let is_of_dialer = self.on_dial_answered(peer_id, connection_id, &errors);
+                self.on_connected(peer_id, connection_id, is_of_dialer);
             }
-            SwarmEvent::ConnectionClosed { peer_id, connection_id, cause, .. } => {
+            SwarmEvent::ConnectionClosed { peer_id, connection_id, endpoint, cause, .. } => {
                 tracing::debug!(target: LOG_TARGET, peer = %peer_id, ?cause, "a connection closed");
-                self.dialled.retain(|_, dialled| *dialled != connection_id);
+                if self.dialled.get(&peer_id) == Some(&connection_id) {
+                    self.dialled.remove(&peer_id);
+                    self.on_dialled_closed(peer_id, endpoint.get_remote_address());
+                }
                 #[cfg(feature = "nat")]
                 self.on_connection_closed(peer_id, connection_id);
                 self.on_lost(peer_id);
             }
-            SwarmEvent::OutgoingConnectionError { peer_id: Some(peer), error, .. } => {
-                tracing::debug!(target: LOG_TARGET, %peer, %error, "a dial failed");
-                // A connected peer has the key. Hole punching can fail in the same way.
-                if self.directory.is_private && !self.directory.is_connected(peer) && has_other_key(&error) {
-                    if self.dialer.on_stranger(peer, Instant::now()) {
-                        return;
-                    }
-                    let refused = self.directory.refusals().count(RefusalReason::Stranger);
-                    if refused.is_power_of_two() {
-                        tracing::warn!(
-                            target: LOG_TARGET,
-                            %peer, refused, "the peer has another key: compare the keys of both nodes"
-                        );
-                    }
-                }
-                self.dialer.on_dial_failed(peer, Instant::now(), entropy::fraction());
+            SwarmEvent::OutgoingConnectionError { peer_id: Some(peer), connection_id, error } => {
+                self.on_dial_error(peer, connection_id, &error);
             }
             SwarmEvent::IncomingConnectionError { error, send_back_addr, .. } => {
                 tracing::debug!(target: LOG_TARGET, %error, "an incoming connection failed");
@@ -331,6 +306,9 @@ impl Driver {
                 self.update_listen_addresses();
             }
             SwarmEvent::Behaviour(BehaviourEvent::Paxos(ClosedForViolation(peer))) => self.on_lost(peer),
+            SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event { peer, result: Ok(round_trip), .. })) => {
+                self.dialer.on_round_trip(peer, round_trip);
+            }
             SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event { peer, connection, result: Err(error) }))
                 if !matches!(error, ping::Failure::Unsupported)
                     && !self.directory.delays_pings(peer, connection, Instant::now()) =>
@@ -383,6 +361,8 @@ impl Driver {
     fn on_lost(&mut self, peer: PeerId) {
         if !self.directory.is_connected(peer) {
             self.dialer.on_disconnected(peer, Instant::now(), entropy::fraction());
+            #[cfg(feature = "dht")]
+            self.search_for_lost(peer);
             self.forget(peer);
         }
     }
@@ -409,24 +389,12 @@ impl Driver {
     }
 
     fn update_listen_addresses(&self) {
-        let addresses: Vec<Multiaddr> =
-            self.swarm.listeners().filter(|address| !is_relayed(address)).cloned().collect();
+        let addresses = self.swarm.listeners().filter(|address| !is_relayed(address)).cloned().collect();
+        let addresses = best_first(addresses);
         #[cfg(feature = "discovery")]
         if let Some(discovery) = &self.discovery {
             discovery.announce(addresses.clone());
         }
         self.directory.set_listen_addresses(addresses);
     }
-}
-
-/// Whether the handshake with a peer of a private network failed because of its key, and not because the connection was
-/// closed.
-fn has_other_key(error: &DialError) -> bool {
-    let DialError::Transport(errors) = error else { return false };
-    let is_wrong_key = |error: &noise::Error| match error {
-        noise::Error::Io(error) => error.kind() == std::io::ErrorKind::InvalidData,
-        _ => true,
-    };
-    let mut causes = errors.iter().flat_map(|(_, error)| listen::causes(error));
-    causes.any(|cause| cause.downcast_ref().is_some_and(is_wrong_key))
 }

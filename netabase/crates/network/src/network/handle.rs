@@ -16,6 +16,7 @@ use super::inbound::NetworkEvent;
 use super::limits::{ROUTE_QUEUE_MAX, TRANSFER_TIME_MAX};
 use super::peer_limits::{AllowedPeers, RestrictedPeers};
 use super::protocol::Channel;
+use super::reachability::PeerConnection;
 use super::refused::{RefusalCounters, RefusalReason};
 use crate::level::Level;
 use crate::tasks::time::{self, Instant};
@@ -51,13 +52,17 @@ pub trait Transport: Send + Sync {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<oneshot::Receiver<RequestResult>, RequestError>;
-    /// Returns the bound addresses, with the assigned port where port 0 was configured.
+    /// Returns the bound addresses, with the assigned port where port 0 was configured. The best one comes first.
     fn listen_addresses(&self) -> Vec<Multiaddr>;
     fn is_connected(&self, peer: PeerId) -> bool;
     /// Returns the highest protocol level that this program and a connected peer both support. On a new connection it
     /// is the first level, until a request or an answer has arrived.
     fn level_with(&self, peer: PeerId) -> Option<Level>;
     fn connected_peers(&self) -> Vec<PeerId>;
+    /// Returns the nodes that are connected or should be, sorted by their ids.
+    fn connections(&self) -> Vec<PeerConnection>;
+    /// Returns when the peer has last completed a handshake, even if it hung up then. That is now while it is connected.
+    fn answered_at(&self, peer: PeerId) -> Option<Instant>;
     /// Returns the counters of the messages and connections that this node has refused since it started.
     fn refusals(&self) -> &RefusalCounters;
     /// Counts a bad message of this peer. A peer that sends too many of them is read slowly.

@@ -40,6 +40,7 @@ mod identity;
 mod in_flight;
 mod inbound;
 mod inlet;
+mod interfaces;
 mod key;
 mod limits;
 #[cfg(any(test, feature = "testing"))]
@@ -53,6 +54,7 @@ mod outlet;
 mod peer_level;
 mod peer_limits;
 mod protocol;
+mod reachability;
 #[cfg(any(feature = "dht", feature = "websocket"))]
 mod read_limit;
 mod refused;
@@ -60,6 +62,7 @@ mod refused;
 mod resolve;
 mod sockets;
 mod start;
+mod stranger_warnings;
 mod strangers;
 mod substream;
 mod swarm;
@@ -76,16 +79,21 @@ pub use discovery::{Discovery, DiscoveryInternal};
 pub use identity::{Identity, IdentityInternal};
 pub use key::{NetworkKey, NetworkKeyInternal};
 pub use limits::{NetworkLimits, NetworkLimitsInternal};
+pub use reachability::{AddressError, DialFailure, PeerConnection, Route};
 pub use refused::Refused;
 
-pub use address::parse_peer_address;
+pub use address::{parse_announced_address, parse_peer_address};
 pub use cluster_id::ClusterId;
 #[cfg(feature = "dht")]
-pub use discovery::{CONTENT_BYTES_MAX, DhtHandle, Publisher, RunningDiscovery, SignedValue, Unsigned, ValueKey};
+pub use discovery::{
+    CONTENT_BYTES_MAX, DhtHandle, Neighbours, Publisher, RunningDiscovery, SignedValue, Unsigned, ValueKey,
+};
 pub use handle::{Network, RequestError};
 pub use inbound::{Inbound, NetworkEvent, Reply};
+pub use interfaces::Reach;
 pub use peer_limits::{Access, RestrictedPeers};
 pub use protocol::Channel;
+pub use reachability::describe_addresses;
 pub use refused::RefusalReason;
 pub use sockets::Sockets;
 pub use start::{NetworkConfig, start};

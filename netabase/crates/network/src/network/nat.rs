@@ -13,12 +13,14 @@
 //! | --- | --- |
 //! | `relay_info.rs` | What a relay tells the nodes that are connected to it (steps 1 and 3) |
 //! | `relays.rs` | Decides at which relays this node reserves a place, and whom it dials through them |
+//! | `relayed.rs` | Decides when to repeat steps 4 and 5, and when to close a relayed connection |
 //! | `driver/nat.rs` | Dials and listens accordingly |
 //!
 //! `libp2p` has the protocols for steps 2, 4 and 5. Its protocols AutoNAT and identify are not used: the address that a relay
 //! sees says whether there is a NAT, and identify reports a wrong port if the NAT changes ports.
 
 mod relay_info;
+mod relayed;
 mod relays;
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
@@ -34,6 +36,7 @@ use libp2p::{
 use self::relay_info::RelayInfoExchange;
 pub(super) use self::{
     relay_info::ReceivedInfo,
+    relayed::{RelayedAction, RelayedConnections},
     relays::{RelayAction, Relays, through_relay},
 };
 #[cfg(feature = "websocket")]
@@ -44,7 +47,7 @@ use super::{directory::Directory, metered::MeteredNoise, muxer::Yamux, tcp::Tcp}
 const RESERVATIONS_MAX: usize = 256;
 /// A reservation ends with its connection. So it need not expire before.
 const RESERVATION_DURATION: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// If hole punching was impossible, the nodes try it again after this time, with a new connection through the relay.
+/// Longer than the pause after which a node replaces its connection through the relay (`relayed.rs`).
 const CIRCUIT_DURATION: Duration = Duration::from_secs(60 * 60);
 /// Reservations, and connections through the relay, that one node can open in quick succession.
 const REQUESTS_BURST: NonZeroU32 = NonZeroU32::new(64).expect("64 is not zero");

@@ -36,6 +36,7 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
+use super::reachability::DialFailure;
 use crate::sync::lock;
 
 /// How long the dial of one address runs alone before the next address is dialled, too. RFC 8305 recommends this value.
@@ -101,12 +102,13 @@ impl Transport for Resolving {
         };
         let (inner, lookup) = (Arc::clone(&self.inner), self.look_up(&name));
         Ok(async move {
-            let found = lookup.await.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
+            let found = lookup.await.inspect_err(|error| tracing::debug!(%name, %error, "a lookup failed"));
+            let found = found.unwrap_or_default();
             let dials = alternate_families(found.into_iter().filter(is_wanted).collect()).into_iter().map(|ip| {
                 let dial = lock(&inner).dial(resolved(&address, &name, ip), opts);
                 async move { check_peer(dial.map_err(io::Error::other)?.await?, wanted) }
             });
-            let no_address = || io::Error::new(io::ErrorKind::NotFound, format!("{name} has no suitable address"));
+            let no_address = || io::Error::other(DialFailure::UnknownName);
             first_success(dials).await.map_err(|failure| failure.unwrap_or_else(no_address))
         }
         .boxed())
@@ -153,7 +155,7 @@ async fn first_success(
 
 fn check_peer(output: Output, wanted: Option<PeerId>) -> io::Result<Output> {
     match wanted {
-        Some(wanted) if wanted != output.0 => Err(io::Error::other(format!("{} answers there", output.0))),
+        Some(wanted) if wanted != output.0 => Err(io::Error::other(DialFailure::OtherPeer(output.0))),
         _ => Ok(output),
     }
 }

@@ -105,9 +105,9 @@ impl Transport for Tcp {
             let mut listening = self.listeners.iter().map(|listener| listener.address);
             let from = listening.find(|from| port_reuse::can_reach(*from, at));
             let from = from.ok_or_else(|| TransportError::Other(io::ErrorKind::AddrNotAvailable.into()))?;
-            return Ok(async move { TcpStream::new(port_reuse::connect(from, at).await?) }.boxed());
+            return Ok(async move { TcpStream::new(port_reuse::connect(from, at).await.map_err(keep_cause)?) }.boxed());
         }
-        Ok(async move { TcpStream::new(tokio::net::TcpStream::connect(at).await?) }.boxed())
+        Ok(async move { TcpStream::new(tokio::net::TcpStream::connect(at).await.map_err(keep_cause)?) }.boxed())
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
@@ -177,6 +177,15 @@ impl Listener {
     }
 }
 
+/// Makes the error of the system the source of another one. The upgrades of libp2p pass on only the source of an error.
+fn keep_cause(error: io::Error) -> io::Error {
+    #[derive(Debug, thiserror::Error)]
+    #[error("{0}")]
+    struct ConnectError(#[source] io::Error);
+
+    io::Error::new(error.kind(), ConnectError(error))
+}
+
 /// Returns a socket that listens at this address.
 pub(super) fn bind(at: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(at), Type::STREAM, None)?;
@@ -188,13 +197,6 @@ pub(super) fn bind(at: SocketAddr) -> io::Result<Socket> {
     socket.bind(&at.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket)
-}
-
-/// Whether this machine has this address.
-#[cfg(feature = "nat")]
-pub(super) fn is_own_address(ip: IpAddr) -> bool {
-    ip.is_loopback()
-        || if_addrs::get_if_addrs().is_ok_and(|interfaces| interfaces.iter().any(|interface| interface.ip() == ip))
 }
 
 /// Whether this is an IPv6 address that other machines cannot use without the name of an interface.

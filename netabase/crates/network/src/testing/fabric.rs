@@ -28,8 +28,8 @@ use crate::collections::{HashMap, HashSet};
 use crate::level::Level;
 use crate::network::{
     AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits,
-    NetworkLimitsInternal as _, PartitionMode, RefusalCounters, RefusalReason, RequestError, RequestResult,
-    RestrictedPeers, Routes, Transport,
+    NetworkLimitsInternal as _, PartitionMode, PeerConnection, RefusalCounters, RefusalReason, RequestError,
+    RequestResult, RestrictedPeers, Route, Routes, Transport,
 };
 use crate::simulated::World;
 use crate::tasks;
@@ -380,6 +380,17 @@ impl Transport for FabricLink {
     fn connected_peers(&self) -> Vec<PeerId> {
         let state = self.fabric.lock();
         state.ports.keys().copied().filter(|peer| *peer != self.peer && state.connected(self.peer, *peer)).collect()
+    }
+
+    fn connections(&self) -> Vec<PeerConnection> {
+        let direct = |peer_id| PeerConnection { peer_id, route: Some(Route::Direct), errors: Vec::new() };
+        let mut peers = self.connected_peers();
+        peers.sort_unstable();
+        peers.into_iter().map(direct).collect()
+    }
+
+    fn answered_at(&self, peer: PeerId) -> Option<Instant> {
+        self.is_connected(peer).then(Instant::now)
     }
 
     fn refusals(&self) -> &RefusalCounters {

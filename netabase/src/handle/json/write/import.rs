@@ -128,7 +128,7 @@ impl JsonRecords {
                 Ok(Receipt::nothing())
             }
         };
-        run_all(&self.origin()?, writes, put).await?;
+        run_all(writes, put).await?;
         let mut outcomes = std::mem::take(&mut *lock(&outcomes));
         outcomes.sort_unstable_by_key(|(position, _): &(usize, _)| *position);
         Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())

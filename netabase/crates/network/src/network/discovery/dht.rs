@@ -1,12 +1,11 @@
 //! Finds the members of this node's network anywhere, with a distributed hash table (DHT) that all nodes form.
 //!
 //! ```text
-//! this node ── "a provider of key K" ─────────▶ DHT ◀── "who provides K?" ── another member
-//!     ▲                                                                         │
-//!     └──── contact request: "here are my ports, and the proof that I know the network" ◀───┘
+//! this node ── "a provider of key K" ──▶ DHT ◀── "who provides K?" ───────── another member
+//!           ── its sealed contact ─────▶     ◀── "the contact of that one?" ─
 //! ```
-//! K follows from the key of a private network, or from the id of a cluster, and reveals neither (`rendezvous.rs`). Two
-//! members exchange the peer ids and ports of their main networks directly, since the DHT can only tell who might be one.
+//! K follows from the key of a private network, or from the id of a cluster, and reveals neither (`rendezvous.rs`). A provider is
+//! only a DHT node that might be a member. Its contact has the peer id and the addresses of its main network (`members.rs`).
 //!
 //! The DHT also stores published records for programs that have no copy: see `signed_value.rs` and `requests.rs`.
 //!
@@ -19,10 +18,13 @@
 //! - Everything that strangers can occupy has a limit in `limits.rs`.
 
 mod behaviour;
+mod config;
 mod contacts;
 mod dial_limit;
+mod files;
 mod handle;
 mod limits;
+mod members;
 mod node;
 mod origins;
 mod providers;
@@ -31,86 +33,33 @@ mod record_providers;
 mod rendezvous;
 mod requests;
 mod saved_nodes;
+mod saved_store;
+mod search_schedule;
 mod signed_value;
 mod store;
+mod stored_contact;
 #[cfg(test)]
 mod tests;
 mod values;
 
-use std::path::Path;
-
-use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::watch;
 
-use self::node::DhtConfig;
-use self::{node::DhtNode, saved_nodes::SavedNodes};
+use self::{config::DhtConfig, node::DhtNode};
 use super::spawn;
-use crate::{
-    Error,
-    error::Result,
-    network::{Identity, address::parse_peer_address, listen},
-};
+use crate::error::Result;
 
+pub(super) use self::config::DhtOptions;
 pub(super) use self::handle::RunningDht;
 pub use self::publisher::PublisherId;
 pub(in crate::network) use self::rendezvous::Rendezvous;
 pub use self::{
-    handle::DhtHandle,
+    handle::{DhtHandle, Neighbours},
     publisher::Publisher,
     signed_value::{CONTENT_BYTES_MAX, SignedValue, Unsigned, ValueKey},
 };
 
 const LOG_TARGET: &str = "netabase::network::discovery::dht";
-
-const KEY_FILE: &str = "dht.key";
-const NODES_FILE: &str = "dht.nodes";
-
-/// The options of [`Discovery::global`](super::Discovery::global).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct DhtOptions {
-    bootstrap: Vec<String>,
-    pub(super) listen: Option<String>,
-}
-
-impl DhtOptions {
-    pub(super) fn new(bootstrap: Vec<String>) -> Self {
-        DhtOptions { bootstrap, listen: None }
-    }
-
-    /// Checks the addresses and loads the files. A client, which has no data directory, gets a new identity and does not
-    /// listen.
-    pub(super) fn check(&self, data_dir: Option<&Path>) -> Result<DhtConfig> {
-        let bootstrap = self.bootstrap.iter().map(|text| {
-            let (peer, address) = parse_peer_address("discover", text)?;
-            match address.iter().nth(1) {
-                Some(Protocol::Tcp(_)) => Ok((peer, address)),
-                _ => Err(invalid(format!("`{text}` is not a TCP address: the DHT uses only TCP"))),
-            }
-        });
-        let listen = self.listen.as_deref().unwrap_or("/ip4/0.0.0.0/tcp/0");
-        let listen: Multiaddr =
-            listen.parse().map_err(|error| invalid(format!("`{listen}` is not a valid address ({error})")))?;
-        if !matches!(listen.iter().nth(1), Some(Protocol::Tcp(_))) {
-            return Err(invalid(format!("`{listen}` cannot be listened on: write /ip4/0.0.0.0/tcp/<port>")));
-        }
-        listen::check(&listen)?;
-        let identity = match data_dir {
-            Some(data_dir) => Identity::load_or_create_file(data_dir.join(KEY_FILE))?,
-            None => Identity::generate(),
-        };
-        Ok(DhtConfig {
-            keypair: identity.keypair().clone(),
-            bootstrap: bootstrap.collect::<Result<_>>()?,
-            listen: data_dir.map(|_| listen),
-            saved_nodes: SavedNodes::load(data_dir.map(|data_dir| data_dir.join(NODES_FILE))),
-        })
-    }
-}
-
-fn invalid(reason: String) -> Error {
-    Error::Configuration { option: "discover", reason }
-}
 
 /// Starts the DHT node. `me` and `own_addresses` are those of the main network, for its other members.
 pub(super) fn start(

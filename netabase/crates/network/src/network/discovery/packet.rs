@@ -96,6 +96,7 @@ mod tests {
         let peer = PeerId::random().to_string();
         let peer = peer.as_str();
         assert!(decode(&answer_with(&[peer, "/tcp/7"]), HERE).is_some());
+        assert!(decode(&answer_with(&[peer, "/tcp/7/ws"]), HERE).is_some());
         assert!(decode(&answer_with(&[peer, "a later text", "/tcp/7"]), HERE).is_some());
         for texts in [
             &[peer][..],

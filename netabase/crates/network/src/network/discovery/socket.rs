@@ -31,6 +31,9 @@ pub(super) struct MulticastSocket {
     /// The addresses of the interfaces whose networks this socket has joined.
     interfaces: BTreeSet<Ipv4Addr>,
     networks: Vec<Ifv4Addr>,
+    /// Linux lets a socket join the group on 20 interfaces only. These sockets join it on the others. They are not read: each
+    /// socket gets the packets of all groups that the machine has joined.
+    further_members: Vec<Socket>,
 }
 
 impl MulticastSocket {
@@ -53,6 +56,7 @@ impl MulticastSocket {
             socket,
             interfaces: BTreeSet::new(),
             networks: Vec::new(),
+            further_members: Vec::new(),
         })
     }
 
@@ -67,24 +71,41 @@ impl MulticastSocket {
             .collect();
         let interfaces: BTreeSet<Ipv4Addr> = self.networks.iter().map(|network| network.ip).collect();
         let added: Vec<Ipv4Addr> = interfaces.difference(&self.interfaces).copied().collect();
-        // Linux limits the number of groups per socket to 20, and also counts those of interfaces that are gone.
+        // The limit of groups also counts those of interfaces that are gone.
         for interface in self.interfaces.difference(&interfaces) {
-            let _ = self.socket.leave_multicast_v4(GROUP, *interface);
+            for member in self.members() {
+                let _ = member.leave_multicast_v4(&GROUP, interface);
+            }
         }
         for interface in &added {
-            match self.socket.join_multicast_v4(GROUP, *interface) {
-                // The interface had another address before, and the socket is in the group already.
-                Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-                    tracing::warn!(
-                        target: LOG_TARGET,
-                        %interface, %error, "cannot find other nodes on this network with mDNS"
-                    );
-                }
-                _ => {}
+            if let Err(error) = self.join(*interface) {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %interface, %error, "cannot find other nodes on this network with mDNS"
+                );
             }
         }
         self.interfaces = interfaces;
         Ok(!added.is_empty())
+    }
+
+    fn members(&self) -> impl Iterator<Item = SockRef<'_>> {
+        std::iter::once(SockRef::from(&self.socket)).chain(self.further_members.iter().map(SockRef::from))
+    }
+
+    /// Joins the group with the first socket that has room.
+    fn join(&mut self, interface: Ipv4Addr) -> io::Result<()> {
+        let joins = |member: SockRef<'_>| match member.join_multicast_v4(&GROUP, &interface) {
+            Ok(()) => true,
+            // The interface had another address before, and the socket is in the group already.
+            Err(error) => error.kind() == io::ErrorKind::AddrInUse,
+        };
+        if !self.members().any(joins) {
+            let member = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
+            member.join_multicast_v4(&GROUP, &interface)?;
+            self.further_members.push(member);
+        }
+        Ok(())
     }
 
     /// Sends a packet to each network. `packet` gets the address of the interface, and returns `None` to skip it.

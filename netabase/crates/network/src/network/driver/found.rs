@@ -41,4 +41,22 @@ impl Driver {
             self.forget(peer);
         }
     }
+
+    /// A node that was lost may have another address now. Clients have none.
+    #[cfg(feature = "dht")]
+    pub(super) fn search_for_lost(&self, peer: libp2p::PeerId) {
+        let is_node = self.directory.peer_limits(peer).is_some_and(|limits| limits.is_node());
+        if let Some(dht) = self.discovery.as_ref().and_then(|discovery| discovery.dht()).filter(|_| is_node) {
+            dht.on_peer_lost();
+        }
+    }
+
+    /// The first other node may start at any time, and may be unable to dial this one.
+    #[cfg(feature = "dht")]
+    pub(super) fn search_while_alone(&self) {
+        let dht = self.discovery.as_ref().and_then(|discovery| discovery.dht());
+        if let Some(dht) = dht.filter(|_| self.announced.is_empty()) {
+            dht.on_alone();
+        }
+    }
 }

@@ -1,9 +1,9 @@
 //! Uses relays, and replaces relayed connections by direct ones.
 
-use std::{collections::HashMap, time::Duration};
+use std::net::IpAddr;
 
 use libp2p::{
-    PeerId,
+    Multiaddr, PeerId,
     core::ConnectedPoint,
     dcutr, relay,
     swarm::{
@@ -14,20 +14,15 @@ use libp2p::{
 use tokio::time::Instant;
 
 use super::Driver;
+use crate::entropy;
 use crate::network::{
     address::ip_of,
     handle::Transport,
-    nat::{NatBehaviour, NatBehaviourEvent, ReceivedInfo, RelayAction, through_relay},
-    tcp::is_own_address,
+    interfaces::{Interfaces, Reach},
+    nat::{NatBehaviour, NatBehaviourEvent, ReceivedInfo, RelayAction, RelayedAction, through_relay},
 };
 
 const LOG_TARGET: &str = "netabase::network::driver::nat";
-
-/// How long a relayed connection stays after a direct one has replaced it, so that open requests get their answers.
-const REPLACED_DURATION: Duration = Duration::from_secs(5);
-
-/// The relayed connections. Each has its peer, and the time at which a direct one has replaced it.
-pub(super) type RelayedConnections = HashMap<ConnectionId, (PeerId, Option<Instant>)>;
 
 impl Driver {
     pub(super) fn on_nat_event(&mut self, event: NatBehaviourEvent) {
@@ -49,10 +44,11 @@ impl Driver {
 
     fn on_relay_info(&mut self, info: ReceivedInfo) {
         let ip = info.observed.as_ref().and_then(ip_of);
-        let is_local_ip = ip.is_none_or(is_own_address);
+        let is_local_ip = ip.is_none_or(|ip| is_seen_directly(ip, &info.address));
         let own_addresses = match &info.observed {
-            Some(mapped) if !is_local_ip && info.uses_listening_port => vec![mapped.clone()],
             Some(_) if is_local_ip => self.directory.listen_addresses(),
+            // Behind a proxy, the relay cannot tell where the NAT has mapped the port.
+            Some(mapped) if info.uses_listening_port && Reach::of(mapped) != Reach::Loopback => vec![mapped.clone()],
             _ => Vec::new(),
         };
         for address in own_addresses.into_iter().filter(|address| ip_of(address) == ip) {
@@ -83,31 +79,32 @@ impl Driver {
                 },
             }
         }
-        self.close_replaced_connections(now);
+        self.update_relayed_connections(now);
     }
 
     pub(super) fn on_endpoint(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
         if endpoint.is_relayed() {
             tracing::info!(target: LOG_TARGET, %peer, "connected through a relay");
-            self.relayed.insert(connection, (peer, None));
+            let dialled = endpoint.is_dialer().then(|| endpoint.get_remote_address().clone());
+            self.relayed.add(peer, connection, dialled, Instant::now(), entropy::fraction());
         }
     }
 
     pub(super) fn on_connection_closed(&mut self, peer: PeerId, connection: ConnectionId) {
-        self.relayed.remove(&connection);
+        self.relayed.remove(connection);
         self.relays.on_disconnected(peer, connection);
     }
 
-    fn close_replaced_connections(&mut self, now: Instant) {
-        let (directory, relayed) = (&self.directory, &self.relayed);
-        let is_replaced = |peer| directory.newest_connection(peer).is_some_and(|newest| !relayed.contains_key(&newest));
-        let replaced: Vec<_> = relayed.iter().map(|(id, (peer, _))| (*id, *peer, is_replaced(*peer))).collect();
-        for (connection, peer, is_replaced) in replaced {
-            let Some((_, replaced_at)) = self.relayed.get_mut(&connection) else { continue };
-            if !is_replaced {
-                *replaced_at = None;
-            } else if now.duration_since(*replaced_at.get_or_insert(now)) >= REPLACED_DURATION {
-                self.close(peer, connection);
+    fn update_relayed_connections(&mut self, now: Instant) {
+        for action in self.relayed.poll(|peer| self.directory.newest_connection(peer), now, entropy::fraction()) {
+            match action {
+                RelayedAction::Close(peer, connection) => self.close(peer, connection),
+                RelayedAction::Redial(peer, address) => {
+                    let opts = DialOpts::peer_id(peer).condition(PeerCondition::Always).addresses(vec![address]);
+                    if let Err(error) = self.swarm.dial(opts.allocate_new_port().build()) {
+                        tracing::debug!(target: LOG_TARGET, %peer, %error, "hole punching cannot be repeated");
+                    }
+                }
             }
         }
     }
@@ -116,5 +113,15 @@ impl Driver {
         if let Some(nat) = self.swarm.behaviour_mut().nat.as_mut() {
             change(nat);
         }
+    }
+}
+
+/// Whether a relay that sees this node at `observed` has no NAT and no proxy in between.
+fn is_seen_directly(observed: IpAddr, relay: &Multiaddr) -> bool {
+    match Interfaces::read().reach(observed) {
+        // A proxy on the machine of the relay connects from its own loopback or bridge, and this machine has the same addresses.
+        Some(Reach::Loopback) => Reach::of(relay) == Reach::Loopback,
+        Some(Reach::Bridge) | None => false,
+        Some(_) => true,
     }
 }

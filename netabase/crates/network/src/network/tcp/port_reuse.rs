@@ -4,7 +4,7 @@
 //! Linux lets sockets share a port if all of them have `SO_REUSEPORT`. A listener gets that option only once it listens:
 //! a second listener still cannot bind, because it does not have the option yet.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, time::Duration};
 
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -33,6 +33,8 @@ pub(super) async fn connect(from: SocketAddr, to: SocketAddr) -> io::Result<TcpS
     let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
     share_port(&SockRef::from(&socket))?;
+    // After a dead connection is closed, the kernel would keep its pair of ports for minutes. The next attempt needs the same pair.
+    SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
     socket.bind(from)?;
     socket.connect(to).await
 }

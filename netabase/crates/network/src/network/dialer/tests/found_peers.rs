@@ -16,7 +16,7 @@ fn dials_per_hour(end_dial: impl Fn(&mut Dialer, PeerId, Instant)) -> usize {
     dialer.set_found(found([PeerId::random()]), true, start);
     let mut dials = 0;
     while let Some(now) = dialer.next_due().filter(|due| *due < start + HOUR) {
-        let (peer, _) = dialer.take_due(now).expect("a peer is due");
+        let (peer, _) = dialer.take_due(now, 0.0).expect("a peer is due");
         end_dial(&mut dialer, peer, now);
         dials += 1;
     }
@@ -36,11 +36,11 @@ async fn few_found_peers_are_dialled_at_a_time() {
     let (known, address) = (PeerId::random(), "/ip4/10.0.0.2/tcp/1".parse().unwrap());
     let mut dialer = Dialer::new([], MIN, MAX, now);
     dialer.set_found(found((0..1_000).map(|_| PeerId::random())), true, now);
-    let dialled: Vec<PeerId> = std::iter::from_fn(|| dialer.take_due(now)).map(|(peer, _)| peer).collect();
-    assert_eq!(dialled.len(), FOUND_DIALS_MAX as usize);
+    let dialled: Vec<PeerId> = std::iter::from_fn(|| dialer.take_due(now, 0.0)).map(|(peer, _)| peer).collect();
+    assert_eq!(dialled.len(), FOUND_DIALS_MAX);
     assert_eq!(dialer.next_due(), None, "the driver waits until a dial has ended");
     dialer.set_targets([(known, vec![address])], now);
-    assert_eq!(dialer.take_due(now).map(|(peer, _)| peer), Some(known), "strangers do not keep out other peers");
+    assert_eq!(dialer.take_due(now, 0.0).map(|(peer, _)| peer), Some(known), "strangers do not keep out other peers");
 }
 
 #[tokio::test]
@@ -63,6 +63,6 @@ async fn a_cluster_dials_members_at_found_addresses_and_no_other_peer() {
     let mut dialer = Dialer::new([(member, vec![old.clone()])], MIN, MAX, now);
     let found = found([member, PeerId::random()]);
     dialer.set_found(found.clone(), false, now);
-    assert_eq!(dialer.take_due(now), Some((member, vec![found[&member][0].clone(), old])));
-    assert_eq!(dialer.take_due(now), None);
+    assert_eq!(dialer.take_due(now, 0.0), Some((member, vec![found[&member][0].clone(), old])));
+    assert_eq!(dialer.take_due(now, 0.0), None);
 }

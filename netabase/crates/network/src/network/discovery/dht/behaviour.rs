@@ -37,7 +37,6 @@ pub(super) struct Behaviour {
     /// Limits the incoming connections, and `limits` those that this node opens.
     pub(super) origins: Origins,
     limits: connection_limits::Behaviour,
-    /// Comes before `kad`, so that a provider is dialled while the query that has found it still has its addresses.
     pub(super) contacts: request_response::Behaviour<ContactCodec>,
     pub(super) kad: DialLimit<kad::Behaviour<DhtStore>>,
     identify: identify::Behaviour,

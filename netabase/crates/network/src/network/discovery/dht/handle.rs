@@ -1,6 +1,7 @@
 //! How the rest of the program uses its DHT node, which has a thread of its own.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
@@ -21,9 +22,37 @@ use crate::{
 pub struct DhtHandle {
     pub(super) addresses: watch::Receiver<Vec<Multiaddr>>,
     members: watch::Receiver<FoundPeers>,
-    /// How many other nodes of the DHT this one knows.
-    pub nodes: watch::Receiver<usize>,
+    pub neighbours: watch::Receiver<Neighbours>,
     requests: mpsc::Sender<Request>,
+    needs: Arc<Needs>,
+}
+
+/// The place of a node in the DHT.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Neighbours {
+    /// How many other nodes this one knows.
+    pub count: usize,
+    /// Whether others enter the DHT through this node, and it has had the time to reach the nodes that it knows of.
+    pub is_bootstrap_node: bool,
+}
+
+impl Neighbours {
+    /// Whether this node can store something where readers look for it.
+    pub fn is_in_dht(self) -> bool {
+        self.count > 0 || self.is_bootstrap_node
+    }
+
+    /// Whether this node alone stores everything, because no other one can be dialled.
+    pub fn is_only_node(self) -> bool {
+        self.count == 0 && self.is_bootstrap_node
+    }
+}
+
+/// Why the main network needs a search. The DHT node resets both every second.
+#[derive(Debug, Default)]
+pub(super) struct Needs {
+    pub(super) has_lost_peer: AtomicBool,
+    pub(super) is_alone: AtomicBool,
 }
 
 /// The other ends of the channels, for the DHT node.
@@ -34,7 +63,8 @@ pub(super) struct NodeChannels {
     /// The full addresses of this node in the DHT.
     pub(super) dht_addresses: watch::Sender<Vec<Multiaddr>>,
     pub(super) found: watch::Sender<FoundPeers>,
-    pub(super) nodes: watch::Sender<usize>,
+    pub(super) neighbours: watch::Sender<Neighbours>,
+    pub(super) needs: Arc<Needs>,
     pub(super) requests: mpsc::Receiver<Request>,
 }
 
@@ -50,10 +80,12 @@ impl RunningDht {
         let (rendezvous, searched) = watch::channel(None);
         let (dht_addresses, addresses) = watch::channel(Vec::new());
         let (found, members) = watch::channel(FoundPeers::default());
-        let (nodes, known_nodes) = watch::channel(0);
+        let (neighbours, known) = watch::channel(Neighbours::default());
+        let needs = Arc::new(Needs::default());
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
-        let handle = DhtHandle { addresses, members, nodes: known_nodes, requests: sender };
-        let channels = NodeChannels { own_addresses, rendezvous: searched, dht_addresses, found, nodes, requests };
+        let handle = DhtHandle { addresses, members, neighbours: known, requests: sender, needs: Arc::clone(&needs) };
+        let channels =
+            NodeChannels { own_addresses, rendezvous: searched, dht_addresses, found, neighbours, needs, requests };
         (RunningDht { rendezvous: Arc::new(rendezvous), handle }, channels)
     }
 
@@ -85,23 +117,40 @@ impl DhtHandle {
 
     /// Returns how many other nodes of the DHT this one knows.
     pub fn known_nodes(&self) -> usize {
-        *self.nodes.borrow()
+        self.neighbours.borrow().count
     }
 
     fn is_connected(&self) -> bool {
-        self.known_nodes() > 0
+        self.neighbours.borrow().is_in_dht()
     }
 
-    /// Resolves when this node knows another one of the DHT.
+    pub(in crate::network) fn on_peer_lost(&self) {
+        self.needs.has_lost_peer.store(true, Ordering::Relaxed);
+    }
+
+    /// Must be called regularly while no peer is connected.
+    pub(in crate::network) fn on_alone(&self) {
+        self.needs.is_alone.store(true, Ordering::Relaxed);
+    }
+
+    /// Resolves when this node knows another one of the DHT, or is the only one.
     pub async fn wait_until_connected(&self) -> Result<()> {
-        let mut nodes = self.nodes.clone();
-        nodes.wait_for(|nodes| *nodes > 0).await.map(drop).map_err(|_| Error::ShutDown)
+        let mut neighbours = self.neighbours.clone();
+        neighbours.wait_for(|neighbours| neighbours.is_in_dht()).await.map(drop).map_err(|_| Error::ShutDown)
     }
 
-    /// Sends a value to the nodes that are closest to its key. Returns how many store it, or a newer version.
+    /// Sends a value to the nodes that are closest to its key. Returns how many store it, or a newer version. This node
+    /// counts only if it is the only one.
     pub async fn publish(&self, value: SignedValue) -> Result<usize> {
         let (done, copies) = oneshot::channel();
         self.request(Request::Publish { value, done }).await?;
+        copies.await.map_err(|_| Error::ShutDown)
+    }
+
+    /// Returns how many other nodes still store a value, or a newer version. Stops counting at `enough`.
+    pub async fn count_copies(&self, value: SignedValue, enough: usize) -> Result<usize> {
+        let (done, copies) = oneshot::channel();
+        self.request(Request::CountCopies { value, enough, done }).await?;
         copies.await.map_err(|_| Error::ShutDown)
     }
 
@@ -185,6 +234,11 @@ pub(super) enum Request {
     /// `done` gets how many other nodes store the value, or a newer version.
     Publish {
         value: SignedValue,
+        done: oneshot::Sender<usize>,
+    },
+    CountCopies {
+        value: SignedValue,
+        enough: usize,
         done: oneshot::Sender<usize>,
     },
     Fetch {

@@ -77,10 +77,12 @@ pub(super) const CONTACT_REQUESTS_MAX: usize = 64;
 /// How long a found peer counts. Each search finds it again.
 pub(super) const CONTACT_LIFETIME: Duration = Duration::from_secs(15 * 60);
 
-/// The pause before the next search. It doubles from `SEARCH_PAUSE_MIN` to `SEARCH_PAUSE_MAX`, or only to
-/// `ISOLATED_PAUSE_MAX` while no other node of the DHT answers.
-pub(super) const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(1);
-pub(super) const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
-pub(super) const ISOLATED_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// The stored contacts that this node fetches at the same time.
+pub(super) const CONTACT_LOOKUPS_MAX: usize = 3;
+pub(super) const CONTACT_ADDRESSES_MAX: usize = 8;
+/// The hosts whose reports about the IP address of this node are kept, and the addresses from them that its contact gets.
+pub(super) const OBSERVATIONS_MAX: usize = 16;
+pub(super) const OBSERVED_IPS_MAX: usize = 3;
+
 /// How long the system may take to resolve the name of a bootstrap node.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);

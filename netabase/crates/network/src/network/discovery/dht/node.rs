@@ -3,16 +3,16 @@
 use std::{
     collections::{HashMap, HashSet},
     net::IpAddr,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use futures::StreamExt;
-use libp2p::identity::Keypair;
 use libp2p::{
     Multiaddr, PeerId, Swarm, identify,
     kad::{self, InboundRequest, ProviderRecord},
     multiaddr::Protocol,
-    request_response::{self, Message},
+    request_response,
     swarm::{
         ConnectionId, DialError, SwarmEvent,
         dial_opts::{DialOpts, PeerCondition},
@@ -25,18 +25,24 @@ use tokio::{
 };
 
 use super::behaviour::{Behaviour, BehaviourEvent, build_swarm};
-use super::handle::{NodeChannels, Request};
+use super::config::DhtConfig;
+use super::handle::{Needs, Neighbours, NodeChannels, Request};
 use super::limits::{
-    ADDRESSES_PER_NODE_MAX, CONTACT_LIFETIME, CONTACT_REQUESTS_MAX, DIALS_MAX, ISOLATED_PAUSE_MAX, LOOKUP_TIMEOUT,
-    NODES_PER_ADDRESS_MAX, REQUESTS_PER_QUERY_MAX, SEARCH_PAUSE_MAX, SEARCH_PAUSE_MIN,
+    ADDRESSES_PER_NODE_MAX, CONTACT_LIFETIME, CONTACT_REQUESTS_MAX, DIALS_MAX, LOOKUP_TIMEOUT, NODES_PER_ADDRESS_MAX,
+    REQUESTS_PER_QUERY_MAX,
 };
+use super::members::ContactLookups;
+use super::publisher::Publisher;
 use super::record_providers::RecordProviders;
 use super::rendezvous::Rendezvous;
 use super::requests::RequestsInProgress;
 use super::saved_nodes::SavedNodes;
+use super::saved_store::SavedStore;
+use super::search_schedule::{ALONE_PAUSE_MAX, SearchSchedule};
 use super::store::DhtStore;
+use super::stored_contact::{Contact, Observations};
 use crate::{
-    clock,
+    clock, entropy,
     error::Result,
     network::{
         address::{host_prefix, ip_of},
@@ -58,25 +64,35 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct DhtNode {
     pub(super) swarm: Swarm<Behaviour>,
     /// The peer id of the main network.
-    me: PeerId,
-    own_addresses: watch::Receiver<Vec<Multiaddr>>,
+    pub(super) me: PeerId,
+    pub(super) own_addresses: watch::Receiver<Vec<Multiaddr>>,
     rendezvous: watch::Receiver<Option<Rendezvous>>,
     dht_addresses: watch::Sender<Vec<Multiaddr>>,
-    /// An address on which this node does not listen yet.
-    unbound: Option<Multiaddr>,
+    /// The addresses on which this node does not listen yet.
+    unbound: Vec<Multiaddr>,
     bootstrap: Vec<(PeerId, Multiaddr)>,
+    /// The time from which this node works without others. `None` unless it is a bootstrap node.
+    bootstraps_from: Option<Instant>,
+    /// When to warn if no other node has answered by then.
+    warn_at: Option<Instant>,
     saved_nodes: SavedNodes,
-    table: PeerTable,
-    found: watch::Sender<FoundPeers>,
-    /// How many other nodes are in the routing table.
-    known_nodes: watch::Sender<usize>,
+    saved_store: Option<SavedStore>,
+    pub(super) table: PeerTable,
+    pub(super) found: watch::Sender<FoundPeers>,
+    neighbours: watch::Sender<Neighbours>,
     check: Interval,
-    next_search: Instant,
-    search_pause: Duration,
+    schedule: SearchSchedule,
+    needs: Arc<Needs>,
     /// Resolves the names of bootstrap nodes. At most one task.
     lookup: JoinSet<Nodes>,
-    /// The providers that were asked for their contact since the last search.
+    /// The providers whose contact was looked up since the last search.
     asked: HashSet<PeerId>,
+    pub(super) lookups: ContactLookups,
+    /// Signs the contact of this node. `None` on a client.
+    publisher: Option<Publisher>,
+    observations: Observations,
+    /// The addresses in the contact that this node has stored last.
+    stored_addresses: Vec<Multiaddr>,
     requests: mpsc::Receiver<Request>,
     pub(super) requests_in_progress: RequestsInProgress,
     pub(super) record_providers: RecordProviders,
@@ -84,26 +100,39 @@ pub(super) struct DhtNode {
 
 impl DhtNode {
     pub(super) fn new(config: DhtConfig, me: PeerId, channels: NodeChannels) -> Result<Self> {
-        let NodeChannels { own_addresses, rendezvous, dht_addresses, found, nodes, requests } = channels;
+        let NodeChannels { own_addresses, rendezvous, dht_addresses, found, neighbours, needs, requests } = channels;
+        let now = Instant::now();
+        let listens = !config.listen.is_empty();
         let mut check = interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+        let mut swarm = build_swarm(&config.keypair, listens)?;
+        let store = swarm.behaviour_mut().kad.0.store_mut();
+        let load = |path| SavedStore::load(path, store, now.into_std(), clock::now_ms());
         let mut node = DhtNode {
-            swarm: build_swarm(&config.keypair, config.listen.is_some())?,
+            saved_store: config.store_file.clone().map(load),
+            swarm,
             me,
             own_addresses,
             rendezvous,
             dht_addresses,
+            bootstraps_from: config.time_until_only_node().map(|time| now + time),
+            warn_at: Some(now + ALONE_PAUSE_MAX),
+            publisher: Publisher::of_node(&config.keypair).filter(|_| listens),
             unbound: config.listen,
             bootstrap: config.bootstrap,
             saved_nodes: config.saved_nodes,
             table: PeerTable::new(CONTACT_LIFETIME),
             found,
-            known_nodes: nodes,
+            neighbours,
             check,
-            next_search: Instant::now(),
-            search_pause: SEARCH_PAUSE_MIN,
+            schedule: SearchSchedule::new(now),
+            needs,
             lookup: JoinSet::new(),
             asked: HashSet::new(),
+            lookups: ContactLookups::default(),
+            observations: Observations::default(),
+            stored_addresses: Vec::new(),
             requests,
             requests_in_progress: RequestsInProgress::default(),
             record_providers: RecordProviders::default(),
@@ -123,11 +152,13 @@ impl DhtNode {
     pub(super) async fn step(&mut self) -> bool {
         tokio::select! {
             event = self.swarm.select_next_some() => self.on_event(event),
-            () = tokio::time::sleep_until(self.next_search) => self.begin_search(),
+            () = tokio::time::sleep_until(self.schedule.next()) => self.begin_search(),
             Some(nodes) = self.lookup.join_next() => self.search(nodes.unwrap_or_default()),
             now = self.check.tick() => self.check(now),
             Some(request) = self.requests.recv(), if !self.is_busy() => self.begin_request(request),
             changed = self.own_addresses.changed() => {
+                // The machine may be on another network now.
+                self.observations = Observations::default();
                 self.search_soon();
                 return changed.is_ok();
             }
@@ -154,12 +185,15 @@ impl DhtNode {
                 connection_id,
                 peer_id,
                 info,
-            })) => self.dial_back(connection_id, peer_id, &info),
+            })) => {
+                self.observe(connection_id, &info);
+                self.dial_back(connection_id, peer_id, &info);
+            }
             SwarmEvent::Behaviour(BehaviourEvent::Contacts(request_response::Event::Message {
                 peer,
                 connection_id,
                 message,
-            })) => self.on_contact(peer, connection_id, message),
+            })) => self.on_contact_message(peer, connection_id, message),
             SwarmEvent::Behaviour(BehaviourEvent::Contacts(request_response::Event::OutboundFailure {
                 peer, ..
             })) => self.on_provider_contact(peer, None),
@@ -193,20 +227,19 @@ impl DhtNode {
         self.rendezvous.borrow().clone()
     }
 
-    /// Whether this node knows another one of the DHT.
-    pub(super) fn is_connected(&self) -> bool {
-        *self.known_nodes.borrow() > 0
+    pub(super) fn neighbours(&self) -> Neighbours {
+        *self.neighbours.borrow()
     }
 
     pub(super) fn kad(&mut self) -> &mut kad::Behaviour<DhtStore> {
         &mut self.swarm.behaviour_mut().kad.0
     }
 
-    /// Listens, unless it does so already.
+    /// Listens on the addresses on which it does not listen yet.
     fn listen(&mut self) -> Result<()> {
-        if let Some(address) = &self.unbound {
+        while let Some(address) = self.unbound.last() {
             self.swarm.listen_on(address.clone()).map_err(|error| bind_error(address, &error))?;
-            self.unbound = None;
+            self.unbound.pop();
         }
         Ok(())
     }
@@ -234,6 +267,7 @@ impl DhtNode {
         self.end_unused_requests();
         self.end_searches(now);
         self.announce_record(now);
+        self.store_own_contact(false);
         self.kad().store_mut().values.expire(clock::now_ms());
         if self.table.expire(now) {
             self.found.send_replace(self.table.peers());
@@ -241,6 +275,10 @@ impl DhtNode {
         self.count_nodes();
         let nodes = self.nodes();
         self.saved_nodes.update(nodes.into_iter(), now);
+        if let Some(saved_store) = &mut self.saved_store {
+            saved_store.update(self.swarm.behaviour_mut().kad.0.store_mut(), now.into_std(), clock::now_ms());
+        }
+        self.adapt_schedule(now);
     }
 
     /// Returns an address of each node in the routing table.
@@ -260,23 +298,31 @@ impl DhtNode {
     }
 
     fn search_soon(&mut self) {
-        self.search_pause = SEARCH_PAUSE_MIN;
-        self.next_search = Instant::now();
+        self.schedule.restart(Instant::now());
     }
 
     /// Looks up the bootstrap nodes before each search. So parts of the DHT that have lost each other find together again.
     fn begin_search(&mut self) {
+        self.schedule.on_search(Instant::now(), entropy::fraction());
         let is_isolated = self.nodes().is_empty();
-        let pause_max = if is_isolated { ISOLATED_PAUSE_MAX } else { SEARCH_PAUSE_MAX };
-        self.next_search = Instant::now() + self.search_pause;
-        let previous = self.search_pause;
-        self.search_pause = (2 * previous).min(pause_max);
-        if is_isolated && !self.bootstrap.is_empty() && previous < pause_max && self.search_pause == pause_max {
-            tracing::warn!(target: LOG_TARGET, "no bootstrap node and no other node of the DHT answers: still trying");
-        }
         if self.lookup.is_empty() {
             let saved_nodes = self.saved_nodes.nodes().filter(|_| is_isolated);
             self.lookup.spawn(resolve(self.bootstrap.iter().cloned().chain(saved_nodes).collect()));
+        }
+    }
+
+    /// Searches sooner while the main network lacks peers, or this node lacks other DHT nodes.
+    fn adapt_schedule(&mut self, now: Instant) {
+        if self.needs.has_lost_peer.swap(false, Ordering::Relaxed) {
+            self.schedule.on_peer_lost(now);
+        }
+        if self.needs.is_alone.swap(false, Ordering::Relaxed) || self.neighbours().count == 0 {
+            self.schedule.on_alone();
+        }
+
+        let has_waited = self.warn_at.take_if(|at| *at <= now).is_some();
+        if has_waited && !self.neighbours().is_in_dht() && !self.bootstrap.is_empty() {
+            tracing::warn!(target: LOG_TARGET, "no bootstrap node and no other node of the DHT answers: still trying");
         }
     }
 
@@ -292,11 +338,20 @@ impl DhtNode {
             let _ = self.swarm.dial(opts);
         }
         let Some(rendezvous) = self.rendezvous() else { return };
+        self.store_own_contact(true);
+        self.record_providers.announce_again(Instant::now());
         let has_ports = !self.own_addresses.borrow().is_empty();
         if has_ports && let Err(error) = self.kad().start_providing(rendezvous.key()) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot announce this node in the DHT");
         }
         self.kad().get_providers(rendezvous.key());
+    }
+
+    fn observe(&mut self, connection: ConnectionId, info: &identify::Info) {
+        let observer = self.swarm.behaviour().origins.ip_of_connection(connection);
+        if let Some((observer, observed)) = observer.zip(ip_of(&info.observed_addr)) {
+            self.observations.add(observer, observed);
+        }
     }
 
     /// Dials a node that has connected to this one. Only nodes that can be dialled enter the routing table, from which
@@ -331,11 +386,14 @@ impl DhtNode {
 
     /// Searches again soon when this node has found its first other node, or lost its last one.
     fn count_nodes(&mut self) {
-        let was_connected = self.is_connected();
-        let nodes = self.nodes().len();
-        self.known_nodes.send_if_modified(|known| std::mem::replace(known, nodes) != nodes);
-        if self.is_connected() != was_connected {
+        let now = Instant::now();
+        let is_bootstrap_node = self.bootstraps_from.is_some_and(|from| from <= now);
+        let (before, after) = (self.neighbours(), Neighbours { count: self.nodes().len(), is_bootstrap_node });
+        self.neighbours.send_if_modified(|known| std::mem::replace(known, after) != after);
+
+        if (before.count > 0) != (after.count > 0) {
             self.search_soon();
+            self.warn_at = (after.count == 0).then(|| now + ALONE_PAUSE_MAX);
         }
     }
 
@@ -345,61 +403,21 @@ impl DhtNode {
         self.kad().store_mut().providers.insert(record, ip, std::time::Instant::now());
     }
 
-    /// Sends the contact of this node to a provider of the rendezvous key. A member answers with its own.
+    /// Finds out which member a provider of the rendezvous key is, once per search.
     pub(super) fn ask_for_contact(&mut self, provider: PeerId) {
         let is_me = provider == *self.swarm.local_peer_id();
-        if is_me || self.asked.len() >= CONTACT_REQUESTS_MAX || !self.asked.insert(provider) {
-            return;
-        }
-        self.send_contact(provider);
-    }
-
-    pub(super) fn send_contact(&mut self, provider: PeerId) {
-        let Some(message) = self.signed_contact(provider) else { return };
-        let addresses = self.kad().store_mut().providers.addresses_of(provider);
-        self.swarm.behaviour_mut().contacts.send_request_with_addresses(&provider, message, addresses);
-    }
-
-    fn signed_contact(&self, to: PeerId) -> Option<Vec<u8>> {
-        let contact = contact::encode(self.me, &contact::ports(&*self.own_addresses.borrow()))?;
-        Some(self.rendezvous()?.seal(*self.swarm.local_peer_id(), to, &contact))
-    }
-
-    fn on_contact(&mut self, peer: PeerId, connection: ConnectionId, message: Message<Vec<u8>, Vec<u8>>) {
-        match message {
-            Message::Request { request, channel, .. } => {
-                // A stranger gets no answer.
-                if self.accept_contact(peer, connection, &request).is_some()
-                    && let Some(answer) = self.signed_contact(peer)
-                {
-                    // Fails if the peer has disconnected.
-                    let _ = self.swarm.behaviour_mut().contacts.send_response(channel, answer);
-                }
-            }
-            Message::Response { response, .. } => {
-                let member = self.accept_contact(peer, connection, &response);
-                self.on_provider_contact(peer, member.as_ref());
-            }
+        if !is_me && self.asked.len() < CONTACT_REQUESTS_MAX && self.asked.insert(provider) {
+            self.look_up_contact(provider);
         }
     }
 
-    /// Stores and returns the contact of another member. Returns `None` if the message does not come from a member.
-    fn accept_contact(
-        &mut self,
-        peer: PeerId,
-        connection: ConnectionId,
-        message: &[u8],
-    ) -> Option<(PeerId, Vec<Multiaddr>)> {
-        let contact = self.rendezvous()?.open(peer, *self.swarm.local_peer_id(), message)?;
-        let ip = self.swarm.behaviour().origins.ip_of_connection(connection)?;
-        let (member, addresses) = contact::decode(&contact, ip)?;
-        // A client has no addresses.
-        let is_dialled = member != self.me && !addresses.is_empty();
-        if is_dialled && self.table.insert(member, ip, addresses.clone(), Instant::now()) {
-            tracing::debug!(target: LOG_TARGET, %member, %ip, "found a member through the DHT");
-            self.found.send_replace(self.table.peers());
-        }
-        Some((member, addresses))
+    /// Returns the contact of this node with the key that signs it. `None` on a client, and if it is the same as at the last call,
+    /// unless `repeats`.
+    pub(super) fn own_contact(&mut self, repeats: bool) -> Option<(Publisher, Contact)> {
+        let publisher = self.publisher.clone()?;
+        let addresses = self.observations.addresses(&self.own_addresses.borrow());
+        let has_changed = std::mem::replace(&mut self.stored_addresses, addresses.clone()) != addresses;
+        (has_changed || repeats).then_some((publisher, (self.me, addresses)))
     }
 }
 
@@ -429,13 +447,4 @@ async fn resolve(nodes: Vec<(PeerId, Multiaddr)>) -> Nodes {
         }
     }
     resolved
-}
-
-/// The checked options of a DHT node.
-pub(in crate::network::discovery) struct DhtConfig {
-    pub(super) keypair: Keypair,
-    pub(super) bootstrap: Vec<(PeerId, Multiaddr)>,
-    /// `None` for a client, which only asks.
-    pub(super) listen: Option<Multiaddr>,
-    pub(super) saved_nodes: SavedNodes,
 }

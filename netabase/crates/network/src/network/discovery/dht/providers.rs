@@ -25,6 +25,7 @@ pub(super) struct ProviderStore {
     /// The ports of this node. libp2p would add all its addresses to the record, also those of local networks.
     ports: Vec<Multiaddr>,
     others: Vec<(ProviderRecord, IpAddr)>,
+    insertions: u64,
 }
 
 impl ProviderStore {
@@ -46,7 +47,17 @@ impl ProviderStore {
             && of_address < PROVIDERS_PER_ADDRESS_MAX
         {
             self.others.push((record, from));
+            self.insertions += 1;
         }
+    }
+
+    pub(super) fn insertions(&self) -> u64 {
+        self.insertions
+    }
+
+    /// Returns the records of other nodes, each with the address that has sent it.
+    pub(super) fn of_others(&self) -> &[(ProviderRecord, IpAddr)] {
+        &self.others
     }
 
     /// Stores a record of this node.

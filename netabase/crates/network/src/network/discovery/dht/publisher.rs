@@ -2,7 +2,10 @@
 
 use std::{fmt, str::FromStr};
 
-use libp2p::identity::ed25519;
+use libp2p::{
+    PeerId,
+    identity::{Keypair, PublicKey, ed25519},
+};
 
 use crate::{
     error::{Error, Result},
@@ -27,6 +30,14 @@ const TEXT_PURPOSE: &str = "netabase publisher text v1";
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PublisherId(pub(super) [u8; 32]);
+
+impl PublisherId {
+    /// Returns the id under which a DHT node signs its contact. Its peer id contains the public key.
+    pub(super) fn of_node(node: PeerId) -> Option<Self> {
+        let key = PublicKey::try_decode_protobuf(node.as_ref().digest()).ok()?;
+        Some(PublisherId(key.try_into_ed25519().ok()?.to_bytes()))
+    }
+}
 
 impl fmt::Display for PublisherId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -65,6 +76,15 @@ impl Publisher {
     pub fn from_secret(secret: [u8; 32]) -> Self {
         let secret = ed25519::SecretKey::try_from_bytes(secret).expect("any 32 bytes are an ed25519 key");
         Publisher(secret.into())
+    }
+
+    /// Signs with the key of a DHT node. Handshakes sign messages with another prefix, so neither can be taken for the other.
+    pub(super) fn of_node(keypair: &Keypair) -> Option<Self> {
+        keypair.clone().try_into_ed25519().ok().map(Publisher)
+    }
+
+    pub(super) fn peer_id(&self) -> PeerId {
+        PublicKey::from(self.0.public()).to_peer_id()
     }
 
     pub fn id(&self) -> PublisherId {

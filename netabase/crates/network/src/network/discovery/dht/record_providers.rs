@@ -1,7 +1,7 @@
 //! Which members have something that belongs to a record, such as a large file.
 //!
 //! The key in the DHT follows from the secret of the network and from the record, so strangers cannot compute it. The DHT only
-//! names the DHT nodes of the providers. The exchange of contacts shows which members they are.
+//! names the DHT nodes of the providers. Their contacts show which members they are.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -39,6 +39,11 @@ impl RecordProviders {
     pub(super) fn searches(&self) -> usize {
         self.searches.len()
     }
+
+    /// Announces all records again. The nodes that have stored the announcements may have restarted.
+    pub(super) fn announce_again(&mut self, now: Instant) {
+        self.provided.values_mut().for_each(|next| *next = now.min(*next));
+    }
 }
 
 impl DhtNode {
@@ -61,9 +66,9 @@ impl DhtNode {
 
     /// Announces the next record whose time has come. Called every second, so there are never many queries at once.
     pub(super) fn announce_record(&mut self, now: Instant) {
-        let (Some(rendezvous), true) = (self.rendezvous(), self.is_connected()) else { return };
-        let mut provided = self.record_providers.provided.iter_mut();
-        let Some((name, next)) = provided.find(|(_, next)| **next <= now) else { return };
+        let Some(rendezvous) = self.rendezvous() else { return };
+        let due = self.record_providers.provided.iter_mut().filter(|(_, next)| **next <= now);
+        let Some((name, next)) = due.min_by_key(|(_, next)| **next) else { return };
         *next = now + PROVIDER_LIFETIME / 2;
         let key = rendezvous.key_of_record(name);
         if let Err(error) = self.kad().start_providing(key) {
@@ -96,7 +101,7 @@ impl DhtNode {
         if is_last {
             search.ends_at = Some(Instant::now() + HANDSHAKE_TIMEOUT);
         }
-        new.into_iter().for_each(|provider| self.send_contact(provider));
+        new.into_iter().for_each(|provider| self.look_up_contact(provider));
         self.end_searches(Instant::now());
     }
 

@@ -29,6 +29,11 @@ impl Rendezvous {
         RecordKey::new(&blake3::derive_key("netabase rendezvous key in the DHT v1", &self.0))
     }
 
+    /// Returns the name under which each member stores its contact.
+    pub(super) fn name_of_contact(&self) -> [u8; 32] {
+        blake3::derive_key("netabase name of a contact in the DHT v1", &self.0)
+    }
+
     /// Returns the key under which the members announce that they have something for a record.
     pub(super) fn key_of_record(&self, name: &[u8; 32]) -> RecordKey {
         let key = [self.0, *name].concat();

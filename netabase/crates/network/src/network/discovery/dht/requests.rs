@@ -7,10 +7,7 @@
 //! A node acknowledges each value that it receives, also one that it drops for lack of room. So a put is followed by a get, and
 //! only the nodes that return the value count as copies.
 
-use std::{
-    collections::HashMap,
-    net::{IpAddr, Ipv4Addr},
-};
+use std::collections::HashMap;
 
 use libp2p::{
     kad::{GetRecordOk, K_VALUE, PeerRecord, PutRecordError, QueryId, QueryResult, QueryStats, Quorum, Record},
@@ -22,12 +19,10 @@ use super::handle::{Found, Request};
 use super::limits::{ANSWERS_ENOUGH, REQUESTS_IN_PROGRESS_MAX};
 use super::node::DhtNode;
 use super::signed_value::SignedValue;
+use super::values::THIS_NODE;
 use crate::clock;
 
 const LOG_TARGET: &str = "netabase::network::discovery::dht::requests";
-
-/// The address from which the values of this node itself come, in the limits of the store.
-const THIS_NODE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// A value that is sent to other nodes, or read back from them.
 #[derive(Debug)]
@@ -66,11 +61,21 @@ impl DhtNode {
             Request::Publish { value, done } => {
                 let record = Record::new(value.key().record_key(), value.bytes().to_vec());
                 self.kad().store_mut().values.insert(value.clone(), THIS_NODE, clock::now_ms());
+                if self.neighbours().is_only_node() {
+                    let stored = self.kad().store_mut().values.get(value.key());
+                    let is_stored = stored.is_some_and(|stored| !value.is_newer_than(stored));
+                    // Fails if the caller no longer waits.
+                    let _ = done.send(is_stored.into());
+                    return;
+                }
                 let publication = Publication { value, acknowledgements: 0, copies: 0, done };
                 match self.kad().put_record(record, Quorum::All) {
                     Ok(query) => drop(self.requests_in_progress.publishing.insert(query, publication)),
                     Err(error) => tracing::debug!(target: LOG_TARGET, %error, "cannot publish a record"),
                 }
+            }
+            Request::CountCopies { value, enough, done } => {
+                self.read_back(Publication { value, acknowledgements: enough, copies: 0, done });
             }
             Request::Fetch { key, found } => {
                 let query = self.kad().get_record(key.record_key());
@@ -105,16 +110,20 @@ impl DhtNode {
             QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => {
                 if self.requests_in_progress.publishing.contains_key(&query) {
                     self.on_read_back(query, found);
+                } else if self.lookups.has(query) {
+                    valid_value(found.record).into_iter().for_each(|value| self.on_stored_contact(query, value));
                 } else {
                     self.on_found(query, found.record);
                 }
             }
             QueryResult::GetRecord(_) if is_last => {
+                self.end_lookup(query);
                 if let Some(publication) = self.requests_in_progress.publishing.remove(&query) {
                     publication.end();
                 }
                 if let Some(found) = self.requests_in_progress.fetching.remove(&query) {
-                    found.send_modify(|found| found.is_answered |= stats.num_successes() > 0);
+                    let is_answered = stats.num_successes() > 0 || self.neighbours().is_only_node();
+                    found.send_modify(|found| found.is_answered |= is_answered);
                 }
             }
             _ => {}
@@ -163,7 +172,7 @@ impl DhtNode {
         unused.into_iter().for_each(|query| self.finish_query(query));
     }
 
-    fn finish_query(&mut self, query: QueryId) {
+    pub(super) fn finish_query(&mut self, query: QueryId) {
         if let Some(mut query) = self.kad().query_mut(&query) {
             query.finish();
         }

@@ -1,20 +1,12 @@
 //! The file with some nodes of the DHT, so that a restarted node finds the others without a bootstrap node. One address per
 //! line.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    io::{self, Read, Write},
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use tokio::time::Instant;
 
-use crate::system::access::private_file;
-
-const LOG_TARGET: &str = "netabase::network::discovery::dht::saved_nodes";
+use super::files;
 
 /// The addresses in the file.
 const NODES_MAX: usize = 64;
@@ -36,7 +28,7 @@ pub(super) struct SavedNodes {
 impl SavedNodes {
     /// Reads the file. A file that cannot be read counts as empty, and is replaced later.
     pub(super) fn load(path: Option<PathBuf>) -> Self {
-        let text = path.as_deref().map(read).unwrap_or_default();
+        let text = path.as_deref().map(|path| files::read(path, FILE_BYTES_MAX)).unwrap_or_default();
         let nodes = text.lines().filter_map(|line| line.parse().ok()).take(NODES_MAX).collect();
         SavedNodes { path, nodes, next_write: Instant::now() + FIRST_WRITE_AFTER }
     }
@@ -57,36 +49,10 @@ impl SavedNodes {
             return;
         }
         let text: String = known.iter().map(|node| format!("{node}\n")).collect();
-        if let Err(error) = write(path, &text) {
-            tracing::warn!(target: LOG_TARGET, %error, path = %path.display(), "cannot save the nodes of the DHT");
-        }
+        files::replace(path, &text);
         self.nodes = known;
         self.next_write = now + WRITE_INTERVAL;
     }
-}
-
-fn read(path: &Path) -> String {
-    let read = || {
-        let mut text = String::new();
-        fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
-        io::Result::Ok(text)
-    };
-    read().unwrap_or_else(|error| {
-        if error.kind() != io::ErrorKind::NotFound {
-            tracing::warn!(
-                target: LOG_TARGET,
-                %error, path = %path.display(), "cannot read the saved nodes of the DHT"
-            );
-        }
-        String::new()
-    })
-}
-
-/// Replaces the file. After a power failure it may be empty, which only costs a search through a bootstrap node.
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("nodes.new");
-    private_file().create(true).truncate(true).open(&temporary)?.write_all(text.as_bytes())?;
-    fs::rename(temporary, path)
 }
 
 #[cfg(test)]
@@ -112,7 +78,7 @@ mod tests {
         }
         saved.update(known.iter().cloned(), start + WRITE_INTERVAL);
         assert_eq!(load(), NODES_MAX);
-        fs::write(&path, b"\xff\xfe no address").unwrap();
+        std::fs::write(&path, b"\xff\xfe no address").unwrap();
         assert_eq!(load(), 0);
     }
 }

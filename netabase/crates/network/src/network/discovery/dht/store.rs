@@ -25,6 +25,13 @@ pub(super) struct DhtStore {
     pub(super) values: ValueStore,
 }
 
+impl DhtStore {
+    /// Returns a number that grows with each stored value and provider record.
+    pub(super) fn changes(&self) -> u64 {
+        self.values.insertions() + self.providers.insertions()
+    }
+}
+
 impl RecordStore for DhtStore {
     type RecordsIter<'a> = iter::Empty<Cow<'a, Record>>;
     type ProvidedIter<'a> = iter::Empty<Cow<'a, ProviderRecord>>;

@@ -13,10 +13,11 @@ use libp2p::{
 use tokio::{sync::watch, task::JoinSet};
 
 use super::behaviour::{BehaviourEvent, build_swarm};
+use super::config::DhtConfig;
 use super::limits::{
     CONNECTIONS_PER_ADDRESS_MAX, PROVIDED_MAX, PROVIDERS_PER_ADDRESS_MAX, VALUES_BYTES_PER_ADDRESS_MAX,
 };
-use super::node::{DhtConfig, DhtNode};
+use super::node::DhtNode;
 use super::saved_nodes::SavedNodes;
 use super::{Publisher, Rendezvous, RunningDht, SignedValue, Unsigned, ValueKey};
 use crate::{
@@ -44,7 +45,8 @@ impl Member {
         let config = DhtConfig {
             keypair: Keypair::generate_ed25519(),
             bootstrap: bootstrap.iter().map(|address| (peer_of(address), address.clone())).collect(),
-            listen: Some("/ip4/127.0.0.1/tcp/0".parse().unwrap()),
+            listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
+            store_file: None,
             saved_nodes: SavedNodes::load(None),
         };
         let node = DhtNode::new(config, peer, channels).unwrap();

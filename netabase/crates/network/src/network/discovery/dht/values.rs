@@ -4,7 +4,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
 };
 
 use super::{
@@ -13,12 +13,16 @@ use super::{
 };
 use crate::network::address::host_prefix;
 
+/// The address from which the values of this node itself come, in the limits of the store.
+pub(super) const THIS_NODE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
 #[derive(Debug, Default)]
 pub(super) struct ValueStore {
     values: HashMap<ValueKey, StoredValue>,
     by_expiry: BTreeSet<(u64, ValueKey)>,
     bytes: usize,
     bytes_by_address: HashMap<IpAddr, usize>,
+    insertions: u64,
 }
 
 #[derive(Debug)]
@@ -51,6 +55,16 @@ impl ValueStore {
         *self.bytes_by_address.entry(from).or_default() += added_bytes;
         self.by_expiry.insert((value.expires_at_ms(), key));
         self.values.insert(key, StoredValue { value, from });
+        self.insertions += 1;
+    }
+
+    pub(super) fn insertions(&self) -> u64 {
+        self.insertions
+    }
+
+    /// Returns each value with the address to whose share it counts.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&SignedValue, IpAddr)> {
+        self.values.values().map(|stored| (&stored.value, stored.from))
     }
 
     pub(super) fn get(&self, key: ValueKey) -> Option<&SignedValue> {
@@ -91,8 +105,6 @@ fn size(value: &SignedValue) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use super::{
         super::{limits::VALUE_LIFETIME, publisher::Publisher, signed_value::Unsigned},
         *,

@@ -1,0 +1,156 @@
+//! Starts and ends the dials that the dialer asks for, and records their results.
+
+use std::{collections::HashMap, io, time::Duration};
+
+use libp2p::{
+    Multiaddr, PeerId,
+    core::transport::TransportError,
+    swarm::{
+        ConnectionId, DialError,
+        dial_opts::{DialOpts, PeerCondition},
+    },
+};
+
+use super::{Driver, LOG_TARGET};
+use crate::entropy;
+use crate::network::bucket::TokenBucket;
+use crate::network::handle::Transport;
+use crate::network::reachability::{AddressError, DialFailure};
+use crate::network::refused::RefusalReason;
+use crate::tasks::time::Instant;
+
+/// A peer that closes a connection sooner after the handshake has refused this node.
+const HANG_UP_WITHIN: Duration = Duration::from_secs(1);
+/// The failures that are logged at the level info, at once and then per second. Discovery can name any number of peers.
+const LOGGED_BURST: u32 = 64;
+const LOGGED_PER_SECOND: u32 = 1;
+
+/// The dials of the dialer that are in progress. Those of relays and of hole punching are not among them.
+pub(super) struct Dials {
+    running: HashMap<ConnectionId, (PeerId, Vec<Multiaddr>)>,
+    log_budget: TokenBucket,
+}
+
+impl Dials {
+    pub(super) fn new(now: Instant) -> Self {
+        Dials { running: HashMap::new(), log_budget: TokenBucket::new(LOGGED_BURST, LOGGED_PER_SECOND, now) }
+    }
+
+    /// Returns whether this was a dial of the dialer.
+    fn end(&mut self, connection: ConnectionId) -> bool {
+        self.running.remove(&connection).is_some()
+    }
+}
+
+impl Driver {
+    pub(super) fn dial(&mut self) {
+        let now = Instant::now();
+        if let Some(peer) = self.dialer.take_overdue(now, entropy::fraction()) {
+            self.give_up(peer);
+        }
+
+        while let Some((peer, addresses)) = self.dialer.take_due(now, entropy::fraction()) {
+            // Uses a new port instead of the listening port, which is the default of libp2p: else two nodes that dial
+            // each other could collide on the same pair of addresses. Dials even if the peer is connected: a dead
+            // connection may take long to close and must not block a new one.
+            let opts = DialOpts::peer_id(peer)
+                .condition(PeerCondition::Always)
+                .addresses(addresses.clone())
+                .allocate_new_port()
+                .build();
+            let connection = opts.connection_id();
+            self.dials.running.insert(connection, (peer, addresses));
+            if let Err(error) = self.swarm.dial(opts) {
+                self.on_dial_error(peer, connection, &error);
+            }
+        }
+    }
+
+    fn give_up(&mut self, peer: PeerId) {
+        for (_, (_, addresses)) in self.dials.running.extract_if(|_, (dialled, _)| *dialled == peer) {
+            self.directory.dial_results.on_given_up(peer, &addresses);
+        }
+        if !self.swarm.is_connected(&peer) {
+            // This also aborts the dials. The error only says that there was no connection.
+            let _ = self.swarm.disconnect_peer_id(peer);
+        }
+    }
+
+    /// Records a new connection, with the errors at the other addresses. Returns whether the dialer has asked for it.
+    pub(super) fn on_dial_answered(
+        &mut self,
+        peer: PeerId,
+        connection: ConnectionId,
+        errors: &[(Multiaddr, TransportError<io::Error>)],
+    ) -> bool {
+        let is_of_dialer = self.dials.end(connection);
+        if is_of_dialer {
+            self.directory.dial_results.on_answered(peer, address_errors(errors), Instant::now());
+        }
+        is_of_dialer
+    }
+
+    /// The peer has closed a connection that this node has dialled at this address.
+    pub(super) fn on_dialled_closed(&self, peer: PeerId, address: &Multiaddr) {
+        let results = &self.directory.dial_results;
+        let is_young = results.answered_at(peer).is_some_and(|at| at.elapsed() < HANG_UP_WITHIN);
+        if is_young && !self.directory.is_connected(peer) {
+            results.on_hung_up(peer, address);
+        }
+    }
+
+    pub(super) fn on_dial_error(&mut self, peer: PeerId, connection: ConnectionId, error: &DialError) {
+        tracing::debug!(target: LOG_TARGET, %peer, %error, "a dial failed");
+        if !self.dials.end(connection) {
+            return;
+        }
+        let errors = match error {
+            DialError::Transport(errors) => address_errors(errors),
+            DialError::WrongPeerId { obtained, address } => {
+                vec![AddressError::new(address, DialFailure::OtherPeer(*obtained))]
+            }
+            _ => Vec::new(),
+        };
+
+        // A connected peer has the key.
+        let is_absent = !self.directory.is_connected(peer);
+        let has_other_key = errors.iter().any(|error| error.cause == DialFailure::OtherKey);
+        if self.directory.is_private && is_absent && has_other_key {
+            if self.dialer.on_stranger(peer, Instant::now()) {
+                return;
+            }
+            self.report_other_key(peer);
+        }
+
+        self.dialer.on_dial_failed(peer, Instant::now(), entropy::fraction());
+        // Without errors, the dial has ended on this node.
+        if !errors.is_empty() {
+            let new_errors = self.directory.dial_results.on_failed(peer, errors);
+            new_errors.iter().filter(|_| is_absent).for_each(|error| self.log_failure(peer, error));
+        }
+    }
+
+    fn report_other_key(&self, peer: PeerId) {
+        let refused = self.directory.refusals().count(RefusalReason::Stranger);
+        if refused.is_power_of_two() {
+            tracing::warn!(
+                target: LOG_TARGET,
+                %peer, refused, "the peer has another key: compare the keys of both nodes"
+            );
+        }
+    }
+
+    fn log_failure(&mut self, peer: PeerId, AddressError { address, cause }: &AddressError) {
+        if self.dials.log_budget.take(Instant::now()).is_ok() {
+            tracing::info!(target: LOG_TARGET, %peer, %address, %cause, "cannot connect: still trying");
+        }
+    }
+}
+
+fn address_errors(errors: &[(Multiaddr, TransportError<io::Error>)]) -> Vec<AddressError> {
+    let mut errors: Vec<_> =
+        errors.iter().map(|(address, error)| AddressError::new(address, DialFailure::of(error))).collect();
+    // They arrive in the order in which they have failed, which changes from dial to dial.
+    errors.sort_by(|one, other| one.address.cmp(&other.address));
+    errors
+}
