@@ -50,6 +50,7 @@ pages! {
     damage: "damage.md",
     upgrades: "upgrades.md",
     networking: "networking.md" needs "dht",
+    connections: "connections.md",
     monitoring: "monitoring.md" needs "metrics" needs "http",
     encryption: "encryption.md",
     sizing: "sizing.md",

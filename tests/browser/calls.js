@@ -128,6 +128,24 @@ export async function aWaitingLiveQueryEndsAtOnce(db) {
     }
 }
 
+export async function anInterruptedRemovalIsNotRepeated(db) {
+    // The test plays an owner that gets the calls, and ends before it answers.
+    const tabs = new BroadcastChannel("netabase/netabase");
+    const methods = [];
+    tabs.onmessage = ({ data }) => methods.push(...(data.calls ?? []).map(({ method }) => method));
+    await db.put("task", task(7_001, { list: 77 }));
+    tabs.postMessage({ newOwner: "silent", takesLists: true });
+    await until(() => methods.includes("open"));
+
+    const removal = fails(() => db.removeAll("task", { index: "list", equals: 77 }), /may still take effect/);
+    const put = db.put("task", task(7_002, { list: 77 }));
+    await until(() => methods.includes("put"));
+    tabs.postMessage({ isQuestion: true });
+    await Promise.all([removal, put]);
+    equal(await db.removeAll("task", { index: "list", equals: 77 }), 2);
+    tabs.close();
+}
+
 export async function aProxyOfTheDatabaseWorks(db) {
     // Like the references of Vue, it is `this` in each call.
     equal(await new Proxy(db, {}).count("account", { equals: 99 }), 0);

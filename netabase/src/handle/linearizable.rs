@@ -57,7 +57,8 @@ impl<S: Schema> Netabase<S> {
         Linearizable(self.clone())
     }
 
-    /// Waits until local reads include every write that any node had acknowledged before the call.
+    /// Waits until local reads include every write that any node had acknowledged before the call. That excludes eventually
+    /// consistent records. For those, a device has [`scopes`](Self::scopes).
     ///
     /// Unlike [`linearizable`](Self::linearizable), it waits for as long as no majority can be reached. Use it after
     /// [`Start::without_waiting`](crate::Start::without_waiting).

@@ -214,6 +214,22 @@ mod tests {
         assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn the_window_grows_with_fast_writes_and_shrinks_with_slow_ones() {
+        crate::testing::follow_paused_clock();
+        let mut pipeline = Pipeline::start();
+        for (time, window_bytes) in [(Duration::ZERO, WINDOW_BYTES_MAX), (2 * WRITE_TIME_TARGET, WINDOW_BYTES_MIN)] {
+            for index in 0..20 {
+                pipeline.push(index, Vec::new(), 1 << 20, async move {
+                    tokio::time::sleep(time).await;
+                    Ok(Receipt::nothing())
+                });
+                pipeline.finish_one().await;
+            }
+            assert_eq!(pipeline.window_bytes, window_bytes);
+        }
+    }
+
     #[tokio::test]
     async fn a_write_whose_task_panicked_may_have_happened() {
         let mut pipeline = Pipeline::start();

@@ -70,7 +70,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// DHT of up to 20 nodes, each node gets every record. So one address can publish about 3,800 records of 100 bytes there, or
 /// 275 of 7 KiB. Further records are not stored, and [`Status::published`](crate::Status::published) stays `false`.
 ///
-/// A node renews one copy every two seconds after the first 256, so it can keep about 40,000 records published. After a node
+/// In a larger DHT, a node renews one copy every two seconds after the first 256, so it can keep about 40,000 records published. After a node
 /// was killed, the DHT may return the previous version of a record until a node of the publisher runs again. The clocks of the
 /// publisher and of its readers must be right to within an hour.
 pub struct PublishedRecords<S: Schema> {

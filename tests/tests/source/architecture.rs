@@ -211,6 +211,7 @@ const SLEEP_ALLOWED: &[(&str, &str)] = &[
     ("tests/tests/processes/hosts.rs", "tests faults at random times"),
     ("tests/tests/processes/hosts/leaders.rs", "counts the changes of the leader during a fixed time"),
     ("tests/tests/processes/nat.rs", "polls the connections of the kernel, with a deadline"),
+    ("tests/tests/processes/networks.rs", "polls the nodes of other runtimes, with a deadline"),
     ("tests/tests/processes/upgrading.rs", "polls other processes, with a deadline"),
     ("tests/tests/processes/large.rs", "measures writes per second, and polls with a deadline"),
 ];
@@ -253,6 +254,8 @@ const CLOCK_ALLOWED: &[(&str, &str)] = &[
         "published records expire a day after they were signed, on nodes that have nothing else in common",
     ),
     ("netabase/crates/network/src/network/discovery/dht/node.rs", "removes these records"),
+    ("netabase/crates/network/src/network/discovery/dht/members.rs", "signs a contact like these records"),
+    ("netabase/src/handle/published/marker.rs", "signs a marker like these records"),
     ("netabase/src/handle/published/publishing.rs", "signs these records with the time"),
     ("netabase/src/handle/published/content.rs", "hides published records with a `ttl` that have expired"),
     ("netabase/src/coordination.rs", "sets the end of a lease; fencing does not depend on it"),

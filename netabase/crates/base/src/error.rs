@@ -256,8 +256,8 @@ pub enum Error {
 
     /// The index is new and does not contain every record yet.
     #[error(
-        "the index `{index}` of `{record}` is still being built: end a trial with `finish_upgrade`, and wait until \
-         `status()` reports that all records are converted, or search without the index"
+        "the index `{index}` of `{record}` is still being built: call `wait_for_index` first, or search without the \
+         index. A trial of the schema must end with `finish_upgrade` before that"
     )]
     IndexNotReady {
         /// The stored name of the record type.

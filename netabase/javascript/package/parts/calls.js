@@ -6,6 +6,8 @@ import { SILENCE_MAX_S, Watchdog } from "../watchdog.js";
 import { failure, timeout } from "./errors.js";
 
 const WRITES = ["put", "putAll", "insert", "update", "editText", "remove", "removeAll"];
+/** The writes that an owner cannot recognise as repeated. A second run would undo the writes that others have made since the first. */
+const BULK_WRITES = ["putAll", "removeAll"];
 /** The calls that wait for a change, for any time. */
 const WATCHES = ["nextChanges", "nextList", "nextResult", "endWatch"];
 
@@ -32,6 +34,8 @@ export class Calls {
     /** @type {Call[]} They are sent together, so that their writes share a commit. */
     #unsent = [];
     #lastNumber = 0;
+    /** The number of the last call that was sent to an owner. */
+    #lastSent = 0;
     /** Releases the lock of this tab, and removes its listeners. Its reason is the error of all calls. */
     #closing = new AbortController();
 
@@ -95,7 +99,7 @@ export class Calls {
     }
 
     /**
-     * Makes a call. If its owner ends before it answers, the next owner gets the call, too.
+     * Makes a call. If its owner ends before it answers, the next owner gets the call, too, unless it is a bulk write.
      *
      * @type {(method: string, ...values: unknown[]) => Promise<any>}
      */
@@ -203,6 +207,7 @@ export class Calls {
         const calls = this.#unsent.splice(0);
         const owner = this.#owner;
         if (!owner || calls.length === 0 || this.signal.aborted) return;
+        this.#lastSent = this.#lastNumber;
         if (this.#takesLists) (this.#candidate.portTo(owner) ?? this.#requests).postMessage({ owner, tab: this.tab, calls });
         else calls.forEach((call) => this.#requests.postMessage({ ...call, owner }));
     }
@@ -224,6 +229,9 @@ export class Calls {
      * @param {boolean} takesLists
      */
     #onOwner(owner, takesLists) {
+        const interrupted = this.#waiting((method) => BULK_WRITES.includes(method)).filter((number) => number <= this.#lastSent);
+        this.#timeOut(interrupted, "the database was opened again during this call, which may have changed only some records");
+
         const unfinished = [...this.#unfinished.values()].map(({ call }) => call);
         this.#owner = owner;
         this.#takesLists = takesLists;

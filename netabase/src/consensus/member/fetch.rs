@@ -36,7 +36,7 @@ const MISSING_ROUND_DELAY: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum delay of a campaign that waits for missing rows.
 const CAMPAIGN_DELAY_MAX: Duration = Duration::from_millis(300);
-/// Bounds of the timeout for a page, after which another peer is asked. The peer may just have been cut off from the
+/// Bounds of the silence before a page, after which another peer is asked. The peer may just have been cut off from the
 /// network, while all others have the rows.
 const PAGE_TIMEOUT_MIN: Duration = Duration::from_millis(300);
 const PAGE_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -279,7 +279,7 @@ impl Fetch {
 async fn ask(context: &EpochContext, peer: PeerId, page_timeout: Duration) -> Option<Page> {
     let from = context.replica.applied() + 1;
     let payload = context.envelope(SyncRequest::Rows { from, bytes_max: FETCH_BYTES_MAX }).encode().ok()?;
-    let answer = context.network.request(peer, Channel::Sync, payload, page_timeout).await.ok()?;
+    let answer = context.network.request_until_silent(peer, Channel::Sync, payload, page_timeout).await.ok()?;
     // The answer may be of a later epoch: these rows lead this node there.
     let envelope = Envelope::<SyncAnswer>::decode(&answer).ok()?;
     let envelope = Some(envelope).filter(|envelope| envelope.cluster == context.config.cluster)?;

@@ -218,7 +218,7 @@ impl SnapshotSource<'_> {
             Err(error) => return Box::pin(std::future::ready(Err(error.to_string()))),
         };
         let cluster = self.context.config.cluster;
-        let answer = self.context.network.request(self.peer, Channel::Sync, payload, ASK_TIMEOUT);
+        let answer = self.context.network.request_until_silent(self.peer, Channel::Sync, payload, ASK_TIMEOUT);
         Box::pin(async move {
             let answer = answer.await.map_err(|error| error.to_string())?;
             let decoded = blocking(move || Envelope::<SyncAnswer>::decode(&answer)).await;

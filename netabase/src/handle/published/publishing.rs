@@ -39,8 +39,8 @@ use crate::{clock, tasks};
 
 /// How often all records are published again. The copies of one walk are enough for a day, but nodes of the DHT disappear.
 const WALK_INTERVAL: Duration = Duration::from_secs(3_600);
-/// After this many records, a walk pauses before each further one. In a large DHT, each record takes some 25 connections to other
-/// nodes, and a DHT node opens only 48.
+/// After this many records, a walk in a large DHT pauses before each further one. There, each record takes some 25 connections to other
+/// nodes, and a DHT node opens only 48. In a small one, all records use the same connections.
 const WALK_BURST: usize = 256;
 const WALK_PAUSE: Duration = Duration::from_secs(2);
 /// The pause before a walk is repeated. It doubles each time, since the DHT may stay as it is.
@@ -148,7 +148,8 @@ impl Publishing {
                         let outcome = self.publish(*record, &row?.key).await?;
                         sent += usize::from(outcome != Outcome::Skipped);
                         missed += usize::from(outcome == Outcome::TooFewCopies);
-                        if sent > WALK_BURST {
+                        let is_large = self.dht.known_nodes() > DhtHandle::COPIES;
+                        if is_large && sent > WALK_BURST && outcome != Outcome::Skipped {
                             sleep(WALK_PAUSE).await;
                         }
                     }

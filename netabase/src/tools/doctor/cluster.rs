@@ -71,7 +71,7 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
             format!("Node {} cannot reach node {id} at {addresses}.", short_id(other.peer))
         }
     };
-    let advice = "Check the firewall. If that is the wrong address, start the node with the right one in `announce`. After a start with `rebuild`, wait until it has all records.";
+    let advice = "Check the firewall. A node behind a NAT works, but tools cannot ask it unless the NAT forwards its port. If that is the wrong address, start the node with the right one in `announce`. After a start with `rebuild`, wait until it has all records.";
     Some(Finding::new(Fault::UnreachableAddress, Some(node.peer), problem, advice))
 }
 

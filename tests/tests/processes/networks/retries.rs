@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netabase::{Identity, Role, Route, Tuning};
+use netabase::{Identity, Record, Role, Route, Tuning};
 use netabase_tests::net::{Machine, Topology};
 
 use super::{ANY, Document, Nodes, Outcome, open_only, status, wait_for_route, wait_until};
@@ -64,5 +64,25 @@ fn a_bulk_write_crosses_a_slow_uplink_once() -> Outcome {
     branch.run(async move { follower.put_records(documents).await })?;
     let sent = sent_bytes(&branch)? - before;
     assert!((4_000_000..5_200_000).contains(&sent), "{sent} bytes");
+    Ok(())
+}
+
+/// Regression: the request for the missing rounds timed out while its answer arrived, again and again.
+#[test]
+#[ignore = "needs root, iproute2 and nftables: `.ci/run` runs it"]
+fn a_learner_catches_up_over_a_slow_link() -> Outcome {
+    let (topology, nodes) = (Topology::new()?, Nodes::new()?);
+    let centre = topology.machine("lan", "10.1.0.2/24")?;
+    let branch = topology.machine("lan", "10.1.0.3/24")?;
+    let leader = centre.run(nodes.member("leader").listen(ANY))?;
+    let inviter = leader.clone();
+    let invite = centre.run(async move {
+        inviter.put_records((0..40).map(|id| Document { id, text: "x".repeat(20_000) })).await?;
+        inviter.invite(Role::Learner).await
+    })?;
+    centre.command("tc qdisc add dev lan root tbf rate 1mbit burst 16k latency 200ms")?;
+
+    let learner = branch.run(nodes.member("learner").listen(ANY).join(invite))?;
+    assert_eq!(branch.run(learner.count(Document::all()))?, 40);
     Ok(())
 }

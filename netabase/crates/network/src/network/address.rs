@@ -62,7 +62,9 @@ pub fn parse_announced_address(text: &str) -> Result<Multiaddr, Error> {
     };
     let address: Multiaddr = text.parse().map_err(|error| wrong(&format!("is not a valid address ({error})")))?;
     match address.iter().collect::<Vec<_>>()[..] {
-        [ref host, ..] if !is_host(host) => Err(wrong("does not name a machine that others can dial")),
+        [ref host, ..] if !is_host(host) || ip_of(&address).is_some_and(is_group_or_link) => {
+            Err(wrong("does not name a machine that others can dial"))
+        }
         [_, Protocol::Tcp(1..), ..] | [_, Protocol::Udp(1..), Protocol::QuicV1, ..] => Ok(address),
         _ => Err(wrong("has no port that others can dial")),
     }
@@ -106,6 +108,14 @@ pub(super) fn is_websocket(part: &Protocol<'_>) -> bool {
     matches!(part, Protocol::Ws(path) if path == "/")
 }
 
+/// Whether an address names many machines, or needs the name of an interface.
+fn is_group_or_link(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
+        IpAddr::V6(ip) => ip.is_multicast() || ip.is_unicast_link_local(),
+    }
+}
+
 fn is_host(part: &Protocol<'_>) -> bool {
     match part {
         Protocol::Ip4(ip) => !ip.is_unspecified(),
@@ -139,7 +149,9 @@ mod tests {
         for text in ["/dns4/db.test/tcp/443/tls/ws", "/ip6/2001:db8::1/udp/1/quic-v1", "/ip4/10.0.0.1/tcp/1"] {
             assert_eq!(parse_announced_address(text).unwrap().to_string(), text);
         }
-        for text in ["", "/ip4/0.0.0.0/tcp/1", "/ip6/::/tcp/1", "/dns4/db.test", "/dns4/db.test/tcp/0", "/tcp/1"] {
+        let no_machine =
+            ["/ip4/0.0.0.0/tcp/1", "/ip6/::/tcp/1", "/ip4/224.0.0.1/tcp/1", "/ip6/fe80::1/tcp/1", "/tcp/1"];
+        for text in ["", "/dns4/db.test", "/dns4/db.test/tcp/0"].into_iter().chain(no_machine) {
             let error = parse_announced_address(text).unwrap_err();
             assert!(matches!(error, Error::Configuration { option: "announce", .. }), "{text}: {error}");
         }

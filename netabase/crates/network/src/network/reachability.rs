@@ -7,6 +7,7 @@ use libp2p::{
     core::transport::{TransportError, timeout::TransportTimeoutError},
     multiaddr::Protocol,
     noise,
+    swarm::DialError,
 };
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +69,7 @@ pub enum DialFailure {
     #[error("another peer answers there: {0}")]
     OtherPeer(PeerId),
     /// The node belongs to another private network, or only one side is in a private network.
-    #[error("the peer has another network key")]
+    #[error("the peer has another network key, or is another kind of node")]
     OtherKey,
     /// The node has closed the connection right after the handshake.
     #[error("the peer hangs up: it has not admitted this one, or has too many connections")]
@@ -79,7 +80,7 @@ pub enum DialFailure {
 }
 
 impl DialFailure {
-    pub(super) fn of(error: &TransportError<io::Error>) -> Self {
+    fn of(error: &TransportError<io::Error>) -> Self {
         match error {
             TransportError::MultiaddrNotSupported(_) => {
                 DialFailure::Other("this program cannot dial such an address: check its cargo features".into())
@@ -111,7 +112,26 @@ impl DialFailure {
 }
 
 impl AddressError {
-    pub(super) fn new(address: &Multiaddr, cause: DialFailure) -> Self {
+    /// Returns none if the dial has ended on this node.
+    pub(super) fn of_dial(error: &DialError) -> Vec<Self> {
+        match error {
+            DialError::Transport(errors) => AddressError::of_all(errors),
+            DialError::WrongPeerId { obtained, address } => {
+                vec![AddressError::new(address, DialFailure::OtherPeer(*obtained))]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    pub(super) fn of_all(errors: &[(Multiaddr, TransportError<io::Error>)]) -> Vec<Self> {
+        let mut errors: Vec<_> =
+            errors.iter().map(|(address, error)| AddressError::new(address, DialFailure::of(error))).collect();
+        // They arrive in the order in which they have failed, which changes from dial to dial.
+        errors.sort_by(|one, other| one.address.cmp(&other.address));
+        errors
+    }
+
+    fn new(address: &Multiaddr, cause: DialFailure) -> Self {
         AddressError { address: without_peer(address), cause }
     }
 }

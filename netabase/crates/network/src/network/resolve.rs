@@ -39,6 +39,8 @@ use libp2p::{
 use super::reachability::DialFailure;
 use crate::sync::lock;
 
+const LOG_TARGET: &str = "netabase::network::resolve";
+
 /// How long the dial of one address runs alone before the next address is dialled, too. RFC 8305 recommends this value.
 const DIAL_STAGGER: Duration = Duration::from_millis(250);
 
@@ -102,8 +104,8 @@ impl Transport for Resolving {
         };
         let (inner, lookup) = (Arc::clone(&self.inner), self.look_up(&name));
         Ok(async move {
-            let found = lookup.await.inspect_err(|error| tracing::debug!(%name, %error, "a lookup failed"));
-            let found = found.unwrap_or_default();
+            let log = |error: &_| tracing::debug!(target: LOG_TARGET, %name, %error, "a lookup failed");
+            let found = lookup.await.inspect_err(log).unwrap_or_default();
             let dials = alternate_families(found.into_iter().filter(is_wanted).collect()).into_iter().map(|ip| {
                 let dial = lock(&inner).dial(resolved(&address, &name, ip), opts);
                 async move { check_peer(dial.map_err(io::Error::other)?.await?, wanted) }

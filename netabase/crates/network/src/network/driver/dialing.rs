@@ -11,13 +11,15 @@ use libp2p::{
     },
 };
 
-use super::{Driver, LOG_TARGET};
+use super::Driver;
 use crate::entropy;
 use crate::network::bucket::TokenBucket;
 use crate::network::handle::Transport;
 use crate::network::reachability::{AddressError, DialFailure};
 use crate::network::refused::RefusalReason;
 use crate::tasks::time::Instant;
+
+const LOG_TARGET: &str = "netabase::network::driver";
 
 /// A peer that closes a connection sooner after the handshake has refused this node.
 const HANG_UP_WITHIN: Duration = Duration::from_secs(1);
@@ -85,7 +87,7 @@ impl Driver {
     ) -> bool {
         let is_of_dialer = self.dials.end(connection);
         if is_of_dialer {
-            self.directory.dial_results.on_answered(peer, address_errors(errors), Instant::now());
+            self.directory.dial_results.on_answered(peer, AddressError::of_all(errors), Instant::now());
         }
         is_of_dialer
     }
@@ -104,13 +106,7 @@ impl Driver {
         if !self.dials.end(connection) {
             return;
         }
-        let errors = match error {
-            DialError::Transport(errors) => address_errors(errors),
-            DialError::WrongPeerId { obtained, address } => {
-                vec![AddressError::new(address, DialFailure::OtherPeer(*obtained))]
-            }
-            _ => Vec::new(),
-        };
+        let errors = AddressError::of_dial(error);
 
         // A connected peer has the key.
         let is_absent = !self.directory.is_connected(peer);
@@ -145,12 +141,4 @@ impl Driver {
             tracing::info!(target: LOG_TARGET, %peer, %address, %cause, "cannot connect: still trying");
         }
     }
-}
-
-fn address_errors(errors: &[(Multiaddr, TransportError<io::Error>)]) -> Vec<AddressError> {
-    let mut errors: Vec<_> =
-        errors.iter().map(|(address, error)| AddressError::new(address, DialFailure::of(error))).collect();
-    // They arrive in the order in which they have failed, which changes from dial to dial.
-    errors.sort_by(|one, other| one.address.cmp(&other.address));
-    errors
 }

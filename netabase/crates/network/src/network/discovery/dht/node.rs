@@ -50,6 +50,7 @@ use crate::{
         discovery::{contact, table::PeerTable},
         listen::bind_error,
         protocol::DHT_PROTOCOL,
+        reachability::AddressError,
     },
 };
 
@@ -71,6 +72,7 @@ pub(super) struct DhtNode {
     /// The addresses on which this node does not listen yet.
     unbound: Vec<Multiaddr>,
     bootstrap: Vec<(PeerId, Multiaddr)>,
+    bootstrap_errors: HashMap<PeerId, Vec<AddressError>>,
     /// The time from which this node works without others. `None` unless it is a bootstrap node.
     bootstraps_from: Option<Instant>,
     /// When to warn if no other node has answered by then.
@@ -121,6 +123,7 @@ impl DhtNode {
             publisher: Publisher::of_node(&config.keypair).filter(|_| listens),
             unbound: config.listen,
             bootstrap: config.bootstrap,
+            bootstrap_errors: HashMap::new(),
             saved_nodes: config.saved_nodes,
             table: PeerTable::new(CONTACT_LIFETIME),
             found,
@@ -177,9 +180,14 @@ impl DhtNode {
             | SwarmEvent::ListenerClosed { .. } => self.update_addresses(),
             SwarmEvent::OutgoingConnectionError {
                 peer_id: Some(peer),
-                error: DialError::Transport(_) | DialError::WrongPeerId { .. },
+                error: error @ (DialError::Transport(_) | DialError::WrongPeerId { .. }),
                 ..
-            } => self.forget_node(peer),
+            } => {
+                if self.bootstrap.iter().any(|(bootstrap, _)| *bootstrap == peer) {
+                    self.bootstrap_errors.insert(peer, AddressError::of_dial(&error));
+                }
+                self.forget_node(peer);
+            }
             SwarmEvent::Behaviour(BehaviourEvent::Kad(event)) => self.on_kad_event(event),
             SwarmEvent::Behaviour(BehaviourEvent::Identify(identify::Event::Received {
                 connection_id,
@@ -322,7 +330,11 @@ impl DhtNode {
 
         let has_waited = self.warn_at.take_if(|at| *at <= now).is_some();
         if has_waited && !self.neighbours().is_in_dht() && !self.bootstrap.is_empty() {
-            tracing::warn!(target: LOG_TARGET, "no bootstrap node and no other node of the DHT answers: still trying");
+            let errors: Vec<String> = self.bootstrap_errors.values().flatten().map(ToString::to_string).collect();
+            tracing::warn!(
+                target: LOG_TARGET,
+                errors = errors.join(", "), "no bootstrap node and no other node of the DHT answers: still trying"
+            );
         }
     }
 
