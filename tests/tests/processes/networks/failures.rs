@@ -1,9 +1,9 @@
 //! A user can see why two nodes do not connect.
 
-use netabase::{DialFailure, Identity, Role, tools};
+use netabase::{DialFailure, Identity, PeerConnection, Role, tools};
 use netabase_tests::net::Topology;
 
-use super::{ANY, DEADLINE, Nodes, Outcome, connection, open_only, stop, wait_for};
+use super::{ANY, DEADLINE, Nodes, Outcome, connection, open_only, stop, wait_for, wait_until};
 
 #[test]
 #[ignore = "needs root, iproute2 and nftables: `.ci/run` runs it"]
@@ -56,8 +56,10 @@ fn the_doctor_names_the_cause_of_a_missing_member() -> Outcome {
             tools::examine(Some(&invite), None, DEADLINE).await
         })
     };
-    wait_for("all is well", || Ok(examine()?.findings.is_empty().then_some(())))?;
+    wait_until("all is well", || Ok(examine()?.findings.is_empty()))?;
     stop(&there, second)?;
+    let is_refused = |to: PeerConnection| to.errors.iter().any(|error| error.cause == DialFailure::Refused);
+    wait_until("the next dial has failed", || Ok(connection(&first, missing)?.is_some_and(is_refused)))?;
 
     let examination = examine()?;
     let problem = &examination.findings[0].problem;

@@ -10,9 +10,9 @@ use crate::tasks::time::Instant;
 
 /// A member applies an admission within this time, unless it is cut off.
 const GRACE: Duration = Duration::from_secs(5);
-/// After this time, a stranger counts as a new one.
-const REMEMBERED: Duration = Duration::from_secs(60);
-/// More strangers than this are no joining nodes.
+/// After this time, a stranger counts as a new one. One that keeps dialling is refused between `GRACE` and this time.
+const REMEMBERED: Duration = Duration::from_secs(15);
+/// More strangers than this within that time are no joining nodes.
 const STRANGERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
