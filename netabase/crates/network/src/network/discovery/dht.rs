@@ -25,6 +25,7 @@ mod files;
 mod handle;
 mod limits;
 mod members;
+mod names;
 mod node;
 mod origins;
 mod providers;

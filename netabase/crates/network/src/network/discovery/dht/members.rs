@@ -55,8 +55,12 @@ impl DhtNode {
     /// Stores the contact of this node here if it has changed. `to_others` also sends it to the closest nodes.
     pub(super) fn store_own_contact(&mut self, to_others: bool) {
         let Some(rendezvous) = self.rendezvous() else { return };
-        let Some((publisher, contact)) = self.own_contact(to_others) else { return };
-        let Some(value) = stored_contact::seal(&rendezvous, &publisher, &contact, clock::now_ms()) else { return };
+        let Some(own) = &mut self.own_contact else { return };
+        let has_changed = own.update(&self.own_addresses.borrow());
+        if !has_changed && !to_others {
+            return;
+        }
+        let Some(value) = own.seal(&rendezvous, self.me, clock::now_ms()) else { return };
 
         let record = Record::new(value.key().record_key(), value.bytes().to_vec());
         self.kad().store_mut().values.insert(value, THIS_NODE, clock::now_ms());

@@ -28,10 +28,11 @@ use super::behaviour::{Behaviour, BehaviourEvent, build_swarm};
 use super::config::DhtConfig;
 use super::handle::{Needs, Neighbours, NodeChannels, Request};
 use super::limits::{
-    ADDRESSES_PER_NODE_MAX, CONTACT_LIFETIME, CONTACT_REQUESTS_MAX, DIALS_MAX, LOOKUP_TIMEOUT, NODES_PER_ADDRESS_MAX,
+    ADDRESSES_PER_NODE_MAX, CONTACT_LIFETIME, CONTACT_REQUESTS_MAX, DIALS_MAX, NODES_PER_ADDRESS_MAX,
     REQUESTS_PER_QUERY_MAX,
 };
 use super::members::ContactLookups;
+use super::names::{Nodes, resolve};
 use super::publisher::Publisher;
 use super::record_providers::RecordProviders;
 use super::rendezvous::Rendezvous;
@@ -40,7 +41,7 @@ use super::saved_nodes::SavedNodes;
 use super::saved_store::SavedStore;
 use super::search_schedule::{ALONE_PAUSE_MAX, SearchSchedule};
 use super::store::DhtStore;
-use super::stored_contact::{Contact, Observations};
+use super::stored_contact::{Observations, OwnContact};
 use crate::{
     clock, entropy,
     error::Result,
@@ -55,9 +56,6 @@ use crate::{
 };
 
 const LOG_TARGET: &str = "netabase::network::discovery::dht::node";
-
-/// Nodes of the DHT with their addresses. The order is random: if there are too many to dial, others come next time.
-type Nodes = HashMap<PeerId, Vec<Multiaddr>>;
 
 /// How often this node checks its queries, its table and its file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,11 +88,8 @@ pub(super) struct DhtNode {
     /// The providers whose contact was looked up since the last search.
     asked: HashSet<PeerId>,
     pub(super) lookups: ContactLookups,
-    /// Signs the contact of this node. `None` on a client.
-    publisher: Option<Publisher>,
-    observations: Observations,
-    /// The addresses in the contact that this node has stored last.
-    stored_addresses: Vec<Multiaddr>,
+    /// `None` on a client.
+    pub(super) own_contact: Option<OwnContact>,
     requests: mpsc::Receiver<Request>,
     pub(super) requests_in_progress: RequestsInProgress,
     pub(super) record_providers: RecordProviders,
@@ -120,7 +115,7 @@ impl DhtNode {
             dht_addresses,
             bootstraps_from: config.time_until_only_node().map(|time| now + time),
             warn_at: Some(now + ALONE_PAUSE_MAX),
-            publisher: Publisher::of_node(&config.keypair).filter(|_| listens),
+            own_contact: Publisher::of_node(&config.keypair).filter(|_| listens).map(OwnContact::new),
             unbound: config.listen,
             bootstrap: config.bootstrap,
             bootstrap_errors: HashMap::new(),
@@ -134,8 +129,6 @@ impl DhtNode {
             lookup: JoinSet::new(),
             asked: HashSet::new(),
             lookups: ContactLookups::default(),
-            observations: Observations::default(),
-            stored_addresses: Vec::new(),
             requests,
             requests_in_progress: RequestsInProgress::default(),
             record_providers: RecordProviders::default(),
@@ -161,7 +154,7 @@ impl DhtNode {
             Some(request) = self.requests.recv(), if !self.is_busy() => self.begin_request(request),
             changed = self.own_addresses.changed() => {
                 // The machine may be on another network now.
-                self.observations = Observations::default();
+                self.own_contact.iter_mut().for_each(|own| own.observations = Observations::default());
                 self.search_soon();
                 return changed.is_ok();
             }
@@ -351,7 +344,6 @@ impl DhtNode {
         }
         let Some(rendezvous) = self.rendezvous() else { return };
         self.store_own_contact(true);
-        self.record_providers.announce_again(Instant::now());
         let has_ports = !self.own_addresses.borrow().is_empty();
         if has_ports && let Err(error) = self.kad().start_providing(rendezvous.key()) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot announce this node in the DHT");
@@ -361,8 +353,10 @@ impl DhtNode {
 
     fn observe(&mut self, connection: ConnectionId, info: &identify::Info) {
         let observer = self.swarm.behaviour().origins.ip_of_connection(connection);
-        if let Some((observer, observed)) = observer.zip(ip_of(&info.observed_addr)) {
-            self.observations.add(observer, observed);
+        if let (Some(own), Some(observer), Some(observed)) =
+            (&mut self.own_contact, observer, ip_of(&info.observed_addr))
+        {
+            own.observations.add(observer, observed);
         }
     }
 
@@ -403,6 +397,10 @@ impl DhtNode {
         let (before, after) = (self.neighbours(), Neighbours { count: self.nodes().len(), is_bootstrap_node });
         self.neighbours.send_if_modified(|known| std::mem::replace(known, after) != after);
 
+        // In a small DHT, each node is among the closest ones.
+        if after.count > before.count && before.count < kad::K_VALUE.get() {
+            self.record_providers.announce_again(now);
+        }
         if (before.count > 0) != (after.count > 0) {
             self.search_soon();
             self.warn_at = (after.count == 0).then(|| now + ALONE_PAUSE_MAX);
@@ -422,15 +420,6 @@ impl DhtNode {
             self.look_up_contact(provider);
         }
     }
-
-    /// Returns the contact of this node with the key that signs it. `None` on a client, and if it is the same as at the last call,
-    /// unless `repeats`.
-    pub(super) fn own_contact(&mut self, repeats: bool) -> Option<(Publisher, Contact)> {
-        let publisher = self.publisher.clone()?;
-        let addresses = self.observations.addresses(&self.own_addresses.borrow());
-        let has_changed = std::mem::replace(&mut self.stored_addresses, addresses.clone()) != addresses;
-        (has_changed || repeats).then_some((publisher, (self.me, addresses)))
-    }
 }
 
 /// Returns the addresses of these ports at an IP address.
@@ -438,25 +427,4 @@ fn complete_ports(ip: IpAddr, ports: &[Multiaddr]) -> Vec<Multiaddr> {
     let without_peer = |port: &Multiaddr| port.iter().filter(|part| !matches!(part, Protocol::P2p(_))).collect();
     let addresses = ports.iter().filter_map(|port| contact::at_port(ip, &without_peer(port)));
     addresses.take(ADDRESSES_PER_NODE_MAX).collect()
-}
-
-/// Resolves the names in these addresses, here and not in the transport: strangers could make that look up any name.
-async fn resolve(nodes: Vec<(PeerId, Multiaddr)>) -> Nodes {
-    let mut resolved = Nodes::new();
-    for (peer, address) in nodes {
-        let addresses = resolved.entry(peer).or_default();
-        let Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) = address.iter().next() else {
-            addresses.push(address);
-            continue;
-        };
-        match tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((&*name, 0))).await {
-            Ok(Ok(found)) => addresses.extend(found.filter_map(|at| address.replace(0, |_| Some(at.ip().into())))),
-            Ok(Err(error)) => tracing::warn!(
-                target: LOG_TARGET,
-                %name, %error, "cannot resolve the name of a bootstrap node"
-            ),
-            Err(_) => tracing::warn!(target: LOG_TARGET, %name, "the name of a bootstrap node is not resolved in time"),
-        }
-    }
-    resolved
 }

@@ -4,6 +4,7 @@
 //! names the DHT nodes of the providers. Their contacts show which members they are.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::time::Duration;
 
 use libp2p::{
     Multiaddr, PeerId,
@@ -13,11 +14,14 @@ use tokio::{sync::watch, time::Instant};
 
 use super::handle::Providers;
 use super::{
-    limits::{CONTACT_REQUESTS_MAX, HANDSHAKE_TIMEOUT, PROVIDED_MAX, PROVIDER_LIFETIME},
+    limits::{CONTACT_REQUESTS_MAX, HANDSHAKE_TIMEOUT, PROVIDED_MAX},
     node::DhtNode,
 };
 
 const LOG_TARGET: &str = "netabase::network::discovery::dht::record_providers";
+
+/// Far below the lifetime of a provider record, since a node that restarts may lose it.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Debug, Default)]
 pub(super) struct RecordProviders {
@@ -40,7 +44,7 @@ impl RecordProviders {
         self.searches.len()
     }
 
-    /// Announces all records again. The nodes that have stored the announcements may have restarted.
+    /// Announces all records again, for a node that lacks the announcements.
     pub(super) fn announce_again(&mut self, now: Instant) {
         self.provided.values_mut().for_each(|next| *next = now.min(*next));
     }
@@ -69,7 +73,7 @@ impl DhtNode {
         let Some(rendezvous) = self.rendezvous() else { return };
         let due = self.record_providers.provided.iter_mut().filter(|(_, next)| **next <= now);
         let Some((name, next)) = due.min_by_key(|(_, next)| **next) else { return };
-        *next = now + PROVIDER_LIFETIME / 2;
+        *next = now + ANNOUNCE_INTERVAL;
         let key = rendezvous.key_of_record(name);
         if let Err(error) = self.kad().start_providing(key) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot announce a provider in the DHT");

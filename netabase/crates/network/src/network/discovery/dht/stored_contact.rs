@@ -24,12 +24,7 @@ pub(super) fn key(rendezvous: &Rendezvous, node: PeerId) -> Option<ValueKey> {
     Some(ValueKey::new(PublisherId::of_node(node)?, rendezvous.name_of_contact()))
 }
 
-pub(super) fn seal(
-    rendezvous: &Rendezvous,
-    node: &Publisher,
-    (member, addresses): &Contact,
-    now_ms: u64,
-) -> Option<SignedValue> {
+fn seal(rendezvous: &Rendezvous, node: &Publisher, (member, addresses): &Contact, now_ms: u64) -> Option<SignedValue> {
     // Two members never exchange a message whose sender is its receiver, so this one cannot be taken for such a message.
     let content = rendezvous.seal(node.peer_id(), node.peer_id(), &contact::encode(*member, addresses)?);
     let name = rendezvous.name_of_contact();
@@ -41,6 +36,32 @@ pub(super) fn open(rendezvous: &Rendezvous, node: PeerId, value: &SignedValue) -
     let data = rendezvous.open(node, node, value.content())?;
     let checked = |address: &Multiaddr| contact::at_port(ip_of(address)?, &contact::port_of(address));
     contact::decode_with(&data, checked).filter(|(_, addresses)| addresses.len() <= CONTACT_ADDRESSES_MAX)
+}
+
+/// The contact of this node.
+#[derive(Debug)]
+pub(super) struct OwnContact {
+    publisher: Publisher,
+    pub(super) observations: Observations,
+    addresses: Vec<Multiaddr>,
+}
+
+impl OwnContact {
+    pub(super) fn new(publisher: Publisher) -> Self {
+        OwnContact { publisher, observations: Observations::default(), addresses: Vec::new() }
+    }
+
+    /// Chooses the addresses again, and returns whether they have changed.
+    pub(super) fn update(&mut self, listening: &[Multiaddr]) -> bool {
+        let addresses = self.observations.addresses(listening);
+        let has_changed = addresses != self.addresses;
+        self.addresses = addresses;
+        has_changed
+    }
+
+    pub(super) fn seal(&self, rendezvous: &Rendezvous, member: PeerId, now_ms: u64) -> Option<SignedValue> {
+        seal(rendezvous, &self.publisher, &(member, self.addresses.clone()), now_ms)
+    }
 }
 
 /// The IP addresses at which other DHT nodes see this one. Behind a NAT that forwards a port, only they know the public one.
@@ -66,7 +87,7 @@ impl Observations {
 
     /// Returns the addresses for the contact: the ports at the IP addresses that most hosts have reported, and then the best listen
     /// addresses.
-    pub(super) fn addresses(&self, listening: &[Multiaddr]) -> Vec<Multiaddr> {
+    fn addresses(&self, listening: &[Multiaddr]) -> Vec<Multiaddr> {
         let mut observed: Vec<IpAddr> = self.reports.iter().map(|report| report.observed).collect();
         let votes = |ip: &IpAddr| self.reports.iter().filter(|report| report.observed == *ip).count();
         observed.sort_by_key(|ip| (std::cmp::Reverse(votes(ip)), *ip));
