@@ -144,6 +144,8 @@ async fn measure<S: Schema>(
     let since = |before: [f64; 2]| [0, 1].map(|column| traffic()[column] - before[column]);
     // The network delays only requests.
     cluster.delay_messages(round_trip..round_trip);
+    // A write right after the sudden delay can fail with `NoQuorum`.
+    sleep(IDLE).await;
     write(0).await?;
     sleep(IDLE).await;
     let before = traffic();
