@@ -53,7 +53,9 @@ fn many_distant_voters_need_one_campaign() {
         cluster.partition([&others]);
         let lost = Instant::now();
         while cluster.node(others[0]).put_record(Note::of(1)).await.is_err() {}
-        assert!(lost.elapsed() < Duration::from_secs(2), "the write took {:?}", lost.elapsed());
+        // The election timeout, and then one campaign, a heartbeat, the opening of the node's session, and the write.
+        let one_campaign = Duration::from_millis(500) + (4 + 1 + 3 + 3) * ROUND_TRIP;
+        assert!(lost.elapsed() < one_campaign, "the write took {:?}", lost.elapsed());
         Ok::<(), Error>(())
     });
 }
