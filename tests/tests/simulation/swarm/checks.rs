@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netabase::testing::Cluster;
 use netabase::testing::linearize;
-use netabase::{Change, Error, Netabase, Receipt, Record as _};
+use netabase::{Change, Error, Netabase, Receipt, Record as _, Tx};
 use netabase_tests::DEADLINE;
 use tokio::time::Instant;
 
@@ -49,7 +49,11 @@ async fn write_marker(db: &Netabase<SwarmSchema>) -> netabase::Result<Receipt> {
 
 /// Checks that all acknowledged ticks exist, that no refused one does, and that each was counted once.
 async fn check_ticks(db: &Netabase<SwarmSchema>, done: &Done) -> netabase::Result<()> {
-    let ticks: BTreeSet<u64> = db.query(Tick::all()).await?.into_iter().map(|tick| tick.id).collect();
+    // A tick with an unknown outcome may still arrive, so both queries must see one state.
+    let read_both = async |tx: Tx<SwarmSchema>| Ok((tx.query(Tick::all()).await?, tx.query(Tally::all()).await?));
+    let (_, (all_ticks, tallies)) = db.transaction(read_both).await?;
+
+    let ticks: BTreeSet<u64> = all_ticks.iter().map(|tick| tick.id).collect();
     for (id, result) in &done.ticks {
         match result {
             TickResult::Done => assert!(ticks.contains(id), "tick {id} was acknowledged and is lost"),
@@ -58,10 +62,10 @@ async fn check_ticks(db: &Netabase<SwarmSchema>, done: &Done) -> netabase::Resul
         }
     }
     let mut counts: BTreeMap<u64, u64> = BTreeMap::new();
-    for tick in db.query(Tick::all()).await? {
+    for tick in all_ticks {
         *counts.entry(tick.tally).or_default() += 1;
     }
-    for tally in db.query(Tally::all()).await? {
+    for tally in tallies {
         let ticks = counts.remove(&tally.id).unwrap_or_default();
         assert_eq!(tally.count, ticks, "tally {} counted {} of {ticks} ticks", tally.id, tally.count);
     }
@@ -69,15 +73,18 @@ async fn check_ticks(db: &Netabase<SwarmSchema>, done: &Done) -> netabase::Resul
     Ok(())
 }
 
-/// Checks that each change of a cell replaces the value that the last change left, up to the last record in round
-/// `marked`.
+/// Checks that each change of a cell replaces the value that the last change left, and that the changes lead to the current
+/// cells. That need not happen in the round `marked`: a write with an unknown outcome may follow, if a frozen node still had it.
 async fn check_watch(db: &Netabase<SwarmSchema>, marked: Option<u64>) -> netabase::Result<()> {
     let mut changes = db.watch(Cell::all()).from_round(1).await?;
     let mut state: BTreeMap<u64, u64> = BTreeMap::new();
     let mut last = None;
+    let mut is_marked = false;
     loop {
-        let change = tokio::time::timeout(DEADLINE, changes.next()).await;
-        let change = change.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)??;
+        let Ok(change) = tokio::time::timeout(DEADLINE, changes.next()).await else {
+            panic!("the changes end at {state:?}, but the cells are {:?}", cells(db).await?);
+        };
+        let change = change.ok_or(Error::ShutDown)??;
         let (cursor, key) = (change.cursor(), change.key().0);
         assert!(last < Some(cursor), "changes out of order at {cursor}");
         last = Some(cursor);
@@ -86,11 +93,14 @@ async fn check_watch(db: &Netabase<SwarmSchema>, marked: Option<u64>) -> netabas
             Change::Remove { previous, .. } => (state.remove(&key), previous),
         };
         assert_eq!(before, previous.map(|cell| cell.value), "a change is missing before {cursor}");
-        if key == MARKER && Some(cursor.round()) >= marked {
-            let cells: BTreeMap<u64, u64> =
-                db.query(Cell::all()).await?.into_iter().map(|cell| (cell.key, cell.value)).collect();
-            assert_eq!(state, cells, "the changes do not lead to the current cells");
+
+        is_marked |= key == MARKER && Some(cursor.round()) >= marked;
+        if is_marked && state == cells(db).await? {
             return Ok(());
         }
     }
+}
+
+async fn cells(db: &Netabase<SwarmSchema>) -> netabase::Result<BTreeMap<u64, u64>> {
+    Ok(db.query(Cell::all()).await?.into_iter().map(|cell| (cell.key, cell.value)).collect())
 }
