@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use crate::cluster::tool_message::{Health, StuckRecords};
 use crate::collections::SortedMap;
 use crate::directory::LOW_WATER_BYTES;
-use crate::network::describe_addresses;
+use crate::network::{Reach, describe_addresses};
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::{Survey, SurveyedNode};
 
@@ -61,6 +61,7 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
             );
             return Some(Finding::new(Fault::MissingMember, Some(node.peer), problem, advice));
         }
+        (None, Some(_)) if others(false).next().is_none() && is_behind_nat(survey, node) => return None,
         (None, Some(_)) => {
             format!("Node {id} is connected to other nodes, but does not answer this machine at {addresses}.")
         }
@@ -71,8 +72,15 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
             format!("Node {} cannot reach node {id} at {addresses}.", short_id(other.peer))
         }
     };
-    let advice = "Check the firewall. A node behind a NAT works, but tools cannot ask it unless the NAT forwards its port. If that is the wrong address, start the node with the right one in `announce`. After a start with `rebuild`, wait until it has all records.";
+    let advice = "Check the firewall. If that is the wrong address, start the node with the right one in `announce`. After a start with `rebuild`, wait until it has all records.";
     Some(Finding::new(Fault::UnreachableAddress, Some(node.peer), problem, advice))
+}
+
+/// Returns whether a node has only addresses of a local network, although its cluster runs on the internet. Such a node dials the
+/// others, so it is no fault that this machine cannot dial it.
+fn is_behind_nat(survey: &Survey, node: &SurveyedNode) -> bool {
+    let is_public = |node: &SurveyedNode| node.addresses.iter().any(|address| Reach::of(address) <= Reach::Internet);
+    !is_public(node) && survey.answers().any(|(other, _)| is_public(other))
 }
 
 fn of_node(node: &SurveyedNode, health: &Health) -> Vec<Finding> {
