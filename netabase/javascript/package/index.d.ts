@@ -115,7 +115,7 @@ export type ScopeKey = { [N in Name]: Part<Records[N]["key"]> }[Name];
 export interface ScopeStatus {
     scope: ScopeKey;
     /**
-     * - `Offline`: no member has answered for this scope on the current connection.
+     * - `Offline`: the page reaches no member.
      * - `Syncing`: the copy and a member exchange writes.
      * - `Synced`: the copy and the member have the same writes.
      * - `Denied`: the user may not read the scope. It is empty, and is downloaded when the rules allow it.

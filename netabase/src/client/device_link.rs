@@ -8,13 +8,13 @@ use libp2p::PeerId;
 
 use super::ask::into_error;
 use super::failure::RequestFailure;
-use super::shared::{CurrentMember, Shared};
+use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::Invite;
 use crate::cluster::client_message::{Request, ServerError};
 use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
 use crate::level::Level;
-use crate::network::ClusterId;
+use crate::network::{AddressError, ClusterId, DialFailure, PeerConnection, Reach};
 use crate::schema::RecordId;
 use crate::sync::lock;
 use crate::tasks::time;
@@ -36,13 +36,19 @@ impl MemberLink for DeviceLink {
             let target = self.0.target();
             target.shared_until_ms.map_or(Ok(()), Invite::check_expiry_now)?;
             let closed = || lock(&self.0.closed_connections).error(time::now(), target.members.len());
-            return Err(self.0.submitter.unavailable_error().or_else(closed).unwrap_or(Error::ConnectionLost));
+            let replaced = || replaced_member(&self.0.network().connections());
+            let cause = self.0.submitter.unavailable_error().or_else(closed).or_else(replaced);
+            return Err(cause.unwrap_or(Error::ConnectionLost));
         };
         let member = member?;
         if self.0.network().level_with(member.peer) == Some(Level::FIRST) {
             return Err(Error::Network { reason: "the member has no scopes: update the nodes first".to_owned() });
         }
         Ok(member)
+    }
+
+    fn has_member(&self) -> bool {
+        matches!(*self.0.connection.borrow(), ConnectionState::At(_))
     }
 
     async fn left(&self, member: CurrentMember) {
@@ -81,4 +87,24 @@ impl MemberLink for DeviceLink {
             failure => into_error(failure),
         })
     }
+}
+
+/// Returns an error if a stranger answers at the address of a member, as the node of a restored cluster does. An address of a
+/// local network proves nothing if the member has others, since the device may be in another such network now.
+fn replaced_member(members: &[PeerConnection]) -> Option<Error> {
+    let is_stranger = |peer: PeerId| members.iter().all(|member| member.peer_id != peer);
+    let replaced = members.iter().find_map(|member| {
+        let best = member.errors.iter().map(|error| Reach::of(&error.address)).min()?.max(Reach::Internet);
+        let is_replaced = |error: &&AddressError| {
+            Reach::of(&error.address) <= best
+                && matches!(error.cause, DialFailure::OtherPeer(peer) if is_stranger(peer))
+        };
+        member.errors.iter().find(is_replaced)
+    })?;
+    let reason = format!(
+        "another node answers at {}, the address of a member: if the cluster was restored, start with a new invite and \
+         `accept_restored_cluster`",
+        replaced.address
+    );
+    Some(Error::Network { reason })
 }

@@ -82,6 +82,31 @@ async fn a_device_names_its_expired_invite_and_continues_with_a_new_one() -> Res
     node.shutdown().await
 }
 
+/// Regression: a new scope was `Offline` at first, and so was one whose server had been restored.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scope_is_offline_only_while_no_node_answers() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    let node = start_node(&path.join("first")).await?;
+    let address = node.status().await?.listen_addresses[0].to_string();
+    let db = device(path, &node.shared_invite(Role::Client, DAY).await?).await?;
+    for team in 0..20 {
+        db.subscribe(format!("team {team}")).await?;
+        let scopes = db.scopes::<String>().await?;
+        assert!(scopes.iter().all(|scope| scope.state != ScopeState::Offline), "{scopes:?}");
+    }
+
+    node.backup(path.join("backup")).await?;
+    node.shutdown().await?;
+    wait_for_state(&db, |state| *state == ScopeState::Offline).await;
+
+    Netabase::<Boards>::restore(path.join("backup"), path.join("second")).await?;
+    let restored = Netabase::<Boards>::start().data_dir(path.join("second")).listen(address).await?;
+    wait_for_state(&db, |state| matches!(state, ScopeState::Blocked { reason } if reason.contains("restored"))).await;
+    db.shutdown().await?;
+    restored.shutdown().await
+}
+
 /// Regression: the device was `Offline`, since a node closes the connections of such an invite without an answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_that_starts_with_a_revoked_invite_is_blocked() -> Result<()> {

@@ -159,7 +159,7 @@ impl EventualStore {
     pub fn open_device(parts: EventualParts, link: impl MemberLink + Send + 'static) -> Result<Arc<Self>> {
         let event_bus = Arc::clone(&parts.event_bus);
         Self::start(parts, CopyRole::Device, |exchanged, _, _| {
-            let states = Arc::new(States::new(Arc::clone(&exchanged.progress), event_bus));
+            let states = Arc::new(States::new(link.has_member(), Arc::clone(&exchanged.progress), event_bus));
             exchanged.device_states = Some(Arc::clone(&states));
             Exchange::open_device(link, exchanged.records.clone(), states)
         })

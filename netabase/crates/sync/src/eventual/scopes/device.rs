@@ -25,9 +25,9 @@ pub(super) const SCOPE_BYTES_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum ScopeState {
-    /// No member has answered for this scope on the current connection. Reads and writes work.
+    /// The device reaches no member. Reads and writes work.
     Offline,
-    /// The device lacks records of the member, or has unsent writes.
+    /// The device lacks records of its member, waits for its first answer, or has unsent writes.
     Syncing,
     /// The device has all records that its member had at its last answer, and no unsent writes.
     Synced,
@@ -58,17 +58,41 @@ pub(super) struct Report {
     pub(super) vector: Vector,
 }
 
+/// The result of the search for a member.
+#[derive(Debug)]
+pub(super) enum Reports {
+    Offline,
+    /// The reason why all scopes are blocked.
+    Blocked(String),
+    /// The scopes for which the current member has answered.
+    Answered(BTreeMap<ScopeId, Report>),
+}
+
+impl Reports {
+    fn has_states_of(&self, other: &Reports) -> bool {
+        match (self, other) {
+            (Reports::Offline, Reports::Offline) => true,
+            (Reports::Blocked(ours), Reports::Blocked(theirs)) => ours == theirs,
+            (Reports::Answered(ours), Reports::Answered(theirs)) => {
+                ours.iter().map(|(id, it)| (id, &it.state)).eq(theirs.iter().map(|(id, it)| (id, &it.state)))
+            }
+            _ => false,
+        }
+    }
+}
+
 /// The states that the contact with the member has shown.
 #[derive(Debug)]
 pub(in crate::eventual) struct States {
-    reports: Mutex<Arc<BTreeMap<ScopeId, Report>>>,
+    reports: Mutex<Arc<Reports>>,
     progress: Arc<Progress>,
     event_bus: Arc<dyn SyncEvents>,
 }
 
 impl States {
-    pub(in crate::eventual) fn new(progress: Arc<Progress>, event_bus: Arc<dyn SyncEvents>) -> Self {
-        States { reports: Mutex::default(), progress, event_bus }
+    pub(in crate::eventual) fn new(has_member: bool, progress: Arc<Progress>, event_bus: Arc<dyn SyncEvents>) -> Self {
+        let reports = if has_member { Reports::Answered(BTreeMap::new()) } else { Reports::Offline };
+        States { reports: Mutex::new(Arc::new(reports)), progress, event_bus }
     }
 
     /// Lets `update` change the progress, and publishes its result.
@@ -78,11 +102,11 @@ impl States {
         }
     }
 
-    /// Replaces all states. A scope without one is offline.
-    pub(super) fn set(&self, reports: BTreeMap<ScopeId, Report>) {
+    /// Replaces all states.
+    pub(super) fn set(&self, reports: Reports) {
         let reports = Arc::new(reports);
         let earlier = std::mem::replace(&mut *lock(&self.reports), Arc::clone(&reports));
-        if !earlier.iter().map(|(id, it)| (id, &it.state)).eq(reports.iter().map(|(id, it)| (id, &it.state))) {
+        if !earlier.has_states_of(&reports) {
             self.event_bus.publish(SyncEvent::ScopesChanged);
         }
     }
@@ -138,16 +162,22 @@ impl Device {
         for subscription in subscriptions(&view)? {
             let records = subscription.unsent(&view)?.map(|write| write.map(|(_, record, key)| (record, key)));
             let unsent = records.collect::<Result<BTreeSet<_>>>()?.len() as u64;
-            let state = match reports.get(&subscription.id()) {
+            let state = match &*reports {
                 _ if subscription.is_leaving && unsent == 0 => continue,
                 _ if subscription.is_denied => ScopeState::Denied,
-                // The app may have left the scope since the report, and subscribed again.
-                Some(Report { state: ScopeState::Synced, vector })
-                    if unsent > 0 || subscription.is_clearing() || !subscription.vector(&view)?.covers_all(vector) =>
-                {
-                    ScopeState::Syncing
-                }
-                report => report.map_or(ScopeState::Offline, |report| report.state.clone()),
+                Reports::Offline => ScopeState::Offline,
+                Reports::Blocked(reason) => ScopeState::Blocked { reason: reason.clone() },
+                Reports::Answered(reports) => match reports.get(&subscription.id()) {
+                    // The app may have left the scope since the report, and subscribed again.
+                    Some(Report { state: ScopeState::Synced, vector })
+                        if unsent > 0
+                            || subscription.is_clearing()
+                            || !subscription.vector(&view)?.covers_all(vector) =>
+                    {
+                        ScopeState::Syncing
+                    }
+                    report => report.map_or(ScopeState::Syncing, |report| report.state.clone()),
+                },
             };
             scopes.push((subscription.scope, state, unsent));
         }

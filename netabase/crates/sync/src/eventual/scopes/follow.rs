@@ -10,15 +10,13 @@ use futures::future::OptionFuture;
 
 use super::comparisons::Comparisons;
 use super::contact::{Contacts, Turn, Undecided};
-use super::device::Report;
+use super::device::Reports;
 use super::downloads::Downloads;
 use super::member::{Member, MemberLink};
 use super::uploads::Uploads;
-use super::{ScopeId, ScopeState, States};
+use super::{ScopeId, States};
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
-use crate::eventual::local_copy::{Subscription, subscriptions};
-use crate::eventual::row::Vector;
 use crate::tasks::time::{self, Instant};
 
 /// The pause after a failure.
@@ -37,13 +35,9 @@ pub(in crate::eventual) async fn follow<L: MemberLink>(link: &L, records: &Event
             }
         };
         match ended.await {
-            Err(Error::ShutDown | Error::Removed) => return states.set(BTreeMap::new()),
-            Ok(()) | Err(Error::ConnectionLost) => states.set(BTreeMap::new()),
-            Err(error) => {
-                let state = ScopeState::Blocked { reason: error.to_string() };
-                let blocked = |it: &Subscription| (it.id(), Report { state: state.clone(), vector: Vector::default() });
-                states.set(subscriptions(&records.view()).iter().flatten().map(blocked).collect());
-            }
+            Err(Error::ShutDown | Error::Removed) => return states.set(Reports::Offline),
+            Ok(()) | Err(Error::ConnectionLost) => states.set(Reports::Offline),
+            Err(error) => states.set(Reports::Blocked(error.to_string())),
         }
         time::sleep(RETRY_DELAY).await;
     }
@@ -73,7 +67,7 @@ async fn sync_with<L: MemberLink>(
         let now = Instant::now();
         contacts.load(&records.durable_view())?;
         downloads.report_progress(member.peer_id(), &contacts, states);
-        states.set(contacts.reports(now));
+        states.set(Reports::Answered(contacts.reports(now)));
         comparisons.renew(&member, &contacts);
 
         let turn = [

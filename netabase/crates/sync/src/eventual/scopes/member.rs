@@ -26,6 +26,9 @@ pub trait MemberLink {
     /// for good.
     async fn member(&self) -> Result<Self::Member>;
 
+    /// Returns whether the client uses a member at the moment.
+    fn has_member(&self) -> bool;
+
     /// Resolves when the client has left this member.
     async fn left(&self, member: Self::Member);
 
