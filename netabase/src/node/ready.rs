@@ -10,6 +10,7 @@ use crate::cluster::Role;
 use crate::command::{Action, Conversion};
 use crate::consensus::{LocalStatus, has_room_for_unreachable_voter, member_id};
 use crate::error::{Error, Result};
+use crate::machine::for_second_level;
 use crate::schema::RecordId;
 use crate::tasks::time;
 
@@ -41,7 +42,10 @@ impl Node {
         let (me, newest) = (member_id(&self.peer_id), replica.machine().announcement());
         let is_upgraded = || {
             let (roster, versions) = (replica.roster(), replica.versions());
-            let is_announced = roster.member(&me).is_none_or(|known| known.reads == newest);
+            // A learner may be down, and a program with 1,024 record types then announces no level.
+            let is_alone = roster.members().filter(|(_, member)| member.role.is_node()).count() == 1;
+            let is_newest = |reads: &_| *reads == newest || (!is_alone && *reads == for_second_level(newest.clone()));
+            let is_announced = roster.member(&me).is_none_or(|known| is_newest(&known.reads));
             is_announced && roster.readable(RecordId::LEVEL) <= versions.active(RecordId::LEVEL)
         };
         let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_upgraded()).map_ok(drop)).await;

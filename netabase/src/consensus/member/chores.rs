@@ -26,11 +26,12 @@ use super::peers::{NodeProgress, Peers};
 use super::report::{Report, Reporter};
 use crate::collections::SortedMap;
 use crate::command::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, Action, MembershipChange, VoteLogId};
-use crate::consensus::addresses::{Addresses, member_id};
+use crate::consensus::addresses::{Addresses, member_id, peer_of};
 use crate::consensus::context::EpochContext;
 use crate::consensus::submit::Submitter;
 use crate::error::Result;
-use crate::machine::{CLOCK_AHEAD_MS, DueUpgrade};
+use crate::level::Level;
+use crate::machine::{CLOCK_AHEAD_MS, DueUpgrade, for_second_level};
 use crate::schema::RecordId;
 use crate::storage::RemovalPhase;
 use crate::tasks::time::Instant;
@@ -122,6 +123,7 @@ impl Chores {
         let addresses = addresses_to_announce(context, addresses);
         let moved = !addresses.is_empty() && known.addresses != addresses;
         let reads = context.replica.machine().announcement();
+        let reads = if all_have_third_level(context) { reads } else { for_second_level(reads) };
         let is_same = known.vote_log == Some(vote_log) && known.reads == reads;
         if is_same && (!moved || roster.is_as_founded()) {
             return;
@@ -318,6 +320,14 @@ fn clock_of(progress: &NodeProgress, now: Instant, silence_max: Duration) -> Opt
 fn reached_by_majority(mut clocks_ms: Vec<u64>, clocks: usize) -> Option<u64> {
     clocks_ms.sort_unstable_by(|one, other| other.cmp(one));
     clocks_ms.get(clocks / 2).copied()
+}
+
+/// Returns whether each node supports the third protocol level, even if that is not active yet.
+fn all_have_third_level(context: &EpochContext) -> bool {
+    let has_it = |peer| peer == context.config.me || context.network.level_with(peer) >= Some(Level::THIRD);
+    let roster = context.replica.roster();
+    let mut nodes = roster.members().filter(|(_, member)| member.role.is_node());
+    context.replica.versions().level() >= Level::THIRD || nodes.all(|(id, _)| peer_of(id).is_some_and(has_it))
 }
 
 #[cfg(test)]

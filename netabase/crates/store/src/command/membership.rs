@@ -140,7 +140,8 @@ impl Bounded for MembershipChange {
             | MembershipChange::AdmitFounder { member } => is_valid_id(member),
             MembershipChange::Announce { member, addresses, reads, .. } => {
                 let fits = |address: &String| address.len() <= ADDRESS_BYTES_MAX;
-                let are_bounded = addresses.len() <= ADDRESSES_MAX && reads.len() <= RECORD_TYPES_MAX;
+                let record_types = reads.len() - usize::from(reads.contains_key(&RecordId::LEVEL));
+                let are_bounded = addresses.len() <= ADDRESSES_MAX && record_types <= RECORD_TYPES_MAX;
                 // Version 0 does not exist. If it were the lowest readable version, no node could upgrade to it.
                 let are_versions = !reads.values().any(|version| *version == 0);
                 is_valid_id(member) && are_bounded && are_versions && addresses.iter().all(fits)

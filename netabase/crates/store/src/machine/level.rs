@@ -26,11 +26,19 @@ impl MemberInfo {
 /// Returns what a program announces in the log: the newest version of each record type, and its level.
 pub fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
     let mut reads = catalog.newest();
-    // Other nodes refuse a longer announcement. A cluster with that many record types stays at the first level.
-    if program > Level::FIRST && reads.len() < RECORD_TYPES_MAX {
+    if program > Level::FIRST {
         reads.insert(RecordId::LEVEL, program.number());
     }
     reads
+}
+
+/// Returns the announcement that is safe while a node may have a level below the third. Such a node ignores one with more than
+/// [`RECORD_TYPES_MAX`] entries, and its state would then differ. So a program with that many record types leaves out its level.
+pub fn for_second_level(mut announcement: SortedMap<RecordId, u8>) -> SortedMap<RecordId, u8> {
+    if announcement.len() > RECORD_TYPES_MAX {
+        announcement.remove(&RecordId::LEVEL);
+    }
+    announcement
 }
 
 /// Returns the level that every voter and learner has announced, if it is higher than the active one.

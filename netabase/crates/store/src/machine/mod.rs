@@ -53,7 +53,7 @@ pub use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, Wr
 
 pub use self::{
     hash::StateHash,
-    level::announcement,
+    level::{announcement, for_second_level},
     machine::{Attempt, CommandAnswer, DueUpgrade, Flush, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
     read_set::{Extent, are_unchanged, explain_changed_index},

@@ -1,7 +1,10 @@
 //! When a protocol level becomes active, and which programs can take part before and after.
 
 use super::*;
+use crate::collections::SortedMap;
 use crate::level::Level;
+use crate::machine::for_second_level;
+use crate::schema::RECORD_TYPES_MAX;
 
 const NEXT: u8 = 4;
 
@@ -59,4 +62,23 @@ fn an_older_program_does_not_open_a_store_with_a_higher_level() {
     new.upgrade_all();
     let Err(refused) = new.reopened::<one::Account>() else { panic!("it opens the store") };
     assert!(refused.to_string().contains("build it with a later Netabase"), "{refused}");
+}
+
+#[test]
+fn the_level_does_not_count_as_one_of_the_record_types() {
+    let types = |count: usize| (0..count).map(|number| (RecordId::named(&format!("type {number}")), 1));
+    let with_level = |count| types(count).chain([(RecordId::LEVEL, NEXT)]).collect::<SortedMap<_, _>>();
+    let mut node = node(NEXT);
+    let mut is_stored = |reads: SortedMap<RecordId, u8>| {
+        let vote_log = VoteLogId { incarnation: [1; 16], resets: 0 };
+        let action = MembershipChange::Announce { member: member(1), vote_log, addresses: Vec::new(), reads }.into();
+        node.number += 1;
+        let command = Command::Execute { session: SESSION, number: node.number, floor: node.number, action };
+        node.apply(command).expect("it applies").is_some_and(|outcome| outcome.is_ok())
+    };
+    assert!(is_stored(with_level(RECORD_TYPES_MAX)));
+    assert!(!is_stored(with_level(RECORD_TYPES_MAX + 1)));
+
+    assert_eq!(for_second_level(with_level(RECORD_TYPES_MAX)), types(RECORD_TYPES_MAX).collect());
+    assert_eq!(for_second_level(with_level(RECORD_TYPES_MAX - 1)), with_level(RECORD_TYPES_MAX - 1));
 }
