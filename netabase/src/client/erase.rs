@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::CopyFiles;
 #[cfg(feature = "native")]
-use crate::directory::{Directory, EVENTUAL, EVENTUAL_COMPACT, sync_directory, wait_until_unlocked};
+use crate::directory::{Directory, EVENTUAL, EVENTUAL_COMPACT, EVENTUAL_JOURNAL, sync_directory, wait_until_unlocked};
 use crate::error::{Error, Result};
 #[cfg(feature = "native")]
 use crate::network::{Identity, IdentityInternal as _};
@@ -27,7 +27,7 @@ pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
     check_is_copy(path, CopyFiles::is_copy(directory.open_eventual_store()?)?)?;
 
     // The records go last, so that a repeated call finds them after an interruption.
-    for name in [EVENTUAL_COMPACT, Identity::FILE, EVENTUAL] {
+    for name in [EVENTUAL_COMPACT, EVENTUAL_JOURNAL, Identity::FILE, EVENTUAL] {
         directory.remove(name)?;
     }
     sync_directory(path)?;

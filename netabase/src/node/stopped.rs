@@ -24,14 +24,14 @@ use super::volume::{
 use crate::cluster::Round;
 use crate::cluster::tool_message::StuckRecords;
 use crate::consensus::SalvagedLog;
-use crate::directory::{CHANGES, EVENTUAL, JOURNAL, LOCK, LOG, REDB};
+use crate::directory::{CHANGES, EVENTUAL, EVENTUAL_JOURNAL, JOURNAL, LOCK, LOG, REDB};
 use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
 use crate::machine::{Roster, Versions};
 use crate::network::{ClusterId, Identity, IdentityInternal as _};
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
 use crate::storage::{
-    Engine, FileLock, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine, Store, StoreError,
-    Sum, View, layout, read_file,
+    Engine, FileLock, JournaledEngine, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine,
+    Store, StoreError, Sum, View, layout, read_file,
 };
 use crate::system::access::create_private_directory;
 use crate::system::space::free_bytes;
@@ -137,9 +137,29 @@ impl LockedDirectory {
         Store::open_for_reading(engine)
     }
 
-    fn open_redb(&self, name: &str) -> Result<Option<Store>> {
-        let path = self.path.join(name);
-        path.exists().then(|| self.open_store(name == EVENTUAL, open_read_only(&path))).transpose()
+    fn open_redb(&self) -> Result<Option<Store>> {
+        let path = self.path.join(REDB);
+        path.exists().then(|| self.open_store(false, open_read_only(&path))).transpose()
+    }
+
+    /// If their journal is damaged, returns the records without its writes, and the damage.
+    fn open_eventual(&self) -> Result<(Option<Store>, Option<String>)> {
+        let path = self.path.join(EVENTUAL);
+        if !path.exists() {
+            return Ok((None, None));
+        }
+
+        let mut damage = None;
+        let engine = open_read_only(&path).and_then(|engine| {
+            let journal = ReadOnlyFile::new(read_file(&self.path.join(EVENTUAL_JOURNAL))?)?;
+            match JournaledEngine::open(Arc::clone(&engine), Arc::new(journal)) {
+                Err(StoreError::Damaged(what)) => damage = Some(what),
+                opened => drop(opened?),
+            }
+            JournaledEngine::skip_journal(&*engine)?;
+            Ok(engine)
+        });
+        Ok((Some(self.open_store(true, engine)?), damage))
     }
 
     fn open_store(&self, is_eventual: bool, engine: Result<Arc<dyn Engine>, StoreError>) -> Result<Store> {
@@ -228,6 +248,8 @@ pub(crate) struct StoppedNode {
     pub(crate) catalog: Catalog,
     replicated: Option<Store>,
     eventual: Option<Store>,
+    /// Why the eventually consistent records lack their last writes.
+    pub(crate) journal_damage: Option<String>,
     /// Must be dropped after the stores.
     _copy: Option<TempDir>,
     pub(crate) directory: LockedDirectory,
@@ -248,7 +270,7 @@ impl StoppedNode {
 
     pub(crate) fn open(directory: LockedDirectory) -> Result<Self> {
         let metadata = directory.metadata()?;
-        let (replicated, copy) = match directory.open_redb(REDB)? {
+        let (replicated, copy) = match directory.open_redb()? {
             Some(store) => (Some(store), None),
             None if directory.has_memory_store() => (Some(directory.open_memory()?), None),
             None => directory.open_copy()?.unzip(),
@@ -256,13 +278,13 @@ impl StoppedNode {
         if metadata.is_some() && replicated.is_none() {
             return Err(no_store());
         }
-        let eventual = directory.open_redb(EVENTUAL)?;
+        let (eventual, journal_damage) = directory.open_eventual()?;
         let catalog = Catalog::of_stores(
             replicated.as_ref().map(schema_of).transpose()?,
             eventual.as_ref().map(schema_of).transpose()?,
         );
         let log = metadata.as_ref().and_then(|metadata| directory.read_log(metadata).ok());
-        Ok(StoppedNode { metadata, log, catalog, replicated, eventual, _copy: copy, directory })
+        Ok(StoppedNode { metadata, log, catalog, replicated, eventual, journal_damage, _copy: copy, directory })
     }
 
     pub(crate) fn view(&self, is_eventual: bool) -> Result<View> {

@@ -15,6 +15,7 @@
 //! store.memory          empty; in place of the records if they are in memory
 //! changes.redb          changes for watches, of a node that has had many writes
 //! eventual.redb         the eventually consistent records, with eventual.redb.compact like above
+//! eventual.journal      their newest writes, unless the node has stopped in order
 //! left-<cluster>        the files of a cluster that this node had founded before it rejoined an older one
 //! lock                  locked by the process that has the directory open
 //! reserve               the reserve file: occupies space that is released when the disk is full
@@ -31,7 +32,9 @@ use std::sync::Arc;
 
 use super::metadata::intact_metadata;
 use crate::consensus::LogFiles;
-use crate::directory::{CHANGES, Directory, Disk, EVENTUAL, JOURNAL, LOCK, LOG, REDB, sync_directory};
+use crate::directory::{
+    CHANGES, Directory, Disk, EVENTUAL, EVENTUAL_JOURNAL, JOURNAL, LOCK, LOG, REDB, sync_directory,
+};
 pub(super) use crate::directory::{FJALL, SLED, stores_in};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::RoundSource;
@@ -326,7 +329,7 @@ impl Volume for Directory {
             for entry in fs::read_dir(&self.path)? {
                 let name = entry?.file_name();
                 let belongs = name.to_str().is_some_and(|name| {
-                    [LOG, JOURNAL, "store.", CHANGES, EVENTUAL, "snapshot.", MARKER]
+                    [LOG, JOURNAL, "store.", CHANGES, EVENTUAL, EVENTUAL_JOURNAL, "snapshot.", MARKER]
                         .iter()
                         .any(|prefix| name.starts_with(prefix))
                 });
@@ -362,7 +365,9 @@ pub(crate) fn load_snapshot(engine: &MemoryEngine, file: &dyn redb::StorageBacke
 
 /// Returns the size of the files of the records in a directory, and that of the log.
 pub(super) fn file_bytes(directory: &Path) -> (u64, u64) {
-    let stores = [REDB, CHANGES, EVENTUAL, SLED, FJALL].into_iter().flat_map(|name| stores_in(directory, name));
+    let stores = [REDB, CHANGES, EVENTUAL, EVENTUAL_JOURNAL, SLED, FJALL]
+        .into_iter()
+        .flat_map(|name| stores_in(directory, name));
     (stores.map(|store| bytes_of(&store)).sum(), bytes_of(&directory.join(LOG)) + bytes_of(&directory.join(JOURNAL)))
 }
 

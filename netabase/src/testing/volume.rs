@@ -15,15 +15,15 @@ use self::site::{DiskSite, SpillSite};
 use super::Fuse;
 use super::{ForgetfulDisk, Unsynced};
 use crate::consensus::LogFiles;
-use crate::directory::{Disk, EVENTUAL, REDB as STORE, ReserveFile};
+use crate::directory::{Disk, EVENTUAL, EVENTUAL_JOURNAL, REDB as STORE, ReserveFile};
 use crate::error::{Error, Result};
 use crate::node::{
     MARKER, METADATA_COPY, METADATA_FILE, ReplacedStore, SnapshotFile, Volume, intact_metadata, load_snapshot,
 };
 use crate::storage::archive::RandomAccessFile;
 use crate::storage::{
-    CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, MemoryEngine, OverflowFile, RedbEngine,
-    SpillingEngine, StoreError, StoreKind, check_small_file, prefer_newest_commit,
+    CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, JournaledEngine, MemoryEngine,
+    OverflowFile, RedbEngine, SpillingEngine, StoreError, StoreKind, check_small_file, prefer_newest_commit,
 };
 use crate::testing::ForgetfulDiskInternal as _;
 
@@ -103,9 +103,14 @@ impl Disks {
         self.files().folder.names[STORE].clone()
     }
 
-    /// Returns the bytes of the file with the eventually consistent records.
+    /// Returns the bytes of the files with the eventually consistent records.
     pub(crate) fn eventual_file(&self) -> Vec<u8> {
-        self.files().folder.names.get(EVENTUAL).map(ForgetfulDisk::bytes).unwrap_or_default()
+        let files = self.files();
+        [EVENTUAL, EVENTUAL_JOURNAL]
+            .iter()
+            .flat_map(|name| files.folder.names.get(name))
+            .flat_map(ForgetfulDisk::bytes)
+            .collect()
     }
 
     pub(crate) fn power_cut(&self, unsynced: Unsynced) {
@@ -407,7 +412,9 @@ impl Disk for MountedDisks {
             check_small_file(file)
         };
         self.read_file(EVENTUAL).and_then(check).map_err(StoreError::in_eventual_store)?;
-        Ok(self.open_redb_file(EVENTUAL, EVENTUAL_COMPACT).map_err(StoreError::into_error)?)
+        let engine = self.open_redb_file(EVENTUAL, EVENTUAL_COMPACT).map_err(StoreError::into_error)?;
+        let journal = self.open_or_create(EVENTUAL_JOURNAL).map_err(StoreError::into_error)?;
+        Ok(Arc::new(JournaledEngine::open(engine, Arc::new(journal)).map_err(StoreError::in_eventual_store)?))
     }
 
     fn has_eventual_store(&self) -> bool {

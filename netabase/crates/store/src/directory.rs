@@ -16,8 +16,8 @@ pub use self::store_directories::stores_in;
 use self::watched_files::WatchedFiles;
 use crate::error::{Error, Result};
 use crate::storage::{
-    CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, OpenFileGuard, RedbEngine, StoreError,
-    check_small_file, file_backend, prefer_newest_commit, read_file,
+    CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, JournaledEngine, OpenFileGuard, RedbEngine,
+    StoreError, check_small_file, file_backend, prefer_newest_commit, read_file,
 };
 use crate::system;
 use crate::system::access::create_private_directories;
@@ -72,6 +72,7 @@ pub struct Directory {
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub const EVENTUAL: &str = "eventual.redb";
+pub const EVENTUAL_JOURNAL: &str = "eventual.journal";
 pub const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
 pub const LOG: &str = "log.redb";
 pub const JOURNAL: &str = "log.journal";
@@ -142,6 +143,15 @@ impl Directory {
         check_small_file(file)
     }
 
+    fn open_eventual_files(&self) -> Result<JournaledEngine, StoreError> {
+        self.check_eventual_file()?;
+        let engine = self.open_redb_file([EVENTUAL, EVENTUAL_COMPACT])?;
+        let journal = self.open_or_create(EVENTUAL_JOURNAL)?;
+        self.watched.watch(EVENTUAL_JOURNAL);
+        system::sync_directory(&self.path)?;
+        JournaledEngine::open(engine, Arc::new(journal))
+    }
+
     pub fn with_path(&self, error: Error) -> Error {
         in_directory(&self.path, error)
     }
@@ -155,8 +165,7 @@ impl Directory {
 
 impl Disk for Directory {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
-        let engine = self.check_eventual_file().and_then(|()| self.open_redb_file([EVENTUAL, EVENTUAL_COMPACT]));
-        Ok(engine.map_err(|error| self.with_path(error.in_eventual_store()))?)
+        Ok(Arc::new(self.open_eventual_files().map_err(|error| self.with_path(error.in_eventual_store()))?))
     }
 
     fn has_eventual_store(&self) -> bool {

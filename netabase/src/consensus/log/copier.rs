@@ -9,12 +9,12 @@ use futures::future::BoxFuture;
 use redb::Database;
 use tokio::sync::mpsc;
 
-use super::layout::JournalMark;
 use super::mirror::Mirror;
 use super::request::{Op, Request};
 use super::tables;
 use crate::consensus::id::Round;
 use crate::error::Result;
+use crate::storage::journal::JournalMark;
 use crate::tasks;
 
 /// Runs one copy at a time. No other commit of redb may begin during one.

@@ -6,13 +6,13 @@ use redb::Database;
 use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::journal::{Ring, read_file};
 use super::layout::{JournalRecord, META_JOURNAL};
 use super::open::{self, LogOwner, damaged};
 use super::tables;
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::RandomAccessFile;
 use crate::schema::codec;
+use crate::storage::journal::Ring;
 
 const BLOCK_BYTES: usize = 4 << 10;
 /// The id (16), the checksum of the rest (8), the generation (8), and the length of the records (4).
@@ -36,8 +36,8 @@ struct Group<'f> {
 
 /// Takes over the journal and raises the format, in one commit.
 pub(super) fn upgrade(database: &Database, journal: &RandomAccessFile, owner: LogOwner) -> Result<()> {
-    let ring = read_file(journal)?;
-    if Ring::new(&ring, owner).is_used() {
+    let ring = open::read_journal(journal)?;
+    if Ring::new(&ring, owner.of_journal()).is_used() {
         return Err(damaged("`log.redb` is older than `log.journal`"));
     }
 

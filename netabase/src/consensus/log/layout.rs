@@ -2,12 +2,14 @@
 //!
 //! | table | key | value |
 //! | --- | --- | --- |
-//! | `meta` | name | codec bytes: `format`, `cluster`, `incarnation`, [`RowFormat`] in `rows`, and [`JournalMark`] in `journal` |
+//! | `meta` | name | codec bytes: `format`, `cluster`, `incarnation`, [`RowFormat`] in `rows`, and `JournalMark` in `journal` |
 //! | `ballots` | epoch | the greatest ballot that this node promised or accepted (D5, D6); never pruned |
 //! | `entries` | (epoch, round) | ballot BE 8, entry id 24, entry body, checksum 8: the acceptance with the greatest ballot |
 //! | `chosen` | epoch | the last chosen round, without a gap; begins with the round of the previous seal |
 //! | `peers` | peer id | codec bytes of [`CountedVotes`]: the votes of this peer that were counted |
 //! | `seen` | peer id | codec bytes of [`LastSeen`]: the last known progress of this peer. Older logs lack this table |
+
+use std::io;
 
 use bytes::Bytes;
 use redb::TableDefinition;
@@ -17,6 +19,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::command::{Entry, EntryId};
 use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
 pub(crate) use crate::consensus::message::LastSeen;
+use crate::schema::codec;
+use crate::storage::journal::BLOCK_BYTES;
 
 /// Increased with every change of a table, key or value in this file.
 pub(super) const FORMAT: u32 = 3;
@@ -35,16 +39,6 @@ pub(super) const META_INCARNATION: &str = "incarnation";
 pub(super) const META_ROWS: &str = "rows";
 pub(super) const META_JOURNAL: &str = "journal";
 
-/// Names the groups of the journal that redb has not taken over yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct JournalMark {
-    /// Random.
-    pub(super) id: u64,
-    pub(super) generation: u64,
-    /// Whether this generation may have groups. A closed log needs no journal.
-    pub(super) is_open: bool,
-}
-
 /// The records that one write of the journal makes durable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct JournalGroup {
@@ -53,6 +47,16 @@ pub(super) struct JournalGroup {
 }
 
 impl JournalGroup {
+    /// Returns the payload for the journal. A group without records needs none.
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
+        if self.records.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut payload = Vec::with_capacity(self.body_bytes() + BLOCK_BYTES);
+        codec::encode_into(self, &mut payload).map_err(io::Error::other)?;
+        Ok(payload)
+    }
+
     pub(super) fn body_bytes(&self) -> usize {
         self.records.iter().map(JournalRecord::body_bytes).sum()
     }

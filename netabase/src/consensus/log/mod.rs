@@ -22,7 +22,8 @@ mod fixture;
 mod format_2;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;
-mod journal;
+#[cfg(test)]
+mod journal_tests;
 mod layout;
 mod mirror;
 mod open;
@@ -46,8 +47,8 @@ use tokio::sync::oneshot;
 
 use self::file::LogFile;
 pub(crate) use self::file::{LogFiles, NotLogged, Reopen};
+use self::layout::META_JOURNAL;
 pub(crate) use self::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
-use self::layout::{JournalMark, META_JOURNAL};
 pub(crate) use self::mirror::Mirror;
 pub(crate) use self::open::LogOwner;
 use self::queue::Queue;
@@ -58,6 +59,7 @@ use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
 use crate::storage::catch_panic;
+use crate::storage::journal::JournalMark;
 
 /// A handle of the acceptor log for one epoch. Clones are cheap and share one writer, which ignores requests of earlier
 /// epochs.

@@ -6,19 +6,22 @@
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableError};
 use serde::de::DeserializeOwned;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::journal::Journal;
 use super::layout::{
-    Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, JournalRecord, META, META_CLUSTER, META_FORMAT, META_INCARNATION,
-    META_JOURNAL, META_ROWS, PEERS, RowFormat, SEEN,
+    Accepted, BALLOTS, CHOSEN, ENTRIES, FORMAT, JournalGroup, JournalRecord, META, META_CLUSTER, META_FORMAT,
+    META_INCARNATION, META_JOURNAL, META_ROWS, PEERS, RowFormat, SEEN,
 };
 use super::mirror::{ChosenRows, Mirror};
 use super::{format_2, tables};
 use crate::consensus::id::{Incarnation, Round};
+use crate::directory::{JOURNAL, LOG};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::{ROUND_MAX, RandomAccessFile};
 use crate::network::ClusterId;
 use crate::schema::codec;
+use crate::storage::StoreError;
+use crate::storage::journal::{Journal, JournalOwner, read_ring};
 
 /// The cluster and the directory to which a log belongs. Checked whenever the log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +30,16 @@ pub(crate) struct LogOwner {
     pub(crate) incarnation: Incarnation,
     /// The log had this generation at the last start. With an earlier one, both of its files are old copies.
     pub(crate) generation_min: u64,
+}
+
+impl LogOwner {
+    pub(super) fn of_journal(self) -> JournalOwner {
+        JournalOwner { salt: xxh3_64(&[self.cluster.0, self.incarnation.0].concat()), journal: JOURNAL, database: LOG }
+    }
+}
+
+pub(super) fn read_journal(file: &RandomAccessFile) -> Result<Vec<u8>> {
+    read_ring(file).map_err(|source| Error::storage("cannot read the journal of the consensus log", source))
 }
 
 /// Creates a log, unless the database has one.
@@ -88,7 +101,14 @@ pub(super) fn check_owner(database: &Database, owner: LogOwner) -> Result<()> {
 /// Loads the mirror of this epoch from both files.
 pub(super) fn recover(database: &Database, journal: RandomAccessFile, epoch: u64) -> Result<(Mirror, Journal)> {
     let mut mirror = load(database, epoch)?;
-    let (journal, groups) = Journal::open(journal, stored_owner(database)?, required_meta(database, META_JOURNAL)?)?;
+    let owner = stored_owner(database)?.of_journal();
+    let opened = Journal::open::<JournalGroup>(journal, owner, required_meta(database, META_JOURNAL)?);
+    let (journal, groups) = opened.map_err(|error| match error {
+        StoreError::Damaged(what) => damaged(what),
+        StoreError::Io(source) => Error::storage("cannot open the journal of the consensus log", source),
+        other => other.into_error(),
+    })?;
+
     // After a snapshot of a later epoch, redb names that epoch before the writer enters it.
     for group in groups.into_iter().filter(|group| group.epoch == epoch) {
         replay(&mut mirror, group.records)?;

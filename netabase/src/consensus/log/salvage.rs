@@ -10,7 +10,6 @@ use std::sync::Arc;
 use redb::{Database, ReadableDatabase, ReadableTable};
 
 use super::format_2;
-use super::journal::{Ring, read_file};
 use super::layout::{CHOSEN, ENTRIES, FORMAT, JournalGroup, JournalRecord, META_FORMAT};
 use super::mirror::Mirror;
 use super::open::{self, LogOwner, damaged};
@@ -18,6 +17,7 @@ use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
 use crate::machine::RandomAccessFile;
+use crate::storage::journal::Ring;
 use crate::storage::{ReadOnlyFile, StoreError, UncheckedDatabase, catch_panic, open_database};
 
 /// The valid parts of the two files of a log.
@@ -77,9 +77,9 @@ impl SalvagedLog {
             log.database = None;
         }
 
-        let ring = read_file(journal)?;
+        let ring = open::read_journal(journal)?;
         let of_format_2 = log.query(|database| group_of_format_2(database, &ring));
-        for group in of_format_2.into_iter().chain(Ring::new(&ring, owner).salvage()) {
+        for group in of_format_2.into_iter().chain(Ring::new(&ring, owner.of_journal()).salvage()) {
             log.add(group);
         }
         Ok(log)

@@ -3,20 +3,20 @@
 use redb::{Database, ReadableTable, WriteTransaction};
 
 use super::layout::{
-    BALLOTS, CHOSEN, ENTRIES, FORMAT, JournalMark, META, META_CLUSTER, META_FORMAT, META_INCARNATION, META_JOURNAL,
-    META_ROWS, PEERS, RowFormat, SEEN, read_entry_head,
+    BALLOTS, CHOSEN, ENTRIES, FORMAT, META, META_CLUSTER, META_FORMAT, META_INCARNATION, META_JOURNAL, META_ROWS,
+    PEERS, RowFormat, SEEN, read_entry_head,
 };
 use super::mirror::Mirror;
 use super::open::LogOwner;
 use super::request::Op;
-use crate::entropy;
 use crate::schema::codec;
 use crate::storage::catch_panic;
+use crate::storage::journal::JournalMark;
 
 /// Makes an empty file, or a log of an earlier format with this mirror, a closed log of the current format.
 pub(super) fn initialize(database: &Database, owner: LogOwner, mirror: Mirror) -> Result<(), redb::Error> {
     let row_format = RowFormat { unchecked_through: mirror.end() };
-    let mark = JournalMark { id: u64::from_be_bytes(entropy::bytes()), generation: 0, is_open: false };
+    let mark = JournalMark::random();
     transact(database, mark, |transaction| {
         let mut meta = transaction.open_table(META)?;
         meta.insert(META_FORMAT, encode(&FORMAT)?.as_slice())?;

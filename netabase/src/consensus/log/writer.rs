@@ -16,7 +16,6 @@ use tracing::Instrument as _;
 
 use super::copier::Copier;
 use super::file::LogFile;
-use super::journal::Journal;
 use super::layout::{JournalGroup, JournalRecord};
 use super::mirror::Mirror;
 use super::queue::{FailureKind, Queue, WriterStatus};
@@ -25,6 +24,7 @@ use super::size::LogSize;
 use super::{open, pause, tables};
 use crate::consensus::id::Round;
 use crate::error::{Error, ErrorInternal as _, Result};
+use crate::storage::journal::Journal;
 use crate::sync::lock;
 use crate::tasks;
 
@@ -142,7 +142,7 @@ impl Writer {
         // After a copy, few rows remain, so restart the ring now.
         if !(has_copied && self.journal.is_half_full())
             && let Some(journaled) = self.journal_group(group)
-            && self.journal.append(&journaled)?
+            && self.journal.append(&journaled.encode()?)?
         {
             self.copy_if_due(group.iter().filter_map(|request| request.op.pruned_round()).max())?;
             return Ok(Committed::InJournal(journaled.records));

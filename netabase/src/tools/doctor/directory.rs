@@ -88,6 +88,10 @@ pub(in crate::tools) fn of_stopped(node: &StoppedNode) -> Vec<Finding> {
     let mut findings = Vec::from_iter(low.map(|_| full_disk(member, "this directory", low)));
     // The check of the files reports unreadable rows.
     findings.extend(node.stuck().unwrap_or_default().iter().map(stuck_conversion));
+    findings.extend(node.journal_damage.iter().map(|damage| {
+        let problem = format!("The last writes of eventually consistent records cannot be read ({damage}).");
+        Finding::new(Fault::DamagedFile, member, problem, format!("{REPAIR_EVENTUAL}."))
+    }));
     let Some(metadata) = &node.metadata else { return findings };
     findings.extend(metadata.quarantine.map(|round| quarantine(metadata.peer, round)));
     let mut report = |fault, problem: &str, advice: &str| findings.push(Finding::new(fault, member, problem, advice));

@@ -31,6 +31,10 @@ mod file_lock;
 #[cfg(feature = "fjall")]
 mod fjall;
 mod flush;
+#[cfg(feature = "native")]
+pub mod journal;
+#[cfg(feature = "native")]
+mod journaled;
 mod kind;
 pub mod layout;
 mod lifetimes;
@@ -75,6 +79,8 @@ pub use self::file_lock::FileLock;
 #[cfg(feature = "fjall")]
 pub use self::fjall::FjallEngine;
 pub use self::flush::{Flush, FlushDone, RetiredRows, SpillDone};
+#[cfg(feature = "native")]
+pub use self::journaled::JournaledEngine;
 pub use self::kind::StoreKind;
 pub use self::layout::ROUND_MAX;
 pub use self::marks::{Mark, PendingRemoval, RemovalPhase, Ticket};

@@ -2,14 +2,13 @@
 
 use redb::StorageBackend;
 
-use super::sector::SECTOR_BYTES;
-use super::{BLOCK_BYTES, RING_BYTES};
 use crate::command::Entry;
 use crate::consensus::fixture::{OWNER, accepted, entry_of, open_log};
 use crate::consensus::id::{Epoch, Round};
 use crate::consensus::log::tests::until_held;
 use crate::consensus::log::{Accepted, Log, Mirror};
 use crate::error::Error;
+use crate::storage::journal::{BLOCK_BYTES, RING_BYTES, SECTOR_BYTES};
 use crate::testing::waiting::until;
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
 

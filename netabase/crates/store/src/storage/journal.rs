@@ -1,11 +1,11 @@
-//! The journal in front of `log.redb`: a ring of groups, each made durable with one write and one sync.
+//! The journal in front of a redb file: a ring of groups, each made durable with one write and one sync.
 //!
 //! ```text
 //! │ head │ group │ group         │ groups of earlier generations, or blank sectors …
 //! 0      4 KiB   8 KiB           ▲ end
 //! ```
 //!
-//! A commit of redb writes a dozen pages, however small its change. So acceptances and chosen entries go here first. A commit of
+//! A commit of redb writes a dozen pages, however small its change. So small changes go here first. A commit of
 //! redb takes over all groups and names the next generation, which starts at the beginning of the ring again.
 //!
 //! Invariants:
@@ -19,26 +19,56 @@
 
 mod ring;
 mod sector;
-#[cfg(test)]
-mod tests;
 
 use std::io;
 
-pub(super) use self::ring::Ring;
-use self::sector::{BLOCK_BYTES, Head, SectorCodec};
-use super::layout::{JournalGroup, JournalMark};
-use super::open::LogOwner;
-use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
-use crate::machine::RandomAccessFile;
-use crate::schema::codec;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-/// Votes fill the second half while the first one is copied to redb.
-const RING_BYTES: usize = 4 << 20;
+pub use self::ring::Ring;
+pub use self::sector::{BLOCK_BYTES, SECTOR_BYTES};
+use self::sector::{Head, SectorCodec};
+use super::StoreError;
+use super::archive::RandomAccessFile;
+use crate::entropy;
+use crate::error::is_disk_full;
+
+const LOG_TARGET: &str = "netabase::consensus::log::journal";
+
+/// In the consensus log, votes fill the second half while the first one is copied to redb.
+pub const RING_BYTES: usize = 4 << 20;
 /// Blank sectors need a sync of their own, so they are written in steps of this size.
 const GROWTH_BYTES: usize = 64 << 10;
 
+/// The redb file to which a journal belongs.
+#[derive(Clone, Copy, Debug)]
+pub struct JournalOwner {
+    /// Makes the sectors of other owners invalid.
+    pub salt: u64,
+    /// The names of both files, for messages.
+    pub journal: &'static str,
+    pub database: &'static str,
+}
+
+/// Names the groups of the journal that redb has not taken over yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JournalMark {
+    /// Random.
+    pub id: u64,
+    pub generation: u64,
+    /// Whether this generation may have groups. Otherwise redb needs no journal.
+    pub is_open: bool,
+}
+
+impl JournalMark {
+    /// Returns the mark of a journal that was never used.
+    pub fn random() -> Self {
+        JournalMark { id: u64::from_be_bytes(entropy::bytes()), generation: 0, is_open: false }
+    }
+}
+
 #[derive(Debug)]
-pub(super) struct Journal {
+pub struct Journal {
     file: RandomAccessFile,
     codec: SectorCodec,
     /// The mark that redb has.
@@ -52,50 +82,61 @@ pub(super) struct Journal {
 }
 
 impl Journal {
+    /// Replaces the contents of a file that redb does not name. The next generation needs no further space to begin.
+    pub(super) fn create(file: RandomAccessFile, owner: JournalOwner) -> io::Result<Self> {
+        file.set_len(0)?;
+        let mut journal = Journal::new(file, owner, JournalMark::random(), 0);
+        journal.grow(2 * BLOCK_BYTES)?;
+        journal.write_head(0)?;
+        Ok(journal)
+    }
+
     /// Opens the journal that redb names, and returns its groups. They are durable then.
     ///
     /// # Errors
-    /// [`Error::DataDirectory`] if something that was synced may be missing, here or in redb.
-    pub(super) fn open(
+    /// [`StoreError::Damaged`] if something that was synced may be missing, here or in redb.
+    pub fn open<G: DeserializeOwned>(
         file: RandomAccessFile,
-        owner: LogOwner,
+        owner: JournalOwner,
         mark: JournalMark,
-    ) -> Result<(Self, Vec<JournalGroup>)> {
-        let bytes = read_file(&file)?;
+    ) -> Result<(Self, Vec<G>), StoreError> {
+        let bytes = read_ring(&file)?;
         let contents = Ring::new(&bytes, owner).read(mark)?;
         if contents.has_torn_tail {
+            let name = owner.journal;
             tracing::warn!(
-                "dropped the last write to `log.journal`: a crash interrupted it before it was acknowledged"
+                target: LOG_TARGET,
+                "dropped the last write to `{name}`: a crash interrupted it before it was acknowledged"
             );
         }
 
-        let codec = SectorCodec::new(owner);
-        let journal = Journal { file, codec, mark, confirmed: contents.confirmed, end: None, valid_bytes: BLOCK_BYTES };
+        let journal = Journal::new(file, owner, mark, contents.confirmed);
         if let Some(last) = contents.last_group {
             // After a kill or a failed sync, this group may be only in the cache of the operating system.
-            let written = journal.write(last.start, &bytes[last]);
-            written.map_err(|source| Error::storage("cannot write the consensus log", source))?;
+            journal.write(last.start, &bytes[last])?;
         }
         Ok((journal, contents.groups))
     }
 
-    pub(super) fn mark(&self) -> JournalMark {
+    fn new(file: RandomAccessFile, owner: JournalOwner, mark: JournalMark, confirmed: u64) -> Self {
+        Journal { file, codec: SectorCodec::new(owner.salt), mark, confirmed, end: None, valid_bytes: BLOCK_BYTES }
+    }
+
+    pub fn mark(&self) -> JournalMark {
         self.mark
     }
 
-    pub(super) fn is_half_full(&self) -> bool {
+    pub fn is_half_full(&self) -> bool {
         self.end.is_some_and(|end| end >= RING_BYTES / 2)
     }
 
     /// Writes and syncs a group. Returns `false`, and does nothing, if the ring has no room for it.
-    pub(super) fn append(&mut self, group: &JournalGroup) -> io::Result<bool> {
+    pub fn append(&mut self, payload: &[u8]) -> io::Result<bool> {
         let Some(start) = self.end else { return Ok(false) };
-        if group.records.is_empty() {
+        if payload.is_empty() {
             return Ok(true);
         }
 
-        let mut payload = Vec::with_capacity(group.body_bytes() + BLOCK_BYTES);
-        codec::encode_into(group, &mut payload).map_err(io::Error::other)?;
         let end = start + sector::group_bytes(payload.len());
         if end + BLOCK_BYTES > RING_BYTES {
             return Ok(false);
@@ -106,17 +147,17 @@ impl Journal {
             grown => grown?,
         }
 
-        self.write(start, &self.codec.encode_group(self.mark, start, &payload))?;
+        self.write(start, &self.codec.encode_group(self.mark, start, payload))?;
         self.end = Some(end);
         Ok(true)
     }
 
     /// Begins the next generation, or closes the journal. `commit` must take over all groups, and store the mark in redb.
-    pub(super) fn restart<T>(
+    pub fn restart<T, E: From<io::Error>>(
         &mut self,
         is_open: bool,
-        commit: impl FnOnce(JournalMark) -> Result<T, redb::Error>,
-    ) -> Result<T, redb::Error> {
+        commit: impl FnOnce(JournalMark) -> Result<T, E>,
+    ) -> Result<T, E> {
         let mark = JournalMark { generation: self.mark.generation + 1, is_open, ..self.mark };
         self.write_head(mark.generation)?;
         let committed = commit(mark)?;
@@ -151,10 +192,9 @@ impl Journal {
     }
 }
 
-pub(super) fn read_file(file: &RandomAccessFile) -> Result<Vec<u8>> {
-    let unreadable = |source| Error::storage("cannot read the journal of the consensus log", source);
-    let file_bytes = file.len().map_err(unreadable)?.min(RING_BYTES as u64);
+pub fn read_ring(file: &RandomAccessFile) -> io::Result<Vec<u8>> {
+    let file_bytes = file.len()?.min(RING_BYTES as u64);
     let mut bytes = vec![0; file_bytes as usize];
-    file.read(0, &mut bytes).map_err(unreadable)?;
+    file.read(0, &mut bytes)?;
     Ok(bytes)
 }

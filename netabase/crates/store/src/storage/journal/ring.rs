@@ -12,40 +12,44 @@
 
 use std::ops::Range;
 
-use super::sector::{BLOCK_BYTES, Head, Label, PAYLOAD_BYTES, SECTOR_BYTES, Sector, SectorCodec, group_bytes};
-use crate::consensus::log::layout::{JournalGroup, JournalMark};
-use crate::consensus::log::open::{LogOwner, damaged};
-use crate::error::Result;
-use crate::schema::codec;
+use serde::de::DeserializeOwned;
 
-/// The sectors of a file. Invalid ones are `None`.
-pub(in crate::consensus::log) struct Ring<'f>(Vec<Option<Sector<'f>>>);
+use super::sector::{BLOCK_BYTES, Head, Label, PAYLOAD_BYTES, SECTOR_BYTES, Sector, SectorCodec, group_bytes};
+use super::{JournalMark, JournalOwner};
+use crate::schema::codec;
+use crate::storage::StoreError;
+
+/// The sectors of a file.
+pub struct Ring<'f> {
+    /// Invalid ones are `None`.
+    sectors: Vec<Option<Sector<'f>>>,
+    owner: JournalOwner,
+}
 
 /// The generation that redb names.
-#[derive(Default)]
-pub(super) struct Contents {
+pub(super) struct Contents<G> {
     /// The generation that the head confirms.
     pub(super) confirmed: u64,
-    pub(super) groups: Vec<JournalGroup>,
+    pub(super) groups: Vec<G>,
     /// Where the sectors with the payload of the last group are.
     pub(super) last_group: Option<Range<usize>>,
     pub(super) has_torn_tail: bool,
 }
 
 impl<'f> Ring<'f> {
-    pub(in crate::consensus::log) fn new(file: &'f [u8], owner: LogOwner) -> Self {
-        let codec = SectorCodec::new(owner);
+    pub fn new(file: &'f [u8], owner: JournalOwner) -> Self {
+        let codec = SectorCodec::new(owner.salt);
         let sectors = file.chunks_exact(SECTOR_BYTES).enumerate();
-        Ring(sectors.map(|(index, sector)| codec.decode(index * SECTOR_BYTES, sector)).collect())
+        Ring { sectors: sectors.map(|(index, sector)| codec.decode(index * SECTOR_BYTES, sector)).collect(), owner }
     }
 
-    /// Returns whether a log of the current format has written to this file.
-    pub(in crate::consensus::log) fn is_used(&self) -> bool {
-        self.0.iter().any(Option::is_some)
+    /// Returns whether a journal of the current format has written to this file.
+    pub fn is_used(&self) -> bool {
+        self.sectors.iter().any(Option::is_some)
     }
 
     /// Returns the complete groups of all generations, also those after damage, in the order in which they were written.
-    pub(in crate::consensus::log) fn salvage(&self) -> Vec<JournalGroup> {
+    pub fn salvage<G: DeserializeOwned>(&self) -> Vec<G> {
         let mut labels: Vec<Label> =
             self.labels(BLOCK_BYTES..usize::MAX).filter(|label| label.generation > 0).collect();
         labels.sort_by_key(|label| (label.generation, label.start));
@@ -54,8 +58,9 @@ impl<'f> Ring<'f> {
     }
 
     /// Fails if something that was synced may be missing, here or in redb.
-    pub(super) fn read(&self, mark: JournalMark) -> Result<Contents> {
-        let mut contents = Contents { confirmed: self.check_generation(mark)?, ..Contents::default() };
+    pub(super) fn read<G: DeserializeOwned>(&self, mark: JournalMark) -> Result<Contents<G>, StoreError> {
+        let confirmed = self.check_generation(mark)?;
+        let mut contents = Contents { confirmed, groups: Vec::new(), last_group: None, has_torn_tail: false };
         let is_current = |label: &Label| label.generation == mark.generation;
         let is_begun =
             contents.confirmed == mark.generation || self.labels(0..usize::MAX).any(|label| is_current(&label));
@@ -78,33 +83,39 @@ impl<'f> Ring<'f> {
         let is_unanswered = self.labels(tail).any(|label| !is_current(&label));
         let remains: Vec<Label> = self.labels(end..usize::MAX).filter(is_current).collect();
         if !is_unanswered || remains.iter().any(|label| label.start != end) {
-            return Err(damaged(format!("`log.journal` is truncated or does not match its checksum after byte {end}")));
+            let journal = self.owner.journal;
+            let damage = format!("`{journal}` is truncated or does not match its checksum after byte {end}");
+            return Err(StoreError::Damaged(damage));
         }
         Ok(Contents { has_torn_tail: !remains.is_empty(), ..contents })
     }
 
     /// Checks that both files are of the same time. Returns the generation that the head confirms.
-    fn check_generation(&self, mark: JournalMark) -> Result<u64> {
+    fn check_generation(&self, mark: JournalMark) -> Result<u64, StoreError> {
+        let JournalOwner { journal, database, .. } = self.owner;
+        let damaged = |what| Err(StoreError::Damaged(what));
         if self.labels(0..usize::MAX).any(|label| label.id != mark.id) {
-            return Err(damaged("`log.journal` belongs to another `log.redb`"));
+            return damaged(format!("`{journal}` belongs to another `{database}`"));
         }
 
         // If the copies differ, their write was torn. Then each of them is true.
         let head = self.sectors(0..BLOCK_BYTES).find_map(Head::decode);
         let confirmed = head.map_or(0, |head| head.confirmed);
         if confirmed > mark.generation || self.labels(0..usize::MAX).any(|label| label.generation > mark.generation) {
-            return Err(damaged("`log.redb` is older than `log.journal`"));
+            return damaged(format!("`{database}` is older than `{journal}`"));
         }
         match head {
             _ if !mark.is_open => Ok(confirmed),
-            None => Err(damaged("`log.journal` is missing, or its first block does not match its checksum")),
-            Some(head) if head.announced < mark.generation => Err(damaged("`log.journal` is older than `log.redb`")),
+            None => damaged(format!("`{journal}` is missing, or its first block does not match its checksum")),
+            Some(head) if head.announced < mark.generation => {
+                damaged(format!("`{journal}` is older than `{database}`"))
+            }
             Some(_) => Ok(confirmed),
         }
     }
 
     /// Returns `None` unless every sector with a part of the payload is valid.
-    fn group(&self, label: Label) -> Option<JournalGroup> {
+    fn group<G: DeserializeOwned>(&self, label: Label) -> Option<G> {
         let sectors = self.sectors(payload_place(label)).filter(|sector| sector.label == label);
         let payload = sectors.map(|sector| sector.payload).collect::<Vec<_>>().concat();
         codec::decode(payload.get(..label.payload_bytes)?).ok()
@@ -112,7 +123,7 @@ impl<'f> Ring<'f> {
 
     /// Returns the valid sectors in this part of the file.
     fn sectors(&self, place: Range<usize>) -> impl Iterator<Item = Sector<'f>> {
-        self.0.iter().take(place.end / SECTOR_BYTES).skip(place.start / SECTOR_BYTES).flatten().copied()
+        self.sectors.iter().take(place.end / SECTOR_BYTES).skip(place.start / SECTOR_BYTES).flatten().copied()
     }
 
     fn labels(&self, place: Range<usize>) -> impl Iterator<Item = Label> {

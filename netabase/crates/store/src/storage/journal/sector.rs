@@ -8,13 +8,12 @@ use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::consensus::log::layout::JournalMark;
-use crate::consensus::log::open::LogOwner;
+use super::JournalMark;
 
 /// A disk writes this much completely or not at all.
-pub(super) const SECTOR_BYTES: usize = 512;
+pub const SECTOR_BYTES: usize = 512;
 /// The operating system writes this much for any change in it.
-pub(super) const BLOCK_BYTES: usize = 4 << 10;
+pub const BLOCK_BYTES: usize = 4 << 10;
 const CHECKSUM_BYTES: usize = 8;
 const HEADER_BYTES: usize = 32;
 pub(super) const PAYLOAD_BYTES: usize = SECTOR_BYTES - HEADER_BYTES;
@@ -62,15 +61,15 @@ pub(super) fn group_bytes(payload_bytes: usize) -> usize {
     (payload_bytes.div_ceil(PAYLOAD_BYTES).max(1) * SECTOR_BYTES).next_multiple_of(BLOCK_BYTES)
 }
 
-/// Encodes sectors so that they are valid only in their directory, and only at their offset.
+/// Encodes sectors so that they are valid only for their owner, and only at their offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SectorCodec {
     salt: u64,
 }
 
 impl SectorCodec {
-    pub(super) fn new(owner: LogOwner) -> Self {
-        SectorCodec { salt: xxh3_64(&[owner.cluster.0, owner.incarnation.0].concat()) }
+    pub(super) fn new(salt: u64) -> Self {
+        SectorCodec { salt }
     }
 
     pub(super) fn encode_group(self, mark: JournalMark, start: usize, payload: &[u8]) -> Vec<u8> {

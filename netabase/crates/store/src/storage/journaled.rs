@@ -1,0 +1,208 @@
+//! An engine whose small writes are one write to a [journal](super::journal) and one sync, instead of a commit of redb.
+//!
+//! ```text
+//! small write ─▶ journal, and the recent rows in memory ─┐ the journal is full, a large write, or the end
+//! snapshot    ◀─ recent rows │ engine ◀──────────────────┘
+//! ```
+//! Invariants:
+//! - The rows of the engine, followed by the groups of the generation that it names, are all writes in their order.
+//! - While there is a journal, its mark stands in the format row. So a release that would ignore the journal refuses the file.
+//!   Readers get that row as it was written.
+//! - A closed engine needs no journal. Opening one that was not closed takes over its journal.
+
+mod recent;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Arc, Mutex};
+use std::{fmt, io};
+
+use bytes::Bytes;
+
+use self::recent::RecentRows;
+use super::archive::RandomAccessFile;
+use super::catch_panic::catch_panic;
+use super::engine::{Engine, NewRow, Snapshot, StoreError};
+use super::journal::{Journal, JournalMark, JournalOwner};
+use super::layout;
+use crate::directory::{EVENTUAL, EVENTUAL_JOURNAL};
+use crate::error::is_disk_full;
+use crate::schema::codec;
+use crate::sync::lock;
+
+/// Begins the format row while there is a journal. The last byte is the version.
+const MARK: &[u8] = b"\xffnetabase-journal\x01";
+/// The random id in the mark already tells the journals of two files apart.
+const OWNER: JournalOwner = JournalOwner { salt: 0, journal: EVENTUAL_JOURNAL, database: EVENTUAL };
+/// A journal costs several syncs to begin. So this many writes come first, and opening a store to change one row needs none.
+const WRITES_WITHOUT_JOURNAL: u32 = 8;
+/// For a larger write, a commit costs less than writing the rows twice.
+const GROUP_BYTES_MAX: usize = 256 << 10;
+
+pub struct JournaledEngine {
+    /// Must be dropped before the engine, whose end shows that all files are closed.
+    state: Mutex<State>,
+    file: RandomAccessFile,
+    engine: Arc<dyn Engine>,
+}
+
+enum State {
+    /// The engine has all rows, and has had this many writes.
+    Direct(u32),
+    Journaled(OpenJournal),
+    /// A write has failed, so it is unknown which rows the files have.
+    Failed,
+}
+
+struct OpenJournal {
+    journal: Journal,
+    /// The rows of its groups, and the format row.
+    recent: RecentRows,
+    /// The rows of the engine.
+    base: Arc<dyn Snapshot>,
+}
+
+impl JournaledEngine {
+    /// Wraps an engine. `file` is its journal, and empty for a new one.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`] if the engine names a journal that may lack writes. Both files are then unchanged.
+    pub fn open(engine: Arc<dyn Engine>, file: RandomAccessFile) -> Result<Self, StoreError> {
+        let opened = JournaledEngine { state: Mutex::new(State::Direct(0)), file, engine };
+        if let Some((mark, format)) = stored_mark(&*opened.engine)? {
+            let (_, groups) = Journal::open::<Vec<NewRow>>(Arc::clone(&opened.file), OWNER, mark)?;
+            opened.end_journal([(format_key(), format)].into_iter().chain(groups.into_iter().flatten()))?;
+        }
+        Ok(opened)
+    }
+
+    /// Gives up the writes that only the journal has, so that a tool can read the others.
+    pub fn skip_journal(engine: &dyn Engine) -> Result<(), StoreError> {
+        let Some((_, format)) = stored_mark(engine)? else { return Ok(()) };
+        engine.write(&mut [(format_key(), format)].into_iter(), true)
+    }
+
+    /// Commits the rows of the journal, which must include the format row.
+    fn end_journal(&self, mut rows: impl Iterator<Item = NewRow>) -> Result<(), StoreError> {
+        self.engine.write(&mut rows, true)?;
+        Ok(self.file.set_len(0)?)
+    }
+
+    /// Returns the next state.
+    fn write_in(&self, state: State, rows: Vec<NewRow>) -> Result<State, StoreError> {
+        let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
+        let is_small = bytes <= GROUP_BYTES_MAX;
+        match state {
+            State::Direct(writes) => {
+                let journal = if is_small && writes >= WRITES_WITHOUT_JOURNAL { self.create_journal()? } else { None };
+                let Some(journal) = journal else {
+                    self.engine.write(&mut rows.into_iter(), true)?;
+                    return Ok(State::Direct(writes.saturating_add(1)));
+                };
+                let format = (format_key(), self.engine.snapshot()?.get(&format_key())?);
+                self.commit(journal, [format].into_iter().chain(rows))
+            }
+            State::Journaled(mut open) => {
+                if is_small && !self.engine.awaits_write() && open.journal.append(&encode(&rows)?)? {
+                    open.recent.add(rows);
+                    return Ok(State::Journaled(open));
+                }
+                self.commit(open.journal, open.recent.newest().into_iter().chain(rows))
+            }
+            State::Failed => Err(failed()),
+        }
+    }
+
+    /// Returns `None` if the disk is full. The engine may still have free pages, or wait for space.
+    fn create_journal(&self) -> io::Result<Option<Journal>> {
+        match Journal::create(Arc::clone(&self.file), OWNER) {
+            Err(error) if is_disk_full(&error) => Ok(None),
+            created => created.map(Some),
+        }
+    }
+
+    /// Writes rows to the engine, and begins the next generation. They must include the format row.
+    fn commit(&self, mut journal: Journal, rows: impl Iterator<Item = NewRow>) -> Result<State, StoreError> {
+        let key = format_key();
+        let (formats, others): (Vec<_>, Vec<_>) = rows.partition(|(other, _)| *other == key);
+        let format = formats.into_iter().next_back().and_then(|(_, format)| format);
+        journal.restart(true, |mark| {
+            let marked = [MARK, &encode(&(mark, &format))?].concat();
+            self.engine.write(&mut others.into_iter().chain([(key.clone(), Some(marked.into()))]), true)
+        })?;
+
+        let mut recent = RecentRows::default();
+        recent.add(vec![(key, format)]);
+        Ok(State::Journaled(OpenJournal { journal, recent, base: self.engine.snapshot()? }))
+    }
+}
+
+impl Engine for JournaledEngine {
+    fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        match &*lock(&self.state) {
+            State::Direct(_) => self.engine.snapshot(),
+            State::Journaled(open) => Ok(open.recent.over(Arc::clone(&open.base))),
+            State::Failed => Err(failed()),
+        }
+    }
+
+    fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        match &*lock(&self.state) {
+            State::Direct(_) => self.engine.uncached_snapshot(),
+            State::Journaled(open) => Ok(open.recent.over(self.engine.uncached_snapshot()?)),
+            State::Failed => Err(failed()),
+        }
+    }
+
+    fn write(&self, rows: &mut dyn Iterator<Item = NewRow>, sync: bool) -> Result<(), StoreError> {
+        let mut state = lock(&self.state);
+        if !sync && matches!(*state, State::Direct(_)) {
+            return self.engine.write(rows, false);
+        }
+        let before = std::mem::replace(&mut *state, State::Failed);
+        *state = self.write_in(before, rows.collect())?;
+        Ok(())
+    }
+
+    fn live_bytes(&self) -> Option<u64> {
+        self.engine.live_bytes()
+    }
+
+    fn awaits_write(&self) -> bool {
+        self.engine.awaits_write()
+    }
+}
+
+impl Drop for JournaledEngine {
+    fn drop(&mut self) {
+        if let State::Journaled(open) = std::mem::replace(&mut *lock(&self.state), State::Failed) {
+            // If this fails, the next start reads the journal.
+            let _ = catch_panic("closing the journal", || self.end_journal(open.recent.newest().into_iter()));
+        }
+    }
+}
+
+impl fmt::Debug for JournaledEngine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JournaledEngine").field("engine", &self.engine).finish_non_exhaustive()
+    }
+}
+
+fn format_key() -> Bytes {
+    layout::meta_key(layout::META_FORMAT)
+}
+
+/// Returns the journal that the engine names, and the format row as it was written.
+fn stored_mark(engine: &dyn Engine) -> Result<Option<(JournalMark, Option<Bytes>)>, StoreError> {
+    let row = engine.snapshot()?.get(&format_key())?;
+    let marked = row.as_deref().and_then(|row| row.strip_prefix(MARK)).map(codec::decode).transpose();
+    marked.map_err(|error| StoreError::Damaged(format!("the mark of its journal cannot be decoded: {error}")))
+}
+
+fn encode(value: &impl serde::Serialize) -> io::Result<Vec<u8>> {
+    codec::encode(value).map_err(io::Error::other)
+}
+
+fn failed() -> StoreError {
+    StoreError::Failed("an earlier write has failed".to_owned())
+}
