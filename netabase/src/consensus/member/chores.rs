@@ -1,5 +1,5 @@
-//! Commands that the consensus task submits by itself. Each is a command like any other, and only one of each kind is
-//! in flight, so that writes wait for one step at most.
+//! Commands that the consensus task submits by itself. Each is a command like any other, and each kind has only one round
+//! in flight, so that writes wait for one round at most.
 //!
 //! **Announcements** update outdated facts about this node in the roster: its vote log, its addresses, and the versions
 //! and the protocol level that its program reads.
@@ -22,6 +22,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
+
 use super::peers::{NodeProgress, Peers};
 use super::report::{Report, Reporter};
 use crate::collections::SortedMap;
@@ -37,6 +39,8 @@ use crate::storage::RemovalPhase;
 use crate::tasks::time::Instant;
 use crate::{clock, tasks};
 
+/// The steps of a sweep that share a round. More gain little, and other writes wait for that round.
+const REMOVAL_STEPS_MAX: u64 = 4;
 /// Pause after an announcement, after a failed step, and after a step that removed no expired record.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Pause between activating a version and converting the rows. Nodes that have not applied the activation yet still
@@ -240,6 +244,7 @@ impl Chores {
                 return Ok(());
             }
         }
+        let steps = pending.independent_steps().min(REMOVAL_STEPS_MAX);
         let prepare = machine.next_removal_step(pending);
         drop(machine);
 
@@ -247,7 +252,10 @@ impl Chores {
         let submitter = Arc::clone(&self.submitter);
         self.reporter.spawn(async move {
             let succeeded = match tasks::spawn_blocking(prepare).await.flatten() {
-                Ok(command) => submitter.submit(Action::Removal(Arc::new(command))).await.is_ok(),
+                Ok(command) => {
+                    let step = Action::Removal(Arc::new(command));
+                    try_join_all((0..steps).map(|_| Arc::clone(&submitter).submit(step.clone()))).await.is_ok()
+                }
                 Err(error) => {
                     tracing::warn!(%error, "a large removal cannot continue, and is tried again");
                     false

@@ -118,6 +118,11 @@ impl PendingRemoval {
         rows.get(layout::REMOVAL_KEY)?.as_deref().map(decode).transpose()
     }
 
+    /// Returns how many steps the leader can submit at once. Only the sweep needs no values from it.
+    pub fn independent_steps(&self) -> u64 {
+        if self.phase == RemovalPhase::Sweeping { self.batches_to_remove.max(1) } else { 1 }
+    }
+
     /// Returns the kind of the next batch.
     pub(crate) fn next_mark(&self) -> Mark {
         if self.batches_to_clear > 0 { Mark::Clear } else { Mark::Remove }
