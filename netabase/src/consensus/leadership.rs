@@ -17,10 +17,13 @@
 //! - A heartbeat does not count if its ballot is lower than the one that this node promised.
 //! - A leader takes no new commands while no majority answers its heartbeats.
 
+mod pre_vote;
+
 use std::time::Duration;
 
 use libp2p::PeerId;
 
+use self::pre_vote::PreVote;
 use super::id::{Ballot, Voters};
 use crate::collections::HashMap;
 use crate::tasks::time::Instant;
@@ -36,6 +39,9 @@ const LOST_CAMPAIGNS_MAX: u32 = 3;
 
 /// The round trips from a pre-vote to the first heartbeat: the pre-vote, the prepare, a round of the last leader, and the no-op.
 const CAMPAIGN_ROUND_TRIPS: u32 = 4;
+/// The last leader may have left more rounds. So each request of a campaign gives it this much more time, up to the maximum.
+const STEP_ROUND_TRIPS: u32 = 2;
+const CAMPAIGN_ROUND_TRIPS_MAX: u32 = 12;
 
 /// A busy node may need this long for an answer, even on the fastest network.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(200);
@@ -91,6 +97,14 @@ pub(crate) enum LeadershipAction {
     Heartbeat { ballot: Ballot },
 }
 
+/// This node has left the campaign to another voter.
+#[derive(Clone, Copy, Debug)]
+struct Deferral {
+    to: PeerId,
+    /// Later requests do not prolong it.
+    prolonged_until: Instant,
+}
+
 /// The failure detector and the role of this node.
 #[derive(Debug)]
 pub(crate) struct Leadership {
@@ -108,8 +122,8 @@ pub(crate) struct Leadership {
     answered: HashMap<PeerId, Instant>,
     /// For each voter: until when its rejections are ignored, and how long the next pause is.
     rejections: HashMap<PeerId, (Instant, Duration)>,
-    /// The voters that agree that there is no leader, including this node.
-    pre_votes: usize,
+    /// The last pre-vote of this node.
+    pre_vote: PreVote,
     /// When this node last noticed that it had been stalled.
     stalled_at: Option<Instant>,
     /// Whether a heartbeat may still cancel the campaign, because this node has not sent a prepare yet.
@@ -118,8 +132,8 @@ pub(crate) struct Leadership {
     campaigns_first_until: Option<Instant>,
     /// The campaigns that this node has lost since there was a leader.
     lost_campaigns: u32,
-    /// The voter to which this node has left the campaign since there was a leader.
-    deferred_to: Option<PeerId>,
+    /// The only one since there was a leader.
+    deferral: Option<Deferral>,
     /// Returns a random number from 0 to 1 for each wait.
     jitter: fn() -> f64,
 }
@@ -136,12 +150,12 @@ impl Leadership {
             next: now,
             answered: HashMap::default(),
             rejections: HashMap::default(),
-            pre_votes: 0,
+            pre_vote: PreVote::default(),
             stalled_at: None,
             can_cancel: false,
             campaigns_first_until: None,
             lost_campaigns: 0,
-            deferred_to: None,
+            deferral: None,
             jitter,
         };
         if leadership.voters.len() > 1 {
@@ -217,7 +231,7 @@ impl Leadership {
             }
             LeadershipRole::Follower => {
                 self.role = LeadershipRole::PreCandidate;
-                self.pre_votes = 1;
+                self.pre_vote = PreVote::default();
                 Some(LeadershipAction::RequestPreVotes)
             }
             LeadershipRole::Leader { ballot } => {
@@ -231,35 +245,41 @@ impl Leadership {
     /// Another voter asks whether this node has no leader either. Returns the answer.
     ///
     /// Of two campaigns that overlap, the one with the greater ballot deposes the winner even if it loses: its promises outlast it. So
-    /// this node gives the other voter time. If their pre-votes have crossed, the voter with the smaller id continues.
+    /// this node gives the other voter time. If their pre-votes have crossed, the voter with the smaller id continues,
+    /// unless the answer of the other one shows that it campaigns already.
     pub(crate) fn on_pre_vote_request(&mut self, now: Instant, from: PeerId) -> bool {
-        let agrees = self.suspects_leader(now);
-        let comes_second = match self.role {
-            LeadershipRole::Follower => true,
-            LeadershipRole::PreCandidate => from < self.me,
-            LeadershipRole::Candidate | LeadershipRole::Leader { .. } => false,
-        };
-
-        if agrees && comes_second && self.deferred_to.is_none() && self.voters.position(&from).is_some() {
-            self.role = LeadershipRole::Follower;
-            self.deferred_to = Some(from);
-            self.wait(now, CAMPAIGN_ROUND_TRIPS * self.timing.answer_timeout());
+        let agrees = self.suspects_leader(now) && self.role != LeadershipRole::Candidate;
+        if agrees && self.deferral.is_none() && self.voters.position(&from).is_some() {
+            match self.role {
+                LeadershipRole::PreCandidate if from > self.me => self.pre_vote.on_crossed(from),
+                LeadershipRole::PreCandidate | LeadershipRole::Follower => self.defer(now, from),
+                LeadershipRole::Candidate | LeadershipRole::Leader { .. } => {}
+            }
         }
         agrees
     }
 
+    /// Another voter has sent a request of Paxos. If this node has left the campaign to others, that one still advances.
+    pub(crate) fn on_campaign_request(&mut self, now: Instant) {
+        if self.role == LeadershipRole::Follower && self.deferral.is_some_and(|it| now < it.prolonged_until) {
+            let planned = self.next;
+            self.wait(now, STEP_ROUND_TRIPS * self.timing.answer_timeout());
+            self.next = self.next.max(planned);
+        }
+    }
+
     /// Another voter has no leader either. Returns `true` if a majority agrees and this node now campaigns.
-    pub(crate) fn on_pre_vote_granted(&mut self) -> bool {
+    pub(crate) fn on_pre_vote_granted(&mut self, peer: PeerId) -> bool {
         if self.role != LeadershipRole::PreCandidate {
             return false;
         }
-        self.pre_votes += 1;
+        self.pre_vote.on_granted(peer);
         self.campaign_if_agreed()
     }
 
     /// Returns `true` if a majority agrees and this node now campaigns. A single voter needs no other.
     pub(crate) fn campaign_if_agreed(&mut self) -> bool {
-        let agreed = self.role == LeadershipRole::PreCandidate && self.pre_votes >= self.voters.majority();
+        let agreed = self.role == LeadershipRole::PreCandidate && self.pre_vote.is_won(self.voters.majority());
         if agreed {
             self.role = LeadershipRole::Candidate;
             self.can_cancel = true;
@@ -267,9 +287,14 @@ impl Leadership {
         agreed
     }
 
-    /// Another voter still has a leader. If the voter is that leader itself, its answer counts as a heartbeat.
+    /// Another voter still has a leader, or campaigns. If the voter is that leader itself, its answer counts as a heartbeat.
     pub(crate) fn on_pre_vote_denied(&mut self, now: Instant, peer: PeerId) {
-        if self.role == LeadershipRole::PreCandidate && self.leader.is_some_and(|(_, leader)| leader == peer) {
+        if self.role != LeadershipRole::PreCandidate {
+            return;
+        }
+        if self.pre_vote.is_rival(peer) && self.deferral.is_none() {
+            self.defer(now, peer);
+        } else if self.leader.is_some_and(|(_, leader)| leader == peer) {
             self.role = LeadershipRole::Follower;
             self.last_heartbeat = Some(now);
             self.wait(now, self.timing.election_timeout);
@@ -316,7 +341,7 @@ impl Leadership {
         self.role = LeadershipRole::Leader { ballot };
         self.leader = Some((ballot, self.me));
         self.lost_campaigns = 0;
-        self.deferred_to = None;
+        self.deferral = None;
         self.next = now;
         self.answered = self.voters.iter().map(|voter| (*voter, now)).collect();
         true
@@ -361,7 +386,7 @@ impl Leadership {
         }
         self.leader = Some((ballot, from));
         self.lost_campaigns = 0;
-        self.deferred_to = None;
+        self.deferral = None;
         self.last_heartbeat = Some(now);
         self.wait(now, self.timing.election_timeout);
         true
@@ -391,7 +416,7 @@ impl Leadership {
         if was_leader {
             self.last_heartbeat = None;
         }
-        if self.role == LeadershipRole::Follower && self.deferred_to.map_or(was_leader, |candidate| candidate == peer) {
+        if self.role == LeadershipRole::Follower && self.deferral.map_or(was_leader, |it| it.to == peer) {
             self.wait(now, Duration::ZERO);
         }
     }
@@ -415,6 +440,14 @@ impl Leadership {
         };
         let others = self.answered.iter().filter(|(peer, answered)| **peer != self.me && lately(answered)).count();
         others + 1 >= self.voters.majority()
+    }
+
+    /// Leaves the campaign to another voter.
+    fn defer(&mut self, now: Instant, to: PeerId) {
+        let round_trip = self.timing.answer_timeout();
+        self.role = LeadershipRole::Follower;
+        self.deferral = Some(Deferral { to, prolonged_until: now + CAMPAIGN_ROUND_TRIPS_MAX * round_trip });
+        self.wait(now, CAMPAIGN_ROUND_TRIPS * round_trip);
     }
 
     fn wait(&mut self, now: Instant, at_least: Duration) {

@@ -94,7 +94,7 @@ pub(crate) enum HeartbeatAnswer {
     /// The answer to a heartbeat: the greatest promised ballot (if it is greater than the leader's, the sender does not
     /// follow that leader), the progress of the sender, its checkpoints, and its clock in milliseconds since 1970.
     Heartbeat { promised: Ballot, applied: Round, durable: Round, checkpoints: Vec<Checkpoint>, clock_ms: u64 },
-    /// The answer to a pre-vote: whether the sender has no leader either.
+    /// The answer to a pre-vote: whether the sender has no leader either, and does not campaign.
     PreVote { agrees: bool, decided: Round },
     /// The greatest ballot that this voter promised, accepted or campaigned with.
     Confirm { promised: Ballot },

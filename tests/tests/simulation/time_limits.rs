@@ -50,11 +50,13 @@ fn many_distant_voters_need_one_campaign() {
 
         let leader = cluster.leader().await?;
         let others: Vec<usize> = (0..15).filter(|node| *node != leader).collect();
+        // This opens the session of that node, and leaves rounds that the next leader must finish.
+        cluster.node(others[0]).put_record(Note::of(0)).await?;
         cluster.partition([&others]);
         let lost = Instant::now();
         while cluster.node(others[0]).put_record(Note::of(1)).await.is_err() {}
-        // The election timeout, and then one campaign, a heartbeat, the opening of the node's session, and the write.
-        let one_campaign = Duration::from_millis(500) + (4 + 1 + 3 + 3) * ROUND_TRIP;
+        // The election timeout, and then a missing row, one campaign, a heartbeat, and the write.
+        let one_campaign = Duration::from_millis(500) + (1 + 4 + 1 + 3) * ROUND_TRIP;
         assert!(lost.elapsed() < one_campaign, "the write took {:?}", lost.elapsed());
         Ok::<(), Error>(())
     });

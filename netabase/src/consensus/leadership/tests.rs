@@ -68,19 +68,19 @@ fn no_node_campaigns_while_a_majority_has_a_leader() {
     let mut node = node(5);
     assert_eq!(node.act(50), Some(LeadershipAction::RequestPreVotes));
     assert!(!node.leadership.campaign_if_agreed());
-    assert!(!node.leadership.on_pre_vote_granted(), "two of five");
+    assert!(!node.leadership.on_pre_vote_granted(node.peers[1]), "two of five");
     node.leadership.on_pre_vote_over(node.at(100));
     assert_eq!(node.leadership.role(), LeadershipRole::Follower);
     // Late answers belong to a pre-vote that is over.
-    assert!(!node.leadership.on_pre_vote_granted());
-    assert!(!node.leadership.on_pre_vote_granted());
+    assert!(!node.leadership.on_pre_vote_granted(node.peers[1]));
+    assert!(!node.leadership.on_pre_vote_granted(node.peers[1]));
     // The next pre-vote counts from the beginning.
     assert_eq!(node.act(199), None);
     assert_eq!(node.act(200), Some(LeadershipAction::RequestPreVotes));
-    assert!(!node.leadership.on_pre_vote_granted());
-    assert!(node.leadership.on_pre_vote_granted(), "three of five");
+    assert!(!node.leadership.on_pre_vote_granted(node.peers[1]));
+    assert!(node.leadership.on_pre_vote_granted(node.peers[2]), "three of five");
     assert_eq!(node.leadership.role(), LeadershipRole::Candidate);
-    assert!(!node.leadership.on_pre_vote_granted(), "it campaigns only once");
+    assert!(!node.leadership.on_pre_vote_granted(node.peers[3]), "it campaigns only once");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_candidate_follows_a_newly_elected_leader() {
     let mut node = node(3);
     assert!(node.heartbeat(0, 1, 4, 4));
     assert_eq!(node.act(300), Some(LeadershipAction::RequestPreVotes));
-    assert!(node.leadership.on_pre_vote_granted());
+    assert!(node.leadership.on_pre_vote_granted(node.peers[1]));
     node.leadership.on_campaign_begun();
     assert!(node.heartbeat(310, 2, 8, 8));
     assert_eq!(node.leadership.role(), LeadershipRole::Follower);
@@ -214,7 +214,7 @@ fn a_heartbeat_cancels_a_campaign_before_its_prepare() {
     let mut node = node(3);
     assert!(node.heartbeat(0, 1, 4, 4));
     assert_eq!(node.act(300), Some(LeadershipAction::RequestPreVotes));
-    assert!(node.leadership.on_pre_vote_granted());
+    assert!(node.leadership.on_pre_vote_granted(node.peers[1]));
     assert_eq!(node.leadership.role(), LeadershipRole::Candidate);
     assert!(node.heartbeat(310, 1, 4, 4));
     assert_eq!(
@@ -225,7 +225,7 @@ fn a_heartbeat_cancels_a_campaign_before_its_prepare() {
     assert_eq!(node.leadership.leader(node.at(310)), Some(node.peers[1]));
     // Once its prepare may have been sent, the campaign continues.
     assert_eq!(node.act(610), Some(LeadershipAction::RequestPreVotes));
-    assert!(node.leadership.on_pre_vote_granted());
+    assert!(node.leadership.on_pre_vote_granted(node.peers[1]));
     node.leadership.on_campaign_begun();
     assert!(node.heartbeat(620, 1, 4, 4));
     assert_eq!(node.leadership.role(), LeadershipRole::Candidate);
@@ -244,7 +244,7 @@ fn a_pre_vote_answer_of_the_leader_counts_as_a_heartbeat() {
     );
     node.leadership.on_pre_vote_denied(node.at(302), node.peers[1]);
     assert_eq!(node.leadership.role(), LeadershipRole::Follower);
-    assert!(!node.leadership.on_pre_vote_granted(), "late answers belong to a pre-vote that is over");
+    assert!(!node.leadership.on_pre_vote_granted(node.peers[1]), "late answers belong to a pre-vote that is over");
     assert!(!node.leadership.suspects_leader(node.at(551)));
     assert_eq!(node.act(601), None);
     assert_eq!(node.act(602), Some(LeadershipAction::RequestPreVotes));
@@ -335,4 +335,42 @@ fn of_two_crossing_pre_votes_the_one_of_the_smaller_id_continues() {
         assert!(leadership.on_pre_vote_request(start, peers[other]));
         assert_eq!(leadership.role(), role);
     }
+}
+
+#[test]
+fn a_campaign_that_advances_gets_more_time_up_to_a_limit() {
+    let mut node = node(3);
+    assert!(node.leadership.on_pre_vote_request(node.at(0), node.peers[1]));
+    node.leadership.on_campaign_request(node.at(100));
+    assert_eq!(node.leadership.next(), Some(node.at(850)), "a request never shortens the wait");
+
+    for ms in (400..=2_400).step_by(400) {
+        assert_eq!(node.act(ms), None);
+        node.leadership.on_campaign_request(node.at(ms));
+    }
+    assert_eq!(node.leadership.next(), Some(node.at(2_450)));
+}
+
+/// Regression test: the rival had begun its campaign before this pre-vote reached it, and so both campaigned.
+#[test]
+fn a_pre_vote_that_has_crossed_another_one_needs_the_answer_of_its_sender() {
+    let start = Instant::now();
+    let mut peers = [PeerId::random(), PeerId::random(), PeerId::random()];
+    peers.sort_unstable();
+    let [me, rival, third] = peers;
+    let crossed = || {
+        let mut leadership = Leadership::new(TIMING, me, Voters::new(peers.to_vec()), start, || 0.0);
+        assert_eq!(leadership.act(start), Some(LeadershipAction::RequestPreVotes));
+        assert!(leadership.on_pre_vote_request(start, rival));
+        assert!(!leadership.on_pre_vote_granted(third));
+        leadership
+    };
+
+    let mut second = crossed();
+    second.on_pre_vote_denied(start, rival);
+    assert_eq!((second.role(), second.next()), (LeadershipRole::Follower, Some(start + 800 * MS)));
+
+    let mut first = crossed();
+    assert!(first.on_pre_vote_granted(rival));
+    assert!(!first.on_pre_vote_request(start, third), "a candidate agrees to no other campaign");
 }

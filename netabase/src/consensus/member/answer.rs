@@ -99,11 +99,14 @@ impl ConsensusTask {
         self.context.network.report_bad_message(peer, reason);
     }
 
-    fn on_paxos(&self, from: PeerId, payload: &[u8], reply: Reply) {
+    fn on_paxos(&mut self, from: PeerId, payload: &[u8], reply: Reply) {
         let Some(acceptor) = self.paxos.acceptor() else { return reply.refuse("this node does not vote") };
         let Ok(request) = Envelope::<PaxosRequest>::decode(payload) else {
             return self.report_bad_message(&from, RefusalReason::Malformed);
         };
+        if self.context.belongs(&request) && self.context.config.voters.position(&from).is_some() {
+            self.paxos.on_campaign_request(Instant::now());
+        }
         tasks::spawn_local(async move {
             if let Some(answer) = acceptor.answer(from, request).await
                 && !acceptor.context.has_stopped_voting()

@@ -222,12 +222,16 @@ impl PaxosDriver {
         self.leadership.on_pre_vote_request(now, from)
     }
 
+    pub(super) fn on_campaign_request(&mut self, now: Instant) {
+        self.leadership.on_campaign_request(now);
+    }
+
     /// Returns whether a majority now agrees that there is no leader.
     pub(super) fn on_pre_vote_answer(&mut self, now: Instant, peer: PeerId, agrees: bool) -> bool {
         if !agrees {
             self.leadership.on_pre_vote_denied(now, peer);
         }
-        agrees && self.leadership.on_pre_vote_granted()
+        agrees && self.leadership.on_pre_vote_granted(peer)
     }
 
     pub(super) fn on_pre_vote_over(&mut self, now: Instant) {
