@@ -128,8 +128,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Stores the record and returns its key. Refuses a form that has been open while the record changed. That is no transaction: a
-    /// write in the milliseconds between the check and this one is replaced.
+    /// Stores the record and returns its key. Refuses a form that has been open while the record changed.
     async fn store(&self, site: &Site) -> Result<Value> {
         let (records, name) = (site.records(), &self.model.name);
         let mut record = self.inputs.read(&self.model.record, "")?;
@@ -139,26 +138,16 @@ impl Draft {
         // Checked once, since a default may differ each time.
         let checked = records.check_records(name, &[record]).await?.pop().expect("each record has a result")?;
         let key = checked.key().clone();
-        if !self.model.is_eventual {
-            site.console().inspector.catch_up().await?;
+        if self.key.as_ref().is_some_and(|edited_key| *edited_key != key) {
+            return Err(refused("The key cannot change: create a new record, and remove this one."));
         }
-        let is_unchanged = hash(records.get_record(name, &key).await?.as_ref()) == self.before;
-        match &self.key {
-            Some(edited_key) if *edited_key != key => {
-                Err(refused("The key cannot change: create a new record, and remove this one."))
-            }
-            Some(_) if !is_unchanged => {
-                Err(refused("The record has changed since you opened it: cancel, and edit it again."))
-            }
-            None if !is_unchanged => {
-                Err(refused("A record with this key exists: edit that one, or choose another key."))
-            }
-            _ => records
-                .put_checked(vec![checked], |_| false)
-                .await?
-                .into_iter()
-                .try_for_each(|put| put.map(drop))
-                .map(|()| key),
+
+        if records.put_checked_if(checked, |stored| hash(stored.as_ref()) == self.before).await? {
+            Ok(key)
+        } else if self.key.is_some() {
+            Err(refused("The record has changed since you opened it: cancel, and edit it again."))
+        } else {
+            Err(refused("A record with this key exists: edit that one, or choose another key."))
         }
     }
 

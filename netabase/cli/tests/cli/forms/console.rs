@@ -1,9 +1,12 @@
 //! Submits the form of the console as a browser would, without changing a control.
 
+use futures::future::try_join_all;
 use url::form_urlencoded::Serializer;
 
 use crate::Result;
 use crate::web::{Site, TOKEN, send};
+
+const SUBMITS: usize = 2;
 
 /// The name and the value of each control that a browser would send.
 pub(super) type Form = Vec<(String, String)>;
@@ -47,13 +50,20 @@ fn unescaped(html: &str) -> String {
     html.replace("&lt;", "<").replace("&gt;", ">").replace("&quot;", "\"").replace("&amp;", "&")
 }
 
+/// Submits the form several times at once. Only one of these may find its key free.
 pub(super) async fn submit_as_new(site: &Site, mut form: Form) -> Result {
     form.retain(|(name, _)| name != "key" && name != "before");
     let body = Serializer::new(String::new()).extend_pairs(&form).finish();
     let origin = format!("origin: http://{}", site.address);
     let headers = [&cookie(site).await?, &origin, "content-type: application/x-www-form-urlencoded"];
 
-    let answer = send(&site.address, "POST /db/edit", &headers, &body).await?;
-    assert!(answer.status == 303, "{form:?}: {}", answer.text().await?);
+    let mut refusals = Vec::new();
+    for answer in try_join_all([(); SUBMITS].map(|()| send(&site.address, "POST /db/edit", &headers, &body))).await? {
+        if answer.status != 303 {
+            refusals.push(answer.text().await?);
+        }
+    }
+    let is_taken = |page: &String| page.contains("A record with this key exists");
+    assert!(refusals.len() == SUBMITS - 1 && refusals.iter().all(is_taken), "{form:?}: {refusals:?}");
     Ok(())
 }

@@ -134,3 +134,35 @@ impl JsonRecords {
         Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
     }
 }
+
+#[cfg(feature = "console")]
+impl JsonRecords {
+    /// Stores a record if the one under its key meets a condition, and returns whether it has. For an agreed record, that is one step.
+    pub(crate) async fn put_checked_if(
+        &self,
+        CheckedRecord { record_type, key, value, record, .. }: CheckedRecord,
+        condition: impl Fn(Option<Value>) -> bool + Sync,
+    ) -> Result<bool> {
+        use crate::command::Write;
+        use crate::handle::transaction::{Run, TransactOptions, transact};
+
+        let record_type = self.record_type(record_type)?;
+        let is_met = |stored: Option<Bytes>| condition(stored.map(|stored| record_type.to_json(&stored)));
+        if record_type.vtable.eventual {
+            if !is_met(self.stored(record_type, key.clone()).await?) {
+                return Ok(false);
+            }
+            return self.put(record_type, &record, key, value).await.map(|_| true);
+        }
+
+        let (key, value, is_met) = (&key, &value, &is_met);
+        let put = |run: Arc<Run>| async move {
+            run.note_write_call();
+            if !is_met(run.snapshot.get(record_type.stored_type(), key.clone()).await?) {
+                return Ok(false);
+            }
+            run.write(Write::Put { record: record_type.id, value: value.clone() }).map(|()| true)
+        };
+        transact(&self.origin()?, TransactOptions::default(), put).await.map(|(_, is_stored)| is_stored)
+    }
+}
