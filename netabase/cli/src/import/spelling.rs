@@ -168,7 +168,7 @@ fn within(part: impl ToString, (mut path, reason): Refusal) -> Refusal {
 }
 
 fn means_none(text: &str, value_type: &ValueType) -> bool {
-    let is_no_text = matches!(value_type, ValueType::Bool | ValueType::Integer | ValueType::Float)
+    let is_no_text = matches!(value_type, ValueType::Bool | ValueType::Integer | ValueType::Float | ValueType::Decimal)
         || DateKind::of(value_type).is_some();
     is_no_text && NO_VALUE.iter().any(|word| text.trim().eq_ignore_ascii_case(word))
 }

@@ -79,6 +79,7 @@ struct Price {
     #[serde(default = "one")]
     pieces: i32,
     since: Option<NaiveDate>,
+    discount: Option<Decimal>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]

@@ -51,8 +51,8 @@ ID ; Title;Pieces;Is Paid;WEIGHT;Due;Placed;Sent;Parts;
     }
     assert_eq!(hashes.len(), 1, "equal records have different bytes");
 
-    site.cli.run("import --type price", "id;amount;since\n1;-1.019,90;25 Mar 2026").await?;
-    let price = Price { id: 1, amount: "-1019.90".parse()?, pieces: 1, since: expected[0].due };
+    site.cli.run("import --type price", "id;amount;since;discount\n1;-1.019,90;25 Mar 2026;NA").await?;
+    let price = Price { id: 1, amount: "-1019.90".parse()?, pieces: 1, since: expected[0].due, discount: None };
     assert_eq!(site.db.get_record::<Price>(1).await?, Some(price));
     assert!(site.cli.text("export price --csv").await?.ends_with(r#"1,"'-1019.90",1,"2026-03-25""#));
     site.cli.run("import --type price", r#"{"id": 2, "amount": 1.123456789012345678}"#).await?;
