@@ -47,12 +47,7 @@ pub struct Status {
     /// The protocol level that the cluster uses. It rises when all voters and learners run a release of Netabase with a
     /// higher one. From then on, nodes with a lower one are refused. In a private network, it is the level of this program.
     ///
-    /// The guide "Upgrades" says what differs while a node has level 1. These differences are smaller:
-    /// - A write that needs the key or the unique value of an expired record is refused if the removal of earlier records
-    ///   takes more than 2 seconds.
-    /// - That node keeps the request of a dropped watch for up to 10 seconds.
-    /// - After it has refused an eventually consistent record, it fetches the other new records repeatedly. That ends with
-    ///   its upgrade, or when the record is no longer in the future or too large.
+    /// The guide [Upgrades](crate::docs::upgrades) says what differs while a node has a lower level.
     pub protocol_level: u8,
     /// The addresses on which this node listens: public ones first, bridges of containers last. Empty on a client.
     pub listen_addresses: Vec<Multiaddr>,
