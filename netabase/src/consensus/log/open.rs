@@ -15,7 +15,6 @@ use super::layout::{
 use super::mirror::{ChosenRows, Mirror};
 use super::{format_2, tables};
 use crate::consensus::id::{Incarnation, Round};
-use crate::directory::{JOURNAL, LOG};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::{ROUND_MAX, RandomAccessFile};
 use crate::network::ClusterId;
@@ -34,7 +33,8 @@ pub(crate) struct LogOwner {
 
 impl LogOwner {
     pub(super) fn of_journal(self) -> JournalOwner {
-        JournalOwner { salt: xxh3_64(&[self.cluster.0, self.incarnation.0].concat()), journal: JOURNAL, database: LOG }
+        let salt = xxh3_64(&[self.cluster.0, self.incarnation.0].concat());
+        JournalOwner { salt, journal: "log.journal", database: "log.redb" }
     }
 }
 

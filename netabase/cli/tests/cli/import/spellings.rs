@@ -54,7 +54,7 @@ ID ; Title;Pieces;Is Paid;WEIGHT;Due;Placed;Sent;Parts;
     site.cli.run("import --type price", "id;amount;since;discount\n1;-1.019,90;25 Mar 2026;NA").await?;
     let price = Price { id: 1, amount: "-1019.90".parse()?, pieces: 1, since: expected[0].due, discount: None };
     assert_eq!(site.db.get_record::<Price>(1).await?, Some(price));
-    assert!(site.cli.text("export price --csv").await?.ends_with(r#"1,"'-1019.90",1,"2026-03-25""#));
+    assert!(site.cli.text("export price --csv").await?.ends_with(r#"1,"'-1019.90",1,"2026-03-25","""#));
     site.cli.run("import --type price", r#"{"id": 2, "amount": 1.123456789012345678}"#).await?;
     assert_eq!(site.cli.json("get price 2").await?[0]["amount"], "1.123456789012345678");
     site.cli.run("import --type post", "id,likes\n1,3").await?;

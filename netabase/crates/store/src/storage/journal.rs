@@ -33,7 +33,7 @@ use super::archive::RandomAccessFile;
 use crate::entropy;
 use crate::error::is_disk_full;
 
-const LOG_TARGET: &str = "netabase::consensus::log::journal";
+const LOG_TARGET: &str = "netabase::storage::journal";
 
 /// In the consensus log, votes fill the second half while the first one is copied to redb.
 pub const RING_BYTES: usize = 4 << 20;

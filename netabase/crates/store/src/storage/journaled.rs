@@ -25,7 +25,6 @@ use super::catch_panic::catch_panic;
 use super::engine::{Engine, NewRow, Snapshot, StoreError};
 use super::journal::{Journal, JournalMark, JournalOwner};
 use super::layout;
-use crate::directory::{EVENTUAL, EVENTUAL_JOURNAL};
 use crate::error::is_disk_full;
 use crate::schema::codec;
 use crate::sync::lock;
@@ -33,7 +32,7 @@ use crate::sync::lock;
 /// Begins the format row while there is a journal. The last byte is the version.
 const MARK: &[u8] = b"\xffnetabase-journal\x01";
 /// The random id in the mark already tells the journals of two files apart.
-const OWNER: JournalOwner = JournalOwner { salt: 0, journal: EVENTUAL_JOURNAL, database: EVENTUAL };
+const OWNER: JournalOwner = JournalOwner { salt: 0, journal: "eventual.journal", database: "eventual.redb" };
 /// A journal costs several syncs to begin. So this many writes come first, and opening a store to change one row needs none.
 const WRITES_WITHOUT_JOURNAL: u32 = 8;
 /// For a larger write, a commit costs less than writing the rows twice.
