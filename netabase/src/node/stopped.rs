@@ -142,7 +142,7 @@ impl LockedDirectory {
         path.exists().then(|| self.open_store(false, open_read_only(&path))).transpose()
     }
 
-    /// If their journal is damaged, returns the records without its writes, and the damage.
+    /// If their journal is damaged, returns the records with the writes before that place, and the damage.
     fn open_eventual(&self) -> Result<(Option<Store>, Option<String>)> {
         let path = self.path.join(EVENTUAL);
         if !path.exists() {
@@ -151,12 +151,7 @@ impl LockedDirectory {
 
         let mut damage = None;
         let engine = open_read_only(&path).and_then(|engine| {
-            let journal = ReadOnlyFile::new(read_file(&self.path.join(EVENTUAL_JOURNAL))?)?;
-            match JournaledEngine::open(Arc::clone(&engine), Arc::new(journal)) {
-                Err(StoreError::Damaged(what)) => damage = Some(what),
-                opened => drop(opened?),
-            }
-            JournaledEngine::skip_journal(&*engine)?;
+            damage = JournaledEngine::salvage(&*engine, &read_file(&self.path.join(EVENTUAL_JOURNAL))?)?;
             Ok(engine)
         });
         Ok((Some(self.open_store(true, engine)?), damage))
@@ -337,11 +332,12 @@ impl StoppedNode {
     /// The same for one store, but fails with the file and the remedy.
     pub(crate) fn check_rows(&self, is_eventual: bool, is_wanted: &dyn Fn() -> bool) -> Result<()> {
         let view = self.view(is_eventual)?;
-        if Sum::of_view(&view, is_wanted)? == view.sum() {
-            return Ok(());
-        }
-        let damage = StoreError::Damaged("its rows do not match their checksum".into());
-        Err(self.directory.named_file(is_eventual).explain(damage).into_error())
+        let damage = match &self.journal_damage {
+            Some(damage) if is_eventual => damage.clone(),
+            _ if Sum::of_view(&view, is_wanted)? == view.sum() => return Ok(()),
+            _ => "its rows do not match their checksum".to_owned(),
+        };
+        Err(self.directory.named_file(is_eventual).explain(StoreError::Damaged(damage)).into_error())
     }
 
     pub(crate) fn backup_parts(&self) -> BackupParts<BackupSource> {

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use netabase::tools::{Fault, Inspector, diagnose};
-use netabase::{JsonQuery, Netabase, NetabaseSchema, Recovery, Role, Start, StoreKind, Tuning};
+use netabase::{JsonQuery, Netabase, NetabaseSchema, NetworkKey, Recovery, Role, Start, StoreKind, Tuning};
 use netabase_tests::{Note, wait_until};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -257,6 +257,35 @@ async fn eventual_records_that_are_lost_after_a_restore_are_reported() -> Result
     let db = start().await?;
     assert_eq!(db.status().await?.damage.len(), 1);
     Ok(db.shutdown().await?)
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_tool_reads_the_journal_of_a_killed_node_up_to_its_damage() -> Result {
+    let (running, killed) = (TempDir::new()?, TempDir::new()?);
+    let db =
+        Netabase::<Memo>::start().data_dir(running.path()).private_network(NetworkKey::from_secret([1; 32])).await?;
+    for id in 0..30 {
+        db.put_record(memo(id)).await?;
+    }
+    for name in ["eventual.redb", "eventual.journal", "identity.key"] {
+        fs::copy(running.path().join(name), killed.path().join(name))?;
+    }
+    db.shutdown().await?;
+
+    let export = async || {
+        let inspector = Inspector::open(killed.path()).await?;
+        let count = inspector.records().count("memo", &JsonQuery::all()).await?;
+        Result::Ok((count, inspector.check_directory(&["memo"]).await))
+    };
+    assert!(matches!(export().await?, (30, Ok(()))));
+
+    change_text(&killed.path().join("eventual.journal"), "<memo 25>")?;
+    let (count, checked) = export().await?;
+    assert_eq!(count, 25);
+    assert!(checked.is_err_and(|error| error.to_string().contains("`eventual.journal`")));
+    assert_eq!(diagnose(None, Some(killed.path()), Duration::ZERO).await?[0].fault, Fault::DamagedFile);
+    Ok(())
 }
 
 /// Regression test: of two values for one write, an audit chose the greater one, and so copied the damage to the intact node.

@@ -39,6 +39,7 @@ pub fn lost_log_advice(cluster: impl std::fmt::Display) -> String {
 }
 
 /// What to do with a damaged `eventual.redb`.
-pub const REPAIR_EVENTUAL: &str = "Check the disk. Stop the node, move `eventual.redb` away and start it: it fetches \
-    these records from the other nodes. Records that only this node had are lost, unless you restore a backup, or can first \
-    save them with `netabase --dir DIR export`";
+pub const REPAIR_EVENTUAL: &str = "Check the disk. If the directory was copied, copy all its files. Otherwise stop the node, move \
+    `eventual.redb` away and start it: it fetches these records from any other nodes. A device needs a connection for that start, and \
+    must subscribe again. Records that only this directory had are lost, unless you restore a backup, or can first save them with \
+    `netabase --dir DIR export`";

@@ -23,7 +23,7 @@ use self::recent::RecentRows;
 use super::archive::RandomAccessFile;
 use super::catch_panic::catch_panic;
 use super::engine::{Engine, NewRow, Snapshot, StoreError};
-use super::journal::{Journal, JournalMark, JournalOwner};
+use super::journal::{Journal, JournalMark, JournalOwner, Ring, read_ring};
 use super::layout;
 use crate::error::is_disk_full;
 use crate::schema::codec;
@@ -75,10 +75,14 @@ impl JournaledEngine {
         Ok(opened)
     }
 
-    /// Gives up the writes that only the journal has, so that a tool can read the others.
-    pub fn skip_journal(engine: &dyn Engine) -> Result<(), StoreError> {
-        let Some((_, format)) = stored_mark(engine)? else { return Ok(()) };
-        engine.write(&mut [(format_key(), format)].into_iter(), true)
+    /// Takes over a journal as far as it is intact, so that a tool can read the rows. Returns the damage, if writes may be missing.
+    pub fn salvage(engine: &dyn Engine, file: &RandomAccessFile) -> Result<Option<String>, StoreError> {
+        let Some((mark, format)) = stored_mark(engine)? else { return Ok(None) };
+        let bytes = read_ring(file)?;
+        let ring = Ring::new(&bytes, OWNER);
+        let rows = ring.leading_groups::<Vec<NewRow>>(mark).into_iter().flatten();
+        engine.write(&mut [(format_key(), format)].into_iter().chain(rows), true)?;
+        Ok(ring.damage::<Vec<NewRow>>(mark))
     }
 
     /// Commits the rows of the journal, which must include the format row.

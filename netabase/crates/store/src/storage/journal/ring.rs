@@ -57,6 +57,18 @@ impl<'f> Ring<'f> {
         labels.into_iter().filter_map(|label| self.group(label)).collect()
     }
 
+    /// Returns the groups of this generation up to the first one that is not complete, whatever the reason.
+    pub(in crate::storage) fn leading_groups<G: DeserializeOwned>(&self, mark: JournalMark) -> Vec<G> {
+        let is_current = |label: &Label| label.id == mark.id && label.generation == mark.generation;
+        let mut end = BLOCK_BYTES;
+        let next_group = || {
+            let label = self.labels(end..end + BLOCK_BYTES).find(is_current)?;
+            end += group_bytes(label.payload_bytes);
+            self.group(label)
+        };
+        std::iter::from_fn(next_group).collect()
+    }
+
     /// Fails if something that was synced may be missing, here or in redb.
     pub(super) fn read<G: DeserializeOwned>(&self, mark: JournalMark) -> Result<Contents<G>, StoreError> {
         let confirmed = self.check_generation(mark)?;
@@ -88,6 +100,11 @@ impl<'f> Ring<'f> {
             return Err(StoreError::Damaged(damage));
         }
         Ok(Contents { has_torn_tail: !remains.is_empty(), ..contents })
+    }
+
+    /// Returns why [`read`](Self::read) would fail.
+    pub(in crate::storage) fn damage<G: DeserializeOwned>(&self, mark: JournalMark) -> Option<String> {
+        if let Err(StoreError::Damaged(what)) = self.read::<G>(mark) { Some(what) } else { None }
     }
 
     /// Checks that both files are of the same time. Returns the generation that the head confirms.

@@ -139,7 +139,8 @@ fn a_file_opens_without_its_journal_only_if_it_was_closed() {
     killed.journal().set_len(0).expect("the disk works");
     assert!(matches!(open(&killed), Err(StoreError::Damaged(what)) if what.contains("`eventual.journal` is missing")));
     let salvaged = alone(&killed);
-    JournaledEngine::skip_journal(&*salvaged).expect("the disk works");
+    let journal: RandomAccessFile = Arc::new(killed.journal());
+    assert!(JournaledEngine::salvage(&*salvaged, &journal).expect("the disk works").is_some());
     assert!(all_rows(&*salvaged).contains_key(&key(0)) && Store::open(salvaged).is_ok());
 
     let expected = all_rows(&*engine);
