@@ -68,10 +68,16 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Returns the timeout of a heartbeat, a pre-vote or a read confirmation. It grows with the election timeout, which the
+    /// Returns the timeout of a heartbeat or a read confirmation. It grows with the election timeout, which the
     /// operator has adapted to the round trip: an answer after it counts as silence.
     pub(crate) fn answer_timeout(self) -> Duration {
         (self.election_timeout * 4 / 5).max(ANSWER_TIMEOUT_MIN)
+    }
+
+    /// Returns the timeout of a pre-vote. It is longer: a leader survives if some answers are late, but a pre-vote that fails
+    /// makes the other voters wait for a campaign that never begins.
+    pub(crate) fn pre_vote_timeout(self) -> Duration {
+        self.answer_timeout() * 5 / 4
     }
 }
 

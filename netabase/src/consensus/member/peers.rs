@@ -133,7 +133,7 @@ impl Peers {
         let Some(payload) = encode_heartbeat(context, heartbeat) else { return };
         let epoch = context.config.epoch;
         for peer in heartbeat_receivers(context) {
-            let answer = self.ask(context, peer, payload.clone());
+            let answer = self.ask(context, peer, payload.clone(), self.timing.answer_timeout());
             self.reporter.spawn(async move {
                 let HeartbeatAnswer::Heartbeat { promised, applied, durable, checkpoints, clock_ms } = answer.await?
                 else {
@@ -150,7 +150,7 @@ impl Peers {
         let mut asked = Vec::new();
         let epoch = context.config.epoch;
         for &peer in context.config.voters.iter().filter(|peer| **peer != context.config.me) {
-            let answer = self.ask(context, peer, payload.clone());
+            let answer = self.ask(context, peer, payload.clone(), self.timing.pre_vote_timeout());
             let (context, reporter) = (Arc::clone(context), self.reporter.clone());
             asked.push(async move {
                 if let Some(HeartbeatAnswer::PreVote { agrees, decided }) = answer.await {
@@ -172,8 +172,9 @@ impl Peers {
         context: &Arc<EpochContext>,
         peer: PeerId,
         payload: Bytes,
+        timeout: Duration,
     ) -> impl Future<Output = Option<HeartbeatAnswer>> + use<> {
-        let answer = context.network.request(peer, Channel::Heartbeat, payload, self.timing.answer_timeout());
+        let answer = context.network.request(peer, Channel::Heartbeat, payload, timeout);
         let (context, reporter) = (Arc::clone(context), self.reporter.clone());
         async move {
             let answer = answer.await.ok()?;
