@@ -62,6 +62,25 @@ fn many_distant_voters_need_one_campaign() {
     });
 }
 
+/// Regression test: the round stayed in the log only, so `export --dir` failed although the node had stopped in order.
+#[test]
+fn the_only_voter_finishes_an_open_round_before_it_stops() {
+    const SYNC: Duration = Duration::from_millis(20);
+    Simulation::seeds(2).run(async |_| {
+        let mut cluster = Cluster::<Note>::start(1).await?;
+        let db = cluster.node(0);
+        db.put_record(Note::of(0)).await?;
+        sleep(Duration::from_secs(1)).await;
+
+        cluster.delay_disk(0, Some(SYNC..SYNC));
+        let stop_during_sync = async {
+            sleep(SYNC / 2).await;
+            cluster.stop(0).await
+        };
+        futures::try_join!(db.put_record(Note::of(1)).into_future(), stop_during_sync).map(drop)
+    });
+}
+
 /// Regression test: a follower paused for 20 ms after the stopping leader had refused a write, even if a new one was elected.
 #[test]
 fn a_refusal_of_the_old_leader_does_not_delay_a_write_to_the_new_one() {

@@ -435,7 +435,15 @@ impl PaxosDriver {
 
     /// Returns the handover once this node may stop.
     pub(super) fn take_finished_handover(&mut self, now: Instant, context: &EpochContext) -> Option<Handover> {
+        // The only voter has no successor that would finish its open rounds, and tools read only its store.
+        let has_open_rounds = self.is_stopping()
+            && self.leads()
+            && context.config.voters.len() == 1
+            && (self.proposer.open() > 0 || context.replica.applied() < context.decided());
         self.handover.take_if(|handover| {
+            if has_open_rounds && now < handover.deadline() {
+                return false;
+            }
             let other_leads = self.leadership.leader(now).is_some_and(|leader| leader != context.config.me);
             handover.is_over(now, other_leads, self.submitter.waiting())
         })
