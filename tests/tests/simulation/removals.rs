@@ -105,12 +105,12 @@ async fn kill_after(rounds: u64, issues: u64) -> Result<bool> {
 fn a_kill_in_any_round_leaves_all_or_none() {
     Simulation::seeds(1).run(async |_| -> Result<()> {
         limit_batches(4);
-        // 1 round is refused, 1 begins, 9 mark, 1 decides, and 9 finish.
+        // 1 round is refused, 1 begins, 9 mark, 1 decides, and 3 finish.
         let mut outcomes = Vec::new();
-        for rounds in 1..=20 {
+        for rounds in 1..=14 {
             outcomes.push(kill_after(rounds, 20).await?);
         }
-        assert!(!outcomes[0] && outcomes[19], "{outcomes:?}");
+        assert!(!outcomes[0] && outcomes[13], "{outcomes:?}");
         Ok(())
     });
 }
@@ -119,9 +119,9 @@ fn a_kill_in_any_round_leaves_all_or_none() {
 #[ignore = "it takes minutes: `.ci/long` runs it"]
 fn a_kill_during_a_cascade_of_100_000_records_leaves_all_or_none() {
     Simulation::seeds(1).run(async |_| -> Result<()> {
-        // The marks take 197 rounds, and the sweep 1,563.
+        // The marks take 197 rounds, and the sweep 391.
         assert!(!kill_after(150, 100_000).await?);
-        assert!(kill_after(600, 100_000).await?);
+        assert!(kill_after(400, 100_000).await?);
         Ok(())
     });
 }
