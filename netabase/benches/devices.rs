@@ -139,12 +139,7 @@ async fn members(scopes: u64, restarts: usize) -> Result<()> {
 
     let write =
         async |number: u64| cluster.node(number as usize % 3).put_record(page(number % scopes, 1, "")).await.map(drop);
-    // The first fetch on each connection has the whole vector.
-    for which in ["first", "later"] {
-        let what = format!("{which} writes among 3 members, {scopes} scopes, {restarts} restarts");
-        print_traffic(&what, &cluster, &write).await?;
-    }
-    Ok(())
+    print_traffic(&format!("writes among 3 members, {scopes} scopes, {restarts} restarts"), &cluster, write).await
 }
 
 fn main() {

@@ -99,12 +99,35 @@ fn members_store_the_pushes_of_many_scopes() {
 
         let write =
             async |board: u64| cluster.node(0).put_record(Note::of(&board.to_string(), 0, "new")).await.map(drop);
-        // The seed decides whether the regular comparisons meet pushes on their way. Then each one causes a small fetch, and the
-        // first one has the whole vector. With a fetch for each write, one direction alone would have that vector each time.
+        // The seed decides whether the regular comparisons meet pushes on their way. Then each one causes a small fetch.
+        // With the whole vector in a fetch for each write, one direction alone would have twice the limit.
         let vector_bytes = 200 * 10;
         let bytes = bytes_per_write(&cluster, write).await?;
         assert!(bytes < vector_bytes / 2, "{bytes} bytes for each write");
         Ok(())
+    });
+}
+
+/// Regression test: the first fetch on a connection, and each one with several pages, had the whole vector in both directions.
+#[test]
+fn a_member_that_returns_fetches_without_its_whole_vector() {
+    simulate(async |mut random| {
+        const SCOPES: u64 = 4_000;
+        let mut cluster = Cluster::<Boards>::start(3).await?;
+        cluster.node(0).put_records(Vec::from_iter((0..SCOPES).map(|board| Note::of(&board.to_string(), 0, "")))).await?;
+        cluster.converged().await?;
+        cluster.stop(2).await?;
+        let missed: Vec<Note> = (1..=6).map(|id| Note::of("0", id, &letters(1_000, &mut random))).collect();
+        cluster.node(0).put_records(missed).await?;
+        sleep(Duration::from_secs(3)).await;
+
+        let bytes = |cluster: &Cluster<Boards>| cluster.traffic().expect("a simulation counts the messages").bytes;
+        let before = bytes(&cluster);
+        cluster.restart(2).await?;
+        wait_until(async || cluster.node(2).count(Note::all()).await.is_ok_and(|count| count == SCOPES + 6)).await;
+        let sent = bytes(&cluster) - before;
+        assert!(sent < SCOPES * 10, "{sent} bytes are more than one vector");
+        cluster.converged().await.map(drop)
     });
 }
 

@@ -26,7 +26,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 use super::audit::{Audit, AuditInbound, AuditedRevivals, RowCheck};
 use super::committer::{EventualRecords, PushResult};
 use super::fetch_error::FetchError;
-use super::fetch_vectors::{FetchVectors, LastVectors};
+use super::fetch_vectors::FetchVectors;
 use super::local_copy::{PushOutcome, load_vector, load_vector_and_rest, start_session};
 use super::message::{Answer, Checkpoint, Message, Request, send};
 use super::peers::Peers;
@@ -173,7 +173,6 @@ impl ExchangeParts {
         let mut sessions: HashMap<PeerId, Session> = HashMap::default();
         let mut pushes = FuturesUnordered::new();
         let mut pushed = Pushed::default();
-        let mut last_vectors = LastVectors::default();
         let mut interval = time::interval(SESSION_TIMEOUT);
         loop {
             let request = tokio::select! {
@@ -225,7 +224,7 @@ impl ExchangeParts {
                 Request::CompareWithout { vector, pushing } => self.answer_comparison(from, vector, &pushing, reply),
                 Request::Fetch { .. }
                 | Request::Resume { .. }
-                | Request::ResumeAgain { .. }
+                | Request::ResumeSketched { .. }
                 | Request::Continue { .. }
                     if self.records.is_damaged() =>
                 {
@@ -240,24 +239,19 @@ impl ExchangeParts {
                     let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
                     self.start_session(&mut sessions, &fetch, reply, behind, |answer| answer);
                 }
-                Request::ResumeAgain { id, is_whole, changes, hash, checkpoints } => {
-                    let vectors = last_vectors.take(from).filter(|_| !is_whole).unwrap_or_default().with(&changes);
-                    if vectors.hash() != hash {
-                        send(reply, &Answer::UnknownVectors);
-                        continue;
+                Request::ResumeSketched { id, vectors, checkpoints } => match vectors.read(&self.records.durable_view()) {
+                    Ok(Some(vectors)) => {
+                        let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
+                        self.start_session(&mut sessions, &fetch, reply, behind, |answer| fetch.vectors.shorten(answer));
                     }
-                    // Copies must not take the places of the nodes.
-                    let is_kept = !self.peers.is_client(from) && last_vectors.keep(&self.network, from, &vectors);
-                    let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
-                    self.start_session(&mut sessions, &fetch, reply, behind, |answer| {
-                        fetch.vectors.shorten(answer, is_kept)
-                    });
-                }
+                    Ok(None) => send(reply, &Answer::SketchTooSmall),
+                    Err(error) => self.refuse_unreadable(reply, &error),
+                },
                 // After a delayed `Fetch`, the session has another view, and the rest of its pages would not suffice.
                 Request::Continue { id, from: position } => match sessions.get_mut(&from) {
                     // The session also stays after the last page, in case the answer is lost.
-                    Some(session) if session.id == id => match session.page(position) {
-                        Ok(page) => send(reply, &Answer::Page(page)),
+                    Some(session) if session.id == id => match session.next_page(position) {
+                        Ok(answer) => send(reply, &answer),
                         Err(error) => self.refuse_unreadable(reply, &error),
                     },
                     _ => send(reply, &Answer::Expired),

@@ -1,29 +1,48 @@
-//! Lets a fetch carry only the changes to its vectors. A cluster with many scopes has hundreds of thousands of writers, and
-//! under load it fetches every second: a comparison also fails for a push that is on its way.
+//! Lets a fetch carry only the differences between the vectors of two nodes. A cluster with many scopes has hundreds of thousands
+//! of writers, and under load it fetches every second: a comparison also fails for a push that is on its way.
 //!
 //! ```text
-//! request: the changes since the last request to this peer, and a hash of the result
-//! answer:  if it has one page, how the vectors of the peer differ from those in the request
+//! request: a sketch of the vectors, and their hash. If the peer cannot read it, a larger one, and at last the whole vectors
+//! answer:  how the vectors of the peer differ from these
 //! ```
-//! Invariant: only the messages are shorter. Both sides work with whole vectors.
+//! Invariants:
+//! - Only the messages are shorter. Both sides work with whole vectors.
+//! - Neither side keeps anything between two fetches, so the first one after a restart is short, too.
 
-use std::collections::BTreeMap;
-
-use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
+use super::local_copy::{load_dropped, load_vector};
 use super::message::{Answer, Page, Then};
 use super::row::{Vector, VectorHash, WriterId};
-use crate::network::Network;
+use super::sketch::{Entry, Sketch};
+use crate::batch_size::batch_size;
+use crate::entropy;
+use crate::error::Result;
+use crate::storage::View;
 
-/// For how many peers a node keeps the vectors of the last fetch. Those of others are sent whole.
-const PEERS_MAX: usize = 16;
+/// The first sketch has less than 1 KB, and shows about 15 writers with other sequences.
+const FIRST_CELLS: usize = 48;
+/// Each further sketch has this many times the cells.
+const GROWTH: usize = 8;
+/// A cell takes about as many bytes as this many writers of a whole vector.
+const WRITERS_PER_CELL: usize = 2;
+
+/// The first word of an entry says to which vector it belongs.
+const ABOVE: u64 = 0;
+const DROPPED: u64 = 1;
 
 /// The vectors in the request for a fetch.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct FetchVectors {
     pub(super) above: Vector,
     pub(super) dropped: Vector,
+}
+
+/// The short form of [`FetchVectors`], for a peer whose own ones are similar.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SketchedVectors {
+    sketch: Sketch,
+    hash: VectorHash,
 }
 
 /// The writers with other sequences. Those that a vector lacks have 0.
@@ -34,7 +53,49 @@ pub(super) struct VectorChanges {
 }
 
 impl FetchVectors {
-    pub(super) fn changes_to(&self, other: &FetchVectors) -> VectorChanges {
+    /// Returns ever larger sketches, as long as they are shorter than the vectors.
+    pub(super) fn sketches(&self) -> impl Iterator<Item = SketchedVectors> {
+        let cells_max = self.entries().count() / WRITERS_PER_CELL;
+        let sizes = std::iter::successors(Some(batch_size(FIRST_CELLS)), |cells| cells.checked_mul(GROWTH));
+        sizes.take_while(move |cells| *cells <= cells_max).map(|cells| {
+            let seed = u64::from_be_bytes(entropy::bytes());
+            SketchedVectors { sketch: Sketch::new(seed, cells, self.entries()), hash: self.hash() }
+        })
+    }
+
+    /// Shortens the first answer to a request with these vectors.
+    pub(super) fn shorten(&self, answer: Answer) -> Answer {
+        let (mut page, above, has_rest) = match answer {
+            Answer::Page(Page { start, rows, known_ranges, then: Then::Adopt(vector) }) => {
+                (Page { start, rows, known_ranges, then: Then::default() }, vector, false)
+            }
+            Answer::FirstPage { page, vector, has_rest } => (page, vector, has_rest),
+            other => return other,
+        };
+
+        let dropped = page.start.as_mut().map(|start| std::mem::take(&mut start.dropped.writes)).unwrap_or_default();
+        Answer::ShortPage { page, changes: self.changes_to(&FetchVectors { above, dropped }), has_rest }
+    }
+
+    /// Gives a shortened answer its vectors back.
+    pub(super) fn restore(&self, answer: Answer) -> Answer {
+        let Answer::ShortPage { mut page, changes, has_rest } = answer else { return answer };
+        let FetchVectors { above, dropped } = self.clone().with(&changes);
+        if let Some(start) = &mut page.start {
+            start.dropped.writes = dropped;
+        }
+        match page.then {
+            Then::Adopt(_) => Answer::Page(Page { then: Then::Adopt(above), ..page }),
+            Then::Continue(_) => Answer::FirstPage { page, vector: above, has_rest },
+        }
+    }
+
+    fn entries(&self) -> impl Iterator<Item = Entry> {
+        let above = self.above.iter().map(|(writer, sequence)| [ABOVE, writer.0, sequence]);
+        above.chain(self.dropped.iter().map(|(writer, sequence)| [DROPPED, writer.0, sequence]))
+    }
+
+    fn changes_to(&self, other: &FetchVectors) -> VectorChanges {
         let changes = |from: &Vector, to: &Vector| {
             let changed = to.iter().filter(|(writer, sequence)| from.get(*writer) != *sequence);
             changed.chain(from.without(to).iter().map(|(writer, _)| (writer, 0))).collect()
@@ -42,57 +103,36 @@ impl FetchVectors {
         VectorChanges { above: changes(&self.above, &other.above), dropped: changes(&self.dropped, &other.dropped) }
     }
 
-    pub(super) fn with(mut self, changes: &VectorChanges) -> FetchVectors {
+    fn with(mut self, changes: &VectorChanges) -> FetchVectors {
         changes.above.iter().for_each(|(writer, sequence)| self.above.set(*writer, *sequence));
         changes.dropped.iter().for_each(|(writer, sequence)| self.dropped.set(*writer, *sequence));
         self
     }
 
-    pub(super) fn hash(&self) -> VectorHash {
+    fn vector_of(&mut self, kind: u64) -> &mut Vector {
+        if kind == ABOVE { &mut self.above } else { &mut self.dropped }
+    }
+
+    fn hash(&self) -> VectorHash {
         *blake3::Hasher::new().update(&self.above.hash()).update(&self.dropped.hash()).finalize().as_bytes()
-    }
-
-    /// Shortens the answer to a request with these vectors.
-    pub(super) fn shorten(&self, answer: Answer, is_kept: bool) -> Answer {
-        let Answer::Page(Page { start: Some(mut start), rows, known_ranges, then: Then::Adopt(above) }) = answer else {
-            return answer;
-        };
-
-        let changes = self.changes_to(&FetchVectors { above, dropped: std::mem::take(&mut start.dropped.writes) });
-        Answer::OnlyPage {
-            page: Page { start: Some(start), rows, known_ranges, then: Then::default() },
-            changes,
-            is_kept,
-        }
-    }
-
-    /// Gives the page of a shortened answer its vectors back.
-    pub(super) fn restore(&self, mut page: Page, changes: &VectorChanges) -> Page {
-        let FetchVectors { above, dropped } = self.clone().with(changes);
-        if let Some(start) = &mut page.start {
-            start.dropped.writes = dropped;
-        }
-        Page { then: Then::Adopt(above), ..page }
     }
 }
 
-/// The vectors of the last fetch from each peer, or of the last one by each peer.
-#[derive(Debug, Default)]
-pub(super) struct LastVectors(BTreeMap<PeerId, FetchVectors>);
-
-impl LastVectors {
-    pub(super) fn take(&mut self, peer: PeerId) -> Option<FetchVectors> {
-        self.0.remove(&peer)
+impl SketchedVectors {
+    /// Returns the vectors of the peer. `None` if they differ too much from those in the view.
+    pub(super) fn read(self, view: &View) -> Result<Option<FetchVectors>> {
+        Ok(self.read_with(FetchVectors { above: load_vector(view)?, dropped: load_dropped(view)?.writes }))
     }
 
-    /// Returns whether there is room for them.
-    pub(super) fn keep(&mut self, network: &Network, peer: PeerId, vectors: &FetchVectors) -> bool {
-        self.0.retain(|peer, _| network.is_connected(*peer));
-        let has_room = self.0.len() < PEERS_MAX;
-        if has_room {
-            self.0.insert(peer, vectors.clone());
-        }
-        has_room
+    fn read_with(self, mut vectors: FetchVectors) -> Option<FetchVectors> {
+        // A writer with another sequence has two entries: that of this node, and that of the peer.
+        let differing = self.sketch.difference(vectors.entries())?;
+        let is_own = |[kind, writer, sequence]: &Entry| vectors.vector_of(*kind).get(WriterId(*writer)) == *sequence;
+        let (own, theirs): (Vec<Entry>, Vec<Entry>) = differing.into_iter().partition(is_own);
+
+        own.into_iter().for_each(|[kind, writer, _]| vectors.vector_of(kind).set(WriterId(writer), 0));
+        theirs.into_iter().for_each(|[kind, writer, sequence]| vectors.vector_of(kind).set(WriterId(writer), sequence));
+        (vectors.hash() == self.hash).then_some(vectors)
     }
 }
 
@@ -100,20 +140,36 @@ impl LastVectors {
 mod tests {
     use super::*;
 
+    /// Returns a vector with these writers, next to a thousand others.
     fn vector(sequences: &[(u64, u64)]) -> Vector {
         let mut vector = Vector::default();
+        (100..1_100).for_each(|writer| vector.set(WriterId(writer), 9));
         sequences.iter().for_each(|(writer, sequence)| vector.set(WriterId(*writer), *sequence));
         vector
     }
 
+    fn similar_vectors() -> [FetchVectors; 2] {
+        [
+            FetchVectors { above: vector(&[(1, 5), (2, 5), (3, 5), (4, 5)]), dropped: vector(&[(1, 2)]) },
+            FetchVectors { above: vector(&[(1, 5), (2, 6), (3, 4), (5, 1)]), dropped: vector(&[(2, 1)]) },
+        ]
+    }
+
     #[test]
     fn changes_name_only_the_writers_that_differ_in_either_direction() {
-        let from = FetchVectors { above: vector(&[(1, 5), (2, 5), (3, 5), (4, 5)]), dropped: vector(&[(1, 2)]) };
-        let to = FetchVectors { above: vector(&[(1, 5), (2, 6), (3, 4), (5, 1)]), dropped: vector(&[(2, 1)]) };
+        let [from, to] = similar_vectors();
         let changes = from.changes_to(&to);
         assert_eq!((changes.above.len(), changes.dropped.len()), (4, 2));
+        assert_eq!(from.with(&changes), to);
+    }
 
-        let restored = from.with(&changes);
-        assert_eq!((restored.above, restored.dropped), (to.above, to.dropped));
+    #[test]
+    fn a_peer_with_similar_vectors_reads_a_sketch_and_an_empty_one_does_not() {
+        let [ours, theirs] = similar_vectors();
+        for seed in 0..20 {
+            let sketched = || SketchedVectors { sketch: Sketch::new(seed, 384, ours.entries()), hash: ours.hash() };
+            assert_eq!(sketched().read_with(theirs.clone()).as_ref(), Some(&ours), "seed {seed}");
+            assert_eq!(sketched().read_with(FetchVectors::default()), None);
+        }
     }
 }

@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 use super::checkpoint::{Checkpoints, Reached, skipped};
 use super::exchange::{ExchangeParts, SILENCE_MAX};
 use super::fetch_error::FetchError;
-use super::fetch_vectors::{FetchVectors, LastVectors};
+use super::fetch_vectors::FetchVectors;
 use super::future_rows;
 use super::local_copy::load_vector;
-use super::message::{Answer, Checkpoint, Request, Then};
+use super::message::{Answer, Checkpoint, Page, Request, Then};
 use super::progress::SyncProgress;
 use super::row::{Vector, WriterId};
 use crate::collections::HashMap;
@@ -62,7 +62,6 @@ impl ExchangeParts {
         let mut due = Instant::now();
         let (mut turn, mut reported_at) = (0, None::<Instant>);
         let mut paused: HashMap<PeerId, Instant> = HashMap::default();
-        let mut last_vectors = LastVectors::default();
         let (mut unfinished, mut has_yielded) = (VecDeque::new(), false);
         loop {
             // After a turn, another peer comes first. And a peer with many gaps must not keep the others waiting.
@@ -89,7 +88,7 @@ impl ExchangeParts {
                     || !unfinished.is_empty()
                     || self.peers.connected(&self.network).iter().any(|other| *other != peer)
             };
-            let fetched = self.fetch_from(peer, is_behind, &mut last_vectors, others_wait).await;
+            let fetched = self.fetch_from(peer, is_behind, others_wait).await;
             let is_slow = matches!(fetched, Err(FetchError::Network(_))) && self.peers.is_client(peer);
             if is_slow
                 || matches!(fetched, Err(FetchError::Refused(_) | FetchError::OtherSchema { .. } | FetchError::Known))
@@ -123,7 +122,6 @@ impl ExchangeParts {
         &self,
         peer: PeerId,
         is_behind: bool,
-        last_vectors: &mut LastVectors,
         others_wait: impl Fn() -> bool,
     ) -> Result<Fetched, FetchError> {
         let are_same = async || self.are_same(peer, &load_vector(&self.records.durable_view())?).await;
@@ -136,7 +134,7 @@ impl ExchangeParts {
             return Ok(Fetched::All);
         }
         let (above, dropped) = self.records.begin_fetch().await?;
-        let fetched = self.fetch_pages(peer, FetchVectors { above, dropped }, last_vectors, others_wait).await;
+        let fetched = self.fetch_pages(peer, FetchVectors { above, dropped }, others_wait).await;
         self.records.end_fetch().await?;
         fetched
     }
@@ -145,14 +143,13 @@ impl ExchangeParts {
         &self,
         peer: PeerId,
         vectors: FetchVectors,
-        last_vectors: &mut LastVectors,
         others_wait: impl Fn() -> bool,
     ) -> Result<Fetched, FetchError> {
         let id = u64::from_be_bytes(entropy::bytes());
         let mut stored = Checkpoints::load(&self.records.view(), &vectors.above)?;
         let checkpoints = stored.for_peer(peer);
         let is_first_level = self.network.level_with(peer) < Some(Level::SECOND);
-        let first = self.request_first_page(peer, id, &vectors, &checkpoints, last_vectors).await?;
+        let first = self.request_first_page(peer, id, &vectors, &checkpoints).await?;
         let above = vectors.above;
         let mut position = (WriterId(0), 0);
         // Only a fetch with several pages has a checkpoint.
@@ -169,6 +166,10 @@ impl ExchangeParts {
         loop {
             let mut page = match answer {
                 Answer::Page(page) => page,
+                Answer::LastPage(page) => {
+                    let vector = reached.as_ref().ok_or(FetchError::Invalid)?.checkpoint.vector.clone();
+                    Page { then: Then::Adopt(vector), ..page }
+                }
                 Answer::Expired => return Ok(Fetched::All),
                 Answer::Behind => return Err(FetchError::Behind),
                 _ => return Err(FetchError::Invalid),
@@ -240,35 +241,24 @@ impl ExchangeParts {
         id: u64,
         vectors: &FetchVectors,
         checkpoints: &[Checkpoint],
-        last_vectors: &mut LastVectors,
     ) -> Result<Answer, FetchError> {
         let level = self.network.level_with(peer);
-        if level < Some(Level::THIRD) {
-            let FetchVectors { above, dropped } = vectors.clone();
-            let request = match level >= Some(Level::SECOND) {
-                true => Request::Resume { id, above, dropped, checkpoints: checkpoints.to_vec() },
-                false => Request::Fetch { id, above, dropped },
-            };
-            return self.request_page(peer, request).await;
-        }
-
-        let hash = vectors.hash();
-        let mut last = last_vectors.take(peer);
-        loop {
-            let is_whole = last.is_none();
-            let changes = last.take().unwrap_or_default().changes_to(vectors);
-            let request = Request::ResumeAgain { id, is_whole, changes, hash, checkpoints: checkpoints.to_vec() };
-            match self.request_page(peer, request).await? {
-                Answer::UnknownVectors if !is_whole => {}
-                Answer::OnlyPage { page, changes, is_kept } => {
-                    if is_kept && !self.peers.is_client(peer) {
-                        last_vectors.keep(&self.network, peer, vectors);
-                    }
-                    return Ok(Answer::Page(vectors.restore(page, &changes)));
+        if level >= Some(Level::THIRD) {
+            for sketched in vectors.sketches() {
+                let request = Request::ResumeSketched { id, vectors: sketched, checkpoints: checkpoints.to_vec() };
+                match self.request_page(peer, request).await? {
+                    Answer::SketchTooSmall => {}
+                    answer => return Ok(vectors.restore(answer)),
                 }
-                answer => return Ok(answer),
             }
         }
+
+        let FetchVectors { above, dropped } = vectors.clone();
+        let request = match level >= Some(Level::SECOND) {
+            true => Request::Resume { id, above, dropped, checkpoints: checkpoints.to_vec() },
+            false => Request::Fetch { id, above, dropped },
+        };
+        self.request_page(peer, request).await
     }
 
     /// Requests a page. If the connection is lost in the middle of a fetch, repeats the request for a while.

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::fetch_vectors::VectorChanges;
+use super::fetch_vectors::{SketchedVectors, VectorChanges};
 use super::patches::RowPatch;
 pub(super) use super::row::WritePosition;
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
@@ -43,9 +43,8 @@ pub(super) enum Request {
     /// Like `Compare`, but the hash leaves out the writers in `pushing`, which has their sequences (`pushing.rs`).
     /// From protocol level 2 on.
     CompareWithout { vector: VectorHash, pushing: Vector },
-    /// Like `Resume`, with the changes to the vectors of the last such request, or to empty ones (`fetch_vectors.rs`). From
-    /// protocol level 3 on.
-    ResumeAgain { id: u64, is_whole: bool, changes: VectorChanges, hash: VectorHash, checkpoints: Vec<Checkpoint> },
+    /// Like `Resume`, with a sketch instead of the vectors (`fetch_vectors.rs`). From protocol level 3 on.
+    ResumeSketched { id: u64, vectors: SketchedVectors, checkpoints: Vec<Checkpoint> },
 }
 
 /// The requester has all rows before `next` of a view with this vector (`checkpoint.rs`).
@@ -77,15 +76,16 @@ pub(super) enum Answer {
         vector: Vector,
         has_rest: bool,
     },
-    /// The answer to `ResumeAgain` if no page follows. The page has no vectors: `changes` makes them from those of the request.
-    OnlyPage {
+    /// The first page for `ResumeSketched`. It has no vectors: `changes` makes them from those of the requester.
+    ShortPage {
         page: Page,
         changes: VectorChanges,
-        /// Whether the next request may have the changes to this one.
-        is_kept: bool,
+        has_rest: bool,
     },
-    /// The sender lacks the vectors that `ResumeAgain` has changed: send them whole.
-    UnknownVectors,
+    /// The sender cannot read the sketch: send a larger one, or the whole vectors.
+    SketchTooSmall,
+    /// The last of several pages, without its vector, which is that of the first one. From protocol level 3 on.
+    LastPage(Page),
 }
 
 /// Rows from one view of the sender.

@@ -55,6 +55,7 @@ mod row;
 mod schemas;
 mod scopes;
 mod session;
+mod sketch;
 mod store;
 #[cfg(test)]
 mod tests;

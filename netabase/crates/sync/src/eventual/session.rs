@@ -29,7 +29,9 @@ pub(super) struct Session {
     /// The writes that the receiver does not need.
     skipped: Vector,
     is_complete: bool,
-    is_first_level: bool,
+    level: Level,
+    /// Whether the first page had the vector of the view.
+    has_sent_vector: bool,
     pub(super) pace: Pace,
 }
 
@@ -67,8 +69,8 @@ impl Session {
     ) -> Result<(Answer, Option<Session>)> {
         let (vector, has_rest) = load_vector_and_rest(&view)?;
         let (skipped, is_complete) = (skipped(above, checkpoints.unwrap_or_default(), &vector), start.is_complete);
-        let is_first_level = level < Level::SECOND;
-        let mut session = Session { id, view, skipped, is_complete, is_first_level, pace: Pace::new() };
+        let has_sent_vector = checkpoints.is_some();
+        let mut session = Session { id, view, skipped, is_complete, level, has_sent_vector, pace: Pace::new() };
         let page = Page { start: Some(start), ..session.page((WriterId(0), 0))? };
         Ok(match (&page.then, checkpoints) {
             (Then::Adopt(_), _) => (Answer::Page(page), None),
@@ -77,11 +79,21 @@ impl Session {
         })
     }
 
-    /// Reads the page that starts at this write.
-    pub(super) fn page(&mut self, from: WritePosition) -> Result<Page> {
+    /// Returns the answer to a request for the page that starts at this write.
+    pub(super) fn next_page(&mut self, from: WritePosition) -> Result<Answer> {
+        let page = self.page(from)?;
+        Ok(match page.then {
+            Then::Adopt(_) if self.has_sent_vector && self.level >= Level::THIRD => {
+                Answer::LastPage(Page { then: Then::default(), ..page })
+            }
+            _ => Answer::Page(page),
+        })
+    }
+
+    fn page(&mut self, from: WritePosition) -> Result<Page> {
         let bytes_max = self.pace.next_bytes();
         let mut page = page(&self.view, &self.skipped, self.is_complete, from, bytes_max)?;
-        if self.is_first_level {
+        if self.level < Level::SECOND {
             page.rows.iter_mut().for_each(Row::lower_to_first_level);
         }
         self.pace.on_page(page.rows.iter().map(Row::bytes).sum::<usize>().max(bytes_max));
