@@ -336,6 +336,39 @@ export interface NewRecords {
     assert_eq!(typescript(&Descriptor::new(vec![post, everything])), expected);
 }
 
+/// Regression test: no sample of the enum was found, so no field of the record was known to be required or skipped.
+#[test]
+fn the_fields_next_to_a_tagged_enum_with_fields_are_described() -> Result<(), String> {
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    struct Holder {
+        name: String,
+        is_firm: bool,
+    }
+
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Payment {
+        Impossible { pair: (u8, u8) },
+        Card { holder: Holder, tree: Tree, limits: Vec<u8>, address: std::net::IpAddr },
+    }
+
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(crate = "crate")]
+    struct Bill {
+        #[netabase(key)]
+        id: u8,
+        payment: Payment,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        note: String,
+    }
+
+    let bill = RecordDescriptor { name: "bill".into(), ..(Bill::__VTABLE.describe)()? };
+    let types = typescript(&Descriptor::new(vec![bill]));
+    assert!(types.contains("    id: number;\n") && types.contains("    note?: string;\n"), "{types}");
+    assert!(types.contains("bill: Bill;"), "a record that was read may lack the note: {types}");
+    Ok(())
+}
+
 #[test]
 fn a_key_of_a_map_counts_in_each_spelling() -> Result<(), String> {
     #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]

@@ -38,8 +38,8 @@ impl<'de> SeqAccess<'de> for Tuple<'_, '_> {
             forms[self.next] = seen;
         }
         self.next += 1;
-        if outcome.is_err() {
-            self.tracer.walk.borrow_mut().rejected(&path);
+        if let Err(error) = &outcome {
+            self.tracer.walk.borrow_mut().rejected(&path, error);
         }
         outcome.map(Some)
     }
@@ -74,8 +74,8 @@ impl<'w, 'f> Elements<'w, 'f> {
         if let Some(slot) = self.tracer.form.as_deref_mut() {
             slot.children_mut().remove(child).merge(seen);
         }
-        if outcome.is_err() {
-            self.tracer.walk.borrow_mut().rejected(&path);
+        if let Err(error) = &outcome {
+            self.tracer.walk.borrow_mut().rejected(&path, error);
         }
         outcome
     }

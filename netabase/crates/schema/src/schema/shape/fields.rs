@@ -54,8 +54,8 @@ impl<'w> Fields<'w> {
         (path, tracer)
     }
 
-    pub(super) fn rejected(&self, path: &ValuePath) {
-        self.around.walk.borrow_mut().rejected(path);
+    pub(super) fn rejected(&self, path: &ValuePath, error: &PassAborted) {
+        self.around.walk.borrow_mut().rejected(path, error);
     }
 
     /// Visits fields that have names.
@@ -128,8 +128,8 @@ impl<'w> Fields<'w> {
         let (path, tracer) = self.next_field();
         tracer.walk.borrow_mut().begin_value(false, &path)?;
         let outcome = seed.deserialize(tracer);
-        if outcome.is_err() {
-            self.rejected(&path);
+        if let Err(error) = &outcome {
+            self.rejected(&path, error);
         }
         outcome
     }

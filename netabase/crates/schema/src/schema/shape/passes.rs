@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::mode::Mode;
+use super::mode::{Mode, PassAborted};
 use super::names::Names;
 use super::tracer::Tracer;
 use super::walk::{PassResult, TypeWalk, ValuePath};
@@ -61,7 +61,7 @@ fn run(walk: &RefCell<TypeWalk>, root: &mut Form, read: &mut dyn FnMut(Tracer<'_
         root.merge(seen);
         let mut walk = walk.borrow_mut();
         if !has_value {
-            walk.rejected(&path);
+            walk.rejected(&path, &PassAborted::default());
         }
         match walk.signal {
             PassResult::Refused => return None,

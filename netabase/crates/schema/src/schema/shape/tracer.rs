@@ -72,14 +72,14 @@ impl<'w, 'f> Tracer<'w, 'f> {
             return self.walk.borrow_mut().abort(PassResult::Refused);
         }
         self.leaf(name);
-        let tag = self.walk.borrow().tags.entry(type_name::<V>(), self.attempt);
-        let outcome = match self.attempt {
+        let tagged = self.walk.borrow_mut().tags.offer(type_name::<V>(), &self.path, self.attempt);
+        let outcome = match (tagged, self.attempt) {
             _ if !self.is_json => self.dead_end(),
-            _ if tag.is_some() => visitor.visit_map(MapDeserializer::new(tag.into_iter())),
-            0 => visitor.visit_u64(0),
-            2 => visitor.visit_unit(),
-            4 => visitor.visit_bool(true),
-            EMPTY_MAP_ATTEMPT => visitor.visit_map(MapDeserializer::new(std::iter::empty::<((), ())>())),
+            (Some(tagged), _) => tagged.deserialize_any(visitor),
+            (_, 0) => visitor.visit_u64(0),
+            (_, 2) => visitor.visit_unit(),
+            (_, 4) => visitor.visit_bool(true),
+            (_, EMPTY_MAP_ATTEMPT) => visitor.visit_map(MapDeserializer::new(std::iter::empty::<((), ())>())),
             _ => visitor.visit_borrowed_str(self.text()),
         };
 
@@ -143,8 +143,8 @@ impl<'w, 'f> Tracer<'w, 'f> {
         let outcome = visitor.visit_enum(ChosenVariant::new(self.inner(path.clone(), None), id, variant, tracing));
         let mut walk = self.walk.borrow_mut();
         walk.leave(tracing);
-        if outcome.is_err() {
-            walk.rejected(&path);
+        if let Err(error) = &outcome {
+            walk.rejected(&path, error);
         }
         if tracing {
             if matches!(walk.signal, PassResult::None | PassResult::DeadEnd) {
@@ -238,9 +238,9 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
             return visitor.visit_none();
         }
         let outcome = visitor.visit_some(self.inner(path.clone(), form));
-        if outcome.is_err() {
+        if let Err(error) = &outcome {
             let mut walk = self.walk.borrow_mut();
-            walk.rejected(&path);
+            walk.rejected(&path, error);
             walk.abandon(tracing, &path);
         }
         outcome
@@ -255,8 +255,8 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         let mut fields = self.structure(identity, &["0"])?;
         let (path, tracer) = fields.next_field();
         let outcome = visitor.visit_newtype_struct(tracer);
-        if outcome.is_err() {
-            fields.rejected(&path);
+        if let Err(error) = &outcome {
+            fields.rejected(&path, error);
         }
         self.end_struct(fields);
         outcome

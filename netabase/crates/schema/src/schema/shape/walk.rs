@@ -202,8 +202,10 @@ impl TypeWalk {
     }
 
     /// Handles a rejected sample: tries the next one, or gives up after the last.
-    pub(super) fn rejected(&mut self, path: &ValuePath) {
-        if self.signal == PassResult::None {
+    pub(super) fn rejected(&mut self, path: &ValuePath, error: &PassAborted) {
+        if self.signal == PassResult::None && self.tags.try_next(path, error) {
+            self.signal = PassResult::Retry;
+        } else if self.signal == PassResult::None {
             let attempts = self.attempts.entry(path.clone()).or_default();
             *attempts += 1;
             self.signal = if *attempts < sample::count(self.mode) { PassResult::Retry } else { PassResult::DeadEnd };
