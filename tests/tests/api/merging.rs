@@ -104,6 +104,26 @@ async fn a_text_that_was_read_earlier_changes_only_what_it_had() -> Result {
     Ok(cluster.shutdown().await?)
 }
 
+/// Regression test: each keystroke of a web page stored the title again, and so undid an earlier rename by another device.
+#[tokio::test(flavor = "multi_thread")]
+async fn typing_in_json_keeps_the_rename_of_another_device() -> Result {
+    let (directory, key) = (tempfile::tempdir()?, NetworkKey::generate()?);
+    let start = |name| device::<Note>(directory.path(), name, &key);
+    let (a, b) = (start("a").await?, start("b").await?);
+    a.put_record(note(1, "Dear")).await?;
+    meet(&b, &a).await?;
+    b.shutdown().await?;
+    a.update_record::<Note>(1, |note| note.title = "Letter".into()).await?;
+
+    let b = start("b").await?;
+    let as_json = |body: &str| json!({"id": 1, "title": "", "body": body});
+    b.json()?.put_changed_record("note", &as_json("Dear"), &as_json("Dear Ada")).await?;
+    meet(&b, &a).await?;
+    assert_eq!(a.query(Note::all()).await?, [Note { title: "Letter".into(), ..note(1, "Dear Ada") }]);
+    a.shutdown().await?;
+    Ok(b.shutdown().await?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_editor_that_saves_its_text_again_inserts_nothing_twice() -> Result {
     let (directory, key) = (tempfile::tempdir()?, NetworkKey::generate()?);

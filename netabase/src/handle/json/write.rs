@@ -118,7 +118,7 @@ impl JsonRecords {
 
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
     /// concurrent changes of others remain. With `merge_fields`, the same holds for the other fields, and a removed record returns only
-    /// if one of those has changed. Without it, they all get their new values.
+    /// if one of those has changed. Without it, they all get their new values, unless they have these already.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.
@@ -128,7 +128,7 @@ impl JsonRecords {
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;
-        if record_type.vtable.separate.is_some() {
+        if record_type.vtable.separate.is_some() || record_type.newest()?.has_merged_fields() {
             return self.put_changed_fields(record_type, &key, before, record).await;
         }
         self.submit(record_type, Write::Put { record: record_type.id, value }).await

@@ -122,7 +122,8 @@ impl JsonRecords {
         Ok(Write::Put { record: record_type.id, value })
     }
 
-    /// Stores a record with `merge_fields`. The plain fields that are as in `before` keep their stored values.
+    /// Stores a record as an update, so that a change to merged fields alone replaces no concurrent write to the others. With
+    /// `merge_fields`, the plain fields that are as in `before` keep their stored values.
     pub(super) async fn put_changed_fields(
         &self,
         record_type: RecordType<'_>,
@@ -133,7 +134,8 @@ impl JsonRecords {
         let version = self.written_version(record_type)?;
         let mut plain = version.field_names();
         plain.retain(|name| version.merged_names().all(|merged| merged != name));
-        let unchanged: Vec<_> = plain.iter().filter(|name| before.get(name) == record.get(name)).collect();
+        let is_unchanged = |name| record_type.vtable.separate.is_some() && before.get(name) == record.get(name);
+        let unchanged: Vec<_> = plain.iter().filter(|name| is_unchanged(*name)).collect();
 
         let origin = self.origin()?;
         loop {

@@ -66,7 +66,9 @@ impl JoinedText {
     /// Turns the edits of a text that was read earlier into edits of the current one.
     fn current_edits(&mut self, written: &Text, is_update: bool) -> Vec<Edit> {
         let Some(before) = written.before.as_ref().filter(|_| !written.edits.is_empty()) else { return Vec::new() };
-        let was_put = !is_update && self.history.record_put(before);
+        // An update in JSON can have the edits of a text that was read long ago, as a put can.
+        let can_repeat = !is_update || written.attempt == Attempt::Unknown;
+        let was_put = can_repeat && self.history.record_put(before);
         if before == self.order.text() {
             return written.edits.clone();
         }
