@@ -50,6 +50,8 @@ pub(crate) struct CopyFiles {
     is_admitted: bool,
     /// Whether the copy stores only the scopes to which it subscribes.
     pub(super) is_scoped: bool,
+    /// The hash of the user, if the file has another one.
+    new_user: Option<Bytes>,
     #[cfg(feature = "native")]
     disk: Arc<dyn Disk>,
 }
@@ -82,7 +84,7 @@ impl CopyFiles {
         let engine = disk.open_eventual_store()?;
         let known = KnownCluster::load(&engine)?;
         let is_admitted = known.is_some() && is_admitted_key(&engine, &identity)?;
-        Ok(CopyFiles { identity, engine, known, is_admitted, is_scoped: false, disk })
+        Ok(CopyFiles { identity, engine, known, is_admitted, is_scoped: false, new_user: None, disk })
     }
 
     /// Opens the file with this name, or creates it.
@@ -93,7 +95,7 @@ impl CopyFiles {
         let opened = crate::tasks::spawn(async move { crate::storage::opfs::open(&name).await });
         let engine: Arc<dyn Engine> = Arc::new(opened.await.ok_or(Error::ShutDown)??);
         let (identity, known) = (load_or_create_identity(&engine)?, KnownCluster::load(&engine)?);
-        Ok(CopyFiles { identity, engine, is_admitted: known.is_some(), known, is_scoped: false })
+        Ok(CopyFiles { identity, engine, is_admitted: known.is_some(), known, is_scoped: false, new_user: None })
     }
 
     /// Returns whether a client has used this file. A node has one with the same name.
@@ -120,16 +122,16 @@ impl CopyFiles {
         Ok(CopyFiles { is_scoped, ..self })
     }
 
-    /// Binds the copy to this user. Fails if an earlier start has named another one, and has succeeded.
+    /// Chooses the user to whom a successful start binds the copy. Fails if an earlier start has named another one, and has succeeded.
     pub(crate) fn of_user(self, user: Option<&str>) -> Result<Self> {
-        let mut store = Store::open(Arc::clone(&self.engine))?;
+        let store = Store::open(Arc::clone(&self.engine))?;
         let user =
             user.map(|user| Bytes::copy_from_slice(blake3::hash(user.as_bytes()).as_bytes())).unwrap_or_default();
         let bound = store.meta(META_USER)?.unwrap_or_default();
         let reason = if bound == user {
             return Ok(self);
         } else if bound.is_empty() || self.known.is_none() {
-            return store.set_meta(META_USER, user).map(|()| self);
+            return Ok(CopyFiles { new_user: Some(user), ..self });
         } else if user.is_empty() {
             "its copy belongs to a user: call `user`, or use another directory"
         } else {
@@ -187,8 +189,16 @@ impl CopyFiles {
         Ok(())
     }
 
+    /// Binds the copy to its user, unless an earlier start has done so.
+    pub(super) fn bind(&mut self) -> Result<()> {
+        let Some(user) = self.new_user.take() else { return Ok(()) };
+        Store::open(Arc::clone(&self.engine))?.set_meta(META_USER, user)
+    }
+
     /// Stores what a later start needs.
     pub(super) fn remember(&mut self, cluster: KnownCluster) -> Result<()> {
+        // First, since any user may take a copy without a cluster.
+        self.bind()?;
         let mut store = Store::open(Arc::clone(&self.engine))?;
         cluster.to_rows()?.into_iter().try_for_each(|(name, row)| store.set_meta(name, row))?;
         store.set_meta(META_ADMITTED, self.identity.peer_id().to_bytes().into())?;

@@ -77,7 +77,10 @@ impl Client {
     async fn open_copy(&self, mut files: CopyFiles, deadline: Instant) -> Result<()> {
         files.check_consistencies(&self.shared.catalog)?;
         match files.known_cluster() {
-            Some(known) => self.shared.assume(known),
+            Some(known) => {
+                self.shared.assume(known);
+                files.bind()?;
+            }
             None => {
                 self.wait_until_accepted(deadline).await?;
                 let welcome = self.shared.greet().await?;

@@ -22,6 +22,23 @@ async fn wait_for_state(db: &Netabase<Boards>, is_expected: impl Fn(&ScopeState)
     wait_until(async || db.scopes::<String>().await.is_ok_and(|scopes| is_expected(&scopes[0].state))).await;
 }
 
+/// Regression test: the start bound the copy before it checked the invite, so the app could not open it without that user.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_start_leaves_a_copy_without_a_user() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    let (node, stranger) = (start_node(&path.join("first")).await?, start_node(&path.join("second")).await?);
+    let invite = node.shared_invite(Role::Client, DAY).await?;
+    device(path, &invite).await?.shutdown().await?;
+
+    let foreign = stranger.shared_invite(Role::Client, DAY).await?;
+    assert!(matches!(device(path, &foreign).user("bob").await, Err(Error::InvalidInvite { .. })));
+    device(path, &invite).user("ada").await?.shutdown().await?;
+    assert!(matches!(device(path, &invite).user("bob").await, Err(Error::DataDirectory { .. })));
+    stranger.shutdown().await?;
+    node.shutdown().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_continues_with_a_restored_cluster_and_keeps_its_user() -> Result<()> {
     let directory = tempfile::tempdir().expect("a temporary directory");
