@@ -91,7 +91,10 @@ impl Way {
 
     pub(crate) async fn run(&self, call: &Call) -> Outcome {
         let outcome = self.run_once(call).await;
-        if self.request_id.is_some() && !outcome.is_refused() {
+        // Over HTTP, the patch of a missing record fails with 404. Like any failed request, it leaves its key unused.
+        let is_not_found =
+            matches!((&self.interface, &call.op), (Interface::Http(_), Op::Patch(..))) && outcome == Outcome::of(false);
+        if self.request_id.is_some() && !outcome.is_refused() && !is_not_found {
             // A repeated transaction must not run its closure.
             let expected = if matches!(call.op, Op::Transaction(_)) { &Outcome::Done } else { &outcome };
             assert_eq!(&self.run_once(call).await, expected, "a repetition must return the first outcome");
