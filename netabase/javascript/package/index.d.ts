@@ -140,7 +140,7 @@ export interface RefusedWrite<N extends Name> {
     message: string;
 }
 
-/** The calls of one database for one record type take effect in their order, also without `await`. */
+/** The calls of one database for one record type take effect in their order, also without `await`. Later calls can overtake a `create`. */
 export interface Database {
     /**
      * Whether the browser has agreed to keep the copy of `offline`. If it has not, it may delete the copy, including the writes

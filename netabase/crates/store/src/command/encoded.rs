@@ -14,6 +14,7 @@
 //!      or [3][RecordId BE4][bytes key][round BE8]
 //!      or [4][RecordId BE4][0 | 1, IndexId BE4][bound][bound][milliseconds since 1970 BE8, not 0][rows BE8][hash 16]
 //!      or [5][RecordId BE4][the predicted number BE8]
+//!      or [6][RecordId BE4][round BE8][rounds to hold 1]
 //!   bound [0] | [1: included, 2: excluded][bytes row key]
 //!   write [3 | 4 | 5 | 14 | 15 | 16][RecordId BE4][bytes value or key]
 //!   bytes [length BE4][...]

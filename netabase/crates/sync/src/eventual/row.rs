@@ -68,8 +68,8 @@ impl HybridTime {
     }
 }
 
-/// The removal after which a record was created again, or the default if there was none. Only contributions that were
-/// made for the same generation count, so a removed record does not pass its counters on to the next one.
+/// The removal after which a record was created again, the write that has stored it whole, or else the default. Only contributions
+/// that were made for the same generation count, so a removed record does not pass its counters on to the next one.
 pub type Generation = Timestamp;
 
 /// A write, as nodes exchange it.
