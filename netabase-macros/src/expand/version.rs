@@ -53,19 +53,17 @@ pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
     } else {
         quote!(#encode(&__record, __version))
     };
-    let for_old_programs = matches!(record.consistency, Consistency::Eventual).then(|| {
+    let retired_fields = matches!(record.consistency, Consistency::Eventual).then(|| {
         let has_retired_fields = record.lineage.as_ref().is_some_and(|lineage| lineage.has_retired_fields);
-        quote! {
-            const __HAS_RETIRED_FIELDS: #private::bool = #has_retired_fields;
-
-            fn __step_back(self) -> #private::Option<#private::Vec<#private::u8>> {
-                #private::encode_with_loss(&#written(self))
-            }
-        }
+        quote!(const __HAS_RETIRED_FIELDS: #private::bool = #has_retired_fields;)
     });
     Some(quote! {
         const __WRITES_BEFORE: #private::bool = true;
-        #for_old_programs
+        #retired_fields
+
+        fn __step_back(self) -> #private::Option<#private::Vec<#private::u8>> {
+            #private::encode_with_loss(&#written(self))
+        }
 
         fn __encode_as(
             &self,

@@ -145,9 +145,12 @@ impl Shared {
         self.record_bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Returns the version in which records of this type are written.
+    /// Returns the version in which records of this type are written. After a switch, the member converts the agreed ones of
+    /// an old program.
     pub(crate) fn active(&self, record: RecordId) -> Option<u8> {
-        lock(&self.active).get(&record).copied()
+        let active = lock(&self.active).get(&record).copied()?;
+        let agreed = self.catalog.record(record).filter(|ours| !ours.eventual);
+        Some(agreed.map_or(active, |ours| active.min(ours.version)))
     }
 
     /// Returns whether the member waits for an operator before it switches to a new version.

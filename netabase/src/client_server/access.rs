@@ -206,7 +206,7 @@ pub(super) struct Client {
     pub(super) permission: Permission,
     pub(super) access: Access,
     pub(super) level: Level,
-    /// `None` if the client has not greeted this member, or no eventually consistent type has several versions.
+    /// `None` if the client has not greeted this member, or no record type has several versions.
     pub(super) older_versions: Option<OlderVersions>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::access::Access;
+use super::access::{Access, Client};
 use super::serve::ClientRequestHandler;
 use super::vtables::record_vtable;
 use crate::cluster::client_message::ServerError;
@@ -74,15 +74,17 @@ impl ClientRequestHandler {
     }
 
     /// Checks the writes of a command, and makes it depend on the records that the rules have seen. Before each removal, adds the
-    /// writes that clear references, since the client may lack those record types. Converts values that a switch has outdated.
+    /// writes that clear references, since the client may lack those record types. Converts values that a switch has outdated, and
+    /// keeps the fields that an old client lacks.
     ///
     /// # Errors
     /// The refusal of the first write that is not allowed.
     pub(super) fn authorize(
         &self,
-        access: &Access,
+        client: &Client,
         mut command: Command,
     ) -> Result<Result<Command, Refusal>, ServerError> {
+        let access = &client.access;
         if !access.is_unlimited() {
             self.drop_holds(&mut command);
         }
@@ -102,12 +104,20 @@ impl ClientRequestHandler {
         let view = self.parts.views.view();
         let mut seen = OpenTransaction::new(view.clone());
         let mut has_refused_write = false;
+        let mut keeps_fields = false;
         for write in command.writes() {
             let vtable = record_vtable(&self.parts.catalog, write.record())?;
             if write.value().is_some() && self.write_rules.key(write).is_none() {
                 return Err(ServerError::malformed("the record cannot be decoded"));
             }
-            if let Some(record) = access.forbidden(&mut seen, &self.write_rules, vtable, write)? {
+            let complete = self.with_unseen_fields(client, &mut seen, write)?;
+            keeps_fields |= complete.is_some();
+            let write = complete.as_ref().and_then(|complete| complete.as_ref().ok()).unwrap_or(write);
+
+            let forbidden = access.forbidden(&mut seen, &self.write_rules, vtable, write)?;
+            if let Some(refusal) =
+                forbidden.map(|record| Refusal::NotAllowed { record }).or_else(|| complete.clone()?.err())
+            {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
                 if self.parts.replica.machine().has_outcome(*session, *number) {
                     return Ok(Ok(command));
@@ -121,7 +131,7 @@ impl ClientRequestHandler {
                 // The closure has seen other records than the rules. Its next run may write something else.
                 let is_outdated = has_refused_write
                     || !are_unchanged(&view, &transaction.reads, |record| self.parts.catalog.record(record))?;
-                return Ok(Err(if is_outdated { Refusal::Conflict } else { Refusal::NotAllowed { record } }));
+                return Ok(Err(if is_outdated { Refusal::Conflict } else { refusal }));
             }
             match seen.write(&self.write_rules, &self.parts.catalog, write)? {
                 Ok(()) => transaction.writes.extend(seen.take_writes()),
@@ -133,7 +143,7 @@ impl ClientRequestHandler {
             }
         }
 
-        if access.is_unlimited() && transaction.writes == command.writes() {
+        if access.is_unlimited() && !keeps_fields && transaction.writes == command.writes() {
             return Ok(Ok(command));
         }
         transaction.reads.extend(seen.into_reads());

@@ -5,13 +5,14 @@ use libp2p::PeerId;
 use super::serve::ClientRequestHandler;
 use crate::cluster::client_message::{Hello, Permission, ServerError, Welcome};
 use crate::collections::SortedMap;
+use crate::level::Level;
 use crate::schema::RecordId;
 use crate::tasks::time::Instant;
 
 impl ClientRequestHandler {
     pub(super) fn hello(
         &self,
-        peer: PeerId,
+        (peer, level): (PeerId, Level),
         permission: Permission,
         delayed_requests: u64,
         hello: &Hello,
@@ -25,11 +26,17 @@ impl ClientRequestHandler {
             return Err(ServerError::SchemaMismatch { member, client });
         }
         let eventual = self.parts.catalog.records().filter(|(_, known)| known.eventual);
-        let older = self.older_clients.borrow_mut().greet(Instant::now(), peer, &self.parts.catalog, &hello.schema);
+        let older =
+            self.older_clients.borrow_mut().greet(Instant::now(), (peer, level), &self.parts.catalog, &hello.schema);
         let eventual: SortedMap<_, _> =
             eventual.map(|(id, known)| (id, older.get(&id).copied().unwrap_or(known.version))).collect();
         let returned = eventual.iter().map(|(record, version)| (*record, (*version, *version)));
-        let stored = versions.stored().into_iter().chain(returned).collect();
+        let agreed = versions.stored().into_iter().map(|(record, (oldest, active))| {
+            let converted_to = older.get(&record).copied().filter(|version| self.converts_for(record, *version));
+            let converted_to = converted_to.unwrap_or(active);
+            (record, (oldest.min(converted_to), active.min(converted_to)))
+        });
+        let stored = agreed.chain(returned).collect();
         // A client may have fewer record types, but it must support every stored version of those that it has.
         if let Some((member, client)) = ours.intersection(&hello.schema).first_unsupported(&hello.schema, &stored) {
             return Err(ServerError::SchemaMismatch { member, client });

@@ -1,10 +1,11 @@
-//! Serves eventually consistent records to clients with an earlier version of their type, before and after the switch.
+//! Serves records to clients with an earlier version of their type, before and after the switch.
 //!
 //! ```text
 //! greeting ─▶ the versions of the client ─▶ its plans get that version, answers lose the later fields, its writes keep them
 //! ```
 //! Invariants:
 //! - The rules see the whole record, since a later field may be the one that hides it.
+//! - An agreed record without a form in the version of the client makes the call fail. An eventually consistent one counts as missing.
 //! - A client that has not greeted this member gets no record of a type with several versions.
 
 use std::collections::VecDeque;
@@ -15,8 +16,13 @@ use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::access::Client;
+use super::serve::ClientRequestHandler;
+use super::vtables::record_vtable;
 use crate::cluster::client_message::{Request, ServerError, ValueHash};
 use crate::collections::{HashMap, SortedMap};
+use crate::command::{Refusal, Write};
+use crate::level::Level;
+use crate::machine::OpenTransaction;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, Summary};
 use crate::tasks::time::Instant;
 
@@ -25,7 +31,7 @@ const KEPT_TIME: Duration = Duration::from_secs(60);
 /// For how many converted values the written one is remembered. An update needs it only between its read and its write.
 const CONVERTED_MAX: usize = 1_024;
 
-/// The eventually consistent record types of which a client has an earlier version than this member, with that version.
+/// The record types of which a client has an earlier version than this member, with that version.
 pub(super) type OlderVersions = Arc<SortedMap<RecordId, u8>>;
 
 #[derive(Default)]
@@ -36,14 +42,21 @@ pub(super) struct OlderClients {
     converted: VecDeque<(ValueHash, ValueHash)>,
 }
 
-fn has_versions(vtable: &RecordVtable) -> bool {
-    vtable.eventual && vtable.before.is_some()
+/// Returns whether a client with this level may have an earlier version. The switch of an agreed type ends the clients of 0.1.2.
+fn has_versions(vtable: &RecordVtable, level: Level) -> bool {
+    vtable.before.is_some() && (vtable.eventual || level >= Level::THIRD)
 }
 
 impl OlderClients {
     /// Notes the versions in a greeting, and returns them.
-    pub(super) fn greet(&mut self, now: Instant, client: PeerId, ours: &Catalog, theirs: &Summary) -> OlderVersions {
-        let mut versioned = ours.records().filter(|(_, vtable)| has_versions(vtable)).peekable();
+    pub(super) fn greet(
+        &mut self,
+        now: Instant,
+        (client, level): (PeerId, Level),
+        ours: &Catalog,
+        theirs: &Summary,
+    ) -> OlderVersions {
+        let mut versioned = ours.records().filter(|(_, vtable)| has_versions(vtable, level)).peekable();
         if versioned.peek().is_none() {
             return OlderVersions::default();
         }
@@ -95,23 +108,68 @@ pub(super) fn hash(value: &[u8]) -> ValueHash {
 }
 
 impl Client {
-    /// Returns the client's version of an eventually consistent record type, if this member has a later one.
+    /// Returns the client's version of a record type, if this member has a later one.
     pub(super) fn older_version(&self, record: RecordId, newest: &RecordVtable) -> Result<Option<u8>, ServerError> {
         match &self.older_versions {
             Some(versions) => Ok(versions.get(&record).copied()),
-            None if has_versions(newest) => {
+            None if has_versions(newest, self.level) => {
                 Err(ServerError::Elsewhere { reason: "this client has not greeted the member".into() })
             }
             None => Ok(None),
         }
     }
+}
 
+impl ClientRequestHandler {
     /// Adds the client's version to the plan of its request. A plan without an index, in JSON or of a release states none.
-    pub(super) fn with_version(&self, request: Request) -> Request {
+    pub(super) fn with_version(&self, client: &Client, request: Request) -> Request {
         let plan = request.plan().and_then(|plan| {
-            let version = *self.older_versions.as_ref()?.get(&plan.record)?;
-            Some(Plan { version: Some(version), ..plan.clone() })
+            let version = *client.older_versions.as_ref()?.get(&plan.record)?;
+            let is_eventual = self.parts.catalog.record(plan.record)?.eventual;
+            let is_older = is_eventual || self.converts_for(plan.record, version);
+            is_older.then(|| Plan { version: Some(version), ..plan.clone() })
         });
         request.with_plan(plan)
+    }
+
+    /// Returns the write of an agreed record in the active version, with the fields that its client cannot see. The transaction then
+    /// depends on the stored record. `None` if the client has that version.
+    pub(super) fn with_unseen_fields(
+        &self,
+        client: &Client,
+        transaction: &mut OpenTransaction,
+        write: &Write,
+    ) -> Result<Option<Result<Write, Refusal>>, ServerError> {
+        let (&Write::Put { record, ref value } | &Write::Insert { record, ref value }) = write else { return Ok(None) };
+        let newest = record_vtable(&self.parts.catalog, record)?;
+        let versions = client.older_version(record, newest)?.zip(self.parts.replica.versions().active(record));
+        let Some((version, active)) = versions.filter(|(version, active)| version < active) else { return Ok(None) };
+        if !newest.converts_for(version, active) {
+            // The next greeting ends this client.
+            return Ok(Some(Err(Refusal::Outdated { record, version, active })));
+        }
+        let Some(key) = self.write_rules.key(write) else { return Ok(None) };
+
+        let is_put = matches!(write, Write::Put { .. });
+        let stored = if is_put { transaction.get(record, newest, &key)? } else { None };
+        let complete = match stored.filter(|stored| stored.first() > Some(&version)) {
+            Some(stored) => newest.completed(value, &stored, version, self.parts.record_bytes_max),
+            None => Ok(value.clone()),
+        };
+        Ok(Some(match complete.and_then(|value| self.write_rules.convert(record, active, &value)) {
+            Ok(value) if is_put => Ok(Write::Put { record, value }),
+            Ok(value) => Ok(Write::Insert { record, value }),
+            Err(reason) => Err(Refusal::undecodable(record, reason)),
+        }))
+    }
+
+    /// Returns the client's version of an agreed type, if the cluster has switched past it and still serves it.
+    pub(super) fn converted_version(&self, client: &Client, record: RecordId) -> Option<u8> {
+        client.older_versions.as_ref()?.get(&record).copied().filter(|version| self.converts_for(record, *version))
+    }
+
+    pub(super) fn converts_for(&self, record: RecordId, version: u8) -> bool {
+        let known = self.parts.catalog.record(record).zip(self.parts.replica.versions().active(record));
+        known.is_some_and(|(newest, active)| newest.converts_for(version, active))
     }
 }

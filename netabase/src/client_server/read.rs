@@ -73,7 +73,7 @@ impl ClientRequestHandler {
         form: ValueForm,
     ) -> Result<Values, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        let older_version = client.older_version(record, vtable)?;
+        let older_version = client.older_version(record, vtable)?.filter(|_| vtable.eventual);
         let needs_written = form == ValueForm::AsWritten || older_version.is_some();
         let (mut values, mut bytes) = (Vec::new(), 0);
         for key in keys {

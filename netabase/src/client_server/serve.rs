@@ -229,14 +229,15 @@ impl ClientRequestHandler {
             // collect them without limit.
             reply.wait_for_answer_capacity().await;
             if let Request::Hello(hello) = &request {
-                send(reply, handler.hello(peer, permission, delayed_requests, hello));
+                let level = reply.level();
+                send(reply, handler.hello((peer, level), permission, delayed_requests, hello));
             } else {
                 let access = handler.logins.borrow().access(Instant::now(), peer, permission);
                 match access {
                     Ok(access) => {
                         let older_versions = handler.older_clients.borrow().versions_of(peer);
                         let client = Client { peer, shared, permission, access, level: reply.level(), older_versions };
-                        handler.answer(&client, client.with_version(request), reply).await
+                        handler.answer(&client, handler.with_version(&client, request), reply).await
                     }
                     Err(error) => send::<()>(reply, Err(error)),
                 }

@@ -51,7 +51,7 @@ impl ClientRequestHandler {
                 match (unread.or_else(|| self.refuse_unsupported(&client.access, &command)), &client.access) {
                     (Some(refusal), _) => Err(refusal),
                     (None, Access::Unlimited) if !may_change => Ok(encoded),
-                    (None, access) => self.authorize(access, command)?.map(|command| command.encode()),
+                    (None, _) => self.authorize(client, command)?.map(|command| command.encode()),
                 };
             if authorized.as_ref().is_ok_and(|command| single_command_body_bytes(command.as_bytes().len()) > bytes_max)
             {
@@ -101,7 +101,13 @@ impl ClientRequestHandler {
         let duration = now.elapsed();
         for status in &mut settled {
             if let CommandStatus::Done(Err(refusal)) = status {
-                *refusal = refusal.clone().for_level(client.level, &self.parts.catalog);
+                *refusal = match *refusal {
+                    // The switch has overtaken the command. This member converts its repetition.
+                    Refusal::Outdated { record, .. } if self.converted_version(client, record).is_some() => {
+                        Refusal::Conflict
+                    }
+                    _ => refusal.clone().for_level(client.level, &self.parts.catalog),
+                };
             }
             if let CommandStatus::Opened(session) = status {
                 let mut sessions = self.sessions.borrow_mut();

@@ -8,7 +8,7 @@ use super::lease::Lease;
 use super::limited::ReadingRules;
 use super::serve::ClientRequestHandler;
 use super::transaction_run::{TransactionRun, Writes};
-use super::upgrading::convert_answer;
+use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
@@ -64,6 +64,14 @@ impl ClientRequestHandler {
                 run.refusals.push(Some(refusal));
                 continue;
             }
+            let complete = match self.with_unseen_fields(client, &mut run.open_transaction, write)?.transpose() {
+                Ok(complete) => complete,
+                Err(refusal) => {
+                    run.refusals.push(Some(refusal));
+                    continue;
+                }
+            };
+            let write = complete.as_ref().unwrap_or(write);
             let written = run.open_transaction.write(&self.write_rules, &self.parts.catalog, write)?;
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));
@@ -86,8 +94,9 @@ impl ClientRequestHandler {
         self.step(client, writes, |handler, run| {
             run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(handler.parts.record_bytes_max))?;
             let mut value = run.open_transaction.get(record, vtable, &key)?;
+            value.take_if(|value| !client.access.may_read(record, value));
             convert_answer(run.open_transaction.rows(), client, (record, vtable), &mut value)?;
-            Ok(value.filter(|value| client.access.may_read(record, value)))
+            Ok(value)
         })
         .await
     }
@@ -105,7 +114,8 @@ impl ClientRequestHandler {
                 Extent { may_read: Some(&may_read), records_max: batch_size(PAGE_ROWS), bytes_max: PAGE_BYTES };
             // Each page notes the range from the last row of the previous page to its own last row. The last page also
             // notes the range after it.
-            let (values, next) = run.open_transaction.page(&plan, vtable, extent)?;
+            let (mut values, next) = run.open_transaction.page(&plan, vtable, extent)?;
+            convert_selected(run.open_transaction.rows(), client, (&plan, vtable), &mut values)?;
             let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
             run.add_bytes(range_bytes, entry_bytes_max(handler.parts.record_bytes_max))?;
             Ok(Page { applied: 0, values, next })

@@ -11,23 +11,26 @@ use crate::storage::{EarlierReader, PAGE_BYTES, Rows, RowsExt};
 /// Converts the values of an answer to the version in which records are written. A tool cannot, and would write an old value back
 /// with its new meaning. A value stays as it is if its `From` fails, or if the answer would outgrow its frame.
 ///
-/// An older client gets eventually consistent records in its own version instead. The values must have a form in it.
+/// An older client gets no later version than its own, unless a value has no form in it. It then reports that value.
 pub(super) fn convert_answer<'v>(
     rows: &dyn Rows,
     client: &Client,
     (record, newest): (RecordId, &RecordVtable),
     values: impl IntoIterator<Item = &'v mut Bytes>,
 ) -> Result<(), ServerError> {
-    if let Some(version) = client.older_version(record, newest)? {
-        for value in values {
-            *value = newest.seen_in(value, version).unwrap_or_else(|| value.clone());
+    let older_version = client.older_version(record, newest)?;
+    let mut values = Vec::from_iter(values);
+    if let Some(version) = older_version {
+        for value in &mut values {
+            **value = newest.seen_in(value, version).unwrap_or_else(|| value.clone());
         }
+    }
+    let stays = if newest.eventual { older_version.is_some() } else { client.level < Level::THIRD };
+    if newest.before.is_none() || stays {
         return Ok(());
     }
-    if newest.before.is_none() || (client.level < Level::THIRD && !newest.eventual) {
-        return Ok(());
-    }
-    let Some(active) = rows.versions_of(record)?.and_then(|(_, active)| newest.at(active)) else { return Ok(()) };
+    let active = rows.versions_of(record)?.map(|(_, active)| active.min(older_version.unwrap_or(active)));
+    let Some(active) = active.and_then(|active| newest.at(active)) else { return Ok(()) };
 
     let mut spare_bytes = PAGE_BYTES;
     for value in values.into_iter().filter(|value| value.first() < Some(&active.version)) {
@@ -54,18 +57,19 @@ pub(super) fn convert_selected<'v>(
     }
 }
 
-/// Does the same for changes of eventually consistent records, which have the values as they were written. A value without a
-/// form in the client's version counts as missing.
+/// Does the same for changes. Those of eventually consistent records have the values as they were written, and one without a form
+/// in the client's version counts as missing.
 pub(super) fn convert_changes(
     rows: &dyn Rows,
     client: &Client,
     (plan, newest): (&Plan, &RecordVtable),
     changes: &mut Vec<WatchedChange>,
 ) -> Result<(), ServerError> {
-    if !newest.eventual {
+    let older_version = client.older_version(plan.record, newest)?;
+    if !newest.eventual && older_version.is_none() {
         return Ok(());
     }
-    if let Some(version) = client.older_version(plan.record, newest)? {
+    if let Some(version) = older_version.filter(|_| newest.eventual) {
         changes.retain_mut(|change| {
             change.before =
                 change.before.take().and_then(|(round, value)| Some((round, newest.seen_in(&value, version)?)));

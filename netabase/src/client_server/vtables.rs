@@ -35,7 +35,9 @@ fn check_version(rows: &dyn Rows, plan: &Plan, newest: &RecordVtable, level: Lev
     match (plan.version, plan.index) {
         (Some(version), _) if version != newest.version => {
             let active = rows.versions_of(plan.record)?.map_or(version, |(_, active)| active);
-            if (active..newest.version).contains(&version) || (newest.eventual && newest.at(version).is_some()) {
+            let is_converted =
+                if newest.eventual { newest.at(version).is_some() } else { newest.converts_for(version, active) };
+            if (active..newest.version).contains(&version) || is_converted {
                 return Ok(());
             }
             let [member, client] = [newest.version, version].map(|it| format!("`{}` version {it}", newest.name));

@@ -4,6 +4,7 @@ mod cases;
 mod expiry;
 mod old_apps;
 mod old_clients;
+mod outlived_switch;
 mod pages;
 mod rollout;
 mod transactions;

@@ -42,15 +42,15 @@ impl Model {
     /// Makes the call of a program with this release. A refused call changes nothing, and may name any of its reasons.
     pub(super) fn call(&mut self, release: u8, call: &Call) -> Result<Reply, Vec<Refusal>> {
         match call {
-            Call::Put(user) => self.put_all(std::slice::from_ref(user))?,
-            Call::PutAll(users) => self.put_all(users)?,
+            Call::Put(user) => self.put_all(release, std::slice::from_ref(user))?,
+            Call::PutAll(users) => self.put_all(release, users)?,
             Call::SetSeen { id, seen } => {
                 return Ok(Reply::Count(self.users.get_mut(id).map(|user| user.seen = *seen).is_some().into()));
             }
             Call::Remove(id) => drop(self.users.remove(id)),
             Call::RemoveAll(by) | Call::RemoveInTransaction(by) => {
                 let selected = self.select(release, by);
-                self.users.retain(|_, user| !selected.contains(user));
+                selected.iter().for_each(|user| drop(self.users.remove(&user.id)));
                 return Ok(Reply::Count(selected.len() as u64));
             }
             Call::Query(by) | Call::QueryInTransaction(by) | Call::Pages(by) => {
@@ -82,7 +82,15 @@ impl Model {
         };
         let mut selected = Vec::from_iter(self.users.values().filter(|user| place(user).is_some()).cloned());
         selected.sort_by_key(place);
+        if release < 2 {
+            selected.iter_mut().for_each(|user| user.score = 0);
+        }
         selected
+    }
+
+    /// Returns whether a client of this release keeps working. Only the `From` of release 4 ends the earlier ones.
+    pub(super) fn serves(release: u8, active: u8) -> bool {
+        release >= 4 || active < 4
     }
 
     pub(super) fn has_user(&self, id: u64) -> bool {
@@ -126,12 +134,15 @@ impl Model {
         found
     }
 
-    fn put_all(&mut self, users: &[User]) -> Result<(), Vec<Refusal>> {
+    fn put_all(&mut self, release: u8, users: &[User]) -> Result<(), Vec<Refusal>> {
         let mut after = self.clone();
         let mut refusals = Vec::new();
         for user in users {
-            refusals.extend(after.violations(self.active, user));
-            after.users.insert(user.id, user.clone());
+            // The first release lacks the score, so its writes keep it.
+            let unseen = after.users.get(&user.id).filter(|_| release < 2);
+            let user = User { score: unseen.map_or(user.score, |stored| stored.score), ..user.clone() };
+            refusals.extend(after.violations(self.active, &user));
+            after.users.insert(user.id, user);
         }
         if !refusals.is_empty() {
             return Err(refusals);

@@ -32,7 +32,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
     for release in 2..=LAST_RELEASE {
         Rollout { world: &mut world, random: &mut random, release, is_trial }.run().await?;
     }
-    world.disconnect_older_than(u8::MAX).await?;
+    world.disconnect_all().await?;
     Ok(world.cluster.shutdown().await?)
 }
 
@@ -57,7 +57,7 @@ impl Rollout<'_> {
         if self.release == LAST_RELEASE || self.random.happens(700) {
             self.convert().await?;
         }
-        self.world.disconnect_older_than(self.release).await
+        self.world.disconnect_ended(self.release).await
     }
 
     /// Replaces records that the last rollout has removed.

@@ -76,8 +76,17 @@ impl World {
         Ok(())
     }
 
-    pub(super) async fn disconnect_older_than(&mut self, release: u8) -> Checked {
-        while let Some(position) = self.clients.iter().position(|client| client.app.release() < release) {
+    pub(super) async fn disconnect_all(&mut self) -> Checked {
+        self.disconnect(|_| true).await
+    }
+
+    /// Stops the clients that the switch to this release ends.
+    pub(super) async fn disconnect_ended(&mut self, active: u8) -> Checked {
+        self.disconnect(|release| !Model::serves(release, active)).await
+    }
+
+    async fn disconnect(&mut self, is_over: impl Fn(u8) -> bool) -> Checked {
+        while let Some(position) = self.clients.iter().position(|client| is_over(client.app.release())) {
             self.clients.remove(position).app.stop().await?;
         }
         Ok(())
@@ -110,7 +119,8 @@ impl World {
 
         // After the switch to release 4, an old client sees any stage of the removal of the faxes.
         let is_retired = active >= 4 && matches!(call, Call::PutKey(Table::Fax, _) | Call::CountKeys(Table::Fax));
-        let is_excused = is_retired || result.as_ref().is_err_and(|error| self.excuses(&call, error, release < active));
+        let is_ended = !Model::serves(release, active);
+        let is_excused = is_retired || result.as_ref().is_err_and(|error| self.excuses(&call, error, is_ended));
 
         // A switch since the last call has happened either before this one or after it.
         let explain = |active_in_call, stored: &[User]| {
@@ -128,9 +138,9 @@ impl World {
         };
         let explain = |stored: &[User]| explain(self.model.active, stored).or_else(|| explain(active, stored));
 
-        // The switch ends an old client. If its large removal is decided by then, the call returns before the leader has finished it.
+        // If the large removal of a client is decided when the switch ends it, the call returns before the leader has finished it.
         let is_removal = matches!(call, Call::RemoveTeam(_) | Call::RemoveAll(_));
-        if is_removal && result.is_ok() && release < active && explain(&stored).is_none() {
+        if is_removal && result.is_ok() && is_ended && explain(&stored).is_none() {
             let status = app.current_status().await;
             assert!(status.is_err(), "a client that still runs must wait for the end of its removal");
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -147,8 +157,8 @@ impl World {
         };
         self.model = model;
 
-        if release < active {
-            self.disconnect_older_than(active).await?;
+        if is_ended {
+            self.disconnect_ended(active).await?;
         }
         Ok(())
     }
@@ -180,7 +190,9 @@ impl World {
     pub(super) async fn check_live_queries(&mut self) -> Checked {
         let newest_possible = self.model.active + u8::from(self.may_switch());
         let model = self.model.switched_to(newest_possible).unwrap_or_else(|| self.model.clone());
-        for Client { app, by, live, shown } in self.clients.iter_mut().filter(|it| it.app.release() >= model.active) {
+        for Client { app, by, live, shown } in
+            self.clients.iter_mut().filter(|it| Model::serves(it.app.release(), model.active))
+        {
             let expected = model.select(app.release(), by);
             let mut may_be_late = shown.is_none() && by.since() == model.active;
             loop {

@@ -114,7 +114,10 @@ fn a_member_that_returns_fetches_without_its_whole_vector() {
     simulate(async |mut random| {
         const SCOPES: u64 = 4_000;
         let mut cluster = Cluster::<Boards>::start(3).await?;
-        cluster.node(0).put_records(Vec::from_iter((0..SCOPES).map(|board| Note::of(&board.to_string(), 0, "")))).await?;
+        cluster
+            .node(0)
+            .put_records(Vec::from_iter((0..SCOPES).map(|board| Note::of(&board.to_string(), 0, ""))))
+            .await?;
         cluster.converged().await?;
         cluster.stop(2).await?;
         let missed: Vec<Note> = (1..=6).map(|id| Note::of("0", id, &letters(1_000, &mut random))).collect();

@@ -259,7 +259,7 @@ fn an_old_app_at_an_old_member_reports_the_records_that_it_lacks() {
     });
 }
 
-/// Regression: a new field in an agreed type, such as that of the rights, ended the sync of all old apps.
+/// Regression: a change to an agreed type, such as that of the rights, ended the sync of all old apps.
 #[test]
 fn an_old_app_keeps_its_scopes_after_the_switch_of_an_agreed_type() {
     #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
@@ -270,11 +270,17 @@ fn an_old_app_keeps_its_scopes_after_the_switch_of_an_agreed_type() {
     }
 
     #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(version = 2, from = OldRight)]
     struct Right {
         #[netabase(key)]
         user: u64,
-        #[netabase(since = 2)]
         is_admin: bool,
+    }
+
+    impl From<OldRight> for Right {
+        fn from(OldRight { user }: OldRight) -> Self {
+            Right { user, is_admin: false }
+        }
     }
 
     #[derive(NetabaseSchema)]

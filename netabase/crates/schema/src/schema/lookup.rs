@@ -10,6 +10,7 @@ use super::index::{IndexKeys, IndexVtable, check_rows};
 use super::plain_field::PlainField;
 use super::plan::Plan;
 use super::record::{RecordVtable, unknown_version};
+use super::value::invisible_in;
 
 /// An index or a filter as one version declares it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,10 +134,14 @@ impl<'v> LazyKeys<'v> {
             return self.stored(stored, slot);
         }
 
-        self.last_converted = if newest.eventual && stored.version > asked.version {
-            // The program of that version does not see a record without a form in it.
-            let earlier = newest.in_version(self.value, asked.version);
-            earlier.map_or(Ok(IndexKeys::new()), |earlier| converted(asked, slot, &earlier))?
+        let serves_earlier = newest.eventual || stored.follows_by_attributes(asked.version);
+        self.last_converted = if stored.version > asked.version && serves_earlier {
+            match newest.in_version(self.value, asked.version) {
+                Some(earlier) => converted(asked, slot, &earlier)?,
+                // The program of that version does not see such a record.
+                None if newest.eventual => IndexKeys::new(),
+                None => return Err(invisible_in(asked.version)),
+            }
         } else {
             converted(asked, slot, self.value)?
         };

@@ -99,7 +99,7 @@ pub use self::shape::{Form, Shape};
 pub use self::summary::Summary;
 pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordRows, RecordSerialize, ValueFormat, Writer, decode,
-    encode, encode_with_loss,
+    encode, encode_with_loss, invisible_in,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss, with_same_key};
 

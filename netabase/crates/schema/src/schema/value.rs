@@ -27,7 +27,7 @@ pub(super) use self::format::AnyRecord;
 pub use self::format::RecordRows;
 pub use self::format::{Declared, ValueFormat};
 pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
-pub use self::versions::encode_with_loss;
+pub use self::versions::{encode_with_loss, invisible_in};
 use super::codec::Encoding;
 use super::index::check_rows_of;
 use super::record::{Record, unknown_version};

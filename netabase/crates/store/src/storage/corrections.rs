@@ -9,7 +9,7 @@
 //! Invariants:
 //! - Only readers run the user's code. The writer just notes which record rows a round has written. The change table would not
 //!   do: it lacks conversions, and a `Store` has none.
-//! - Nothing is noted before the first such query, or after the last record is converted.
+//! - Nothing is noted before the first such query, or after the last record is converted, unless an old client still asks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -63,6 +63,7 @@ pub(super) struct Corrections {
     records: OrdMap<Bytes, Result<Vec<Bytes>, String>>,
     rows: OrdMap<Bytes, Bytes>,
     bytes: usize,
+    failed_records: usize,
 }
 
 impl Corrections {
@@ -81,6 +82,11 @@ impl Corrections {
     /// Whether some record is known to have other keys.
     pub(super) fn has_moved_records(&self) -> bool {
         self.bytes > 0
+    }
+
+    /// Whether some record cannot be converted.
+    pub(super) fn has_failed_records(&self) -> bool {
+        self.failed_records > 0
     }
 
     /// Returns whether the stored rows of a record are wrong. Fails if it cannot be converted.
@@ -116,9 +122,13 @@ impl Corrections {
         written: impl IntoIterator<Item = Bytes>,
     ) -> Result<Option<Corrections>> {
         for key in written {
-            if let Some(Ok(row_keys)) = self.records.remove(&key) {
-                self.bytes -= memory(&key, &row_keys);
-                row_keys.iter().for_each(|row_key| drop(self.rows.remove(row_key)));
+            match self.records.remove(&key) {
+                Some(Ok(row_keys)) => {
+                    self.bytes -= memory(&key, &row_keys);
+                    row_keys.iter().for_each(|row_key| drop(self.rows.remove(row_key)));
+                }
+                Some(Err(_)) => self.failed_records -= 1,
+                None => {}
             }
             if let Some((_, value)) = rows.stored(comparison.record, &key)? {
                 self.examine(rows, comparison, &key, value)?;
@@ -146,6 +156,7 @@ impl Corrections {
             self.bytes += memory(key, &row_keys);
             row_keys
         });
+        self.failed_records += usize::from(row_keys.is_err());
         self.records.insert(Bytes::copy_from_slice(key), row_keys);
         Ok(())
     }

@@ -239,14 +239,18 @@ impl ExchangeParts {
                     let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
                     self.start_session(&mut sessions, &fetch, reply, behind, |answer| answer);
                 }
-                Request::ResumeSketched { id, vectors, checkpoints } => match vectors.read(&self.records.durable_view()) {
-                    Ok(Some(vectors)) => {
-                        let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
-                        self.start_session(&mut sessions, &fetch, reply, behind, |answer| fetch.vectors.shorten(answer));
+                Request::ResumeSketched { id, vectors, checkpoints } => {
+                    match vectors.read(&self.records.durable_view()) {
+                        Ok(Some(vectors)) => {
+                            let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
+                            self.start_session(&mut sessions, &fetch, reply, behind, |answer| {
+                                fetch.vectors.shorten(answer)
+                            });
+                        }
+                        Ok(None) => send(reply, &Answer::SketchTooSmall),
+                        Err(error) => self.refuse_unreadable(reply, &error),
                     }
-                    Ok(None) => send(reply, &Answer::SketchTooSmall),
-                    Err(error) => self.refuse_unreadable(reply, &error),
-                },
+                }
                 // After a delayed `Fetch`, the session has another view, and the rest of its pages would not suffice.
                 Request::Continue { id, from: position } => match sessions.get_mut(&from) {
                     // The session also stays after the last page, in case the answer is lost.

@@ -1,4 +1,4 @@
-//! Lets programs with different versions share an eventually consistent record, for which no switch ends the older one.
+//! Lets programs with different versions share a record, so that a switch does not end an old app.
 //!
 //! ```text
 //! stored in version 2   { title: "Buy",  due: 7 }
@@ -34,6 +34,18 @@ pub fn encode_with_loss<R: Record>(record: &R) -> Option<Vec<u8>> {
 }
 
 impl RecordVtable {
+    /// Returns whether attributes declare all changes from `version` up to this one. Only then does a client with that version of
+    /// an agreed type outlive the switch: a hand-written `into` may lose values on which a transaction depends.
+    pub(in crate::schema) fn follows_by_attributes(&self, version: u8) -> bool {
+        self.versions().take_while(|later| later.version > version).all(|later| !later.has_own_from)
+    }
+
+    /// Returns whether a node converts the records of this agreed type for a client, while the cluster writes the version `active`.
+    pub fn converts_for(&self, client: u8, active: u8) -> bool {
+        let is_earlier = client < active && self.at(client).is_some();
+        is_earlier && self.at(active).is_some_and(|active| active.follows_by_attributes(client))
+    }
+
     /// Returns a stored value with other plain fields.
     pub fn with_plain(&self, value: &[u8], plain: &[u8]) -> Bytes {
         [plain, &value[self.plain(value).len()..]].concat().into()
@@ -95,6 +107,17 @@ impl RecordVtable {
         Some(self.with_plain(written, &self.plain_of(&ours, version)?))
     }
 
+    /// Like [`with_unseen_parts`](Self::with_unseen_parts), within a size limit. The error tells the writer what to do.
+    pub fn completed(&self, written: &Bytes, stored: &[u8], writer: u8, bytes_max: usize) -> Result<Bytes, String> {
+        let complete = self.with_unseen_parts(written, stored, writer).ok_or_else(|| invisible_in(writer))?;
+        if self.plain(&complete).len() > bytes_max {
+            return Err(format!(
+                "with the fields that version {writer} lacks, it exceeds {bytes_max} bytes: shorten it"
+            ));
+        }
+        Ok(complete)
+    }
+
     /// Returns a value with these plain fields, and empty merged ones.
     pub(in crate::schema) fn decodable(&self, plain: &[u8]) -> Option<Vec<u8>> {
         match self.merged {
@@ -137,4 +160,9 @@ impl RecordVtable {
         let with_keys = (vtable.convert)(&self.decodable(&plain)?).ok()?;
         Some(self.plain(&with_keys).to_vec())
     }
+}
+
+/// Explains why a record has no form in this version.
+pub fn invisible_in(version: u8) -> String {
+    format!("a newer program stored this record with a value that version {version} lacks: update this program first")
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::{RowBounds, RowsExt, as_slice, damaged, layout, not_ready};
 use crate::error::{Error, Result};
-use crate::schema::{IndexId, KeyChange, Lookup, Plan, RecordId, RecordVtable};
+use crate::schema::{IndexId, KeyChange, Lookup, Plan, RecordId, RecordVtable, invisible_in};
 use crate::storage::corrections::{Comparison, Corrections};
 use crate::storage::engine::is_empty_range;
 use crate::storage::{Rows, Scan};
@@ -50,6 +50,7 @@ impl MixedIndex {
         let mut stored = BTreeMap::new();
         let mut uncertain = BTreeMap::new();
         let mut change = KeyChange::None;
+        let is_old_client = plan.version == Some(asked.version) && newest.converts_for(asked.version, active);
         for other in newest.versions().take_while(|other| other.version >= floor) {
             if let Some(same) = asked.same_index_in(id, other) {
                 stored.insert(other.version, IndexId::named(same.name));
@@ -61,10 +62,14 @@ impl MixedIndex {
                 stored.insert(other.version, counterpart.id());
                 uncertain.insert(other.version, Lookup::new(other, counterpart.id()));
                 change = change.max(counterpart.change);
-            } else if newest.eventual {
-                // No switch ends the clients of an earlier version, although their index is changed or gone.
+            } else if newest.eventual || (is_old_client && other.version <= active) {
+                // The switch does not end this client, although its index is changed or gone.
                 stored.extend(other.index(id).map(|_| (other.version, id)));
                 uncertain.insert(other.version, Lookup::new(other, id));
+                if !newest.eventual {
+                    // No range of stored rows shows a transaction that a record has entered its result.
+                    change = KeyChange::Declared;
+                }
             } else if other.version <= active {
                 let reason =
                     format!("version {active} of `{}` no longer has its index: update the program", newest.name);
@@ -78,6 +83,10 @@ impl MixedIndex {
             let index = Lookup::new(asked, id);
             let comparison = Comparison { record, newest, version: asked.version, index, prefix, stored: &uncertain };
             corrections = Corrections::of(rows, &comparison)?.ok_or_else(|| not_ready(newest, id))?;
+        }
+        // Such a record has no place in the index, so any query may lack it.
+        if is_old_client && !newest.eventual && corrections.has_failed_records() {
+            return Err(Error::Codec { record: newest.name.to_owned(), reason: invisible_in(asked.version) });
         }
         Ok(Some(MixedIndex {
             record,

@@ -6,7 +6,7 @@ use super::draft::CopyDraft;
 use super::stored::stored_value;
 use crate::command::{Refusal, Write};
 use crate::error::Result;
-use crate::schema::{RecordId, RecordVtable};
+use crate::schema::{RecordId, RecordVtable, invisible_in};
 use crate::storage::as_written;
 
 /// Why the author of a write may have missed some fields of the record.
@@ -33,14 +33,7 @@ impl PartialView {
             PartialView::OlderProgram(version) | PartialView::ConvertedFrom(version) => version,
         };
 
-        let bytes_max = draft.program().record_bytes_max();
-        Ok(match vtable.with_unseen_parts(value, &stored, version) {
-            Some(complete) if vtable.plain(&complete).len() <= bytes_max => Ok(complete),
-            Some(_) => {
-                Err(format!("with the fields that version {version} lacks, it exceeds {bytes_max} bytes: shorten it"))
-            }
-            None => Err(invisible_in(version)),
-        })
+        Ok(vtable.completed(value, &stored, version, draft.program().record_bytes_max()))
     }
 
     /// Does the same for a put, and refuses the removal of a record that the author cannot see.
@@ -70,8 +63,4 @@ fn written_record(
 ) -> Result<Option<(&'static RecordVtable, Bytes)>> {
     let stored = draft.program().catalog().record(record).zip(stored_value(draft.rows(), record, key)?);
     stored.map(|(vtable, stored)| Ok((vtable, as_written(draft.rows(), record, vtable, key, stored)?))).transpose()
-}
-
-fn invisible_in(version: u8) -> String {
-    format!("a newer program stored this record with a value that version {version} lacks: update this program first")
 }

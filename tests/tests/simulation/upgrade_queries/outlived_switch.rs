@@ -1,0 +1,127 @@
+//! A client keeps its program after the switch of an agreed type. `model/upgrades` has the plain calls and the races.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use netabase::prelude::*;
+use netabase::testing::{Cluster, Simulation};
+use netabase::{Change, Error, Result};
+use netabase_tests::{next_change, wait_until};
+use serde::{Deserialize, Serialize};
+
+use super::{single_node, upgrade};
+
+mod old {
+    use super::*;
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    pub(super) enum State {
+        Open,
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    pub(super) struct Task {
+        #[netabase(key)]
+        pub(super) id: u64,
+        #[netabase(index)]
+        pub(super) title: String,
+        pub(super) state: State,
+    }
+
+    pub(super) fn task(id: u64, title: &str) -> Task {
+        Task { id, title: title.into(), state: State::Open }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum State {
+    Open,
+    Blocked,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(since(2, "State::Blocked"))]
+struct Task {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index(retired = 2))]
+    title: String,
+    state: State,
+    #[netabase(since = 2, unique)]
+    ticket: Option<u64>,
+}
+
+fn task(id: u64, title: &str, ticket: u64) -> Task {
+    Task { id, title: title.into(), state: State::Open, ticket: Some(ticket) }
+}
+
+/// Returns a node that has switched, and a client with the old program.
+async fn switched() -> Result<(Cluster<old::Task>, Netabase<Task>, Netabase<old::Task>)> {
+    let mut cluster = single_node::<old::Task>().await?;
+    let db = upgrade::<_, Task>(&mut cluster, 0).await?;
+    db.finish_upgrade().await?;
+    let client = cluster.client_with::<old::Task>().await?;
+    Ok((cluster, db, client))
+}
+
+#[test]
+fn its_writes_keep_the_new_fields() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db, client) = switched().await?;
+        let mut changes = client.watch(old::Task::all()).await?;
+        db.put_record(task(1, "buy", 7)).await?;
+        let change = next_change(&mut changes).await?;
+        assert!(matches!(&change, Change::Put { record, .. } if *record == old::task(1, "buy")), "{change:?}");
+
+        client.put_record(old::task(1, "put")).await?;
+        client.request_id([1; 16]).put_record(old::task(1, "once")).await?;
+        client.update_record::<old::Task>(1, |task| task.title.push('!')).await?;
+        client.insert_record(old::task(2, "new")).await?;
+        assert_eq!(db.query(Task::all()).await?, [task(1, "once!", 7), Task { ticket: None, ..task(2, "new", 0) }]);
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn a_new_variant_fails_its_calls_instead_of_hiding_the_record() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db, client) = switched().await?;
+        let blocked = Task { state: State::Blocked, ..task(2, "buy", 2) };
+        db.put_records([task(1, "buy", 1), blocked.clone()]).await?;
+        wait_until(async || client.count(old::Task::all()).await.is_ok_and(|count| count == 2)).await;
+
+        for refused in [
+            client.get_record::<old::Task>(2).await.map(drop),
+            client.query(old::Task::all()).await.map(drop),
+            client.query(old::Task::by_title("buy")).await.map(drop),
+            client.put_record(old::task(2, "sell")).await.map(drop),
+        ] {
+            assert!(matches!(refused, Err(Error::Codec { .. })), "{refused:?}");
+        }
+        assert_eq!(db.get_record::<Task>(2).await?, Some(blocked));
+
+        db.put_record(task(2, "sell", 2)).await?;
+        assert_eq!(client.query(old::Task::by_title("buy")).await?, [old::task(1, "buy")]);
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn its_transaction_notices_a_record_that_enters_a_retired_index() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db, client) = switched().await?;
+        let is_first_run = AtomicBool::new(true);
+        let insert_unless_present = client.transaction(async |tx| {
+            let is_absent = tx.query(old::Task::by_title("buy")).await?.is_empty();
+            if is_first_run.swap(false, Ordering::Relaxed) {
+                db.put_record(task(1, "buy", 1)).await?;
+            }
+            if is_absent {
+                tx.put_record(old::task(2, "buy"))?;
+            }
+            Ok(())
+        });
+        insert_unless_present.await?;
+        assert_eq!(db.query(Task::all()).await?, [task(1, "buy", 1)]);
+        cluster.shutdown().await
+    });
+}
