@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::access::{Access, Client};
 use super::serve::ClientRequestHandler;
+use super::unseen_fields::Completion;
 use super::vtables::record_vtable;
 use crate::cluster::client_message::ServerError;
 use crate::command::{Action, Command, NumbersCommand, NumbersStep, Read, Refusal, Transaction, Write};
@@ -110,14 +111,18 @@ impl ClientRequestHandler {
             if write.value().is_some() && self.write_rules.key(write).is_none() {
                 return Err(ServerError::malformed("the record cannot be decoded"));
             }
-            let complete = self.with_unseen_fields(client, &mut seen, write)?;
-            keeps_fields |= complete.is_some();
-            let write = complete.as_ref().and_then(|complete| complete.as_ref().ok()).unwrap_or(write);
+            let (write, unwritable) = match self.complete(client, &mut seen, write)? {
+                Completion::NotNeeded => (write.clone(), None),
+                Completion::Complete(complete) => {
+                    keeps_fields = true;
+                    (complete, None)
+                }
+                Completion::Refused(refusal) => (write.clone(), Some(refusal)),
+            };
 
-            let forbidden = access.forbidden(&mut seen, &self.write_rules, vtable, write)?;
-            if let Some(refusal) =
-                forbidden.map(|record| Refusal::NotAllowed { record }).or_else(|| complete.clone()?.err())
-            {
+            // The rules come first: the other refusal would reveal something about a record that they hide.
+            let forbidden = access.forbidden(&mut seen, &self.write_rules, vtable, &write)?;
+            if let Some(refusal) = forbidden.map(|record| Refusal::NotAllowed { record }).or(unwritable) {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
                 if self.parts.replica.machine().has_outcome(*session, *number) {
                     return Ok(Ok(command));
@@ -133,12 +138,12 @@ impl ClientRequestHandler {
                     || !are_unchanged(&view, &transaction.reads, |record| self.parts.catalog.record(record))?;
                 return Ok(Err(if is_outdated { Refusal::Conflict } else { refusal }));
             }
-            match seen.write(&self.write_rules, &self.parts.catalog, write)? {
+            match seen.write(&self.write_rules, &self.parts.catalog, &write)? {
                 Ok(()) => transaction.writes.extend(seen.take_writes()),
                 // The log refuses it, too.
                 Err(_) => {
                     has_refused_write = true;
-                    transaction.writes.push(write.clone());
+                    transaction.writes.push(write);
                 }
             }
         }

@@ -39,6 +39,7 @@ mod tests;
 mod tools;
 mod transact;
 mod transaction_run;
+mod unseen_fields;
 mod upgrading;
 mod vtables;
 mod watch;

@@ -17,12 +17,9 @@ use libp2p::PeerId;
 
 use super::access::Client;
 use super::serve::ClientRequestHandler;
-use super::vtables::record_vtable;
 use crate::cluster::client_message::{Request, ServerError, ValueHash};
 use crate::collections::{HashMap, SortedMap};
-use crate::command::{Refusal, Write};
 use crate::level::Level;
-use crate::machine::OpenTransaction;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, Summary};
 use crate::tasks::time::Instant;
 
@@ -132,42 +129,13 @@ impl ClientRequestHandler {
         request.with_plan(plan)
     }
 
-    /// Returns the write of an agreed record in the active version, with the fields that its client cannot see. The transaction then
-    /// depends on the stored record. `None` if the client has that version.
-    pub(super) fn with_unseen_fields(
-        &self,
-        client: &Client,
-        transaction: &mut OpenTransaction,
-        write: &Write,
-    ) -> Result<Option<Result<Write, Refusal>>, ServerError> {
-        let (&Write::Put { record, ref value } | &Write::Insert { record, ref value }) = write else { return Ok(None) };
-        let newest = record_vtable(&self.parts.catalog, record)?;
-        let versions = client.older_version(record, newest)?.zip(self.parts.replica.versions().active(record));
-        let Some((version, active)) = versions.filter(|(version, active)| version < active) else { return Ok(None) };
-        if !newest.converts_for(version, active) {
-            // The next greeting ends this client.
-            return Ok(Some(Err(Refusal::Outdated { record, version, active })));
-        }
-        let Some(key) = self.write_rules.key(write) else { return Ok(None) };
-
-        let is_put = matches!(write, Write::Put { .. });
-        let stored = if is_put { transaction.get(record, newest, &key)? } else { None };
-        let complete = match stored.filter(|stored| stored.first() > Some(&version)) {
-            Some(stored) => newest.completed(value, &stored, version, self.parts.record_bytes_max),
-            None => Ok(value.clone()),
-        };
-        Ok(Some(match complete.and_then(|value| self.write_rules.convert(record, active, &value)) {
-            Ok(value) if is_put => Ok(Write::Put { record, value }),
-            Ok(value) => Ok(Write::Insert { record, value }),
-            Err(reason) => Err(Refusal::undecodable(record, reason)),
-        }))
+    /// Returns whether this member converts the records of an agreed type for the client.
+    pub(super) fn converts_for_client(&self, client: &Client, record: RecordId) -> bool {
+        let version = client.older_versions.as_ref().and_then(|versions| versions.get(&record));
+        version.is_some_and(|version| self.converts_for(record, *version))
     }
 
-    /// Returns the client's version of an agreed type, if the cluster has switched past it and still serves it.
-    pub(super) fn converted_version(&self, client: &Client, record: RecordId) -> Option<u8> {
-        client.older_versions.as_ref()?.get(&record).copied().filter(|version| self.converts_for(record, *version))
-    }
-
+    /// Returns whether the cluster has switched an agreed type past this version, and still serves it.
     pub(super) fn converts_for(&self, record: RecordId, version: u8) -> bool {
         let known = self.parts.catalog.record(record).zip(self.parts.replica.versions().active(record));
         known.is_some_and(|(newest, active)| newest.converts_for(version, active))

@@ -103,9 +103,7 @@ impl ClientRequestHandler {
             if let CommandStatus::Done(Err(refusal)) = status {
                 *refusal = match *refusal {
                     // The switch has overtaken the command. This member converts its repetition.
-                    Refusal::Outdated { record, .. } if self.converted_version(client, record).is_some() => {
-                        Refusal::Conflict
-                    }
+                    Refusal::Outdated { record, .. } if self.converts_for_client(client, record) => Refusal::Conflict,
                     _ => refusal.clone().for_level(client.level, &self.parts.catalog),
                 };
             }

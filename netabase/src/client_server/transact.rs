@@ -8,6 +8,7 @@ use super::lease::Lease;
 use super::limited::ReadingRules;
 use super::serve::ClientRequestHandler;
 use super::transaction_run::{TransactionRun, Writes};
+use super::unseen_fields::Completion;
 use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
 use crate::batch_size::batch_size;
@@ -64,15 +65,15 @@ impl ClientRequestHandler {
                 run.refusals.push(Some(refusal));
                 continue;
             }
-            let complete = match self.with_unseen_fields(client, &mut run.open_transaction, write)?.transpose() {
-                Ok(complete) => complete,
-                Err(refusal) => {
+            let write = match self.complete(client, &mut run.open_transaction, write)? {
+                Completion::NotNeeded => write.clone(),
+                Completion::Complete(complete) => complete,
+                Completion::Refused(refusal) => {
                     run.refusals.push(Some(refusal));
                     continue;
                 }
             };
-            let write = complete.as_ref().unwrap_or(write);
-            let written = run.open_transaction.write(&self.write_rules, &self.parts.catalog, write)?;
+            let written = run.open_transaction.write(&self.write_rules, &self.parts.catalog, &write)?;
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));
         }
