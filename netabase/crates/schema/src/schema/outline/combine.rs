@@ -1,6 +1,6 @@
 //! Takes parts of one outline into another one of the same type.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Outline, WrittenField};
 use crate::schema::shape::Added;
@@ -127,26 +127,57 @@ fn keep_in_fields(ours: &mut [WrittenField], theirs: &[WrittenField], owner: Own
 /// An element has no identity. An unchanged one is found wherever it has moved, and a changed one only in its old place in
 /// a list of the same length.
 fn keep_in_elements(ours: &mut [Outline], theirs: &[Outline], kept: &[Added]) {
-    let mut unmatched = BTreeMap::<Outline, VecDeque<usize>>::new();
-    for (position, element) in theirs.iter().enumerate() {
-        unmatched.entry(element.without(kept)).or_default().push_back(position);
-    }
-
-    let mut is_taken = vec![false; theirs.len()];
-    let mut changed = Vec::new();
-    for (position, element) in ours.iter_mut().enumerate() {
-        match unmatched.get_mut(&element.without(kept)).and_then(VecDeque::pop_front) {
-            Some(earlier) => {
-                element.keep_fields(&theirs[earlier], kept);
-                is_taken[earlier] = true;
-            }
-            None => changed.push(position),
+    let seen = |elements: &[Outline]| Vec::from_iter(elements.iter().map(|element| element.without(kept)));
+    let origins = origins(&seen(ours), &seen(theirs));
+    for (element, origin) in ours.iter_mut().zip(origins) {
+        if let Some(origin) = origin {
+            element.keep_fields(&theirs[origin], kept);
         }
     }
+}
 
-    if ours.len() == theirs.len() {
-        for position in changed.into_iter().filter(|position| !is_taken[*position]) {
-            ours[position].keep_fields(&theirs[position], kept);
-        }
+/// Returns for each element of a list its position in the earlier list. A new one has none.
+fn origins<T: Ord>(now: &[T], earlier: &[T]) -> Vec<Option<usize>> {
+    // First those that have stayed in their place, so that they are not taken for equal ones elsewhere.
+    let mut origins = vec![None; now.len()];
+    if now.len() == earlier.len() {
+        (0..now.len()).filter(|at| now[*at] == earlier[*at]).for_each(|at| origins[at] = Some(at));
+    } else {
+        let start = now.iter().zip(earlier).take_while(|(now, earlier)| now == earlier).count();
+        let from_end = (start..now.len()).rev().zip((start..earlier.len()).rev());
+        let end = from_end.take_while(|(at, origin)| now[*at] == earlier[*origin]);
+        (0..start).zip(0..).chain(end).for_each(|(at, origin)| origins[at] = Some(origin));
+    }
+
+    // Then those that have moved.
+    let taken: BTreeSet<usize> = origins.iter().flatten().copied().collect();
+    let mut unmatched = BTreeMap::<&T, VecDeque<usize>>::new();
+    for origin in (0..earlier.len()).filter(|origin| !taken.contains(origin)) {
+        unmatched.entry(&earlier[origin]).or_default().push_back(origin);
+    }
+    for (element, origin) in now.iter().zip(&mut origins).filter(|(_, origin)| origin.is_none()) {
+        *origin = unmatched.get_mut(element).and_then(VecDeque::pop_front);
+    }
+
+    // The others were edited in their place.
+    if now.len() == earlier.len() {
+        unmatched.into_values().flatten().for_each(|at| _ = origins[at].get_or_insert(at));
+    }
+    origins
+}
+
+#[cfg(test)]
+mod tests {
+    use super::origins;
+
+    /// Regression test: an edit gave the hidden fields of an element to another one that looked the same.
+    #[test]
+    fn equal_elements_are_told_apart_by_their_places() {
+        assert_eq!(origins(&[2, 1], &[1, 1]), [Some(0), Some(1)]);
+        assert_eq!(origins(&[2, 2], &[1, 2]), [Some(0), Some(1)]);
+        assert_eq!(origins(&[2, 1], &[1, 2, 1]), [Some(1), Some(2)]);
+        assert_eq!(origins(&[3, 1, 2], &[1, 2, 3]), [Some(2), Some(0), Some(1)]);
+        assert_eq!(origins(&[1, 5, 2], &[1, 2]), [Some(0), None, Some(1)]);
+        assert_eq!(origins(&[2, 5], &[1, 2]), [Some(1), None]);
     }
 }
