@@ -4,7 +4,6 @@ use libp2p::PeerId;
 
 use super::serve::ClientRequestHandler;
 use crate::cluster::client_message::{Hello, Permission, ServerError, Welcome};
-use crate::collections::SortedMap;
 use crate::level::Level;
 use crate::schema::RecordId;
 use crate::tasks::time::Instant;
@@ -20,31 +19,19 @@ impl ClientRequestHandler {
         if hello.cluster != self.parts.cluster {
             return Err(ServerError::OtherCluster { cluster: self.parts.cluster });
         }
-        let ours = self.parts.catalog.summary();
+        let catalog = &self.parts.catalog;
         let versions = self.parts.replica.versions();
-        if let Some((member, client)) = ours.difference(&hello.schema) {
+        if let Some((member, client)) = catalog.unreadable_for(&hello.schema, &versions.stored(), level >= Level::THIRD)
+        {
             return Err(ServerError::SchemaMismatch { member, client });
         }
-        let eventual = self.parts.catalog.records().filter(|(_, known)| known.eventual);
-        let older =
-            self.older_clients.borrow_mut().greet(Instant::now(), (peer, level), &self.parts.catalog, &hello.schema);
-        let eventual: SortedMap<_, _> =
-            eventual.map(|(id, known)| (id, older.get(&id).copied().unwrap_or(known.version))).collect();
-        let returned = eventual.iter().map(|(record, version)| (*record, (*version, *version)));
-        let agreed = versions.stored().into_iter().map(|(record, (oldest, active))| {
-            let converted_to = older.get(&record).copied().filter(|version| self.converts_for(record, *version));
-            let converted_to = converted_to.unwrap_or(active);
-            (record, (oldest.min(converted_to), active.min(converted_to)))
-        });
-        let stored = agreed.chain(returned).collect();
-        // A client may have fewer record types, but it must support every stored version of those that it has.
-        if let Some((member, client)) = ours.intersection(&hello.schema).first_unsupported(&hello.schema, &stored) {
-            return Err(ServerError::SchemaMismatch { member, client });
-        }
-        if let Some(name) = hello.schema.first_missing_in(&ours) {
+        if let Some(name) = hello.schema.first_missing_in(&catalog.summary()) {
             let (member, client) = (format!("no `{name}`"), format!("with `{name}`"));
             return Err(ServerError::SchemaMismatch { member, client });
         }
+        let older = self.older_clients.borrow_mut().greet(Instant::now(), (peer, level), catalog, &hello.schema);
+        let eventual = catalog.records().filter(|(_, known)| known.eventual);
+        let eventual = eventual.map(|(id, known)| (id, older.get(&id).copied().unwrap_or(known.version))).collect();
         if permission != Permission::Admin {
             self.logins.borrow_mut().log_in(Instant::now(), peer, &hello.token)?;
         }

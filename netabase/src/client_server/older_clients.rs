@@ -58,10 +58,7 @@ impl OlderClients {
             return OlderVersions::default();
         }
 
-        let older = versioned.filter_map(|(record, vtable)| {
-            let version = theirs.newest(vtable.name)?;
-            (version < vtable.version && vtable.at(version).is_some()).then_some((record, version))
-        });
+        let older = versioned.filter_map(|(record, vtable)| Some((record, vtable.older_version_in(theirs)?)));
         let older = Arc::new(older.collect::<SortedMap<_, _>>());
         self.versions.insert(client, (Arc::clone(&older), now + KEPT_TIME));
         older
@@ -136,7 +133,7 @@ impl ClientRequestHandler {
     }
 
     /// Returns whether the cluster has switched an agreed type past this version, and still serves it.
-    pub(super) fn converts_for(&self, record: RecordId, version: u8) -> bool {
+    fn converts_for(&self, record: RecordId, version: u8) -> bool {
         let known = self.parts.catalog.record(record).zip(self.parts.replica.versions().active(record));
         known.is_some_and(|(newest, active)| newest.converts_for(version, active))
     }

@@ -86,6 +86,39 @@ struct OtherNote {
     text: Vec<String>,
 }
 
+/// Regression test: the admission with a personal invite asked for every stored type and version, unlike the greeting.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_app_with_fewer_record_types_is_admitted() -> netabase::Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "task")]
+    struct OldTask {
+        #[netabase(key)]
+        id: u64,
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    struct Task {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(since = 2)]
+        due: u64,
+    }
+
+    #[derive(NetabaseSchema)]
+    enum Server {
+        Task(Task),
+        Note(OtherNote),
+    }
+
+    let directory = TempDir::new().expect("a temporary directory can be created");
+    let db = Netabase::<Server>::start().data_dir(directory.path()).listen("/ip4/127.0.0.1/tcp/0").await?;
+    db.put_record(Task { id: 1, due: 7 }).await?;
+    let app = Netabase::<OldTask>::connect(db.invite(Role::Client).await?).await?;
+    assert_eq!(app.linearizable().query(OldTask::all()).await?, [OldTask { id: 1 }]);
+    app.shutdown().await?;
+    db.shutdown().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_with_another_schema_is_refused() -> netabase::Result<()> {
     let directory = TempDir::new().expect("a temporary directory can be created");

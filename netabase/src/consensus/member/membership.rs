@@ -34,6 +34,7 @@ use crate::consensus::id::Round;
 use crate::consensus::message::{HeartbeatMessage, InquiryAnswer, JoinAnswer, JoinRequest, Recall};
 use crate::consensus::submit::Submitter;
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::machine::Roster;
 use crate::network::Reply;
 use crate::schema::Summary;
@@ -135,12 +136,6 @@ impl Membership {
             let reason = format!("it is for the cluster {}, not for {}", join_request.cluster, context.config.cluster);
             return answer(reply, JoinAnswer::Invalid(reason));
         }
-        let versions = context.replica.versions();
-        let stored = versions.stored();
-        let difference = schema.difference(&join_request.schema);
-        if let Some((ours, theirs)) = difference.or_else(|| schema.first_unsupported(&join_request.schema, &stored)) {
-            return answer(reply, JoinAnswer::SchemaMismatch { ours, theirs: truncated(theirs) });
-        }
         let ours = context.config.record_bytes_max as u64;
         let theirs = join_request.record_bytes_max.unwrap_or(ours);
         if let Some(reason) = limits_that_differ("the joining node", ours, theirs) {
@@ -156,6 +151,15 @@ impl Membership {
             Ok(role) => role,
             Err(refusal) => return answer(reply, JoinAnswer::Invalid(reason_of(refusal))),
         };
+        let versions = context.replica.versions();
+        let (theirs, stored) = (&join_request.schema, versions.stored());
+        let difference = match role.is_node() {
+            true => schema.difference(theirs).or_else(|| schema.first_unsupported(theirs, &stored)),
+            false => context.replica.machine().catalog().unreadable_for(theirs, &stored, reply.level() >= Level::THIRD),
+        };
+        if let Some((ours, theirs)) = difference {
+            return answer(reply, JoinAnswer::SchemaMismatch { ours, theirs: truncated(theirs) });
+        }
         let (theirs, active) = (reply.level(), versions.level());
         if role.is_node() && theirs < active {
             let reason = format!(
