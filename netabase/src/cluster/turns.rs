@@ -41,7 +41,8 @@ pub(crate) struct Turns {
 
 #[derive(Debug)]
 pub(crate) struct LocalPlace {
-    free: Arc<Semaphore>,
+    /// It has one permit. A queue that stands still is closed and replaced.
+    queue: Mutex<Arc<Semaphore>>,
     /// How often it was taken.
     takers: AtomicU64,
 }
@@ -53,18 +54,39 @@ pub(crate) struct TakenPlace {
 }
 
 impl LocalPlace {
-    pub(crate) fn is_free(&self) -> bool {
-        self.free.available_permits() > 0
+    fn new() -> Self {
+        LocalPlace { queue: Mutex::new(Arc::new(Semaphore::new(1))), takers: 0.into() }
     }
 
-    /// Waits for as long as the queue moves. It may stand still, because an application can stop polling a call without dropping it.
-    pub(crate) async fn take(self: Arc<Self>) -> Option<TakenPlace> {
-        let mut permit = std::pin::pin!(Arc::clone(&self.free).acquire_owned());
+    pub(crate) fn is_free(&self) -> bool {
+        lock(&self.queue).available_permits() > 0
+    }
+
+    /// Waits for the place. Its queue may stand still: a transaction is slow, or the application has stopped polling a call without
+    /// dropping it. Then the waiters form a new queue. If they all ran at once instead, they would keep conflicting with each other.
+    pub(crate) async fn take(self: Arc<Self>) -> TakenPlace {
+        loop {
+            let queue = Arc::clone(&lock(&self.queue));
+            if let Some(permit) = self.wait_in(&queue).await {
+                self.takers.fetch_add(1, Ordering::Relaxed);
+                return TakenPlace { _permit: permit, _place: self };
+            }
+
+            let mut current = lock(&self.queue);
+            if Arc::ptr_eq(&current, &queue) {
+                *current = Arc::new(Semaphore::new(1));
+                queue.close();
+            }
+        }
+    }
+
+    /// Waits for as long as the queue is open and moves.
+    async fn wait_in(&self, queue: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+        let mut permit = std::pin::pin!(Arc::clone(queue).acquire_owned());
         loop {
             let takers = self.takers.load(Ordering::Relaxed);
             if let Ok(permit) = time::timeout(WAIT_MAX, &mut permit).await {
-                self.takers.fetch_add(1, Ordering::Relaxed);
-                return Some(TakenPlace { _permit: permit.ok()?, _place: self });
+                return permit.ok();
             }
             if self.takers.load(Ordering::Relaxed) == takers {
                 return None;
@@ -113,9 +135,7 @@ impl Turns {
         let mut places = lock(&self.local_places);
         prune(&mut places, |place| place.strong_count() > 0);
         let known = places.entry((key.clone(), is_nested)).or_default();
-        let place = known
-            .upgrade()
-            .unwrap_or_else(|| Arc::new(LocalPlace { free: Arc::new(Semaphore::new(1)), takers: 0.into() }));
+        let place = known.upgrade().unwrap_or_else(|| Arc::new(LocalPlace::new()));
         *known = Arc::downgrade(&place);
         place
     }

@@ -6,7 +6,7 @@ use super::Receipt;
 use super::idempotent;
 use super::origin::Origin;
 use super::removal::{CONFLICTS_MAX, with_cascade};
-use super::transaction::{Run, TransactOptions, transact};
+use super::transaction::{Run, TransactOptions, key_of, transact};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
 use crate::level::Level;
@@ -37,7 +37,7 @@ pub(super) async fn submit(
 }
 
 /// Submits a write. Makes it in a transaction if an expired record is in the way, which no read returns, if it must clear
-/// references, or if the rules for clients have allowed it for a record that has changed meanwhile.
+/// references, or if the member has checked or completed it with a record that has changed meanwhile.
 async fn submit_unnamed(origin: &Origin, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
     match origin.submit(write.clone().into()).await {
         Err(Error::Conflict) => write_in_transaction(origin, None, write).await,
@@ -63,9 +63,18 @@ pub(super) fn may_meet_expired(origin: &Origin, vtable: &RecordVtable, write: &W
 pub(super) async fn write_in_transaction(origin: &Origin, request: Option<RequestId>, write: Write) -> Result<Receipt> {
     let can_mark = write.value().is_none() && origin.level()? >= Level::THIRD;
     let runs_max = can_mark.then_some(CONFLICTS_MAX);
+    // The caller of a put has read nothing, so other writers must not make it fail.
+    let updated = match &write {
+        Write::Put { .. } => key_of(&write, origin.catalog()?),
+        _ => None,
+    };
     let write = &write;
     let closure = move |run: Arc<Run>| async move { run.write(write.clone()) };
-    transact(origin, TransactOptions { request, runs_max, ..TransactOptions::default() }, closure)
-        .await
-        .map(|(receipt, ())| receipt)
+    transact(
+        origin,
+        TransactOptions { request, runs_max, updated: updated.as_ref(), ..TransactOptions::default() },
+        closure,
+    )
+    .await
+    .map(|(receipt, ())| receipt)
 }

@@ -10,6 +10,7 @@ mod run;
 use std::sync::{Arc, Mutex};
 
 pub(super) use self::own_error::OwnError;
+pub(super) use self::places::key_of;
 pub(super) use self::retry::TransactOptions;
 use self::retry::{Closure, run_to_end};
 pub(super) use self::run::{Run, Snapshot};

@@ -16,6 +16,7 @@ mod sync_model;
 mod time_limits;
 mod tracker;
 mod trials;
+mod turns;
 mod upgrade_queries;
 
 /// Held by each test that keeps all cores busy. Several of them at once would make healthy nodes time out.

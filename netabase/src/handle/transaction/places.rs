@@ -40,7 +40,7 @@ impl Places {
         for key in keys {
             let place = origin.submitter()?.turns.local_place(&key, is_nested());
             self.has_waited |= !place.is_free();
-            self.taken.extend(place.take().await.map(|taken| (key, taken)));
+            self.taken.insert(key, place.take().await);
         }
         Ok(self.has_waited)
     }
@@ -49,17 +49,22 @@ impl Places {
 /// Returns the records that a transaction reads by their keys, and then replaces or removes.
 pub(super) fn changed_records(transaction: &Transaction, catalog: &Catalog) -> BTreeSet<RecordKey> {
     let changed = |write: &Write| {
-        let key = match write {
-            Write::Put { record, value } => catalog.record(*record)?.stored_rows(value).ok()?.1.key.into(),
-            Write::Remove { key, .. } => key.clone(),
-            _ => return None,
-        };
-        let is_its_read = |read: &Read| matches!(read, Read::Record { record, key: read_key, .. } if *record == write.record() && *read_key == key);
-        transaction.reads.iter().any(is_its_read).then(|| (write.record(), key))
+        let (record, key) = key_of(write, catalog)?;
+        let is_its_read = |read: &Read| matches!(read, Read::Record { record: of, key: read_key, .. } if *of == record && *read_key == key);
+        transaction.reads.iter().any(is_its_read).then_some((record, key))
     };
 
     if transaction.reads.is_empty() || transaction.writes.len() > WRITES_MAX {
         return BTreeSet::new();
     }
     transaction.writes.iter().filter_map(changed).collect()
+}
+
+/// Returns the record that a write replaces or removes.
+pub(in crate::handle) fn key_of(write: &Write, catalog: &Catalog) -> Option<RecordKey> {
+    match write {
+        Write::Put { record, value } => Some((*record, catalog.record(*record)?.stored_rows(value).ok()?.1.key.into())),
+        Write::Remove { record, key } => Some((*record, key.clone())),
+        _ => None,
+    }
 }
