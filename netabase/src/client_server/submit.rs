@@ -47,16 +47,23 @@ impl ClientRequestHandler {
             let name = name.ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
             let unread = command.writes().iter().find_map(|write| self.unread(&client.access, write));
             let may_change = command.writes().iter().any(|write| self.may_change(write));
+            let is_too_large =
+                |command: &EncodedCommand| single_command_body_bytes(command.as_bytes().len()) > bytes_max;
+            if is_too_large(&encoded) {
+                return Err(ServerError::malformed("a command is too large for a log entry"));
+            }
+
+            let first_record = command.writes().first().map(Write::record);
             let authorized =
                 match (unread.or_else(|| self.refuse_unsupported(&client.access, &command)), &client.access) {
                     (Some(refusal), _) => Err(refusal),
                     (None, Access::Unlimited) if !may_change => Ok(encoded),
                     (None, _) => self.authorize(client, command)?.map(|command| command.encode()),
                 };
-            if authorized.as_ref().is_ok_and(|command| single_command_body_bytes(command.as_bytes().len()) > bytes_max)
-            {
-                return Err(ServerError::malformed("a command is too large for a log entry"));
-            }
+            let authorized = authorized.and_then(|command| match first_record.filter(|_| is_too_large(&command)) {
+                Some(record) => Err(Refusal::undecodable(record, too_large(bytes_max))),
+                None => Ok(command),
+            });
             Ok((name, authorized))
         };
         let open_all = || commands.iter().cloned().map(open).collect::<Result<Vec<_>, _>>();
@@ -166,4 +173,10 @@ impl ClientRequestHandler {
             reads: self.parts.reads.clone(),
         }
     }
+}
+
+fn too_large(bytes_max: usize) -> String {
+    format!(
+        "with what the node adds, such as the fields that this program lacks, the transaction exceeds {bytes_max} bytes: split it"
+    )
 }

@@ -1,12 +1,15 @@
 //! A client keeps its program after the switch of an agreed type. `model/upgrades` has the plain calls and the races.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation};
 use netabase::{Change, Error, Result};
 use netabase_tests::{next_change, wait_until};
 use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
 
 use super::{single_node, upgrade};
 
@@ -48,10 +51,12 @@ struct Task {
     state: State,
     #[netabase(since = 2, unique)]
     ticket: Option<u64>,
+    #[netabase(since = 2)]
+    notes: String,
 }
 
 fn task(id: u64, title: &str, ticket: u64) -> Task {
-    Task { id, title: title.into(), state: State::Open, ticket: Some(ticket) }
+    Task { id, title: title.into(), state: State::Open, ticket: Some(ticket), notes: String::new() }
 }
 
 /// Returns a node that has switched, and a client with the old program.
@@ -122,6 +127,39 @@ fn its_transaction_notices_a_record_that_enters_a_retired_index() {
         });
         insert_unless_present.await?;
         assert_eq!(db.query(Task::all()).await?, [task(1, "buy", 1)]);
+        cluster.shutdown().await
+    });
+}
+
+/// Regression test: the member refused the whole request as invalid, and the client reported that it reached no majority.
+#[test]
+fn the_kept_fields_count_for_the_size_of_its_transaction() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db, client) = switched().await?;
+        db.put_records((0..12).map(|id| Task { notes: "x".repeat(100_000), ..task(id, "buy", id) })).await?;
+
+        let put_all = client.transaction(async |tx| (0..12).try_for_each(|id| tx.put_record(old::task(id, "sell"))));
+        let refused = put_all.await.map(drop);
+        assert!(refused.as_ref().is_err_and(|error| error.to_string().contains("split it")), "{refused:?}");
+        assert_eq!(client.count(old::Task::by_title("buy")).await?, 12);
+        cluster.shutdown().await
+    });
+}
+
+/// Regression test: such a put failed with `Error::Conflict` after 64 runs, although its caller had read nothing.
+#[test]
+fn its_put_outlasts_another_writer() {
+    Simulation::seeds(1).run(async |_| {
+        let (cluster, db, client) = switched().await?;
+        cluster.delay_messages(Duration::from_millis(2)..Duration::from_millis(3));
+        cluster.delay_disk(0, Some(Duration::from_millis(2)..Duration::from_millis(3)));
+        let writes = futures::stream::iter(1..=4_000).map(|ticket| db.put_record(task(1, "buy", ticket))).buffered(1);
+        let put = async {
+            sleep(Duration::from_millis(100)).await;
+            client.put_record(old::task(1, "sell")).await
+        };
+        tokio::try_join!(writes.try_for_each(async |_| Ok(())), put)?;
+        assert_eq!(db.get_record::<Task>(1).await?.and_then(|task| task.ticket), Some(4_000));
         cluster.shutdown().await
     });
 }

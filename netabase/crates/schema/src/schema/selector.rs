@@ -166,7 +166,7 @@ fn unknown_index(vtable: &RecordVtable) -> Error {
     // A tool has no functions for any index.
     invalid((vtable.format)().err().unwrap_or_else(|| {
         format!(
-            "the node lacks an index or a filter of `{}` as this program declares it: update the nodes first",
+            "the node lacks an index or a filter of `{}` as this program declares it: update the older of the two",
             vtable.name
         )
     }))
