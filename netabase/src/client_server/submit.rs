@@ -61,7 +61,7 @@ impl ClientRequestHandler {
                     (None, _) => self.authorize(client, command)?.map(|command| command.encode()),
                 };
             let authorized = authorized.and_then(|command| match first_record.filter(|_| is_too_large(&command)) {
-                Some(record) => Err(Refusal::undecodable(record, too_large(bytes_max))),
+                Some(record) => Err(Refusal::TooLarge { record, bytes_max: bytes_max as u64 }),
                 None => Ok(command),
             });
             Ok((name, authorized))
@@ -173,10 +173,4 @@ impl ClientRequestHandler {
             reads: self.parts.reads.clone(),
         }
     }
-}
-
-fn too_large(bytes_max: usize) -> String {
-    format!(
-        "with what the node adds, such as the fields that this program lacks, the transaction exceeds {bytes_max} bytes: split it"
-    )
 }

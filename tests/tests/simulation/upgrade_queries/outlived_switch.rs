@@ -140,7 +140,7 @@ fn the_kept_fields_count_for_the_size_of_its_transaction() {
 
         let put_all = client.transaction(async |tx| (0..12).try_for_each(|id| tx.put_record(old::task(id, "sell"))));
         let refused = put_all.await.map(drop);
-        assert!(refused.as_ref().is_err_and(|error| error.to_string().contains("split it")), "{refused:?}");
+        assert!(matches!(refused, Err(Error::TransactionTooLarge { .. })), "{refused:?}");
         assert_eq!(client.count(old::Task::by_title("buy")).await?, 12);
         cluster.shutdown().await
     });

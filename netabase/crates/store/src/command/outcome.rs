@@ -79,6 +79,8 @@ pub enum Refusal {
     Locked,
     /// A transaction needs some rounds without writes to this record type. The submitter sends it again. From protocol level 3 on.
     Held,
+    /// With what the member of a client has added, the command exceeds a log entry. That member decides this. From protocol level 3 on.
+    TooLarge { record: RecordId, bytes_max: u64 },
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -147,6 +149,11 @@ impl Refusal {
             }
             Refusal::Undecodable { record, reason } => Error::Codec { record: name(record), reason },
             Refusal::Conflict | Refusal::Locked | Refusal::Held => Error::Conflict,
+            Refusal::TooLarge { bytes_max, .. } => Error::TransactionTooLarge {
+                reason: format!(
+                    "with what the node adds, such as the fields that this program lacks, it exceeds {bytes_max} bytes: split it"
+                ),
+            },
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
@@ -162,6 +169,9 @@ impl Refusal {
             | Refusal::CascadeTooLarge { record, .. }
                 if level < Level::SECOND =>
             {
+                Refusal::undecodable(record, self.into_error(catalog).to_string())
+            }
+            Refusal::TooLarge { record, .. } if level < Level::THIRD => {
                 Refusal::undecodable(record, self.into_error(catalog).to_string())
             }
             Refusal::Locked | Refusal::Held if level < Level::THIRD => Refusal::Conflict,
