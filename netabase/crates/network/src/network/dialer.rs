@@ -16,6 +16,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use libp2p::{Multiaddr, PeerId};
 
 use self::target::{Pauses, Target};
+use super::address::ip_of;
 use crate::tasks::time::Instant;
 
 /// No dial starts while those in progress have this many sockets.
@@ -38,6 +39,10 @@ pub(super) fn merge_found<'a>(results: impl IntoIterator<Item = &'a FoundPeers>)
         known.extend(added);
     }
     Arc::new(peers)
+}
+
+fn is_loopback(address: &Multiaddr) -> bool {
+    ip_of(address).is_some_and(|ip| ip.is_loopback())
 }
 
 #[derive(Debug)]
@@ -142,6 +147,10 @@ impl Dialer {
         let mut addresses = self.found.get(peer).cloned().unwrap_or_default();
         let known: Vec<_> = target.addresses().iter().filter(|known| !addresses.contains(known)).cloned().collect();
         addresses.extend(known);
+        // A member that listens on all interfaces also announces loopback addresses. If it runs on this machine, it dials this node.
+        if load.sockets >= PARALLEL_SOCKETS_MAX && !target.is_likely(now) && !addresses.iter().all(is_loopback) {
+            addresses.retain(|address| !is_loopback(address));
+        }
         target.begin_dial(addresses.len(), now, jitter);
         Some((*peer, addresses))
     }

@@ -116,6 +116,11 @@ impl Target {
         self.connected_at.is_some_and(|at| now.saturating_duration_since(at) < RECENT)
     }
 
+    /// Returns whether the peer is likely to answer.
+    pub(super) fn is_likely(&self, now: Instant) -> bool {
+        self.is_untried || self.is_recent(now)
+    }
+
     /// Returns the number of dials in progress.
     pub(super) fn dials(&self) -> usize {
         self.dials.len()
@@ -139,7 +144,7 @@ impl Target {
     /// Of the peers that are due, the one with the greatest result is dialled first.
     pub(super) fn urgency(&self, now: Instant) -> Duration {
         let waited = self.due().map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
-        if self.is_untried || self.is_recent(now) { waited + HEAD_START } else { waited }
+        if self.is_likely(now) { waited + HEAD_START } else { waited }
     }
 
     /// Returns the time from which its dials may be given up. libp2p can only end them together with all connections of the peer.

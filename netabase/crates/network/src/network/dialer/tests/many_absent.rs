@@ -84,3 +84,20 @@ async fn a_peer_that_was_connected_does_not_wait_for_the_absent_ones() {
         assert!(absent.now < due + Duration::from_millis(700), "it gets the next turn");
     }
 }
+
+/// Regression test: the loopback addresses of the members took a third of the sockets, so a round of turns took six seconds.
+#[tokio::test]
+async fn loopback_addresses_are_left_out_while_sockets_are_scarce() {
+    let addresses = ["/ip4/10.0.0.1/tcp/1", "/ip4/127.0.0.1/tcp/1"].map(|address| address.parse().unwrap());
+    let now = Instant::now();
+    let mut dialer = Dialer::new((0..100).map(|_| (PeerId::random(), addresses.to_vec())), MIN, MAX, now);
+
+    while let Some((peer, tried)) = dialer.take_due(now, 0.0) {
+        assert_eq!(tried, addresses, "the first dial has all addresses");
+        dialer.on_dial_failed(peer, now, 0.0);
+    }
+
+    let dials = Vec::from_iter(std::iter::from_fn(|| dialer.take_due(now + MAX, 0.0)));
+    assert_eq!(dials[0].1, addresses);
+    assert_eq!(dials[dials.len() - 1].1, addresses[..1]);
+}
