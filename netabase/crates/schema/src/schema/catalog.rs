@@ -1,7 +1,7 @@
 //! A schema that was checked and traced when the store or node started, with lookup by id.
 
-#[cfg(feature = "json")]
 mod clients;
+#[cfg(feature = "json")]
 mod described;
 
 use std::fmt;
