@@ -157,10 +157,16 @@ fn a_struct_that_is_kept_for_from_must_not_change() -> Result<()> {
 #[tokio::test]
 async fn an_older_program_is_told_that_it_is_older() -> Result<()> {
     records! {
-        #[netabase(name = "post")]
-        struct Newer { #[netabase(key)] id: u64, #[netabase(since = 2)] age: u8 }
+        #[netabase(name = "post", version = 2, from = Post)]
+        struct Newer { #[netabase(key)] id: u64, age: u8 }
     }
     post!({});
+    // After a change by attribute, the client would keep working.
+    impl From<Post> for Newer {
+        fn from(post: Post) -> Self {
+            Newer { id: post.id, age: 0 }
+        }
+    }
     let root = tempfile::tempdir().expect("a directory");
     let older = |name| Netabase::<Post>::start().data_dir(root.path().join(name)).listen("/ip4/127.0.0.1/tcp/0");
     let db = Netabase::<Newer>::start().data_dir(root.path().join("first")).listen("/ip4/127.0.0.1/tcp/0").await?;
