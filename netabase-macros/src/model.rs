@@ -199,8 +199,8 @@ pub(crate) enum OnRemoval {
 pub(crate) enum Indexed {
     /// One or more fields, in this order.
     Parts(Vec<Part>),
-    /// A function of the record that returns keys of this type.
-    Function { path: Path, key: Box<Type> },
+    /// A function of the record that returns keys of this type. `since` is the version that has added the index.
+    Function { path: Path, key: Box<Type>, since: Option<u8> },
     /// The fields are unknown, which was reported. A placeholder is generated so that other code compiles.
     Unknown,
 }

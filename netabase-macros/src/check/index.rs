@@ -101,7 +101,8 @@ pub(super) fn compound(
         .into_iter()
         .filter_map(|index| {
             let parts = index.fields.as_ref().and_then(|list| parts(list, &index, context, all, mistakes));
-            let function = index.computed.map(|(path, key)| Indexed::Function { path, key });
+            let since = index.versions.since.map(|since| since.value);
+            let function = index.computed.map(|(path, key)| Indexed::Function { path, key, since });
             let indexed = parts.map(Indexed::Parts).or(function).unwrap_or(Indexed::Unknown);
             Some(named(index.function?, &index.word, context, indexed))
         })

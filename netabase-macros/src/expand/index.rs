@@ -225,9 +225,10 @@ fn defined_as(record: &Record, sources: impl FnOnce(&Lineage) -> String) -> Opti
 
 /// Describes where the keys of an index come from, without the names of fields: `whole(2) lowercase(1)`.
 fn sources(index: &Index, lineage: &Lineage) -> String {
-    if let Indexed::Function { path, key } = &index.indexed {
-        // A user gives an index a new name when its function has changed. So the name is part of the definition.
-        return format!("{} with {}", index.stored_name(), quote!(#path -> #key));
+    if let Indexed::Function { path, key, since } = &index.indexed {
+        // The body of the function is unknown here. A user who changes it renames the index, or adds it again.
+        let since = since.unwrap_or(lineage.first_version);
+        return format!("{} since {since} with {}", index.stored_name(), quote!(#path -> #key));
     }
 
     let parts = index.parts().iter().map(|part| {

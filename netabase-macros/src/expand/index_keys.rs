@@ -33,7 +33,7 @@ pub(super) fn functions(record: &Record) -> TokenStream {
 
 fn keys(record: &Record, index: &Index) -> TokenStream {
     let private = record.runtime.private();
-    if let Indexed::Function { path, key } = &index.indexed {
+    if let Indexed::Function { path, key, .. } = &index.indexed {
         // The function takes the newest struct.
         let convert = |value, later| quote!(<#later as #private::From<_>>::from(#value));
         let newest = record.later_versions.iter().fold(quote!(#private::Record::__clone(self)), convert);

@@ -1,6 +1,7 @@
 //! A version that retires an index and adds it again computes the stored keys anew.
 
 use netabase::Result;
+use netabase::Schema;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
 use netabase_tests::wait_until;
@@ -9,60 +10,92 @@ use serde::{Deserialize, Serialize};
 /// More than one batch of a conversion.
 const OFFERS: u64 = 1_500;
 
-/// Declares the test for one kind of records.
-macro_rules! test_with_consistency {
-    ($name:ident, $($consistency:tt)*) => {
+/// It has 14 bytes and 12 letters.
+const TITLE: &str = "Acme™ Rocket";
+
+/// Declares two versions of a record. The second program has changed the function of the index `by_size`.
+macro_rules! versions {
+    ($old:ident, $new:ident, $index:ident, $($consistency:tt)*) => {
+        #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+        #[netabase(name = "offer", $($consistency)*)]
+        #[netabase($index(name = "by_size", with = $old::size, key_type = u64))]
+        struct $old {
+            #[netabase(key)]
+            id: u64,
+            #[netabase(index(words))]
+            title: String,
+        }
+
+        impl $old {
+            fn size(&self) -> Option<u64> {
+                Some(self.title.len() as u64)
+            }
+        }
+
+        #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+        #[netabase(name = "offer", $($consistency)*)]
+        #[netabase($index(name = "by_size", with = $new::size, key_type = u64, retired = 2))]
+        #[netabase($index(name = "by_size", with = $new::size, key_type = u64, since = 2))]
+        struct $new {
+            #[netabase(key)]
+            id: u64,
+            #[netabase(index(words, retired = 2), index(words, since = 2))]
+            title: String,
+        }
+
+        impl $new {
+            fn size(&self) -> Option<u64> {
+                Some(self.title.chars().count() as u64)
+            }
+        }
+    };
+}
+
+versions!(Agreed, AgreedV2, index,);
+versions!(Eventual, EventualV2, index, consistency = "eventual");
+versions!(Unique, UniqueV2, unique,);
+
+async fn upgrade<New: Schema>(cluster: &mut Cluster<impl Schema>) -> Result<Netabase<New>> {
+    cluster.change_schema::<New>()?;
+    cluster.stop(0).await?;
+    cluster.restart(0).await?;
+    Ok(cluster.node_with::<New>(0))
+}
+
+macro_rules! test_new_keys {
+    ($name:ident, $old:ident, $new:ident) => {
         #[tokio::test(flavor = "multi_thread")]
         async fn $name() -> Result<()> {
-            #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-            #[netabase(name = "offer", $($consistency)*)]
-            #[netabase(index(name = "by_size", with = Old::size, key_type = u64))]
-            struct Old {
-                #[netabase(key)]
-                id: u64,
-                #[netabase(index(words))]
-                title: String,
-            }
+            let mut cluster = Cluster::<$old>::start(1).await?;
+            cluster.node(0).put_records((0..OFFERS).map(|id| $old { id, title: TITLE.into() })).await?;
+            assert_eq!(cluster.node(0).count($old::by_size(14)).await?, OFFERS);
 
-            impl Old {
-                fn size(&self) -> Option<u64> {
-                    Some(self.title.len() as u64)
-                }
-            }
-
-            #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-            #[netabase(name = "offer", $($consistency)*)]
-            #[netabase(index(name = "by_size", with = New::size, key_type = u64, retired = 2))]
-            #[netabase(index(name = "by_size", with = New::size, key_type = u64, since = 2))]
-            struct New {
-                #[netabase(key)]
-                id: u64,
-                #[netabase(index(words, retired = 2), index(words, since = 2))]
-                title: String,
-            }
-
-            impl New {
-                fn size(&self) -> Option<u64> {
-                    Some(self.title.chars().count() as u64)
-                }
-            }
-
-            let mut cluster = Cluster::<Old>::start(1).await?;
-            cluster.node(0).put_records((0..OFFERS).map(|id| Old { id, title: "Acme™ Rocket".into() })).await?;
-            assert_eq!(cluster.node(0).count(Old::by_size(14)).await?, OFFERS);
-
-            cluster.change_schema::<New>()?;
-            cluster.stop(0).await?;
-            cluster.restart(0).await?;
-            let db = cluster.node_with::<New>(0);
-            wait_until(|| async { db.count(New::by_size(12)).await.is_ok_and(|found| found == OFFERS) }).await;
-
-            assert_eq!(db.count(New::by_size(14)).await?, 0);
-            assert_eq!(db.count(New::by_title("acme rock")).await?, OFFERS);
+            let db = upgrade::<$new>(&mut cluster).await?;
+            db.wait_for_index($new::by_size(12)).await?;
+            assert_eq!(db.count($new::by_size(12)).await?, OFFERS);
+            assert_eq!(db.count($new::by_size(14)).await?, 0);
+            assert_eq!(db.count($new::by_title("acme rock")).await?, OFFERS);
             cluster.shutdown().await
         }
     };
 }
 
-test_with_consistency!(agreed_records_get_new_keys,);
-test_with_consistency!(eventual_records_get_new_keys, consistency = "eventual");
+test_new_keys!(agreed_records_have_the_new_keys_after_the_wait, Agreed, AgreedV2);
+test_new_keys!(eventual_records_have_the_new_keys_after_the_wait, Eventual, EventualV2);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn duplicates_among_the_new_keys_prevent_the_switch() -> Result<()> {
+    let mut cluster = Cluster::<Unique>::start(1).await?;
+    let offers = [Unique { id: 1, title: TITLE.into() }, Unique { id: 2, title: "Acme Rockets".into() }];
+    cluster.node(0).put_records(offers).await?;
+
+    let db = upgrade::<UniqueV2>(&mut cluster).await?;
+    wait_until(|| async { db.status().await.is_ok_and(|status| status.records[0].stuck.is_some()) }).await;
+    assert_eq!(db.status().await?.records[0].active, Some(1));
+
+    db.remove_record::<UniqueV2>(2).await?;
+    wait_until(|| async { db.status().await.is_ok_and(|status| status.records[0].active == Some(2)) }).await;
+    let duplicate = db.put_record(UniqueV2 { id: 3, title: "Acme Rockets".into() }).await;
+    assert!(matches!(duplicate, Err(Error::UniqueViolation { .. })), "{duplicate:?}");
+    cluster.shutdown().await
+}
