@@ -361,6 +361,7 @@ fn is_outage(error: &Error) -> bool {
         || matches!(error, NoQuorum | Network { .. } | Overloaded { .. } | Conflict | TransactionTooSlow { .. })
 }
 
+#[expect(clippy::disallowed_methods, reason = "sets the end of a lease; fencing does not depend on it")]
 fn end_of(lease: Duration) -> u64 {
     clock::now_ms().saturating_add(u64::try_from(lease.as_millis()).unwrap_or(u64::MAX))
 }

@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 use crate::{clock, entropy};
 
 /// Returns the bytes of a new UUID. 12 bits hold a fraction of the millisecond, so that the keys of one caller ascend.
+#[expect(clippy::disallowed_methods, reason = "the time only sorts the keys; their random part makes them unique")]
 pub(crate) fn new_uuid() -> Vec<u8> {
     let since = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let fraction = u128::from(since.subsec_nanos() % 1_000_000) * 4_096 / 1_000_000;

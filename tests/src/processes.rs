@@ -343,6 +343,7 @@ impl Processes {
     ///
     /// # Errors
     /// If they do not agree in time.
+    #[expect(clippy::disallowed_methods, reason = "polls another process, with a deadline")]
     pub fn leader(&mut self) -> Result<usize, TestError> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         while Instant::now() < deadline {
@@ -465,6 +466,7 @@ impl Processes {
     ///
     /// # Errors
     /// If two nodes differ at the same round, or do not reach the same round in time.
+    #[expect(clippy::disallowed_methods, reason = "polls another process, with a deadline")]
     pub fn wait_for_same_hash(&mut self) -> Result<String, TestError> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         loop {

@@ -185,6 +185,10 @@ impl Invite {
     }
 
     /// Creates an invite that is valid from now on.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "an invite expires; checked by the new node and by the member, never in `apply`"
+    )]
     pub(crate) fn issue_now(
         identity: &Identity,
         cluster: ClusterId,
@@ -206,11 +210,19 @@ impl Invite {
         Invite::check_expiry_now(expires_at_ms).is_err()
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "an invite expires; checked by the new node and by the member, never in `apply`"
+    )]
     pub(crate) fn check_expiry_now(expires_at_ms: u64) -> Result<()> {
         check_expiry(expires_at_ms, clock::now())
     }
 
     /// Fails if the invite has expired by this machine's clock.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "an invite expires; checked by the new node and by the member, never in `apply`"
+    )]
     pub(crate) fn check_now(&self) -> Result<()> {
         self.check_expiry(clock::now())
     }

@@ -1,5 +1,7 @@
 //! Tests of expiring records through handles: on nodes and clients whose clocks are wrong.
 
+#![expect(clippy::disallowed_methods, reason = "these tests set times relative to the clock")]
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 

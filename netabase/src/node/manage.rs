@@ -40,6 +40,7 @@ impl Node {
 }
 
 impl ManagedNode for Node {
+    #[expect(clippy::disallowed_methods, reason = "reports the time, so that the doctor finds a wrong clock")]
     fn health(&self) -> Result<Health> {
         let (replica, volume, status) = (self.replica()?, self.volume()?, self.local_status());
         let (log, free_bytes) = (replica.log(), volume.free_bytes());

@@ -17,6 +17,7 @@ impl Inner {
 }
 
 /// As [`Inner::expire`], for a store that is still being opened.
+#[expect(clippy::disallowed_methods, reason = "a store without a node has no other clock")]
 pub(super) fn remove_expired(writer: &mut Writer, write_rules: &WriteRules, versions: &Versions) -> Result<u64> {
     let now_ms = clock::now_ms();
     loop {
@@ -32,6 +33,7 @@ pub(super) fn remove_expired(writer: &mut Writer, write_rules: &WriteRules, vers
 }
 
 /// Logs an error if the store's expiry clock is far ahead of the system clock: one of them is or was wrong.
+#[expect(clippy::disallowed_methods, reason = "a store without a node has no other clock")]
 pub(super) fn log_if_clock_ahead(view: &View) -> Result<()> {
     let (clock_ms, now_ms) = (view.clock_ms()?, clock::now_ms());
     if clock_ms > now_ms.saturating_add(CLOCK_AHEAD_MS) {

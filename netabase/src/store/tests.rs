@@ -1,5 +1,7 @@
 //! The store without a node: durable writes, atomic transactions, and no access to the file of a node.
 
+#![expect(clippy::disallowed_methods, reason = "these tests set times relative to the clock")]
+
 use tempfile::TempDir;
 
 use super::*;

@@ -210,6 +210,7 @@ pub fn spawn<T: Send + 'static>(
 
 /// Returns the time of the system clock, which is virtual in a [`Simulation`]. There, it starts at the beginning of 2030.
 #[must_use]
+#[expect(clippy::disallowed_methods, reason = "gives tests the virtual time")]
 pub fn now() -> SystemTime {
     crate::clock::now()
 }

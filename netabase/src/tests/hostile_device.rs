@@ -1,5 +1,7 @@
 //! A device that sends anything. It must change nothing that the rules forbid, and learn nothing about other scopes.
 
+#![expect(clippy::disallowed_methods, reason = "these tests set times relative to the clock")]
+
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -71,6 +71,7 @@ impl Survey {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "compares the clock of a node with its own")]
 async fn ask_all(
     network: &Network,
     mut nodes: Vec<(PeerId, Vec<Multiaddr>)>,

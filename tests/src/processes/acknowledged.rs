@@ -51,6 +51,7 @@ impl Processes {
     ///
     /// # Errors
     /// If that takes too long.
+    #[expect(clippy::disallowed_methods, reason = "polls the output of other processes, with a deadline")]
     pub fn wait_for_writes_of(&self, ids: impl RangeBounds<u64> + Clone, more: usize) -> Result<(), TestError> {
         let count = || self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).ids.range(ids.clone()).count();
         let (goal, deadline) = (count() + more, Instant::now() + ANSWER_TIMEOUT);

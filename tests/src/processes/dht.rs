@@ -14,6 +14,7 @@ impl Processes {
     ///
     /// # Errors
     /// If a node does not start.
+    #[expect(clippy::disallowed_methods, reason = "polls another process, with a deadline")]
     pub fn start_in_dht(binary: &Path, dir: &Path, nodes: usize) -> Result<Self, TestError> {
         let mut processes = Self::new(binary, dir, Host::on_loopback(nodes)?)?;
         for test_node in &mut processes.test_nodes {

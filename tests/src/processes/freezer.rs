@@ -11,6 +11,7 @@ impl Processes {
     ///
     /// # Errors
     /// If the signal cannot be sent.
+    #[expect(clippy::disallowed_methods, reason = "tests how long a process is suspended")]
     pub fn freeze(&mut self, node: usize, lasts: Duration) -> Result<(), TestError> {
         let Some(running) = &mut self.test_nodes[node].running else { return Ok(()) };
         running.frozen_until = Some(Instant::now() + lasts);

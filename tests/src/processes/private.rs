@@ -58,6 +58,7 @@ impl Processes {
     ///
     /// # Errors
     /// If the node does not give such an answer in time.
+    #[expect(clippy::disallowed_methods, reason = "polls other processes, with a deadline")]
     pub fn wait_for_answer(
         &mut self,
         node: usize,

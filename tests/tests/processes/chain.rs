@@ -65,6 +65,7 @@ impl Load {
     }
 
     /// One node returns to the old program during the trial.
+    #[expect(clippy::disallowed_methods, reason = "polls other processes, with a deadline")]
     fn roll_out(&mut self, release: u8) -> Result<(), TestError> {
         let start = Instant::now();
         let first = self.random.index(NODES);

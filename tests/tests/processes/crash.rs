@@ -73,6 +73,7 @@ fn run(cluster: &mut Processes, random: &mut Random, round: u64) -> Result<(), T
 }
 
 /// Sleeps for the time between two faults, which is part of the test.
+#[expect(clippy::disallowed_methods, reason = "tests kills at random times")]
 fn pause(milliseconds: u64) {
     std::thread::sleep(Duration::from_millis(milliseconds));
 }

@@ -16,6 +16,7 @@ const CUT: Duration = Duration::from_secs(10);
 
 #[test]
 #[ignore = "needs root and iproute2: `.ci/run` runs it"]
+#[expect(clippy::disallowed_methods, reason = "tests how long a node is disconnected")]
 fn a_disconnected_node_recovers_soon() -> Result<(), TestError> {
     let cuts = std::env::var("NETABASE_CUTS").ok().and_then(|cuts| cuts.parse().ok()).unwrap_or(1);
     let (seed, mut random) = Random::from_environment();

@@ -236,6 +236,7 @@ impl MembershipTest {
 }
 
 /// Sleeps for the time between two faults, which is part of the test.
+#[expect(clippy::disallowed_methods, reason = "tests faults at random times")]
 fn pause(milliseconds: u64) {
     std::thread::sleep(Duration::from_millis(milliseconds));
 }

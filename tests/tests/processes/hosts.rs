@@ -410,6 +410,7 @@ impl Hosts {
     }
 
     /// Sleeps for the time between two faults, which is part of the test.
+    #[expect(clippy::disallowed_methods, reason = "tests faults at random times")]
     fn pause(&mut self, from: u64, more: u64) {
         std::thread::sleep(Duration::from_millis(from + self.random.below(more)));
     }

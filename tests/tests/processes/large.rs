@@ -42,6 +42,7 @@ fn mib(bytes: u64) -> u64 {
 
 #[test]
 #[ignore = "takes long: `.ci/long` runs it"]
+#[expect(clippy::disallowed_methods, reason = "measures writes per second, and polls with a deadline")]
 fn a_node_joins_a_large_store_during_writes() -> Result<(), TestError> {
     let size = setting("NETABASE_JOINER_MIB", 96);
     let dir = directory()?;
@@ -90,6 +91,7 @@ fn a_node_joins_a_large_store_during_writes() -> Result<(), TestError> {
 
 #[test]
 #[ignore = "takes long: `.ci/long` runs it"]
+#[expect(clippy::disallowed_methods, reason = "measures writes per second, and polls with a deadline")]
 fn nodes_with_many_rounds_restart_with_bounded_memory() -> Result<(), TestError> {
     let rounds = setting("NETABASE_RESTART_ROUNDS", 5_000);
     let dir = directory()?;

@@ -47,6 +47,7 @@ impl Network {
         Ok(Network { nodes, nats, _net: net, _dir: dir })
     }
 
+    #[expect(clippy::disallowed_methods, reason = "polls the connections of the kernel, with a deadline")]
     fn wait_for_direct_connection(&self) -> Result<(), TestError> {
         let start = Instant::now();
         while !self.nats[0].is_connected_to(&self.nats[1])? {

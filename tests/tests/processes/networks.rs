@@ -54,6 +54,7 @@ impl Nodes {
 }
 
 /// Calls `check` until it returns a value.
+#[expect(clippy::disallowed_methods, reason = "polls the nodes of other runtimes, with a deadline")]
 fn wait_for<T>(what: &str, mut check: impl FnMut() -> Outcome<Option<T>>) -> Outcome<T> {
     let start = Instant::now();
     loop {

@@ -37,6 +37,7 @@ fn missing(cluster: &mut Processes, node: usize, dir: &Path) -> Result<String, T
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "polls other processes, with a deadline")]
 fn a_cluster_is_upgraded_node_by_node_during_writes() -> Result<(), TestError> {
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
     let mut cluster = Processes::start(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), dir.path(), NODES)?;

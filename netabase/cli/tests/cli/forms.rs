@@ -33,14 +33,11 @@ struct World {
 
 impl World {
     async fn start() -> Result<World> {
-        let random_seed = || std::time::UNIX_EPOCH.elapsed().map_or(0, |time| u64::from(time.subsec_nanos()));
-        let seed = std::env::var("NETABASE_SEED").map_or_else(|_| Ok(random_seed()), |seed| seed.parse())?;
-        println!("NETABASE_SEED={seed}");
-
+        let (_, random) = Random::from_environment();
         let root = tempfile::tempdir()?;
         let db = start::<Fields>(root.path()).await?;
         let sites = [Site::served(&db, false).await?, Site::served(&db, true).await?];
-        Ok(World { cli: Cli::of(&db, Role::Admin).await?, db, random: Random::new(seed), sites, _root: root })
+        Ok(World { cli: Cli::of(&db, Role::Admin).await?, db, random, sites, _root: root })
     }
 
     async fn fill<R: Sample>(&mut self) -> Result<Vec<R>> {

@@ -1,7 +1,7 @@
 //! The system clock: for timestamps in logs, and for the expiry of invites and records.
 //!
 //! Clocks differ between machines and may be set back, so nothing else may depend on them.
-//! `tests/tests/source/architecture.rs` lists the modules that may read the clock, and why.
+//! So `netabase/clippy.toml` bans reading the clock, and each function that does states its reason.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -29,6 +29,7 @@ pub fn now() -> SystemTime {
 }
 
 #[cfg(not(target_family = "wasm"))]
+#[expect(clippy::disallowed_methods, reason = "this module provides the clock")]
 fn system_time() -> SystemTime {
     #[cfg(feature = "testing")]
     if let Some(world) = World::current() {
@@ -45,6 +46,7 @@ fn system_time() -> SystemTime {
 }
 
 /// Returns the time in milliseconds since 1970, or 0 if the clock is before that.
+#[expect(clippy::disallowed_methods, reason = "this module provides the clock")]
 pub fn now_ms() -> u64 {
     u64::try_from(now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
@@ -75,6 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test sets times relative to the clock")]
     fn a_skewed_clock_is_shifted_by_the_given_seconds() {
         let (day, time) = (Duration::from_secs(86_400), SystemTime::now());
         assert_eq!(skewed(time, 0), time);

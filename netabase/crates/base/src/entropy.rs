@@ -4,6 +4,7 @@ const LOG_TARGET: &str = "netabase::entropy";
 
 /// Returns random bytes. If the operating system has none, they are derived from the clock, the process id and an
 /// address.
+#[expect(clippy::disallowed_methods, reason = "a fallback for systems without a random number generator")]
 pub fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     if let Err(error) = fill(&mut bytes) {

@@ -161,6 +161,7 @@ impl ConsensusTask {
     }
 
     /// Answers a heartbeat, a pre-vote, a leadership transfer or a read confirmation of this epoch.
+    #[expect(clippy::disallowed_methods, reason = "voters report their time, which decides when records expire")]
     fn on_pulse_in_epoch(&mut self, from: PeerId, envelope: Envelope<HeartbeatRequest>, reply: Reply) -> Result<()> {
         self.peers.on_entered(&self.context, from);
         let now = Instant::now();

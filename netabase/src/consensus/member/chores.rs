@@ -306,6 +306,10 @@ fn action_of(record: RecordId, due: DueUpgrade, expires: bool, agreed_ms: Option
 }
 
 /// The time that the clocks of a majority of the voters have reached; `None` if too few of them are known.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the leader compares the clocks of a majority; `apply` uses only the time in the log"
+)]
 fn agreed_time_ms(now: Instant, context: &EpochContext, peers: &Peers) -> Option<u64> {
     let voters = &context.config.voters;
     let clocks = voters.iter().filter_map(|peer| match peers.progress(peer) {

@@ -295,6 +295,7 @@ fn admit_answer(context: &EpochContext, member: &MemberId, mut admission: Admiss
 const UNKNOWN: &str = "this member does not know it: it was revoked or never issued; ask for a new one";
 
 /// The time since then by this machine's clock; `None` if it is in the future.
+#[expect(clippy::disallowed_methods, reason = "the member that receives an invite checks whether it has expired")]
 fn since(unix_ms: u64) -> Option<Duration> {
     let then = UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms))?;
     clock::now().duration_since(then).ok()

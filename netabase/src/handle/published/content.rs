@@ -23,6 +23,7 @@ pub(super) fn encode(catalog: &Catalog, record: &str, value: &[u8]) -> Option<Ve
 }
 
 /// Returns the stored value. `None` if the record was removed or has expired.
+#[expect(clippy::disallowed_methods, reason = "hides published records with a `ttl` that have expired")]
 pub(super) fn decode<'a>(
     catalog: &Catalog,
     record: &str,

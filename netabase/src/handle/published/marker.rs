@@ -24,6 +24,7 @@ pub(super) struct Marker {
 
 impl Marker {
     /// Publishes the marker of this node. Returns `None` if no other node stores it.
+    #[expect(clippy::disallowed_methods, reason = "a signed marker expires by the clock")]
     pub(super) async fn publish(dht: &DhtHandle, publisher: &Publisher, node: PeerId) -> Result<Option<Self>> {
         let name = blake3::derive_key("netabase name of the marker of a publishing node v1", &node.to_bytes());
         let now_ms = clock::now_ms();

@@ -216,6 +216,7 @@ impl Publishing {
     }
 
     /// Returns the current version of a record for the DHT. `None` if this node does not publish it.
+    #[expect(clippy::disallowed_methods, reason = "published values expire by the clock")]
     fn sign(&self, publisher: &Publisher, record: RecordId, key: &[u8]) -> Result<Option<SignedValue>> {
         let Some(vtable) = self.types.get(&record) else { return Ok(None) };
         let (node, type_name) = (self.node()?, vtable.name);
@@ -250,6 +251,7 @@ impl Publishing {
     }
 
     /// Whether this node publishes the record at the moment, and not another member.
+    #[expect(clippy::disallowed_methods, reason = "published values expire by the clock")]
     fn is_chosen(&self, node: &Origin, name: &[u8; 32]) -> bool {
         let in_dht = self.dht.members();
         let connected = node.network().connected_peers();

@@ -209,6 +209,7 @@ fn every_record_is_found_from_every_node_after_a_third_of_them_were_killed() -> 
 }
 
 /// Waits until a node knows this many others, and has published its records to them.
+#[expect(clippy::disallowed_methods, reason = "polls other processes, with a deadline")]
 fn wait_until_published(processes: &mut Processes, node: usize, others: usize) -> Result<(), TestError> {
     let start = Instant::now();
     loop {

@@ -37,6 +37,7 @@ fn a_leader_keeps_its_role_with_a_round_trip_of_300_ms() -> Result<(), TestError
 /// the default heartbeats are only printed: in a short run there are too few for a check.
 #[test]
 #[ignore = "needs root, and depends on real time: `.ci/long` runs it alone"]
+#[expect(clippy::disallowed_methods, reason = "counts the changes of the leader during a fixed time")]
 fn leaders_keep_their_role_on_bad_links_with_slow_heartbeats() -> Result<(), TestError> {
     let duration = Duration::from_secs(seconds()) / 3;
     let (seed, _) = Random::from_environment();

@@ -1,4 +1,4 @@
-//! A parsed Rust file. Finds the paths that it uses, its `unwrap` calls, and the files that its `mod` declarations
+//! A parsed Rust file. Finds the paths that it uses, and the files that its `mod` declarations
 //! refer to. Also looks into macro calls, token by token.
 
 use std::path::{Path, PathBuf};
@@ -13,8 +13,6 @@ use syn::{
 pub(crate) struct Source {
     /// The paths outside of tests, each with the inline module that contains it.
     product_paths: Vec<(Vec<String>, Vec<String>)>,
-    all_paths: Vec<Vec<String>>,
-    unwraps_outside_tests: bool,
     modules: Vec<Module>,
 }
 
@@ -29,35 +27,16 @@ struct Module {
 impl Source {
     pub(crate) fn parse(text: &str) -> syn::Result<Source> {
         let file = syn::parse_file(text)?;
-        let paths = |tests_too| {
-            let mut paths = Paths { found: Vec::new(), module: Vec::new(), tests_too };
-            paths.visit_file(&file);
-            paths.found
-        };
-        let mut unwraps = Unwraps { found: false };
-        unwraps.visit_file(&file);
+        let mut paths = Paths { found: Vec::new(), module: Vec::new() };
+        paths.visit_file(&file);
 
-        Ok(Source {
-            product_paths: paths(false),
-            all_paths: paths(true).into_iter().map(|(_, path)| path).collect(),
-            unwraps_outside_tests: unwraps.found,
-            modules: modules_in(&file.items, Path::new(""), false),
-        })
+        Ok(Source { product_paths: paths.found, modules: modules_in(&file.items, Path::new(""), false) })
     }
 
     /// Returns the paths outside of tests that refer to this crate, relative to its root: `crate::a::b` in any module,
     /// and `super::a` in a module of the first level. `module` is the path of this file's module.
     pub(crate) fn crate_paths(&self, module: &[String]) -> Vec<Vec<String>> {
         self.product_paths.iter().filter_map(|(inline, path)| resolve([module, inline].concat(), path)).collect()
-    }
-
-    /// Returns all paths, including those in tests.
-    pub(crate) fn all_paths(&self) -> &[Vec<String>] {
-        &self.all_paths
-    }
-
-    pub(crate) fn unwraps_outside_tests(&self) -> bool {
-        self.unwraps_outside_tests
     }
 }
 
@@ -87,14 +66,9 @@ struct Paths {
     /// The paths, each with the module that contains it.
     found: Vec<(Vec<String>, Vec<String>)>,
     module: Vec<String>,
-    tests_too: bool,
 }
 
 impl Paths {
-    fn skips(&self, attributes: &[Attribute]) -> bool {
-        !self.tests_too && is_test(attributes)
-    }
-
     fn add(&mut self, path: Vec<String>) {
         self.found.push((self.module.clone(), path));
     }
@@ -113,7 +87,7 @@ impl Paths {
 
 impl<'ast> Visit<'ast> for Paths {
     fn visit_item(&mut self, item: &'ast Item) {
-        if !self.skips(attributes(item)) {
+        if !is_test(attributes(item)) {
             visit::visit_item(self, item);
         }
     }
@@ -138,27 +112,6 @@ impl<'ast> Visit<'ast> for Paths {
             self.add(path);
         }
         visit::visit_macro(self, call);
-    }
-}
-
-struct Unwraps {
-    found: bool,
-}
-
-impl<'ast> Visit<'ast> for Unwraps {
-    fn visit_item(&mut self, item: &'ast Item) {
-        if !is_test(attributes(item)) {
-            visit::visit_item(self, item);
-        }
-    }
-
-    fn visit_expr_method_call(&mut self, call: &'ast syn::ExprMethodCall) {
-        self.found |= call.method == "unwrap";
-        visit::visit_expr_method_call(self, call);
-    }
-
-    fn visit_macro(&mut self, call: &'ast Macro) {
-        self.found |= paths_in(call.tokens.clone()).iter().any(|path| path == &["unwrap"]);
     }
 }
 

@@ -144,6 +144,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Waits until other threads have made a condition true, or until the timeout. It uses no timer of the caller's runtime, whose
 /// clock a test of an application may have paused.
 #[cfg(feature = "native")]
+#[expect(clippy::disallowed_methods, reason = "polls for closed files, and for room in the queue of the log")]
 pub async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Send + 'static) {
     #[cfg(feature = "testing")]
     if World::current().is_some() {
@@ -164,6 +165,7 @@ pub async fn wait_for_threads(timeout: Duration, is_done: impl Fn() -> bool + Se
 
 /// Blocks this thread for a moment, so that another one can make progress.
 #[cfg(feature = "native")]
+#[expect(clippy::disallowed_methods, reason = "polls for closed files, and for room in the queue of the log")]
 pub fn wait_for_progress() {
     #[cfg(feature = "testing")]
     assert!(World::current().is_none(), "a queue is full, and a simulation cannot block: use a shorter disk delay");

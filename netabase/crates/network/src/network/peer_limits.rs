@@ -89,6 +89,7 @@ impl PeerLimits {
     }
 
     /// Returns the limits of a new connection. `None` if the peer may no longer connect.
+    #[expect(clippy::disallowed_methods, reason = "refuses connections with an expired shared invite")]
     pub(super) fn for_connection(self: Arc<Self>, limits: &NetworkLimits) -> Option<Arc<Self>> {
         let access = *lock(&self.access);
         match access {

@@ -75,6 +75,7 @@ impl RecordVtable {
     }
 
     /// Returns the field that differs if a value of an earlier version is converted twice.
+    #[expect(clippy::disallowed_methods, reason = "lets the clock advance between two calls of a default")]
     pub fn unrepeatable_field(&self, value: &[u8]) -> Option<String> {
         let format = (self.format)().ok()?;
         let convert = || {

@@ -64,6 +64,10 @@ impl EntryIds {
     }
 
     /// Returns a new unique id.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "an id contains its creation time as information for people; its random part makes it unique"
+    )]
     pub fn next(&mut self, body: &[u8]) -> EntryId {
         self.next_at(clock::now(), body)
     }

@@ -131,6 +131,10 @@ impl FjallEngine {
 
     /// Waits until fjall has written full memtables to disk, which also limits their memory. Fails if one of fjall's
     /// threads has failed.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "polls the threads of fjall, which do not report when they have finished"
+    )]
     fn wait_for_memtables(&self) -> Result<(), StoreError> {
         let (keyspace, database) = self.database.fjall();
         loop {

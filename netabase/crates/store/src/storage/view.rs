@@ -248,6 +248,7 @@ impl Views {
     }
 
     /// Returns the newest view: everything up to the last applied round, without the records that have expired by now.
+    #[expect(clippy::disallowed_methods, reason = "hides expired records from readers; `apply` reads all rows")]
     pub fn view(&self) -> View {
         View { taken_at_ms: Some(clock::now_ms()), ..self.read().clone() }
     }

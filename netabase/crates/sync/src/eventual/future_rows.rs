@@ -22,6 +22,7 @@ pub(super) fn are_among(rows: &[Row]) -> bool {
     rows.iter().any(|row| row.timestamp.time >= limit)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the first protocol level refuses rows from the future")]
 fn limit() -> HybridTime {
     HybridTime::of_clock(clock::now_ms().saturating_add(AHEAD_MS_MAX))
 }
@@ -35,6 +36,7 @@ mod tests {
     use crate::schema::RecordId;
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test sets times relative to the clock")]
     fn only_rows_from_the_future_are_refused() {
         let row = |ahead_ms| {
             let timestamp = Timestamp { time: HybridTime::of_clock(clock::now_ms() + ahead_ms), writer: WriterId(1) };

@@ -293,6 +293,10 @@ impl LocalCopy {
 
     /// Starts a batch of changes. If a changed batch is dropped, the copy must be dropped, too: its vector may already
     /// cover discarded rows.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the last write wins by the clocks, but a write always has a greater time than the one that it replaces"
+    )]
     pub(super) fn begin(&mut self) -> Batch<'_> {
         self.begin_at(clock::now_ms())
     }

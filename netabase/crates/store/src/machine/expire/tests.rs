@@ -1,5 +1,7 @@
 //! Expiry by the clock of the log, and what readers see before a record is removed.
 
+#![expect(clippy::disallowed_methods, reason = "these tests set times relative to the clock")]
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -187,6 +187,10 @@ impl Contact {
     }
 
     /// Returns whether this device has waited long enough for the writes that the member lacks.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the wait for lost writes lasts across starts; a wrong clock leaves at least the wait for one member"
+    )]
     pub(super) fn gives_up(&self, now: Instant) -> bool {
         let doubted = Duration::from_millis(self.doubted_since_ms.map_or(0, |since| clock::now_ms().abs_diff(since)));
         let waited = self.behind.as_ref().map_or(Duration::ZERO, |behind| now - behind.since);

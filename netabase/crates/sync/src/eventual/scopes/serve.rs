@@ -166,6 +166,7 @@ fn pages(
     Ok(answers)
 }
 
+#[expect(clippy::disallowed_methods, reason = "tells devices the time, so that they upload no row from the future")]
 async fn compare(records: &EventualRecords, user: &impl DeviceUser, scopes: &[Known], wait_ms: u32) -> Result<Answer> {
     let deadline = Instant::now() + Duration::from_millis(wait_ms.into()).min(WAIT_MAX);
     let waiter = records.waiters.wait_for(scopes.iter().map(|known| ScopeId::of(&known.scope)));

@@ -1,5 +1,7 @@
 //! Writes that a tab of a browser repeats, because their answers were lost.
 
+#![expect(clippy::disallowed_methods, reason = "these tests set times relative to the clock")]
+
 use std::time::Duration;
 
 use super::{Node, Note, put, record, remove};

@@ -1,5 +1,7 @@
 //! How a member numbers the writes of a scope.
 
+#![expect(clippy::disallowed_methods, reason = "these tests set times relative to the clock")]
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};

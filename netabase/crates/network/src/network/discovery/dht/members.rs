@@ -53,6 +53,7 @@ impl ContactLookups {
 
 impl DhtNode {
     /// Stores the contact of this node here if it has changed. `to_others` also sends it to the closest nodes.
+    #[expect(clippy::disallowed_methods, reason = "a signed contact expires by the clock")]
     pub(super) fn store_own_contact(&mut self, to_others: bool) {
         let Some(rendezvous) = self.rendezvous() else { return };
         let Some(own) = &mut self.own_contact else { return };

@@ -96,6 +96,7 @@ pub(super) struct DhtNode {
 }
 
 impl DhtNode {
+    #[expect(clippy::disallowed_methods, reason = "published values expire by the clock")]
     pub(super) fn new(config: DhtConfig, me: PeerId, channels: NodeChannels) -> Result<Self> {
         let NodeChannels { own_addresses, rendezvous, dht_addresses, found, neighbours, needs, requests } = channels;
         let now = Instant::now();
@@ -257,6 +258,7 @@ impl DhtNode {
         self.dht_addresses.send_replace(addresses);
     }
 
+    #[expect(clippy::disallowed_methods, reason = "published values expire by the clock")]
     fn check(&mut self, now: Instant) {
         // The previous node on this port may still be stopping.
         let _ = self.listen();

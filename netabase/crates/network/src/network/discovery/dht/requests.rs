@@ -56,6 +56,7 @@ impl DhtNode {
         publishing.len() + fetching.len() + self.record_providers.searches() >= REQUESTS_IN_PROGRESS_MAX
     }
 
+    #[expect(clippy::disallowed_methods, reason = "published values expire by the clock")]
     pub(super) fn begin_request(&mut self, request: Request) {
         match request {
             Request::Publish { value, done } => {
@@ -179,6 +180,7 @@ impl DhtNode {
     }
 
     /// Stores a value that another node has sent.
+    #[expect(clippy::disallowed_methods, reason = "published values expire by the clock")]
     pub(super) fn store_value(&mut self, connection: ConnectionId, record: Record) {
         let Some(ip) = self.swarm.behaviour().origins.ip_of_connection(connection) else { return };
         if let Some(value) = valid_value(record) {
@@ -188,6 +190,7 @@ impl DhtNode {
 }
 
 /// Returns the value in a record of another node, if it is signed, has the right key, and has not expired.
+#[expect(clippy::disallowed_methods, reason = "published values expire by the clock")]
 fn valid_value(record: Record) -> Option<SignedValue> {
     let value = SignedValue::parse(record.value)?;
     (value.key().record_key() == record.key && value.is_current(clock::now_ms())).then_some(value)

@@ -1,5 +1,7 @@
 //! DHT nodes that talk over loopback.
 
+#![expect(clippy::disallowed_methods, reason = "these tests set times relative to the clock")]
+
 use std::time::Duration;
 
 use futures::StreamExt;
