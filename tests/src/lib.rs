@@ -18,8 +18,8 @@ pub mod words;
 
 pub use error::TestError;
 pub use host::{Host, apply_environment};
+use netabase::testing::Cluster;
 pub use netabase::testing::Random;
-use netabase::testing::{Cluster, Simulation};
 use netabase::{Netabase, Schema};
 pub use note::{Note, NoteV2, StoredNote};
 pub use processes::{Processes, Program, VERSION, cpu_time_of_this_thread};
@@ -82,14 +82,9 @@ macro_rules! test_in_simulation {
             $(
                 #[test]
                 fn $test() {
-                    $crate::one_seed().run(async |_| super::$test $arguments.await);
+                    netabase::testing::Simulation::seeds(1).run(async |_| super::$test $arguments.await);
                 }
             )+
         }
     };
-}
-
-/// Returns the simulation of a test that does not search for faults. Its seed is 0, unless `NETABASE_SEED` chooses others.
-pub fn one_seed() -> Simulation {
-    if std::env::var_os("NETABASE_SEED").is_some() { Simulation::seeds(1) } else { Simulation::of_seed(0) }
 }

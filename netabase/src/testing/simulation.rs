@@ -81,6 +81,7 @@ impl Simulation {
     /// Chooses this many seeds, from a random one on, and prints the first one.
     ///
     /// The environment variable `NETABASE_SEED` chooses one seed instead, and `NETABASE_SEEDS` another number of them.
+    /// `NETABASE_FIRST_SEED` replaces the random seed, and keeps their number.
     pub fn seeds(count: u64) -> Self {
         let variable = |name| std::env::var(name).unwrap_or_default();
         let count = if variable("NETABASE_SEED").is_empty() { count } else { 1 };

@@ -14,12 +14,10 @@ use super::Simulation;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// Runs a test on virtual time. Its seed is 0, unless `NETABASE_SEED` chooses others.
+/// Runs a test on virtual time.
 #[track_caller]
 pub(crate) fn simulated(test: impl AsyncFn()) {
-    let has_seed = std::env::var_os("NETABASE_SEED").is_some();
-    let simulation = if has_seed { Simulation::seeds(1) } else { Simulation::of_seed(0) };
-    simulation.run(async |_| {
+    Simulation::seeds(1).run(async |_| {
         test().await;
         Ok::<(), Infallible>(())
     });

@@ -4,7 +4,7 @@
 //!
 //! Each seed creates a cluster and applies a few events. After each one, there must be exactly one cluster, it must
 //! accept writes, and every node must hold all acknowledged writes. `NETABASE_MACHINE_SEEDS=1000` sets the number of
-//! seeds, and `NETABASE_MACHINE_SEED=7` repeats one of them.
+//! seeds, and `NETABASE_SEED` the first one.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -177,13 +177,10 @@ async fn run_seed(seed: u64) -> netabase::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn random_machine_changes_keep_one_cluster_and_all_writes() {
     let _cores = crate::CORES.lock().await;
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let seeds = match number("NETABASE_MACHINE_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("NETABASE_MACHINE_SEEDS").unwrap_or(SEEDS),
-    };
+    let count = std::env::var("NETABASE_MACHINE_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SEEDS);
+    let (first, _) = Random::from_environment();
     let mut runs = JoinSet::new();
-    for seed in seeds {
+    for seed in first..first + count {
         if runs.len() >= PARALLEL_CLUSTERS {
             runs.join_next().await.expect("there are running walks").expect("a walk failed");
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use netabase::testing::{Cluster, Simulation};
 use netabase::{Error, Event, Result};
-use netabase_tests::{Note, one_seed, test_in_simulation};
+use netabase_tests::{Note, test_in_simulation};
 use tokio::time::{Instant, sleep, timeout};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -120,7 +120,7 @@ fn writes_continue_within_four_seconds_after_the_disk_of_the_leader_hangs() {
 /// Regression test: each election took longer than the jitter, so the voters kept outbidding each other for 40 seconds.
 #[test]
 fn many_voters_with_long_round_trips_agree_on_a_new_leader() {
-    one_seed().run(async |_| {
+    Simulation::seeds(1).run(async |_| {
         let mut cluster = Cluster::<Note>::start(31).await?;
         cluster.delay_messages(Duration::from_millis(200)..Duration::from_millis(200));
         sleep(Duration::from_secs(1)).await;

@@ -142,7 +142,7 @@ async fn a_user_reaches_only_own_scopes() -> Result<()> {
 
 #[test]
 fn a_watch_ends_when_its_user_gains_or_loses_a_scope() {
-    netabase_tests::one_seed().run(async |_| {
+    netabase::testing::Simulation::seeds(1).run(async |_| {
         let cluster = Cluster::<Boards>::start(1).client_rules(boards::rules()).await?;
         let db = cluster.node(0);
         db.put_record(boards::Note::of("team", 1, "first")).await?;

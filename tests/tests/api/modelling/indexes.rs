@@ -87,7 +87,7 @@ fn a_changed_function_leaves_no_rows_behind() -> Result<()> {
 
 #[test]
 fn pages_follow_the_stored_keys() {
-    netabase_tests::one_seed().run(async |_| -> Result<()> {
+    netabase::testing::Simulation::seeds(1).run(async |_| -> Result<()> {
         let (cluster, db) = tracker(HandleKind::Node).await?;
         db.put_records((0..3).map(|id| Issue { priority: 3, ..issue(id, 1) })).await?;
         RANK.set(Rank { priority_min: 9, is_by_project: true, count: 1 });
@@ -109,7 +109,7 @@ fn a_filter_with_other_keys_at_the_member_is_refused() {
         pub(super) struct Name(#[netabase(key)] u8, #[netabase(filter(name = "by_text", lowercase))] String);
     }
 
-    netabase_tests::one_seed().run(async |_| -> Result<()> {
+    netabase::testing::Simulation::seeds(1).run(async |_| -> Result<()> {
         let mut cluster = Cluster::<Name>::start(1).await?;
         let client = cluster.client().await?;
         client.put_record(Name(1, "Kept".into())).await?;
@@ -205,7 +205,7 @@ async fn a_page_continues_after_many_skipped_rows(kind: HandleKind) -> Result<()
 
 #[test]
 fn rules_limit_groups_numbers_removals_and_computed_keys() {
-    netabase_tests::one_seed().run(async |_| -> Result<()> {
+    netabase::testing::Simulation::seeds(1).run(async |_| -> Result<()> {
         let rules = ClientRules::<Tracker, ()>::new(|_| Some(()))
             .allow_reads(|(), issue: &Issue| issue.project == 1)
             .allow_writes(|(), _: Option<&Issue>, _: Option<&Issue>| true)

@@ -86,7 +86,7 @@ fn count_check(row: &Row) -> Option<u64> {
 
 #[test]
 fn a_change_beyond_the_limit_does_not_run_the_query() {
-    netabase_tests::one_seed().run(async |_| -> Result<()> {
+    netabase::testing::Simulation::seeds(1).run(async |_| -> Result<()> {
         let cluster = Cluster::<Row>::start(1).await?;
         let db = cluster.node(0);
         db.put_records((1..4).map(|id| Row { id })).await?;

@@ -187,7 +187,7 @@ fn a_reference_can_be_added_to_stored_records() {
         next: Option<u64>,
     }
 
-    netabase_tests::one_seed().run(async |_| -> Result<()> {
+    netabase::testing::Simulation::seeds(1).run(async |_| -> Result<()> {
         let mut cluster = Cluster::<before::Task>::start(1).await?;
         cluster.node(0).put_records([(1, 2), (2, 3)].map(|(id, next)| before::Task { id, next: Some(next) })).await?;
         cluster.stop(0).await?;

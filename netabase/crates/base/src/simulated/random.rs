@@ -25,14 +25,15 @@ impl Random {
         Random(seed)
     }
 
-    /// Creates a generator with the seed in the environment variable `NETABASE_SEED`, or with a random one. Prints the
-    /// seed, so that a run can be repeated. In a simulation, uses the seed of that simulation.
+    /// Creates a generator with the seed in the environment variable `NETABASE_SEED` or else `NETABASE_FIRST_SEED`, or with a
+    /// random one. Prints the seed, so that a run can be repeated. In a simulation, uses the seed of that simulation.
     #[must_use]
     pub fn from_environment() -> (u64, Self) {
         if let Some(world) = super::World::current() {
             return (world.seed, Random(world.seed));
         }
-        let seed = std::env::var("NETABASE_SEED").ok().and_then(|seed| seed.parse().ok());
+        let seed =
+            ["NETABASE_SEED", "NETABASE_FIRST_SEED"].iter().find_map(|name| std::env::var(name).ok()?.parse().ok());
         let seed = seed.unwrap_or_else(|| RandomState::new().hash_one(0) >> 32);
         println!("NETABASE_SEED={seed}");
         (seed, Random(seed))

@@ -36,7 +36,8 @@ use crate::testing::Random;
 
 /// Returns this many seeds, unless `NETABASE_SEEDS` sets another number.
 fn seeds(count: u64) -> Range<u64> {
-    0..std::env::var("NETABASE_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(count)
+    let (first, _) = Random::from_environment();
+    first..first + std::env::var("NETABASE_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(count)
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, crate::NetabaseSchema)]

@@ -22,10 +22,7 @@ const STEPS: usize = 160;
 
 #[test]
 fn devices_with_wrong_clocks_end_equal_and_count_each_change_once() -> Result<()> {
-    let mut seeds = super::seeds(25);
-    let (first, _) = Random::from_environment();
-    println!("{} seeds from {first} on", seeds.end);
-    seeds.try_for_each(|seed| run(first.wrapping_add(seed)))
+    super::seeds(25).try_for_each(run)
 }
 
 /// What the devices have acknowledged.
