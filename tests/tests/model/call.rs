@@ -9,6 +9,25 @@ use serde_json::{Value, json};
 pub(crate) type Row = Value;
 pub(crate) type Key = Vec<u64>;
 
+/// The field that the next release adds. A row of the model has it only with a value, so most rows are equal in both releases.
+pub(crate) const BARRED: &str = "barred";
+
+/// Returns a result of the library in the form of the model.
+pub(crate) fn plain(value: impl Serialize) -> Value {
+    let mut value = json!(value);
+    remove_barred_if(&mut value, Value::is_null);
+    value
+}
+
+/// Removes the field from the rows at any depth.
+pub(crate) fn remove_barred_if(value: &mut Value, condition: fn(&Value) -> bool) {
+    match value {
+        Value::Array(elements) => elements.iter_mut().for_each(|element| remove_barred_if(element, condition)),
+        Value::Object(row) if row.get(BARRED).is_some_and(condition) => drop(row.remove(BARRED)),
+        _ => {}
+    }
+}
+
 /// A record type of the schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) enum Table {
@@ -22,6 +41,9 @@ pub(crate) enum Table {
 
 impl Table {
     pub(crate) const AGREED: [Table; 4] = [Table::Member, Table::Project, Table::Issue, Table::Claim];
+
+    /// The types that get the field [`BARRED`].
+    pub(crate) const CHANGED: [Table; 3] = [Table::Issue, Table::Task, Table::Note];
 
     pub(crate) fn name(self) -> String {
         format!("{self:?}").to_lowercase()
@@ -159,7 +181,7 @@ impl Edit {
             Edit::Raise => row["priority"] = json!((number(&row["priority"]) + 1) % 4),
             Edit::Like => row["likes"] = json!(number(&row["likes"]) + 1),
         }
-        row
+        plain(row)
     }
 }
 
@@ -249,7 +271,7 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     pub(crate) fn of(value: impl Serialize) -> Outcome {
-        Outcome::Returned(json!(value))
+        Outcome::Returned(plain(value))
     }
 
     pub(crate) fn is_refused(&self) -> bool {

@@ -72,6 +72,37 @@ impl Checker {
         Ok(())
     }
 
+    /// Crashes a node during the write of a client to agreed records. The write must take effect once.
+    pub(crate) async fn perform_during_crash(
+        &mut self,
+        world: &mut World,
+        request: Request,
+        node: usize,
+        delay: Duration,
+    ) -> Checked {
+        note(format_args!("{}: {}", request.way, request.call));
+        let crash = async {
+            sleep(delay).await;
+            world.crash(node).await
+        };
+        let (outcome, restarted) = futures::join!(request.way.run(&request.call), crash);
+        restarted?;
+        note(format_args!("  -> {}", show(&outcome)));
+
+        let after = judge(&self.model, [(&request, &outcome)].into_iter())?;
+        self.unsettled.push(std::mem::replace(&mut self.model, after));
+        self.follow_restart(world, node).await
+    }
+
+    /// Checks that a new start of a site has lost nothing, and that the observers at all other sites continue.
+    pub(crate) async fn follow_restart(&mut self, world: &World, site: usize) -> Checked {
+        self.observers.retain(|observer| observer.site() != site);
+        for table in Table::CHANGED {
+            find_stored(world, &[Ok(self.model.clone())], table).await?;
+        }
+        self.settle(world).await
+    }
+
     /// Closes the oldest observer if there are too many.
     pub(crate) async fn add_observer(&mut self, world: &World, observer: Observer) -> Checked {
         self.observers.insert(0, observer);

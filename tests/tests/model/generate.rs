@@ -87,6 +87,7 @@ impl<'g> Generator<'g> {
             random: self.random,
             model: &self.model,
             user: self.caller.user,
+            new_field: self.caller.new_field,
             may_name_next_number: self.may_name_next_number,
             focus: self.focus.as_ref(),
         }

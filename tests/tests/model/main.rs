@@ -7,6 +7,7 @@
 //! ```
 //! After each write, the stored records must equal those of the model. So a refused call has changed nothing, and there is no
 //! duplicate and no orphan. Each open watch and live query must arrive at the same records, and show none that the rules hide.
+//! Between the calls, nodes crash, and one program after the other gets the next release of the application.
 //!
 //! To add a call, give it an `Op` in `call`, a `Kind` in `generate`, a meaning in `reference`, and a line in each of the `ways`.
 //!

@@ -6,14 +6,14 @@ use std::fmt;
 use futures::stream::{self, LocalBoxStream};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use netabase::testing::note;
-use netabase::{Change, Error, JsonChange, JsonRecords, Netabase, Result};
+use netabase::{Change, Error, JsonChange, JsonRecords, Netabase, RecordOf, Result, Schema};
 use serde_json::{Value, json};
 
 use crate::Checked;
-use crate::call::{Bounds, Key, Row, Select, Table, show};
+use crate::call::{Bounds, Key, Row, Select, Table, plain, show};
 use crate::coverage::covered;
 use crate::reference::{Model, is_expired, selects};
-use crate::schema::{App, Typed, with_type};
+use crate::schema::{Typed, with_release, with_type};
 use crate::ways::{self, Interface, Way};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -78,6 +78,10 @@ impl Observer {
         Ok(observer)
     }
 
+    pub(crate) fn site(&self) -> usize {
+        self.way.site
+    }
+
     /// Notes that a client has another token.
     pub(crate) fn follow_user(&mut self, site: usize, user: u64) {
         if self.way.site == site {
@@ -101,7 +105,7 @@ impl Observer {
                 }
                 Event::Change { previous, record } => {
                     self.check_readable(models, previous.iter().chain(&record))?;
-                    self.apply(previous, record)?;
+                    self.apply(previous.map(plain), record.map(plain))?;
                 }
             }
         }
@@ -142,7 +146,7 @@ impl Observer {
             expected.sort_by_cached_key(|row| self.table.key_of(row));
             self.rebuilt.values().collect()
         };
-        if shown != expected {
+        if plain(&shown) != self.way.caller.new_field.view(&expected) {
             return Err(format!("{self} shows {}, expected {}", show(&shown), show(&expected)).into());
         }
         Ok(())
@@ -152,7 +156,7 @@ impl Observer {
         self.rebuilt.clear();
         self.events = match &self.way.interface {
             Interface::Typed(db) | Interface::Linearizable(db) => {
-                with_type!(self.table, all, self.typed::<R>(db).await?)
+                with_release!(db, db, with_type!(self.table, all, self.typed::<_, R>(db).await?))
             }
             Interface::Json(records) => self.json(records).await?,
             Interface::Http(router) => {
@@ -165,7 +169,7 @@ impl Observer {
         Ok(())
     }
 
-    async fn typed<R: Typed>(&self, db: &Netabase<App>) -> Result<Events> {
+    async fn typed<S: Schema, R: Typed + RecordOf<S>>(&self, db: &Netabase<S>) -> Result<Events> {
         let place = self.way.place;
         let query = R::query(&self.select);
         let rows = |records: Vec<R>| records.iter().map(|record| json!(record)).collect();

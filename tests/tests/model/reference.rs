@@ -7,11 +7,11 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(crate) use self::judge::Judge;
 pub(crate) use self::reads::selects;
-use crate::call::{Call, Key, Refusal, Row, Select, Table, number};
+use crate::call::{BARRED, Call, Key, Refusal, Row, Select, Table, number, remove_barred_if};
 
 /// An expiry time that no run reaches. Any other one has passed when the model is compared.
 pub(crate) const FAR_FUTURE_SECONDS: u64 = 4_000_000_000;
@@ -41,6 +41,29 @@ pub(crate) struct Caller {
     pub(crate) has_request_id: bool,
     /// How many records the cascades of a transaction may take. `None` for a `Store`.
     pub(crate) cascade_max: Option<usize>,
+    pub(crate) new_field: NewField,
+}
+
+/// What a program can do with the field [`BARRED`].
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum NewField {
+    /// It does not see the field, and its writes keep the stored value.
+    #[default]
+    Lacking,
+    /// It writes no value yet, since the cluster may not have switched.
+    Pending,
+    Usable,
+}
+
+impl NewField {
+    /// Returns what the program sees of these rows.
+    pub(crate) fn view(self, rows: impl serde::Serialize) -> Value {
+        let mut rows = json!(rows);
+        if self == NewField::Lacking {
+            remove_barred_if(&mut rows, |_| true);
+        }
+        rows
+    }
 }
 
 /// What a call returns and changes, unless it is refused.
@@ -89,10 +112,11 @@ impl Model {
     /// Takes a read or a single write. The row of a `Create` must have its number.
     pub(crate) fn effect(&self, caller: Caller, call: &Call) -> Effect {
         if call.op.writes() {
-            return writes::effect(self, caller, call);
+            let effect = writes::effect(self, caller, call);
+            return Effect { value: caller.new_field.view(&effect.value), ..effect };
         }
         match reads::result(self, caller, call) {
-            Ok(value) => Effect { value, ..Effect::default() },
+            Ok(value) => Effect { value: caller.new_field.view(value), ..Effect::default() },
             Err(refusal) => Effect { refusals: vec![refusal], ..Effect::default() },
         }
     }
@@ -125,7 +149,7 @@ impl Model {
             Table::Member => row["user"] == user,
             Table::Project => true,
             Table::Issue | Table::Claim => owns(user, row),
-            Table::Task => owns(user, row) || row["priority"] == 0,
+            Table::Task => owns(user, row) || (row["priority"] == 0 && row[BARRED] != user),
             Table::Note => self.get(Table::Member, &[user, number(&row["team"])]).is_some(),
         }
     }
@@ -150,7 +174,7 @@ impl Model {
 }
 
 fn owns(user: u64, row: &Row) -> bool {
-    row["owner"] == 0 || row["owner"] == user
+    (row["owner"] == 0 || row["owner"] == user) && row[BARRED] != user
 }
 
 pub(crate) fn is_expired(row: &Row) -> bool {

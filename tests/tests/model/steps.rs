@@ -103,6 +103,8 @@ impl Run {
             80..100 => self.race_eventual().await,
             100..110 => self.expire().await,
             110..120 => self.remove_project().await,
+            120..126 if self.world.has(Place::Leader) => self.crash_node().await,
+            126..150 if self.world.is_in_rollout() => self.next_release().await,
             _ => {
                 let table = self.table();
                 let request = self.request(table, None, |_, _, _| true);
@@ -112,7 +114,8 @@ impl Run {
     }
 
     fn generator(&mut self) -> Generator<'_> {
-        Generator::new(&mut self.random, self.checker.model(), Caller::default(), None)
+        let caller = Caller { new_field: self.world.direct_way().caller.new_field, ..Caller::default() };
+        Generator::new(&mut self.random, self.checker.model(), caller, None)
     }
 
     fn table(&mut self) -> Table {
@@ -142,6 +145,31 @@ impl Run {
 
     async fn directly(&mut self, call: Call) -> Checked {
         self.perform(&[Request { way: self.world.direct_way(), call }]).await
+    }
+
+    async fn crash_node(&mut self) -> Checked {
+        let node = self.random.index(self.world.nodes());
+        let delay = self.random.duration(Duration::ZERO..Duration::from_millis(8));
+        let table = agreed_table(&mut self.random);
+        let request = self.request(table, None, |world, way, kind| way.site >= world.nodes() && is_atomic_write(kind));
+        Box::pin(self.checker.perform_during_crash(&mut self.world, request, node, delay)).await
+    }
+
+    /// Advances the rollout. Once all nodes have the next release, the application begins to use its new field.
+    async fn next_release(&mut self) -> Checked {
+        let begins_use = self.world.is_ready_for_new_field();
+        let sites =
+            if begins_use { self.world.await_switch().await? } else { self.world.draw_old_sites(&mut self.random) };
+        for site in sites {
+            Box::pin(self.world.upgrade(site)).await?;
+            self.checker.follow_restart(&self.world, site).await?;
+        }
+
+        for table in Table::CHANGED.into_iter().filter(|_| begins_use) {
+            let records = self.generator().call(Kind::PutAll, table);
+            self.directly(records).await?;
+        }
+        Ok(())
     }
 
     /// Generated numbers must not cost a round each. The transaction aborts, so that the tables stay small.

@@ -8,12 +8,12 @@ use std::fmt;
 
 use axum::Router;
 use netabase::store::Store;
-use netabase::{Error, JsonRecords, Netabase, QueryPlan, Result};
+use netabase::{Error, JsonRecords, QueryPlan, Result};
 
 use crate::call::{Call, Op, Outcome, Refusal, Select, Table};
 use crate::generate::Kind;
-use crate::reference::Caller;
-use crate::schema::{App, StoreApp};
+use crate::reference::{Caller, NewField};
+use crate::schema::{Handle, StoreApp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
@@ -40,8 +40,8 @@ impl Place {
 #[derive(Clone)]
 pub(crate) enum Interface {
     Store(Store<StoreApp>),
-    Typed(Netabase<App>),
-    Linearizable(Netabase<App>),
+    Typed(Handle),
+    Linearizable(Handle),
     Json(JsonRecords),
     Http(Router),
 }
@@ -107,10 +107,10 @@ impl Way {
         outcome(match (&self.interface, self.request_id) {
             (Interface::Store(store), _) => typed::on_store(store, call),
             (Interface::Typed(db), None) => Box::pin(typed::on_handle(place, db, call)).await,
-            (Interface::Typed(db), Some(id)) => Box::pin(typed::with_request_id(place, &db.request_id(id), call)).await,
-            (Interface::Linearizable(db), _) => Box::pin(typed::linearizable(place, &db.linearizable(), call)).await,
-            (Interface::Json(records), None) => Box::pin(json::run(place, records, call)).await,
-            (Interface::Json(records), Some(id)) => Box::pin(json::run(place, &records.request_id(id), call)).await,
+            (Interface::Typed(db), Some(id)) => Box::pin(typed::with_request_id(place, db, id, call)).await,
+            (Interface::Linearizable(db), _) => Box::pin(typed::linearizable(place, db, call)).await,
+            (Interface::Json(records), None) => Box::pin(json::run(self, records, call)).await,
+            (Interface::Json(records), Some(id)) => Box::pin(json::run(self, &records.request_id(id), call)).await,
             (Interface::Http(router), _) => {
                 Ok(http::Client::new(self, router).run(call).await.unwrap_or_else(Outcome::Refused))
             }
@@ -127,6 +127,9 @@ impl fmt::Display for Way {
             Interface::Http(_) => "HTTP",
         };
         write!(f, "{:?} {}, {interface}", self.place, self.site)?;
+        if self.caller.new_field != NewField::Lacking {
+            f.write_str(", next release")?;
+        }
         if let Some(user) = self.caller.user {
             write!(f, ", as user {user}")?;
         }

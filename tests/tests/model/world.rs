@@ -1,84 +1,45 @@
 //! What one seed runs on: a `Store`, or a cluster of one or three nodes with its clients, with or without rules.
 
+mod site;
+
 use std::time::Duration;
 
-use netabase::http::Api;
-use netabase::store::Store;
-use netabase::testing::{Cluster, Device, Random, limit_batches, note};
-use netabase::{JsonRecords, Netabase, Record as _, Result, ScopeState, StoreKind};
-use serde_json::{Value, json};
+use netabase::testing::{Cluster, Random, limit_batches, note};
+use netabase::{Result, ScopeState, StoreKind};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
 
+use self::site::Site;
 use crate::Checked;
-use crate::call::{Call, Outcome, Refusal, Select, Table, elements, show};
+use crate::call::{Call, Outcome, Refusal, Table};
 use crate::coverage::covered;
 use crate::generate::pick;
-use crate::reference::{Caller, Model};
-use crate::schema::{App, Note, rules, with_type};
-use crate::ways::{Interface, Place, Way, http};
+use crate::reference::{Caller, Model, NewField};
+use crate::schema::{Release, first, with_release};
+use crate::ways::{Interface, Place, Way};
 
-/// A store, a node or a client.
-struct Site {
-    place: Place,
-    user: Option<u64>,
-    /// The typed one comes first. One that occurs several times is drawn more often.
-    interfaces: Vec<Interface>,
-}
+/// How long the cluster may take to switch to the next release.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl Site {
-    fn of_handle(place: Place, db: Netabase<App>, user: Option<u64>) -> Result<Site> {
-        let mut interfaces = vec![Interface::Typed(db.clone()); 4];
-        interfaces.extend(vec![Interface::Json(db.json()?); 3]);
-        interfaces.push(Interface::Linearizable(db));
-        Ok(Site { place, user, interfaces })
-    }
-
-    fn with_router(mut self, records: JsonRecords, has_users: bool) -> Result<Site> {
-        let api = Api::new(records).with_token(http::TOKEN)?;
-        let api = if has_users { api.with_client_rules()? } else { api };
-        self.interfaces.extend(vec![Interface::Http(api.router()?); 3]);
-        Ok(self)
-    }
-
-    fn handle(&self) -> Option<&Netabase<App>> {
-        if let Interface::Typed(db) = &self.interfaces[0] { Some(db) } else { None }
-    }
-
-    fn stores(&self, table: Table) -> bool {
-        match self.place {
-            Place::Store => table != Table::Note,
-            Place::Leader | Place::Follower => true,
-            Place::Copy => table.is_eventual(),
-            Place::Device => table == Table::Note,
-            Place::Client | Place::User | Place::Tool => false,
-        }
-    }
-
-    async fn compare(&self, model: &Model, table: Table) -> Checked {
-        let stored: Value = match &self.interfaces[0] {
-            Interface::Store(store) => with_type!(table, stored, json!(store.query(R::all())?)),
-            Interface::Typed(db) => with_type!(table, all, json!(db.query(R::all()).await?)),
-            _ => unreachable!("a tool stores nothing"),
-        };
-        let stored: Vec<_> = elements(&stored).iter().collect();
-        let expected = model.query(self.user, table, &Select::default());
-        if stored == expected {
-            return Ok(());
-        }
-
-        let surplus: Vec<_> = stored.iter().filter(|row| !expected.contains(row)).collect();
-        let lacking: Vec<_> = expected.iter().filter(|row| !stored.contains(row)).collect();
-        Err(format!("{table:?} at {:?} also has {}, and lacks {}", self.place, show(&surplus), show(&lacking)).into())
-    }
+/// How far the next release has come.
+#[derive(Clone, Copy, PartialEq)]
+enum Rollout {
+    /// This seed stays with the first release.
+    Never,
+    ReplacesPrograms,
+    /// The cluster has switched. Clients may still have the first release.
+    UsesNewField,
 }
 
 pub(crate) struct World {
-    cluster: Option<Cluster<App>>,
+    cluster: Option<Cluster<first::App>>,
     /// The store or the nodes come first, in the order of the cluster.
     sites: Vec<Site>,
     /// The site of the leader, or of the store.
     leader: usize,
     has_rules: bool,
     batch_size: usize,
+    rollout: Rollout,
 }
 
 impl World {
@@ -89,22 +50,25 @@ impl World {
         note(format_args!("{nodes} nodes, batches of {batch_size}, rules: {has_rules}"));
         limit_batches(batch_size);
 
-        let mut world = World { cluster: None, sites: Vec::new(), leader: 0, has_rules, batch_size };
+        let rollout = if nodes > 0 && random.happens(500) { Rollout::ReplacesPrograms } else { Rollout::Never };
+        let mut world = World { cluster: None, sites: Vec::new(), leader: 0, has_rules, batch_size, rollout };
         if nodes == 0 {
-            let interfaces = vec![Interface::Store(Store::open("", StoreKind::Memory)?)];
-            world.sites.push(Site { place: Place::Store, user: None, interfaces });
+            world.sites.push(Site::of_store()?);
             return Ok(world);
         }
 
-        let setup = Cluster::start(nodes).store(StoreKind::Memory);
-        let cluster = if has_rules { setup.client_rules(rules()) } else { setup }.await?;
-        world.leader = cluster.leader().await?;
+        let setup = Cluster::start(nodes).store(if random.happens(250) { StoreKind::Redb } else { StoreKind::Memory });
+        let cluster = if has_rules { setup.client_rules(first::rules()) } else { setup }.await?;
         for node in 0..nodes {
-            let place = if node == world.leader { Place::Leader } else { Place::Follower };
-            let db = cluster.node(node);
-            world.sites.push(Site::of_handle(place, db.clone(), None)?.with_router(db.json()?, has_rules)?);
+            world.sites.push(Site::new(Place::Follower, None));
+            world.sites[node].attach(&cluster, node, has_rules)?;
         }
-        world.connect_clients(&cluster, random).await?;
+        for mut client in world.draw_clients(random) {
+            client.connect(&cluster).await?;
+            world.sites.push(client);
+        }
+
+        world.set_leader(cluster.leader().await?);
         if random.happens(400) {
             cluster.delay_messages(Duration::ZERO..Duration::from_millis(3));
         }
@@ -112,28 +76,99 @@ impl World {
         Ok(world)
     }
 
-    async fn connect_clients(&mut self, cluster: &Cluster<App>, random: &mut Random) -> Result<()> {
-        if self.has_rules {
-            for user in 1..=2_u64 {
-                let db = cluster.client_with_token(&user.to_string()).await?;
-                self.sites.push(Site::of_handle(Place::User, db, Some(user))?);
+    fn draw_clients(&self, random: &mut Random) -> [Site; 3] {
+        let third = match random.happens(600) {
+            true => Site::new(Place::Device, self.has_rules.then_some(1)),
+            false => Site::new(Place::Tool, None),
+        };
+        match self.has_rules {
+            true => [Site::new(Place::User, Some(1)), Site::new(Place::User, Some(2)), third],
+            false => [Site::new(Place::Client, None), Site::new(Place::Copy, None), third],
+        }
+    }
+
+    fn set_leader(&mut self, leader: usize) {
+        self.sites[self.leader].place = Place::Follower;
+        self.sites[leader].place = Place::Leader;
+        self.leader = leader;
+    }
+
+    pub(crate) fn nodes(&self) -> usize {
+        self.cluster.as_ref().map_or(0, Cluster::len)
+    }
+
+    /// Cuts the power of a node, and starts it again.
+    pub(crate) async fn crash(&mut self, node: usize) -> Result<()> {
+        self.cluster.as_mut().expect("a node has a cluster").crash(node).await;
+        self.start_node(node).await
+    }
+
+    async fn start_node(&mut self, node: usize) -> Result<()> {
+        let cluster = self.cluster.as_mut().expect("a node has a cluster");
+        with_release!(self.sites[node].release, (), {
+            cluster.change_schema::<release::App>()?;
+            if self.has_rules {
+                cluster.change_client_rules(release::rules());
             }
-        } else {
-            self.sites.push(Site::of_handle(Place::Client, cluster.client().await?, None)?);
-            self.sites.push(Site::of_handle(Place::Copy, cluster.start_copy(&Device::default()).await?, None)?);
+        });
+        cluster.restart(node).await?;
+        self.sites[node].attach(cluster, node, self.has_rules)?;
+
+        let leader = cluster.leader().await?;
+        self.set_leader(leader);
+        Ok(())
+    }
+
+    pub(crate) fn is_in_rollout(&self) -> bool {
+        self.rollout != Rollout::Never
+    }
+
+    /// Chooses the programs to replace next. Clients lag, so that old ones often outlive the switch. A tool has no schema of its own.
+    pub(crate) fn draw_old_sites(&self, random: &mut Random) -> Vec<usize> {
+        let is_old =
+            |site: &usize| self.sites[*site].release == Release::FIRST && self.sites[*site].place != Place::Tool;
+        let is_due = |site: &usize| random.happens(if *site < self.nodes() { 700 } else { 200 });
+        (0..self.sites.len()).filter(is_old).filter(is_due).collect()
+    }
+
+    /// Restarts a node or a client with the next release.
+    pub(crate) async fn upgrade(&mut self, site: usize) -> Result<()> {
+        note(format_args!("{:?} {site} gets the next release", self.sites[site].place));
+        self.sites[site].release = Release::NEXT;
+        let cluster = self.cluster.as_mut().expect("a rollout has a cluster");
+        if site >= cluster.len() {
+            return self.sites[site].connect(cluster).await;
+        }
+        cluster.stop(site).await?;
+        self.start_node(site).await
+    }
+
+    pub(crate) fn is_ready_for_new_field(&self) -> bool {
+        self.rollout == Rollout::ReplacesPrograms
+            && self.sites[..self.nodes()].iter().all(|node| node.release == Release::NEXT)
+    }
+
+    /// Waits until each handle has the switch. Returns the sites that need the next release before a record gets a new value: a tool
+    /// reads the schema only at its start, and a copy does not show a record of a newer program.
+    pub(crate) async fn await_switch(&mut self) -> Checked<Vec<usize>> {
+        let deadline = Instant::now() + SWITCH_TIMEOUT;
+        let leader = self.sites[self.leader].handle().expect("a rollout has a cluster");
+        while with_release!(leader, db, db.status().await?)
+            .records
+            .iter()
+            .any(|it| it.active.is_some_and(|active| active < it.newest))
+        {
+            if Instant::now() > deadline {
+                return Err("the cluster does not switch".into());
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        for handle in self.sites.iter().filter_map(Site::handle) {
+            with_release!(handle, db, db.caught_up().await?);
         }
 
-        if random.happens(600) {
-            let db = cluster.start_device(&Device::default(), "1").await?;
-            db.subscribe(1_u64).await?;
-            db.subscribe(2_u64).await?;
-            self.sites.push(Site::of_handle(Place::Device, db, self.has_rules.then_some(1))?);
-        } else {
-            let records = cluster.tool().await?;
-            let tool = Site { place: Place::Tool, user: None, interfaces: vec![Interface::Json(records.clone()); 4] };
-            self.sites.push(tool.with_router(records, false)?);
-        }
-        Ok(())
+        self.rollout = Rollout::UsesNewField;
+        Ok((0..self.sites.len()).filter(|site| matches!(self.sites[*site].place, Place::Copy | Place::Tool)).collect())
     }
 
     pub(crate) fn has(&self, place: Place) -> bool {
@@ -161,13 +196,18 @@ impl World {
     }
 
     fn way(&self, site: usize, interface: Interface) -> Way {
-        let Site { place, user, .. } = self.sites[site];
+        let Site { place, user, release, .. } = self.sites[site];
         let caller = Caller {
             user,
             uses_json: matches!(interface, Interface::Json(_) | Interface::Http(_)),
             is_device: place == Place::Device,
             has_request_id: false,
             cascade_max: (place != Place::Store).then_some(self.batch_size),
+            new_field: match self.rollout {
+                _ if release == Release::FIRST => NewField::Lacking,
+                Rollout::UsesNewField => NewField::Usable,
+                _ => NewField::Pending,
+            },
         };
         Way { site, place, interface, caller, request_id: None }
     }
@@ -182,7 +222,7 @@ impl World {
 
     pub(crate) fn set_user(&mut self, site: usize, user: u64) {
         self.sites[site].user = Some(user);
-        self.sites[site].handle().expect("a user has a client").set_token(user.to_string());
+        with_release!(self.sites[site].handle().expect("a user has a client"), db, db.set_token(user.to_string()));
     }
 
     /// Drops the messages from the leader to a follower, until [`heal`](Self::heal).
@@ -197,21 +237,22 @@ impl World {
     /// Returns the number of rounds that the leader has applied.
     pub(crate) async fn rounds(&self) -> Result<u64> {
         let Some(leader) = self.sites[self.leader].handle() else { return Ok(0) };
-        Ok(leader.status().await?.applied_round)
+        Ok(with_release!(leader, db, db.status().await?).applied_round)
     }
 
     /// Makes a call. On a device, also waits for the decision of the nodes, and returns their refusal.
     pub(crate) async fn run(&self, way: &Way, call: &Call) -> Result<Outcome> {
         let mut outcome = way.run(call).await;
         if way.place == Place::Device && call.table == Table::Note && call.op.writes() {
-            let device = self.sites[way.site].handle().expect("a device has a handle");
-            while device.scopes::<u64>().await?.iter().any(|scope| scope.unsent > 0) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-            for refused in device.refused_writes::<Note>().await? {
-                device.dismiss_refused_write(refused.id).await?;
-                outcome = Outcome::Refused(Refusal::NotAllowed);
-            }
+            with_release!(self.sites[way.site].handle().expect("a device has a handle"), device, {
+                while device.scopes::<u64>().await?.iter().any(|scope| scope.unsent > 0) {
+                    sleep(Duration::from_millis(10)).await;
+                }
+                for refused in device.refused_writes::<release::Note>().await? {
+                    device.dismiss_refused_write(refused.id).await?;
+                    outcome = Outcome::Refused(Refusal::NotAllowed);
+                }
+            });
         }
         Ok(outcome)
     }
@@ -219,7 +260,7 @@ impl World {
     /// Waits until each node has all acknowledged writes to agreed records.
     pub(crate) async fn catch_up(&self) -> Result<()> {
         for node in self.sites.iter().filter(|site| site.stores(Table::Issue)).filter_map(Site::handle) {
-            node.caught_up().await?;
+            with_release!(node, db, db.caught_up().await?);
         }
         Ok(())
     }
@@ -236,7 +277,7 @@ impl World {
     pub(crate) async fn compare_copies(&self, model: &Model, table: Table) -> Checked {
         for site in self.sites.iter().rev().filter(|site| site.stores(table)) {
             if let Some(device) = site.handle().filter(|_| site.place == Place::Device) {
-                for status in device.scopes::<u64>().await? {
+                for status in with_release!(device, db, db.scopes::<u64>().await?) {
                     let may_read = model.may_read(site.user, table, &json!({"team": status.scope}));
                     if status.state != if may_read { ScopeState::Synced } else { ScopeState::Denied } {
                         return Err(format!("the device reports {status:?}").into());

@@ -45,7 +45,15 @@ impl<S: Schema> Cluster<S> {
     /// # Errors
     /// Also [`Error::SchemaMismatch`] if that program cannot read the stored records.
     pub async fn client_with<T: Schema>(&self) -> Result<Netabase<T>> {
-        self.connect_with(Catalog::of::<T>()?, Identity::generate(), Role::Client, "", None).await.map(Netabase::of)
+        self.user_with("").await
+    }
+
+    /// Like [`client_with_token`](Self::client_with_token), for a program with the schema `T`.
+    ///
+    /// # Errors
+    /// As [`client_with`](Self::client_with) and [`client_with_token`](Self::client_with_token).
+    pub async fn user_with<T: Schema>(&self, token: &str) -> Result<Netabase<T>> {
+        self.connect_with(Catalog::of::<T>()?, Identity::generate(), Role::Client, token, None).await.map(Netabase::of)
     }
 
     /// Like [`client`](Self::client), with a copy of the eventually consistent records in this directory.

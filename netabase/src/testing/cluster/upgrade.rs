@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::error::Result;
-use crate::handle::Netabase;
+use crate::handle::{ClientRules, Netabase};
 use crate::schema::{Catalog, Schema};
 
 impl<S: Schema> Cluster<S> {
@@ -15,6 +15,12 @@ impl<S: Schema> Cluster<S> {
     pub fn change_schema<T: Schema>(&mut self) -> Result<()> {
         self.catalog = Catalog::of::<T>()?;
         Ok(())
+    }
+
+    /// Lets all nodes that start from now on have these rules. Rules name the types of one program, so call this with each
+    /// [`change_schema`](Self::change_schema) of a cluster that has rules.
+    pub fn change_client_rules<T: Schema, U>(&mut self, rules: ClientRules<T, U>) {
+        self.client_rules = Some(rules.into_rules());
     }
 
     /// Returns the handle of a running node whose program has the schema `T`.

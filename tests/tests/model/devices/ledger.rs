@@ -10,6 +10,17 @@ struct Entry {
     device: Option<usize>,
     write: Write,
     record: Shown,
+    copies: Copies,
+}
+
+/// Who can still have a write that the members have accepted.
+#[derive(Debug, PartialEq)]
+enum Copies {
+    OnDevice,
+    /// The device must remove a scope that its user may no longer read.
+    OnlyOnMembers,
+    /// The members have lost writes after that.
+    PerhapsNone,
 }
 
 /// What a later write replaces.
@@ -47,22 +58,13 @@ impl Entry {
     }
 
     fn is_stored(&self, records: &Records) -> bool {
-        self.is_in(match self.write {
-            Write::PutNote(key) | Write::RemoveNote(key) => records.notes.get(&key),
-            Write::SetTitle(key) | Write::SetDue(key) | Write::Mark(key) | Write::CopyCard { to: key, .. } => {
-                records.cards.get(&key)
-            }
-        })
+        let records = if self.write.is_to_note() { &records.notes } else { &records.cards };
+        self.is_in(records.get(&self.write.key()))
     }
 
     fn is_handed_back(&self, handed_back: &HandedBack) -> bool {
-        let (refused, key) = match self.write {
-            Write::PutNote(key) | Write::RemoveNote(key) => (&handed_back.notes, key),
-            Write::SetTitle(key) | Write::SetDue(key) | Write::Mark(key) | Write::CopyCard { to: key, .. } => {
-                (&handed_back.cards, key)
-            }
-        };
-        refused.iter().any(|(of, record)| *of == key && self.is_in(record.as_ref()))
+        let refused = if self.write.is_to_note() { &handed_back.notes } else { &handed_back.cards };
+        refused.iter().any(|(of, record)| *of == self.write.key() && self.is_in(record.as_ref()))
     }
 }
 
@@ -71,13 +73,27 @@ pub(super) struct Ledger(Vec<Entry>);
 
 impl Ledger {
     pub(super) fn add(&mut self, number: u64, device: Option<usize>, write: Write, record: Shown) {
-        self.0.push(Entry { number, device, write, record });
+        self.0.push(Entry { number, device, write, record, copies: Copies::OnDevice });
+    }
+
+    pub(super) fn note_denial(&mut self, device: usize, team: u64) {
+        for entry in self.0.iter_mut().filter(|entry| entry.copies == Copies::OnDevice) {
+            if entry.device == Some(device) && entry.write.key().0 == team {
+                entry.copies = Copies::OnlyOnMembers;
+            }
+        }
+    }
+
+    pub(super) fn note_loss(&mut self) {
+        for entry in self.0.iter_mut().filter(|entry| entry.copies == Copies::OnlyOnMembers) {
+            entry.copies = Copies::PerhapsNone;
+        }
     }
 
     /// `handed_back` has the refused writes of each device.
     pub(super) fn check(&self, on_members: &Records, handed_back: &[HandedBack]) -> Checked {
         for (at, entry) in self.0.iter().enumerate() {
-            let Some(device) = entry.device else { continue };
+            let Some(device) = entry.device.filter(|_| entry.copies != Copies::PerhapsNone) else { continue };
             let replaces = |later: &&Entry| entry.register().is_some() && later.register() == entry.register();
             let mut successors = [entry].into_iter().chain(self.0[at + 1..].iter().filter(replaces));
             if !successors.any(|write| write.is_stored(on_members) || write.is_handed_back(&handed_back[device])) {

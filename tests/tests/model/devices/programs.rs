@@ -3,7 +3,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::LocalBoxFuture;
-use netabase::{Result, ScopeState};
+use netabase::{NetabaseSchema, Result, ScopeAccess, ScopeStatus};
+use serde::{Deserialize, Serialize};
+
+/// Under rules, no user ever reads this scope.
+pub(super) const HIDDEN: u64 = 1_000;
+/// Under rules, no user ever writes to this scope.
+pub(super) const READ_ONLY: u64 = 1_001;
+
+/// Returns whether the rules refuse a record with this title.
+pub(super) fn is_forbidden(title: u64) -> bool {
+    title % 11 == 10
+}
+
+/// Takes the right to write a scope away from a user.
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+pub(crate) struct Restriction {
+    #[netabase(key)]
+    pub(super) user: u64,
+    #[netabase(key)]
+    pub(super) team: u64,
+    pub(super) may_read: bool,
+}
+
+pub(super) fn access(team: u64, restriction: Option<&Restriction>) -> ScopeAccess {
+    match (team, restriction) {
+        (HIDDEN, _) | (_, Some(Restriction { may_read: false, .. })) => ScopeAccess::None,
+        (READ_ONLY, _) | (_, Some(_)) => ScopeAccess::Read,
+        _ => ScopeAccess::Write,
+    }
+}
 
 /// The scope and the id of a record.
 pub(super) type Key = (u64, u64);
@@ -23,6 +52,15 @@ pub(super) struct Records {
 }
 
 impl Records {
+    pub(super) fn all(&self) -> impl Iterator<Item = (&Key, &Shown)> {
+        self.notes.iter().chain(&self.cards)
+    }
+
+    pub(super) fn remove_scope(&mut self, team: u64) {
+        self.notes.retain(|key, _| key.0 != team);
+        self.cards.retain(|key, _| key.0 != team);
+    }
+
     pub(super) fn without_new_fields(mut self) -> Records {
         self.notes.values_mut().chain(self.cards.values_mut()).for_each(|record| record.due = None);
         self
@@ -53,6 +91,19 @@ pub(super) enum Write {
     },
 }
 
+impl Write {
+    pub(super) fn key(self) -> Key {
+        use Write::*;
+        let (PutNote(key) | RemoveNote(key) | SetTitle(key) | SetDue(key) | Mark(key) | CopyCard { to: key, .. }) =
+            self;
+        key
+    }
+
+    pub(super) fn is_to_note(self) -> bool {
+        matches!(self, Write::PutNote(_) | Write::RemoveNote(_))
+    }
+}
+
 pub(super) trait Program {
     fn is_new(&self) -> bool;
     /// Returns the record that it has stored or removed. `None` if there was none to change.
@@ -60,15 +111,14 @@ pub(super) trait Program {
     fn create_card(&self, key: Key) -> LocalBoxFuture<'_, Result<()>>;
     fn records(&self) -> LocalBoxFuture<'_, Result<Records>>;
     fn handed_back(&self) -> LocalBoxFuture<'_, Result<HandedBack>>;
-    fn states(&self) -> LocalBoxFuture<'_, Result<Vec<ScopeState>>>;
+    fn states(&self) -> LocalBoxFuture<'_, Result<Vec<ScopeStatus<u64>>>>;
     fn stop(&self) -> LocalBoxFuture<'_, Result<()>>;
 }
 
 macro_rules! release {
     ($module:ident, is_new: $is_new:literal $(, $due:ident)?) => {
         pub(super) mod $module {
-            use netabase::{Counter, Netabase, NetabaseSchema, Record as _, Set, Text};
-            use serde::{Deserialize, Serialize};
+            use netabase::{AgreedRecords, ClientRules, Counter, Netabase, Record as _, Set, Text};
 
             use super::*;
 
@@ -105,6 +155,17 @@ macro_rules! release {
             pub(crate) enum App {
                 Note(Note),
                 Card(Card),
+                Restriction(Restriction),
+            }
+
+            /// A token is the number of its device.
+            pub(crate) fn rules() -> ClientRules<App, u64> {
+                ClientRules::new(|token| token.parse().ok())
+                    .allow_scopes(|user, team: &u64, records: &AgreedRecords<App>| {
+                        Ok(access(*team, records.get_record::<Restriction>((*user, *team))?.as_ref()))
+                    })
+                    .allow_writes::<Note>(|_, _, after| after.is_none_or(|note| !is_forbidden(note.title)))
+                    .allow_writes::<Card>(|_, _, after| after.is_none_or(|card| !is_forbidden(card.title)))
             }
 
             impl Note {
@@ -195,8 +256,8 @@ macro_rules! release {
                     })
                 }
 
-                fn states(&self) -> LocalBoxFuture<'_, Result<Vec<ScopeState>>> {
-                    Box::pin(async { Ok(self.scopes::<u64>().await?.into_iter().map(|status| status.state).collect()) })
+                fn states(&self) -> LocalBoxFuture<'_, Result<Vec<ScopeStatus<u64>>>> {
+                    Box::pin(self.scopes())
                 }
 
                 fn stop(&self) -> LocalBoxFuture<'_, Result<()>> {

@@ -2,66 +2,82 @@
 
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Device, DirectoryCopy, Random, Unsynced, fault, note};
-use netabase::{Error, Result, ScopeState, Tuning};
+use netabase::testing::{Cluster, Device, DirectoryCopy, Unsynced, note};
+use netabase::{Error, Record as _, Result, ScopeAccess, ScopeState, Tuning};
 use tokio::time::{Instant, sleep};
 
 use super::ledger::Ledger;
-use super::programs::{Program, Records, Write, new, old};
+use super::programs::{HIDDEN, Program, READ_ONLY, Records, Restriction, Write, access, is_forbidden, new, old};
 use crate::Checked;
-use crate::generate::pick;
 
-const STEPS: usize = 60;
-const DEVICES: usize = 3;
+pub(super) const DEVICES: usize = 3;
 /// Most writes go to this many scopes, and to this many notes in each.
-const BUSY: u64 = 2;
+pub(super) const BUSY: u64 = 2;
 /// A device waits for five minutes for the lost writes of others, and again after each change of its member.
 const PATIENCE: Duration = Duration::from_secs(1_200);
 
-struct World {
-    random: Random,
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shape {
+    pub(super) members: usize,
+    pub(super) scopes: u64,
+    pub(super) has_rules: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Author {
+    Device(usize),
+    Member(usize),
+}
+
+/// A number is that of a device or of the host of a member.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    Write(Author, Write),
+    Pause(Duration),
+    /// Of the only member.
+    Backup,
+    Restore,
+    /// The member reaches only devices.
+    Isolate(usize),
+    LoseDisk(usize),
+    RecoverAlone(usize),
+    UpgradeMember(usize),
+    UpgradeDevice(usize),
+    CutPowerOfDevice(usize),
+    TakeOffline(usize),
+    SetRoundTrip(Duration),
+    Heal,
+    SetAccess {
+        device: usize,
+        team: u64,
+        access: ScopeAccess,
+    },
+}
+
+pub(super) struct World {
+    has_rules: bool,
     cluster: Cluster<old::App>,
     /// The hosts that belong to the cluster.
     members: Vec<usize>,
     has_new_program: Vec<bool>,
     backup: Option<DirectoryCopy>,
     devices: Vec<(Device, Box<dyn Program>)>,
-    scopes: u64,
     round_trip: Duration,
     last_number: u64,
     ledger: Ledger,
 }
 
-pub(super) async fn run(random: Random) -> Checked {
-    let mut world = Box::pin(World::start(random)).await?;
-    for _ in 0..STEPS {
-        if world.random.happens(300) {
-            Box::pin(world.disturb()).await?;
-        } else {
-            world.write().await?;
-        }
-        let pause_max = Duration::from_millis(pick(&mut world.random, &[1, 100, 4_000]));
-        sleep(world.random.duration(Duration::ZERO..pause_max)).await;
-    }
-
-    let records = Box::pin(world.settle()).await?;
-    let mut handed_back = Vec::new();
-    for (_, app) in &world.devices {
-        handed_back.push(app.handed_back().await?);
-    }
-    world.ledger.check(&records, &handed_back)
-}
-
 impl World {
-    async fn start(mut random: Random) -> Result<World> {
-        let members = pick(&mut random, &[1, 1, 3]);
-        let scopes = pick(&mut random, &[BUSY, BUSY, 40]);
-        note(format_args!("{members} members, {scopes} scopes"));
+    pub(super) async fn start(shape: Shape) -> Checked<World> {
+        note(format_args!("{shape:?}"));
+        let Shape { members, scopes, has_rules } = shape;
 
         // Most of the virtual time is spent in waits, which cost less with few heartbeats.
         let tuning = Tuning::default().heartbeat(Duration::from_secs(1), Duration::from_secs(4));
-        let cluster = Cluster::<old::App>::start(members).tuning(tuning).await?;
-        for team in 0..BUSY {
+        let setup = Cluster::<old::App>::start(members).tuning(tuning);
+        let cluster = if has_rules { setup.client_rules(old::rules()) } else { setup }.await?;
+        let limited = || [HIDDEN, READ_ONLY].into_iter().filter(|_| has_rules);
+        for team in (0..BUSY).chain(limited()) {
             cluster.node(0).create_card((team, 0)).await?;
             // A member stores no removal under a key that has never had a write.
             for id in 0..BUSY {
@@ -70,21 +86,20 @@ impl World {
         }
 
         let mut devices: Vec<(Device, Box<dyn Program>)> = Vec::new();
-        for _ in 0..DEVICES {
+        for user in 0..DEVICES {
             let device = Device::default();
-            let db = cluster.start_device(&device, "").await?;
-            futures::future::try_join_all((0..scopes).map(|team| db.subscribe(team))).await?;
+            let db = cluster.start_device(&device, &user.to_string()).await?;
+            futures::future::try_join_all((0..scopes).chain(limited()).map(|team| db.subscribe(team))).await?;
             devices.push((device, Box::new(db)));
         }
 
         let world = World {
-            random,
+            has_rules,
             cluster,
             members: (0..members).collect(),
             has_new_program: vec![false; members],
             backup: None,
             devices,
-            scopes,
             round_trip: Duration::ZERO,
             last_number: 0,
             ledger: Ledger::default(),
@@ -103,86 +118,117 @@ impl World {
         }
     }
 
-    /// Makes a write on a device or a member. Now and then, it makes one in each scope.
-    async fn write(&mut self) -> Result<()> {
-        let device = self.random.happens(930).then(|| self.random.index(DEVICES));
-        let host = pick(&mut self.random, &self.members);
-        let node = self.node(host);
-        let app = device.map_or(&node, |device| &self.devices[device].1);
+    pub(super) fn members(&self) -> &[usize] {
+        &self.members
+    }
 
-        let key = (self.random.below(BUSY), self.random.below(BUSY));
-        let card = (key.0, 0);
-        let copy = (self.random.below(self.scopes), self.last_number + 1);
-        let writes = match self.random.below(20) {
-            0 => (0..self.scopes).map(|team| Write::PutNote((team, 0))).collect(),
-            1..6 => vec![Write::PutNote(key)],
-            6..8 => vec![Write::RemoveNote(key)],
-            8..11 if app.is_new() => vec![Write::SetDue(card)],
-            11..14 => vec![Write::SetTitle(card)],
-            14 => vec![Write::CopyCard { from: card, to: copy, undo: self.random.happens(500) }],
-            _ => vec![Write::Mark(card)],
+    pub(super) fn has_backup(&self) -> bool {
+        self.backup.is_some()
+    }
+
+    pub(super) fn is_new(&self, author: Author) -> bool {
+        match author {
+            Author::Device(device) => self.devices[device].1.is_new(),
+            Author::Member(host) => self.has_new_program[host],
+        }
+    }
+
+    pub(super) async fn apply(&mut self, step: Step) -> Checked {
+        if !matches!(step, Step::Write(..) | Step::Pause(_)) {
+            note(format_args!("{step:?}"));
+        }
+        if matches!(step, Step::Restore | Step::LoseDisk(_) | Step::RecoverAlone(_)) {
+            self.note_denials().await?;
+            self.ledger.note_loss();
+        }
+
+        match step {
+            Step::Write(author, write) => self.write(author, write).await?,
+            Step::Pause(duration) => sleep(duration).await,
+            Step::Backup => self.back_up(self.members[0]).await?,
+            Step::Restore => self.restore(self.members[0]).await?,
+            Step::Isolate(host) => self.isolate(host),
+            Step::LoseDisk(host) => self.lose_disk(host).await?,
+            Step::RecoverAlone(host) => self.recover_alone(host).await?,
+            Step::UpgradeMember(host) => self.upgrade_member(host).await?,
+            Step::UpgradeDevice(device) => self.restart_device(device, true).await?,
+            Step::CutPowerOfDevice(device) => {
+                self.devices[device].0.cut_power(Unsynced::Lost);
+                self.restart_device(device, self.devices[device].1.is_new()).await?;
+            }
+            Step::TakeOffline(device) => self.cluster.take_offline(&self.devices[device].0),
+            Step::SetRoundTrip(round_trip) => {
+                self.round_trip = round_trip;
+                self.delay_messages(round_trip);
+            }
+            Step::Heal => self.cluster.heal(),
+            Step::SetAccess { device, team, access } => self.set_access(device as u64, team, access).await?,
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, author: Author, write: Write) -> Result<()> {
+        let (device, app) = match author {
+            Author::Device(device) => (Some(device), &self.devices[device].1),
+            Author::Member(host) => (None, &self.node(host)),
         };
 
-        for write in writes {
-            // The clocks must order the writes like their numbers.
-            sleep(Duration::from_millis(2)).await;
+        // The clocks must order the writes like their numbers.
+        sleep(Duration::from_millis(2)).await;
+        self.last_number += 1;
+        if device.is_none() && is_forbidden(self.last_number) {
+            // No rule limits a member, so it would store this title.
             self.last_number += 1;
-            note(format_args!("write {} on device {device:?}: {write:?}", self.last_number));
-            match app.write(write, self.last_number).await {
-                Ok(Some(record)) => self.ledger.add(self.last_number, device, write, record),
-                Ok(None) => {}
-                // A member with the old program has passed on a record that it cannot convert.
-                Err(Error::Codec { reason, .. }) if !app.is_new() && reason.contains("update this program") => {}
-                Err(error) => return Err(error),
+        }
+
+        let result = app.write(write, self.last_number).await;
+        note(format_args!("write {} of {author:?}: {write:?} -> {result:?}", self.last_number));
+        match result {
+            Ok(Some(record)) => self.ledger.add(self.last_number, device, write, record),
+            Ok(None) => {}
+            // A member with the old program has passed on a record that it cannot convert.
+            Err(Error::Codec { reason, .. }) if !app.is_new() && reason.contains("update this program") => {}
+            Err(Error::NotAuthorized { .. }) if self.has_rules => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// The rights are agreed records, so several members need fast links for the change.
+    async fn set_access(&mut self, user: u64, team: u64, access: ScopeAccess) -> Result<()> {
+        if self.members.len() > 1 {
+            self.cluster.calm();
+        }
+        self.note_denials().await?;
+
+        let db = self.cluster.node(self.cluster.leader().await?);
+        match access {
+            ScopeAccess::Write => db.remove_record::<Restriction>((user, team)).await?,
+            _ => db.put_record(Restriction { user, team, may_read: access == ScopeAccess::Read }).await?,
+        };
+        self.delay_messages(self.round_trip);
+        Ok(())
+    }
+
+    async fn note_denials(&mut self) -> Result<()> {
+        for &host in &self.members {
+            for denial in self.cluster.node(host).query(Restriction::all()).await?.iter().filter(|it| !it.may_read) {
+                self.ledger.note_denial(denial.user as usize, denial.team);
             }
         }
         Ok(())
     }
 
-    async fn disturb(&mut self) -> Result<()> {
-        let device = self.random.index(DEVICES);
-        let host = pick(&mut self.random, &self.members);
-        let round_trip = Duration::from_millis(pick(&mut self.random, &[0, 50, 50, 600, 3_000]));
-        let is_alone = self.members.len() == 1;
+    async fn back_up(&mut self, host: usize) -> Result<()> {
+        self.cluster.stop(host).await?;
+        self.backup = Some(self.cluster.copy_directory(host));
+        self.restart_member(host).await
+    }
 
-        match self.random.below(16) {
-            0..4 if is_alone && self.backup.is_none() => {
-                note("backup");
-                self.cluster.stop(host).await?;
-                self.backup = Some(self.cluster.copy_directory(host));
-                self.restart_member(host).await?;
-            }
-            0..3 if is_alone && fault("restore") => {
-                self.cluster.stop(host).await?;
-                self.cluster.put_back(host, self.backup.take().expect("the first arm has made one"));
-                self.restart_member(host).await?;
-            }
-            0 if !is_alone && fault(format_args!("node {host} reaches only devices")) => self.isolate(host),
-            1 | 2 if !is_alone && fault(format_args!("node {host} loses its disk")) => self.lose_disk(host).await?,
-            3 if !is_alone && fault(format_args!("node {host} recovers alone")) => self.recover_alone(host).await?,
-            4 | 5 if !self.has_new_program[host] => self.upgrade_member(host).await?,
-            6 | 7 if !self.devices[device].1.is_new() => {
-                note(format_args!("device {device} gets the new app"));
-                self.restart_device(device, true).await?;
-            }
-            8 if fault(format_args!("device {device} loses power")) => {
-                self.devices[device].0.cut_power(Unsynced::Lost);
-                self.restart_device(device, self.devices[device].1.is_new()).await?;
-            }
-            9 | 10 if fault(format_args!("device {device} goes offline")) => {
-                self.cluster.take_offline(&self.devices[device].0);
-            }
-            11 | 12 if fault(format_args!("round trips of {round_trip:?}")) => {
-                self.round_trip = round_trip;
-                self.delay_messages(round_trip);
-            }
-            13 | 14 => {
-                note("all links return");
-                self.cluster.heal();
-            }
-            _ => {}
-        }
-        Ok(())
+    async fn restore(&mut self, host: usize) -> Result<()> {
+        self.cluster.stop(host).await?;
+        self.cluster.put_back(host, self.backup.take().expect("a restore follows a backup"));
+        self.restart_member(host).await
     }
 
     fn delay_messages(&self, round_trip: Duration) {
@@ -198,6 +244,11 @@ impl World {
 
     /// Lets the next start of a member use its program.
     fn choose_program(&mut self, host: usize) -> Result<()> {
+        match self.has_new_program[host] {
+            _ if !self.has_rules => {}
+            true => self.cluster.change_client_rules(new::rules()),
+            false => self.cluster.change_client_rules(old::rules()),
+        }
         if self.has_new_program[host] {
             self.cluster.change_schema::<new::App>()
         } else {
@@ -218,7 +269,6 @@ impl World {
     }
 
     async fn upgrade_member(&mut self, host: usize) -> Result<()> {
-        note(format_args!("node {host} gets the new program"));
         self.cluster.crash(host).await;
         self.has_new_program[host] = true;
         self.restart_member(host).await
@@ -257,9 +307,39 @@ impl World {
         let (device, app) = &mut self.devices[at];
         app.stop().await?;
         *app = match is_new {
-            true => Box::new(self.cluster.start_device_with::<new::App>(device, "").await?),
-            false => Box::new(self.cluster.start_device_with::<old::App>(device, "").await?),
+            true => Box::new(self.cluster.start_device_with::<new::App>(device, &at.to_string()).await?),
+            false => Box::new(self.cluster.start_device_with::<old::App>(device, &at.to_string()).await?),
         };
+        Ok(())
+    }
+
+    /// Lets all copies settle, and checks the fate of each write.
+    pub(super) async fn finish(mut self) -> Checked {
+        let records = Box::pin(self.settle()).await?;
+        let mut handed_back = Vec::new();
+        for (_, app) in &self.devices {
+            handed_back.push(app.handed_back().await?);
+        }
+        self.ledger.check(&records, &handed_back)
+    }
+
+    /// Checks what must hold at any time.
+    pub(super) async fn check_rules(&self) -> Checked {
+        if !self.has_rules {
+            return Ok(());
+        }
+        for &host in &self.members {
+            for (key, record) in self.node(host).records().await?.all() {
+                if is_forbidden(record.title) || (key.0 == READ_ONLY && *record != Default::default()) {
+                    return Err(format!("node {host} has accepted {record:?} under {key:?}").into());
+                }
+            }
+        }
+        for (device, (_, app)) in self.devices.iter().enumerate() {
+            if app.records().await?.all().any(|(key, _)| key.0 == HIDDEN) {
+                return Err(format!("device {device} has the hidden scope").into());
+            }
+        }
         Ok(())
     }
 
@@ -280,21 +360,29 @@ impl World {
             }
             sleep(Duration::from_secs(2)).await;
         }
+        self.check_rules().await?;
         Ok(self.node(self.members[0]).records().await?)
     }
 
     async fn difference(&self) -> Result<Option<String>> {
+        let member = self.cluster.node(self.members[0]);
+        let mut denied = Vec::new();
         for (device, (_, app)) in self.devices.iter().enumerate() {
-            let states = app.states().await?;
-            if states.iter().any(|state| *state != ScopeState::Synced) {
-                return Ok(Some(format!("device {device} reports {states:?}")));
+            for status in app.states().await? {
+                let restriction = member.get_record::<Restriction>((device as u64, status.scope)).await?;
+                let is_denied = access(status.scope, restriction.as_ref()) == ScopeAccess::None;
+                if status.state != if is_denied { ScopeState::Denied } else { ScopeState::Synced } {
+                    return Ok(Some(format!("device {device} reports {status:?}")));
+                }
+                denied.extend(is_denied.then_some((device, status.scope)));
             }
         }
 
         let all = self.node(self.members[0]).records().await?;
         let nodes: Vec<_> = self.members[1..].iter().map(|host| self.node(*host)).collect();
         for (at, app) in self.devices.iter().map(|(_, app)| app).chain(&nodes).enumerate() {
-            let expected = if app.is_new() { all.clone() } else { all.clone().without_new_fields() };
+            let mut expected = if app.is_new() { all.clone() } else { all.clone().without_new_fields() };
+            denied.iter().filter(|(device, _)| *device == at).for_each(|(_, team)| expected.remove_scope(*team));
             let found = app.records().await?;
             if found != expected {
                 return Ok(Some(format!("copy {at} has {found:?}, and not {expected:?}")));

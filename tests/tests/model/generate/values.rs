@@ -4,8 +4,8 @@ use netabase::testing::Random;
 use serde_json::json;
 
 use super::pick;
-use crate::call::{Bounds, Edit, Key, Row, Select, Selection, Table};
-use crate::reference::{FAR_FUTURE_SECONDS, Model, RowId};
+use crate::call::{BARRED, Bounds, Edit, Key, Row, Select, Selection, Table};
+use crate::reference::{FAR_FUTURE_SECONDS, Model, NewField, RowId};
 
 const LABELS: &[&str] = &["bug", "bugfix", "docs", "ui"];
 const WORDS: &[&str] = &["Crash", "crashes", "café", "CAFE", "start"];
@@ -15,6 +15,7 @@ pub(crate) struct Values<'v> {
     pub(super) random: &'v mut Random,
     pub(super) model: &'v Model,
     pub(super) user: Option<u64>,
+    pub(super) new_field: NewField,
     pub(super) may_name_next_number: bool,
     pub(super) focus: Option<&'v RowId>,
 }
@@ -98,7 +99,14 @@ impl Values<'_> {
         for (field, value) in table.key_fields().iter().zip(self.key_with(table, 200)) {
             row[field] = json!(value);
         }
+        if self.may_bar(table) && self.random.happens(600) {
+            row[BARRED] = json!(self.up_to(5));
+        }
         row
+    }
+
+    fn may_bar(&self, table: Table) -> bool {
+        self.new_field == NewField::Usable && Table::CHANGED.contains(&table)
     }
 
     fn owner(&mut self) -> u64 {
@@ -111,6 +119,7 @@ impl Values<'_> {
     pub(super) fn edit(&mut self, table: Table) -> Edit {
         let fields: &[&str] = match table {
             Table::Member => &["may_write"],
+            _ if self.may_bar(table) && self.random.happens(250) => &[BARRED],
             // This can take the rights away from the other call of the step.
             _ if self.focus.is_some() && self.random.happens(300) => {
                 return Edit::Set("owner".to_owned(), json!(self.up_to(2)));

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::reads::index_values;
-use super::{Caller, Effect, Model, RowId};
-use crate::call::{Call, Edit, Op, Refusal, Row, Table, elements, number};
+use super::{Caller, Effect, Model, NewField, RowId};
+use crate::call::{BARRED, Call, Edit, Op, Refusal, Row, Table, elements, number};
 
 #[derive(Clone, Copy, PartialEq)]
 enum OnRemoval {
@@ -44,8 +44,10 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
     let table = call.table;
     let user = caller.user;
     match &call.op {
-        Op::Put(row) if caller.uses_json => put(model, user, table, row.clone()),
-        Op::Put(row) | Op::PutChanged(row) => put(model, user, table, merged(model, table, row.clone())),
+        Op::Put(row) if caller.uses_json => put(model, user, table, completed(model, caller, table, row)),
+        Op::Put(row) | Op::PutChanged(row) => {
+            put(model, user, table, merged(model, table, completed(model, caller, table, row)))
+        }
         Op::Insert(row) => {
             let mut effect = Effect { may_have_existed: false, ..put(model, user, table, row.clone()) };
             effect.refuse_if(model.get(table, &table.key_of(row)).is_some(), Refusal::AlreadyExists);
@@ -83,6 +85,16 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
         }
         op => unreachable!("{op:?} is not a single write"),
     }
+}
+
+/// Adds the stored value of a field that the caller lacks.
+fn completed(model: &Model, caller: Caller, table: Table, row: &Row) -> Row {
+    let mut row = row.clone();
+    let stored = model.get(table, &table.key_of(&row)).and_then(|stored| stored.get(BARRED));
+    if let Some(barred) = stored.filter(|_| caller.new_field == NewField::Lacking) {
+        row[BARRED] = barred.clone();
+    }
+    row
 }
 
 /// Adds the stored values of the merged fields.

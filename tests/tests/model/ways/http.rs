@@ -42,7 +42,7 @@ impl<'c> Client<'c> {
         let done = |_| Outcome::Done;
 
         match &call.op {
-            Op::Get(key) => Ok(Outcome::Returned(self.send(to_record("GET", key), None).await?.body)),
+            Op::Get(key) => Ok(Outcome::of(self.send(to_record("GET", key), None).await?.body)),
             Op::Pages(select) => self.pages(table, select).await,
             Op::Count(select) => {
                 let answer =
@@ -99,12 +99,12 @@ impl<'c> Client<'c> {
     async fn update(&self, table: Table, key: &[u64], edit: &Edit) -> Result<Outcome, Refusal> {
         loop {
             let read = self.send(self.request("GET", RECORD, table, key, ""), None).await?;
-            let Some(etag) = read.etag else { return Ok(Outcome::Returned(read.body)) };
+            let Some(etag) = read.etag else { return Ok(Outcome::of(read.body)) };
 
             let row = edit.apply(read.body);
             match self.send(self.request("PUT", RECORD, table, key, "").header("if-match", etag), Some(&row)).await {
                 Err(Refusal::ConditionFailed) => {}
-                answer => return answer.map(|_| Outcome::Returned(row)),
+                answer => return answer.map(|_| Outcome::of(row)),
             }
         }
     }
@@ -169,7 +169,7 @@ fn written(call: &Call, result: &Value) -> Outcome {
     let Op::Create(row) = &call.op else { return Outcome::Done };
     let mut row = row.clone();
     row["id"] = result["key"].clone();
-    Outcome::Returned(row)
+    Outcome::of(row)
 }
 
 /// Returns the selection and the conditions of a query.

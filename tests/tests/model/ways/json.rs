@@ -3,12 +3,13 @@
 use netabase::{JsonQuery, JsonRecords, Result};
 use serde_json::{Value, json};
 
-use super::{Place, plan_outcome};
-use crate::call::{Bounds, Call, Op, Outcome, Select, Selection, Table};
+use super::{Way, plan_outcome};
+use crate::call::{BARRED, Bounds, Call, Op, Outcome, Select, Selection, Table};
 use crate::coverage::covered;
-use crate::reference::is_expired;
+use crate::reference::{NewField, is_expired};
 
-pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<Outcome> {
+pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outcome> {
+    let place = way.place;
     let name = &call.table.name();
     Ok(match &call.op {
         Op::Get(key) => Outcome::of(covered!(place, db.get_record(name, &json_key(key))).await?),
@@ -50,6 +51,9 @@ pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<O
                 before["priority"] = Value::Null;
                 before["likes"] = json!(0);
                 before["readers"] = json!([]);
+                if way.caller.new_field == NewField::Usable {
+                    before[BARRED] = json!(u64::MAX);
+                }
             }
             Outcome::of(covered!(place, db.put_changed_record(name, &before, row)).await?.existed())
         }
@@ -57,7 +61,7 @@ pub(super) async fn run(place: Place, db: &JsonRecords, call: &Call) -> Result<O
         Op::Create(row) => {
             let row = covered!(place, db.with_new_key(name, row.clone())).await?;
             db.insert_record(name, &row).await?;
-            Outcome::Returned(row)
+            Outcome::of(row)
         }
         Op::Patch(key, field, value) => {
             let patch = json!({ field: value });

@@ -4,12 +4,12 @@ use std::sync::Mutex;
 
 use futures::TryStreamExt as _;
 use netabase::store::{Store, StoreTx};
-use netabase::{Error, Idempotent, Linearizable, Netabase, Result, StoreKind, Tx};
+use netabase::{Error, Netabase, RecordOf, Result, Schema, StoreKind, Tx};
 
 use super::{Place, outcome, plan_outcome, refusal};
 use crate::call::{Call, Edit, Op, Outcome, Transaction};
 use crate::coverage::covered;
-use crate::schema::{App, StoreApp, Typed, with_type};
+use crate::schema::{Handle, OfRelease, StoreApp, Typed, first, next, with_release, with_type};
 
 /// The reads that all handles have. They share no trait, and only some of them need `await`.
 macro_rules! read {
@@ -99,27 +99,39 @@ fn change<R: Typed>(edit: &Edit) -> impl Fn(&mut R) + Send + Sync + 'static {
     move |record| record.edit(&edit)
 }
 
-pub(super) async fn on_handle(place: Place, db: &Netabase<App>, call: &Call) -> Result<Outcome> {
-    match &call.op {
-        Op::Transaction(transaction) => {
-            let closure = Closure::new(place, transaction);
-            let run = |tx| closure.run(tx);
-            let result = match transaction.uses_try {
-                true => covered!(place, db.try_transaction(run)).await,
-                false => covered!(place, db.transaction(run)).await,
-            };
-            Ok(closure.outcome(result.map(|(_, returned)| returned)))
+pub(super) async fn on_handle(place: Place, handle: &Handle, call: &Call) -> Result<Outcome> {
+    with_release!(
+        handle,
+        db,
+        match &call.op {
+            Op::Transaction(transaction) => {
+                let closure = Closure::new(place, transaction);
+                let run = |tx| closure.run(release::Tagged(tx));
+                let result = match transaction.uses_try {
+                    true => covered!(place, db.try_transaction(run)).await,
+                    false => covered!(place, db.transaction(run)).await,
+                };
+                Ok(closure.outcome(result.map(|(_, returned)| returned)))
+            }
+            Op::Create(row) => with_type!(call.table, generated, {
+                Ok(Outcome::of(covered!(place, db.create_record(R::from_row(row))).await?.1))
+            }),
+            op => {
+                with_type!(
+                    call.table,
+                    all,
+                    Ok(write_or!(place, db, op, Box::pin(other_on_handle::<_, R>(place, db, op)).await?, await))
+                )
+            }
         }
-        Op::Create(row) => with_type!(call.table, generated, {
-            Ok(Outcome::of(covered!(place, db.create_record(R::from_row(row))).await?.1))
-        }),
-        op => {
-            with_type!(call.table, all, Ok(write_or!(place, db, op, other_on_handle::<R>(place, db, op).await?, await)))
-        }
-    }
+    )
 }
 
-async fn other_on_handle<R: Typed>(place: Place, db: &Netabase<App>, op: &Op) -> Result<Outcome> {
+async fn other_on_handle<S: Schema, R: Typed + RecordOf<S>>(
+    place: Place,
+    db: &Netabase<S>,
+    op: &Op,
+) -> Result<Outcome> {
     Ok(match op {
         Op::Update(key, edit) => {
             let updated = covered!(place, db.update_record::<R>(R::key_from(key), change(edit))).await?;
@@ -139,37 +151,47 @@ async fn other_on_handle<R: Typed>(place: Place, db: &Netabase<App>, op: &Op) ->
     })
 }
 
-pub(super) async fn linearizable(place: Place, db: &Linearizable<App>, call: &Call) -> Result<Outcome> {
-    with_type!(call.table, agreed, {
-        let Op::Stream(select) = &call.op else { return Ok(read!(place, db, &call.op, await)) };
-        let records = covered!(place, db.stream(R::query(select))).await?;
-        Ok(Outcome::of(records.try_collect::<Vec<_>>().await?))
-    })
+pub(super) async fn linearizable(place: Place, handle: &Handle, call: &Call) -> Result<Outcome> {
+    with_release!(
+        handle,
+        db,
+        with_type!(call.table, agreed, {
+            let db = db.linearizable();
+            let Op::Stream(select) = &call.op else { return Ok(read!(place, db, &call.op, await)) };
+            let records = covered!(place, db.stream(R::query(select))).await?;
+            Ok(Outcome::of(records.try_collect::<Vec<_>>().await?))
+        })
+    )
 }
 
-pub(super) async fn with_request_id(place: Place, db: &Idempotent<App>, call: &Call) -> Result<Outcome> {
-    Ok(match &call.op {
-        Op::Transaction(transaction) => {
-            let closure = Closure::new(place, transaction);
-            let run = |tx| closure.run(tx);
-            let result = match transaction.uses_try {
-                true => covered!(place, db.try_transaction(run)).await,
-                false => covered!(place, db.transaction(run)).await,
-            };
-            closure.outcome(result.map(|(_, returned)| returned))
-        }
-        Op::Create(row) => with_type!(call.table, generated, {
-            Outcome::of(covered!(place, db.create_record(R::from_row(row))).await?.1)
-        }),
-        Op::Update(key, edit) => with_type!(call.table, agreed, {
-            let receipt = covered!(place, db.update_record::<R>(R::key_from(key), change(edit))).await?;
-            receipt.map_or(Outcome::of(()), |_| Outcome::Done)
-        }),
-        op => with_type!(call.table, agreed, write_or!(place, db, op, unreachable!("{op:?} takes no id"), await)),
+pub(super) async fn with_request_id(place: Place, handle: &Handle, id: [u8; 16], call: &Call) -> Result<Outcome> {
+    with_release!(handle, db, {
+        let db = db.request_id(id);
+        Ok(match &call.op {
+            Op::Transaction(transaction) => {
+                let closure = Closure::new(place, transaction);
+                let run = |tx| closure.run(release::Tagged(tx));
+                let result = match transaction.uses_try {
+                    true => covered!(place, db.try_transaction(run)).await,
+                    false => covered!(place, db.transaction(run)).await,
+                };
+                closure.outcome(result.map(|(_, returned)| returned))
+            }
+            Op::Create(row) => with_type!(call.table, generated, {
+                Outcome::of(covered!(place, db.create_record(R::from_row(row))).await?.1)
+            }),
+            Op::Update(key, edit) => with_type!(call.table, agreed, {
+                let receipt = covered!(place, db.update_record::<R>(R::key_from(key), change(edit))).await?;
+                receipt.map_or(Outcome::of(()), |_| Outcome::Done)
+            }),
+            op => with_type!(call.table, agreed, write_or!(place, db, op, unreachable!("{op:?} takes no id"), await)),
+        })
     })
 }
 
 pub(super) fn on_store(store: &Store<StoreApp>, call: &Call) -> Result<Outcome> {
+    use first as release;
+
     let place = Place::Store;
     Ok(match &call.op {
         Op::Transaction(transaction) => {
@@ -186,7 +208,7 @@ pub(super) fn on_store(store: &Store<StoreApp>, call: &Call) -> Result<Outcome> 
     })
 }
 
-fn other_on_store<R: Typed + netabase::RecordOf<StoreApp>>(store: &Store<StoreApp>, op: &Op) -> Result<Outcome> {
+fn other_on_store<R: Typed + RecordOf<StoreApp>>(store: &Store<StoreApp>, op: &Op) -> Result<Outcome> {
     let place = Place::Store;
     Ok(match op {
         Op::Update(key, edit) => {
@@ -218,15 +240,19 @@ impl<'c> Closure<'c> {
         Closure { place, transaction, runs: Mutex::default() }
     }
 
-    async fn run(&self, tx: Tx<App>) -> Result<usize> {
+    async fn run(&self, tx: OfRelease<Tx<first::App>, Tx<next::App>>) -> Result<usize> {
         let mut outcomes = Vec::new();
         for call in &self.transaction.calls {
-            outcomes.push(outcome(Box::pin(async { Ok(in_transaction!(self.place, tx, call, await)) }).await));
+            let result =
+                with_release!(&tx, tx, Box::pin(async { Ok(in_transaction!(self.place, tx, call, await)) }).await);
+            outcomes.push(outcome(result));
         }
         self.end_run(outcomes)
     }
 
     fn run_on_store(&self, tx: &StoreTx<'_, StoreApp>) -> Result<usize> {
+        use first as release;
+
         let run = |call: &Call| Ok(in_transaction!(self.place, tx, call));
         self.end_run(self.transaction.calls.iter().map(run).map(outcome).collect())
     }
