@@ -1,14 +1,27 @@
 //! Makes one program of the files in `pass/`, with a module for each. A program for each file would link the library 50 times.
+//!
+//! Also tells the tests whether this compiler has written the expected messages.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{env, fs, io};
+
+/// The compiler that wrote the messages in `fail/`. To use a newer one, change this, update the messages and read the
+/// differences.
+const TOOLCHAIN: &str = "1.95.0";
 
 /// Goes after the text of a file, whose `main` is private. So errors have the line numbers of the file.
 const RUN: &str =
     "pub(crate) fn run_main() -> ::std::process::ExitCode { ::std::process::Termination::report(main()) }\n";
 
 fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rustc-check-cfg=cfg(other_toolchain)");
+    let version = Command::new(env::var("RUSTC")?).arg("--version").output()?.stdout;
+    if String::from_utf8(version)?.split(' ').nth(1) != Some(TOOLCHAIN) {
+        println!("cargo::rustc-cfg=other_toolchain");
+    }
+
     println!("cargo::rerun-if-changed=pass");
     let output = PathBuf::from(env::var("OUT_DIR")?);
     let mut modules = String::new();

@@ -1,7 +1,7 @@
 //! Every file in `pass/` compiles and runs. Every file in `fail/` has one mistake and gives one error message.
 //!
 //! `TRYBUILD=overwrite ui-tests/run` updates the messages. Read them before you commit them. They
-//! contain text of the compiler, so they are only compared with the toolchain `TOOLCHAIN`.
+//! contain text of the compiler, so they are only compared with the `TOOLCHAIN` of `build.rs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,10 +11,6 @@ use std::process::Command;
 const MISTAKES_MIN: usize = 160;
 const FORMS_MIN: usize = 35;
 
-/// The compiler that wrote the messages in `fail/`. To use a newer one, change this, update the messages and read the
-/// differences.
-const TOOLCHAIN: &str = "1.95.0";
-
 #[test]
 fn accepted_code_compiles() {
     let output = Command::new(env!("CARGO_BIN_EXE_netabase-accepted-code")).output().expect("Cargo has built it");
@@ -22,13 +18,8 @@ fn accepted_code_compiles() {
 }
 
 #[test]
-#[ignore = "needs the version of rustc that wrote the messages: `ui-tests/run` runs it"]
+#[cfg_attr(other_toolchain, ignore = "needs the version of rustc that wrote the messages: `ui-tests/run` runs it")]
 fn mistakes_give_the_expected_message() {
-    let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let version = Command::new(compiler).arg("--version").output().expect("there is a compiler").stdout;
-    let version = String::from_utf8_lossy(&version);
-    assert_eq!(version.split(' ').nth(1), Some(TOOLCHAIN), "another rustc wrote the messages: run `ui-tests/run`");
-
     trybuild::TestCases::new().compile_fail("fail/*/*.rs");
 }
 

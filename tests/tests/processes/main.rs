@@ -1,7 +1,6 @@
 //! Nodes as processes, which are killed, suspended, attacked, upgraded, and put on hosts with bad links.
 
 mod chain;
-mod crash;
 mod cuts;
 mod discovery;
 mod disks;

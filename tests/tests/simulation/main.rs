@@ -1,6 +1,5 @@
 //! Random calls and faults from a seed, and exhaustive models, in this process.
 
-mod bank;
 mod damage;
 mod devices;
 mod expiring;

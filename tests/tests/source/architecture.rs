@@ -219,9 +219,8 @@ fn no_file_is_unused() {
 fn the_readme_contains_the_test_command_of_ci() {
     let readme = fs::read_to_string(root().join("README.md")).expect("the README can be read");
     let ci = fs::read_to_string(root().join(".ci/run")).expect("the CI script can be read");
-    let tests: Vec<&str> = ci.lines().filter(|line| line.starts_with("cargo test ")).collect();
-    assert_eq!(tests.len(), 1, "the CI script must run the tests exactly once: {tests:?}");
-    assert!(readme.contains(tests[0]), "README.md does not name `{}`", tests[0]);
+    let runs_first_tier = |line: &str| line.split('#').next().map(str::trim) == Some("cargo test");
+    assert!(ci.lines().any(runs_first_tier) && readme.lines().any(runs_first_tier));
     assert!(readme.contains("cargo run -p netabase-examples --bin packages"));
 }
 

@@ -9,7 +9,7 @@ mod key_types;
 mod matrix;
 mod pairs;
 mod random_schemas;
-#[path = "../api/modelling/select.rs"]
+#[path = "../api/select.rs"]
 mod select;
 mod untraced;
 mod wide;

@@ -1,14 +1,17 @@
 //! Random writes and queries must have the same results as in SQLite. The seed also defines the computed index.
 
-use netabase::testing::Simulation;
+use netabase::testing::{Cluster, Simulation};
 use netabase::{Error, JsonQuery, Netabase, Query, Record as _, Result, leading, starts_with};
-use netabase_tests::tracker::{Issue, LABELS, RANK, Rank, Tracker, User, WORDS};
+use netabase_tests::tracker::{Issue, LABELS, Project, RANK, Rank, Tracker, User, WORDS};
 use netabase_tests::{HandleKind, Random};
 use rusqlite::{Connection, params};
 use serde_json::json;
 
 use super::select::select;
-use super::{ids, tracker};
+
+fn ids(issues: &[Issue]) -> Vec<u64> {
+    issues.iter().map(|issue| issue.id).collect()
+}
 
 const ISSUES: u64 = 40;
 
@@ -179,11 +182,11 @@ async fn compare_write(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut
     let execute = |sql: String| sqlite.execute(&sql, []);
     let (ours, theirs) = match random.below(100) {
         0 => (
-            db.remove_record::<super::Project>(small).await.map(drop),
+            db.remove_record::<Project>(small).await.map(drop),
             execute(format!("DELETE FROM project WHERE id = {small}")),
         ),
         1..=8 => (
-            db.put_record(super::Project { id: small }).await.map(drop),
+            db.put_record(Project { id: small }).await.map(drop),
             execute(format!("INSERT OR IGNORE INTO project VALUES ({small})")),
         ),
         9..=12 => {
@@ -250,7 +253,9 @@ fn writes_and_queries_have_the_results_of_sqlite() {
             count: 1 + random.below(3),
         };
         RANK.set(rank);
-        let (cluster, db) = tracker([HandleKind::Node, HandleKind::Client][random.below(2) as usize]).await?;
+        let cluster = Cluster::<Tracker>::start(1).await?;
+        let db = [HandleKind::Node, HandleKind::Client][random.index(2)].of(&cluster).await?;
+        db.put_records([Project { id: 1 }, Project { id: 2 }]).await?;
         let (sqlite, mut found) = (sqlite(rank), 0);
         for _ in 0..100 {
             for _ in 0..3 {

@@ -16,7 +16,7 @@ fn acknowledged_writes_survive_the_death_of_all_nodes() -> Result<(), TestError>
     let rounds = std::env::var("NETABASE_CRASH_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(5);
     let (seed, mut random) = Random::from_environment();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
-    let mut cluster = Processes::start(Path::new(env!("CARGO_BIN_EXE_netabase-test-node")), dir.path(), NODES)?;
+    let mut cluster = Processes::start(Path::new(env!("CARGO_BIN_EXE_netabase-tour-node")), dir.path(), NODES)?;
     for round in 0..rounds {
         run(&mut cluster, &mut random, round)
             .map_err(|error| TestError(format!("seed {seed}, round {round}: {error}")))?;

@@ -7,8 +7,6 @@ mod live;
 mod long_reads;
 mod recomputing;
 mod references;
-mod select;
-mod sqlite;
 
 use netabase::testing::Cluster;
 use netabase::{Netabase, Result};
