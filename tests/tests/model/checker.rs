@@ -97,6 +97,9 @@ impl Checker {
     /// Checks that a new start of a site has lost nothing, and that the observers at all other sites continue.
     pub(crate) async fn follow_restart(&mut self, world: &World, site: usize) -> Checked {
         self.observers.retain(|observer| observer.site() != site);
+        if site < world.nodes() {
+            self.observers.iter_mut().for_each(Observer::follow_restart_of_node);
+        }
         for table in Table::CHANGED {
             find_stored(world, &[Ok(self.model.clone())], table).await?;
         }

@@ -14,7 +14,7 @@ use crate::call::{Bounds, Key, Row, Select, Table, plain, show};
 use crate::coverage::covered;
 use crate::reference::{Model, is_expired, selects};
 use crate::schema::{Typed, with_release, with_type};
-use crate::ways::{self, Interface, Way};
+use crate::ways::{self, Interface, Place, Way};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mode {
@@ -50,6 +50,8 @@ pub(crate) struct Observer {
     result: Option<Vec<Row>>,
     /// The records that a watch has rebuilt.
     rebuilt: BTreeMap<Key, Row>,
+    /// Whether a watch may report missed changes.
+    may_lag: bool,
 }
 
 impl Observer {
@@ -72,7 +74,9 @@ impl Observer {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
         let events = stream::empty().boxed_local();
-        let mut observer = Observer { way, mode, table, select, events, result: None, rebuilt: BTreeMap::new() };
+        let may_lag = way.caller.user.is_some();
+        let mut observer =
+            Observer { way, mode, table, select, events, result: None, rebuilt: BTreeMap::new(), may_lag };
         note(format_args!("open {observer}"));
         observer.start().await?;
         Ok(observer)
@@ -80,6 +84,12 @@ impl Observer {
 
     pub(crate) fn site(&self) -> usize {
         self.way.site
+    }
+
+    /// Each node has its own order of the eventually consistent changes, so such a watch cannot resume at another one.
+    pub(crate) fn follow_restart_of_node(&mut self) {
+        self.may_lag |=
+            self.table.is_eventual() && !matches!(self.way.place, Place::Leader | Place::Follower | Place::Copy);
     }
 
     /// Notes that a client has another token.
@@ -97,7 +107,7 @@ impl Observer {
                 event => event?,
             };
             match event {
-                Event::Lagged if self.way.caller.user.is_some() && self.mode != Mode::Live => self.start().await?,
+                Event::Lagged if self.may_lag && self.mode != Mode::Live => self.start().await?,
                 Event::Lagged => return Err("it reports missed changes, although no rights can change".into()),
                 Event::Result(rows) => {
                     self.check_readable(models, rows.iter())?;

@@ -123,12 +123,18 @@ impl World {
         self.rollout != Rollout::Never
     }
 
-    /// Chooses the programs to replace next. Clients lag, so that old ones often outlive the switch. A tool has no schema of its own.
+    /// Chooses the programs to replace next. Clients lag, so that old ones often outlive the switch.
     pub(crate) fn draw_old_sites(&self, random: &mut Random) -> Vec<usize> {
-        let is_old =
-            |site: &usize| self.sites[*site].release == Release::FIRST && self.sites[*site].place != Place::Tool;
-        let is_due = |site: &usize| random.happens(if *site < self.nodes() { 700 } else { 200 });
-        (0..self.sites.len()).filter(is_old).filter(is_due).collect()
+        let is_due = |site: &usize| match self.sites[*site].place {
+            _ if self.sites[*site].release == Release::NEXT => false,
+            Place::Leader | Place::Follower => random.happens(700),
+            // An old copy does not show the records that a new program writes after the switch.
+            Place::Copy => true,
+            // It takes its schema from the cluster.
+            Place::Tool => false,
+            _ => random.happens(200),
+        };
+        (0..self.sites.len()).filter(is_due).collect()
     }
 
     /// Restarts a node or a client with the next release.
@@ -148,8 +154,7 @@ impl World {
             && self.sites[..self.nodes()].iter().all(|node| node.release == Release::NEXT)
     }
 
-    /// Waits until each handle has the switch. Returns the sites that need the next release before a record gets a new value: a tool
-    /// reads the schema only at its start, and a copy does not show a record of a newer program.
+    /// Waits until each handle has the switch. Returns the tools, which must start again: they read the schema only once.
     pub(crate) async fn await_switch(&mut self) -> Checked<Vec<usize>> {
         let deadline = Instant::now() + SWITCH_TIMEOUT;
         let leader = self.sites[self.leader].handle().expect("a rollout has a cluster");
@@ -168,7 +173,7 @@ impl World {
         }
 
         self.rollout = Rollout::UsesNewField;
-        Ok((0..self.sites.len()).filter(|site| matches!(self.sites[*site].place, Place::Copy | Place::Tool)).collect())
+        Ok((0..self.sites.len()).filter(|site| self.sites[*site].place == Place::Tool).collect())
     }
 
     pub(crate) fn has(&self, place: Place) -> bool {
