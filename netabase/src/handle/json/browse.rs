@@ -130,17 +130,17 @@ impl JsonRecords {
         Ok(key_from_text(record_type.form(version, index.map(|name| stored_name(version, name)))?, text))
     }
 
-    /// Returns a record as a read would return it after a write, and stores nothing. Needs the cargo feature `tools`.
+    /// Returns a record as a read would return it after a write, and stores nothing.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
-    /// Those of [`check_records`](Self::check_records).
-    #[cfg(feature = "tools")]
+    /// Those of [`put_record`](Self::put_record).
     pub async fn as_stored(&self, record_type: &str, record: &Value) -> Result<Value> {
         let record_type = self.record_type(record_type)?;
-        let (_, value) = self.checked(record_type, record, None).await?;
+        // JSON shows a text without its edits, so the merged fields must count as unchanged.
+        let (_, value) = self.checked(record_type, record, Some(record)).await?;
         Ok(record_type.descriptor.to_json(&value))
     }
 
