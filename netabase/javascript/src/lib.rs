@@ -11,6 +11,7 @@
 
 #![cfg(target_family = "wasm")]
 
+mod changed;
 mod failure;
 mod streams;
 mod values;
@@ -29,6 +30,7 @@ use wasm_bindgen::prelude::*;
 #[doc(hidden)]
 pub use {wasm_bindgen, wasm_bindgen_futures};
 
+use crate::changed::{Origin, in_bytes};
 use crate::failure::{coded, invalid};
 pub use crate::streams::{Changes, LiveList, ScopeEvents};
 use crate::values::{from_js, has_large_numbers, json, restore_digits, to_js};
@@ -163,26 +165,39 @@ impl Connection {
         record_type: String,
         record: JsValue,
         before: JsValue,
+        origin: JsValue,
     ) -> Result<(), JsError> {
         let records = self.once(&operation)?;
         let mut record = json(&record)?;
-        if has_large_numbers(&record) {
-            let key = records.key_of(&record_type, &record).await.map_err(coded)?;
-            let stored = records.get_record(&record_type, &key).await.map_err(coded)?;
-            restore_digits(&mut record, &stored.unwrap_or_default());
+        let mut before = json(&before)?;
+        let mut origin = json(&origin)?;
+        if let Some(stored) = self.stored_digits(&record_type, &record).await? {
+            for rounded in [&mut record, &mut before, &mut origin["saved"]] {
+                restore_digits(rounded, &stored);
+            }
+        }
+        if before.is_null() {
+            return records.put_record(&record_type, &record).await.map(drop).map_err(coded);
         }
 
-        match from_js(&before)? {
-            Value::Null => records.put_record(&record_type, &record).await.map_err(coded)?,
-            before => records.put_changed_record(&record_type, &before, &record).await.map_err(coded)?,
-        };
-        Ok(())
+        // A tab of 0.1.3 sends no origin.
+        if let Some(origin) = Option::<Origin>::deserialize(origin).map_err(invalid)? {
+            origin.correct(&records, &record_type, &mut before, &record).await?;
+        }
+        records.put_changed_record(&record_type, &before, &record).await.map(drop).map_err(coded)
     }
 
     /// Stores many records.
     #[wasm_bindgen(js_name = putAll)]
     pub async fn put_all(&self, record_type: String, records: JsValue) -> Result<(), JsError> {
-        let Value::Array(records) = json(&records)? else { return Err(invalid("`putAll` needs an array of records")) };
+        let Value::Array(mut records) = json(&records)? else {
+            return Err(invalid("`putAll` needs an array of records"));
+        };
+        for record in &mut records {
+            if let Some(stored) = self.stored_digits(&record_type, record).await? {
+                restore_digits(record, &stored);
+            }
+        }
         self.records.put_records(&record_type, records).await.map(drop).map_err(coded)
     }
 
@@ -194,7 +209,15 @@ impl Connection {
         key: JsValue,
         patch: JsValue,
     ) -> Result<bool, JsError> {
-        let updated = self.once(&operation)?.update_record(&record_type, &json(&key)?, &json(&patch)?).await;
+        let key = json(&key)?;
+        let mut patch = json(&patch)?;
+        if has_large_numbers(&patch)
+            && let Some(stored) = self.records.get_record(&record_type, &key).await.map_err(coded)?
+        {
+            restore_digits(&mut patch, &stored);
+        }
+
+        let updated = self.once(&operation)?.update_record(&record_type, &key, &patch).await;
         Ok(updated.map_err(coded)?.is_some())
     }
 
@@ -209,7 +232,7 @@ impl Connection {
         }
     }
 
-    /// Makes the edit that leads from the first text to the second one in a merged field, if the record exists.
+    /// Makes the edits that lead from the first text to the second one in a field, if the record exists.
     #[wasm_bindgen(js_name = editText)]
     pub async fn edit_text(
         &self,
@@ -218,15 +241,35 @@ impl Connection {
         key: JsValue,
         field: String,
         texts: JsValue,
+        edits: JsValue,
     ) -> Result<(), JsError> {
-        let stored = self.records.get_record(&record_type, &json(&key)?).await.map_err(coded)?;
+        let records = self.once(&operation)?;
+        let key = json(&key)?;
+        let [before, after] = from_js::<[String; 2]>(&texts)?;
+        if let Some(edits) = from_js(&edits)?
+            && records.is_merged(&record_type, &field).map_err(coded)?
+        {
+            return records
+                .edit_text(&record_type, &key, &field, &before, &in_bytes(&before, edits))
+                .await
+                .map_err(coded);
+        }
+
+        // The field is a `String`, or a tab of 0.1.3 has sent only the texts.
+        let stored = records.get_record(&record_type, &key).await.map_err(coded)?;
         let Some(Value::Object(stored)) = stored else { return Ok(()) };
-        let [before, after] = from_js::<[Value; 2]>(&texts)?.map(|text| {
+        let [before, after] = [before, after].map(|text| {
             let mut record = stored.clone();
-            record.insert(field.clone(), text);
+            record.insert(field.clone(), text.into());
             Value::Object(record)
         });
-        self.once(&operation)?.put_changed_record(&record_type, &before, &after).await.map(drop).map_err(coded)
+        records.put_changed_record(&record_type, &before, &after).await.map(drop).map_err(coded)
+    }
+
+    /// Returns whether a write to a record of this type counts once, although another connection has made it already.
+    #[wasm_bindgen(js_name = detectsRepetitions)]
+    pub fn detects_repetitions(&self, record_type: &str) -> Result<bool, JsError> {
+        self.records.detects_repetitions(record_type).map_err(coded)
     }
 
     /// Returns the key of a record, or `null` if it is invalid. This program has the Rust types, so it waits for nothing.
@@ -251,10 +294,12 @@ impl Connection {
         to_js(&self.records.with_new_key(&record_type, from_js(&record)?).await.map_err(coded)?)
     }
 
-    /// Stores a record if there is none with its key.
-    pub async fn insert(&self, operation: JsValue, record_type: String, record: JsValue) -> Result<(), JsError> {
-        self.once(&operation)?.insert_record(&record_type, &from_js(&record)?).await.map_err(coded)?;
-        Ok(())
+    /// Stores a record if there is none with its key. Returns it as a read does.
+    pub async fn insert(&self, operation: JsValue, record_type: String, record: JsValue) -> Result<JsValue, JsError> {
+        let record = json(&record)?;
+        let stored = self.records.as_stored(&record_type, &record).await.map_err(coded)?;
+        self.once(&operation)?.insert_record(&record_type, &record).await.map_err(coded)?;
+        to_js(&stored)
     }
 
     /// Removes the records that a query selects. Returns their number.
@@ -360,6 +405,16 @@ impl Connection {
 }
 
 impl Connection {
+    /// Returns the stored record with the key of this one, if JavaScript may have rounded some of its numbers.
+    async fn stored_digits(&self, record_type: &str, record: &Value) -> Result<Option<Value>, JsError> {
+        if !has_large_numbers(record) {
+            return Ok(None);
+        }
+        // The write reports an invalid record, and its position in a batch.
+        let Ok(key) = self.records.key_of(record_type, record).await else { return Ok(None) };
+        self.records.get_record(record_type, &key).await.map_err(coded)
+    }
+
     /// Returns the records for a write that counts once, although another connection may repeat it.
     fn once(&self, operation: &JsValue) -> Result<JsonRecords, JsError> {
         let Operation { tab, number } = from_js(operation)?;

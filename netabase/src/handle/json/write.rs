@@ -9,6 +9,8 @@ mod rust_types;
 #[cfg(feature = "tools")]
 mod second_level;
 mod update;
+#[cfg(target_family = "wasm")]
+mod web_page;
 mod whole;
 
 use bytes::Bytes;

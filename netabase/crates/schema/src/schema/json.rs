@@ -176,6 +176,18 @@ impl VersionDescriptor {
         merge::join_fields(&plain, &encoded.collect::<Result<Vec<Bytes>, String>>()?)
     }
 
+    /// Returns a stored value with this text, and its edits, in a merged field.
+    #[cfg(target_family = "wasm")]
+    pub fn with_text(&self, value: &[u8], field: &str, text: &merge::Text) -> Result<Vec<u8>, String> {
+        let (plain, mut fields) = merge::split_fields(value).ok_or("the value has no merged fields")?;
+        let mut named = self.json_shape().merged_fields().zip(&mut fields);
+        let found = named.find(|((name, merged), _)| *name == field && matches!(merged.kind, MergedKind::Text));
+        let (_, encoded) = found.ok_or_else(|| format!("`{field}` is no `Text`"))?;
+
+        *encoded = super::codec::encode(text).map_err(|error| error.to_string())?.into();
+        merge::join_fields(plain, &fields)
+    }
+
     /// Whether the result of `to_value` lacks keys, so that the Rust type must complete it (`Question::Complete`).
     pub fn writes_drafts(&self) -> bool {
         self.encoding == Encoding::Json || self.for_tools.has_computed_keys

@@ -1,0 +1,108 @@
+//! What the writes of the npm package need beyond the public calls. Only `netabase-javascript` calls these.
+
+use std::ops::Range;
+
+use serde_json::Value;
+
+use crate::command::Write;
+use crate::error::Result;
+use crate::handle::json::{JsonRecords, invalid};
+use crate::schema::merge::{Merge, Text};
+
+#[doc(hidden)]
+impl JsonRecords {
+    /// Returns whether a write with a request id counts once, although another connection repeats it at another member.
+    pub fn detects_repetitions(&self, record_type: &str) -> Result<bool> {
+        let record_type = self.record_type(record_type)?;
+        Ok(!record_type.vtable.eventual || self.source(record_type).local().is_some())
+    }
+
+    /// Returns whether a field has `merge`.
+    pub fn is_merged(&self, record_type: &str, field: &str) -> Result<bool> {
+        Ok(self.written_version(self.record_type(record_type)?)?.merged_names().any(|name| name == field))
+    }
+
+    /// Makes ascending edits in a `Text` that was read as `before`, if the record exists. Unlike `put_changed_record`, it replaces
+    /// no whole words, and never takes the equal edit of another user for a repetition.
+    pub async fn edit_text(
+        &self,
+        record_type: &str,
+        key: &Value,
+        field: &str,
+        before: &str,
+        edits: &[(Range<usize>, String)],
+    ) -> Result<()> {
+        let record_type = self.record_type(record_type)?;
+        let key = record_type.key(key)?;
+
+        let mut text = Text::from(before);
+        text.__forget_changes();
+        for (range, inserted) in edits.iter().rev() {
+            text.get(range.clone()).ok_or_else(|| invalid("the edits do not fit the text".to_owned()))?;
+            text.remove(range.clone());
+            text.insert(range.start, inserted);
+        }
+        text.__begin_write();
+
+        let origin = self.origin()?;
+        while let Some(stored) = self.stored(record_type, key.clone()).await? {
+            let record = record_type.to_json(&stored);
+            let (_, unchanged) = self.checked(record_type, &record, Some(&record)).await?;
+            let value = self.written_version(record_type)?.with_text(&unchanged, field, &text);
+            let value = value.map_err(|reason| record_type.codec_error(reason))?;
+
+            let write = Write::Put { record: record_type.id, value: value.into() };
+            if origin.write_eventual(self.request, Some(stored), write).await?.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares `before` for a `put_changed_record` of `record`, after one of `saved`. The merged fields then change only by the
+    /// difference between those two, and a plain field can return to its first value.
+    pub async fn skip_saved_changes(
+        &self,
+        record_type: &str,
+        before: &mut Value,
+        saved: &Value,
+        record: &Value,
+    ) -> Result<()> {
+        let Some(before) = before.as_object_mut() else { return Ok(()) };
+        // One `before` can be the template of several records.
+        if self.key_of(record_type, saved).await? != self.key_of(record_type, record).await? {
+            return Ok(());
+        }
+
+        for name in self.written_version(self.record_type(record_type)?)?.field_names() {
+            let is_merged = self.is_merged(record_type, &name)?;
+            let looks_unchanged = !is_merged && before.get(&name) == record.get(&name);
+            match saved.get(&name) {
+                Some(value) if is_merged || looks_unchanged => before.insert(name, value.clone()),
+                None if looks_unchanged => before.remove(&name),
+                _ => None,
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns one of these fields that differs from the stored one, and that `put_changed_record` skips if `before` equals the record.
+    pub async fn field_needing_before(
+        &self,
+        record_type: &str,
+        record: &Value,
+        mut fields: Vec<String>,
+    ) -> Result<Option<String>> {
+        let record_type = self.record_type(record_type)?;
+        let version = self.written_version(record_type)?;
+        fields.retain(|name| record_type.vtable.separate.is_some() || version.merged_names().any(|it| it == name));
+        if fields.is_empty() {
+            return Ok(None);
+        }
+
+        let (key, value) = self.checked(record_type, record, Some(record)).await?;
+        let Some(stored) = self.stored(record_type, key).await? else { return Ok(None) };
+        let [shown, stored] = [value, stored].map(|value| record_type.to_json(&value));
+        Ok(fields.into_iter().find(|name| shown[name] != stored[name]))
+    }
+}
