@@ -6,8 +6,8 @@ import { Order } from "./parts/order.js";
 
 /** After these errors, the copy has stopped. */
 const FILE_FAILURES = ["Storage", "NotDurable", "ShutDown"];
-/** How long the result is kept that the file of the copy still exists. */
-const FILE_CHECK_MS = 1000;
+/** Their first values are the id of the write and the record type. */
+const SINGLE_WRITES = ["put", "insert", "update", "editText", "remove"];
 const READS = ["get", "getText", "query", "count", "countBy"];
 
 // Every tab loads the module at once, since the network may be gone when it becomes the owner.
@@ -81,6 +81,7 @@ function serve({ name, owner, requests, ownTab, signal }, connection, settings) 
             // The tab has this lock until it ends.
             navigator.locks.request(tabName, { signal }, () => {}).then(end, end);
         }
+        fileCheck = undefined;
         // A tab of 0.1.2 sends one call per message, and expects its answer likewise.
         for (const each of call.calls ?? [call]) sessions.get(tabName).answer(each, "calls" in call);
     };
@@ -88,22 +89,21 @@ function serve({ name, owner, requests, ownTab, signal }, connection, settings) 
     postMessage({ serving: owner });
 }
 
-let fileCheck = { at: -Infinity, result: undefined };
+/** @type {Promise<void> | undefined} The writes of one message share it. An earlier check would miss a deletion just before them. */
+let fileCheck;
 
 /**
  * Closes the database in all tabs if the user has cleared the data of the site, and then never resolves. The worker could still write
  * to the deleted file. A new worker would not help, since Chromium gives it other locks than those of the page.
  */
-function checkFile(copy) {
-    if (copy !== undefined && performance.now() - fileCheck.at > FILE_CHECK_MS) {
-        const check = async () => {
-            const directory = await navigator.storage.getDirectory();
-            await directory.getFileHandle(copy);
-        };
-        const close = () => new Promise(() => new BroadcastChannel(`netabase/${copy}`).postMessage({ isDeleted: true }));
-        fileCheck = { at: performance.now(), result: check().catch(close) };
+async function checkFile(copy) {
+    if (copy === undefined) return;
+    try {
+        const directory = await navigator.storage.getDirectory();
+        await directory.getFileHandle(copy);
+    } catch {
+        await new Promise(() => new BroadcastChannel(`netabase/${copy}`).postMessage({ isDeleted: true }));
     }
-    return fileCheck.result;
 }
 
 /** Makes the calls of one tab. */
@@ -129,11 +129,11 @@ class Session {
         this.#answers = answers;
     }
 
-    async answer({ number, method, values }, takesLists) {
+    async answer({ number, method, values, isRepeated }, takesLists) {
         const answer = { number };
         try {
             if (this.#mismatch) throw this.#mismatch;
-            answer.value = await this.#make(method, JSON.parse(values));
+            answer.value = await this.#make(method, JSON.parse(values), isRepeated);
         } catch (error) {
             ({ message: answer.error, code: answer.code } = describe(error));
         }
@@ -157,7 +157,11 @@ class Session {
         for (const id of this.#watches.keys()) this.#endWatch(id);
     }
 
-    #make(method, values) {
+    #make(method, values, isRepeated) {
+        if (isRepeated && SINGLE_WRITES.includes(method) && !this.#connection.detectsRepetitions(values[1])) {
+            throw failure("NotRepeated", "the tab with the connection has ended during this call");
+        }
+
         switch (method) {
             case "open":
                 return this.#compare(...values);
@@ -207,10 +211,10 @@ class Session {
     #write(method, values, type, key) {
         // A key has several spellings. Treating two keys as one only makes their writes wait.
         const name = key === undefined ? key : JSON.stringify(key).replace(/[^\p{L}\p{N},]/gu, "").toLowerCase();
-        return this.#order(type).run(key === undefined ? undefined : "write", name, async () => {
-            await checkFile(this.#settings.copy);
-            return this.#connection[method](...values);
-        });
+        // The check runs in parallel with the write, and delays only its result.
+        const checked = (fileCheck ??= checkFile(this.#settings.copy));
+        const write = () => this.#connection[method](...values);
+        return this.#order(type).run(key === undefined ? undefined : "write", name, write).finally(() => checked);
     }
 
     #order(type) {

@@ -12,7 +12,7 @@ const BULK_WRITES = ["putAll", "removeAll"];
 const WATCHES = ["nextChanges", "nextList", "nextResult", "endWatch"];
 
 /**
- * @typedef {{tab: string, number: number, method: string, values: string}} Call
+ * @typedef {{tab: string, number: number, method: string, values: string, isRepeated?: boolean}} Call
  * @typedef {{number: number, value?: unknown, error?: string, code?: string}} Answer
  * @typedef {import("../candidate.js").Settings} Settings
  */
@@ -99,7 +99,8 @@ export class Calls {
     }
 
     /**
-     * Makes a call. If its owner ends before it answers, the next owner gets the call, too, unless it is a bulk write.
+     * Makes a call. If its owner ends before it answers, the next owner gets the call, too, unless it is a bulk write. That owner
+     * refuses a write that could count twice.
      *
      * @type {(method: string, ...values: unknown[]) => Promise<any>}
      */
@@ -232,7 +233,7 @@ export class Calls {
         const interrupted = this.#waiting((method) => BULK_WRITES.includes(method)).filter((number) => number <= this.#lastSent);
         this.#timeOut(interrupted, "the database was opened again during this call, which may have changed only some records");
 
-        const unfinished = [...this.#unfinished.values()].map(({ call }) => call);
+        const unfinished = [...this.#unfinished.values()].map(({ call }) => ({ ...call, isRepeated: call.number <= this.#lastSent }));
         this.#owner = owner;
         this.#takesLists = takesLists;
         this.#unsent = [];
@@ -251,6 +252,10 @@ export class Calls {
         if (owner !== this.#owner) return;
         this.#watchdog.reset();
         for (const { number, value, error, code = "Failed" } of answers) {
+            if (code === "NotRepeated") {
+                this.#timeOut([number], String(error));
+                continue;
+            }
             const unfinished = this.#unfinished.get(number);
             this.#unfinished.delete(number);
             if (error === undefined) unfinished?.resolve(value);
