@@ -140,7 +140,7 @@ export interface RefusedWrite<N extends Name> {
     message: string;
 }
 
-/** The calls of one database for one record type take effect in their order, also without `await`. Later calls can overtake a `create`. */
+/** The calls of one database for one record type take effect in their order, also without `await`. */
 export interface Database {
     /**
      * Whether the browser has agreed to keep the copy of `offline`. If it has not, it may delete the copy, including the writes
@@ -150,7 +150,7 @@ export interface Database {
     get<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<ReadRecords[N] | null>;
     /**
      * Stores a record. Pass the record as you have read it in `before`: then, in fields that merge, only your changes count, and
-     * concurrent changes of others remain.
+     * concurrent changes of others remain. A form can save several times with the same `before`. Change a copy, and not `before`.
      */
     put<N extends Name>(type: N, record: Input<Records[N]["record"]>, before?: Records[N]["record"] | null): Promise<void>;
     /** Stores many records, much faster than one `put` after the other. It is no transaction. */
@@ -160,15 +160,17 @@ export interface Database {
     /**
      * Keeps an element and a field of the type `Text` equal, while this user and others type. The element is read-only while there is
      * no record. Returns a function that ends the binding.
+     *
+     * If a write fails and is not retried, the element returns to the stored text, and the error has its previous content in `text`.
      */
     bindText<N extends Name>(
         element: HTMLTextAreaElement | HTMLInputElement,
         type: N,
         key: Input<Records[N]["key"]>,
         field: keyof ReadRecords[N] & string,
-        options?: { onError?: (error: NetabaseError) => void },
+        options?: { onError?: (error: NetabaseError & { text?: string }) => void },
     ): () => void;
-    /** Stores a record under a generated key, and returns it with that key. Leave out the key field. */
+    /** Stores a record under a generated key, and returns it as `get` does. Leave out the key field. */
     create<N extends Name>(type: N, record: Input<NewRecords[N]>): Promise<ReadRecords[N]>;
     /** Removes the records that a query selects, a few at a time. Returns their number. */
     removeAll<N extends Name, I extends keyof Records[N]["indexes"] = never>(

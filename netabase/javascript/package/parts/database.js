@@ -3,8 +3,10 @@
 
 import { encode, encodeQuery } from "./encode.js";
 import { failure } from "./errors.js";
+import { Saves } from "./saves.js";
 import { stream } from "./stream.js";
-import { bind } from "./text_binding.js";
+import { TextBinding } from "./text_binding.js";
+import { Turns } from "./turns.js";
 
 /** @typedef {import("./stream.js").StreamOptions} StreamOptions */
 
@@ -30,6 +32,17 @@ export function database(calls, persistent) {
     let lastWrite = 0;
     const operation = () => ({ tab: calls.tab, number: ++lastWrite });
 
+    const turns = new Turns();
+    /** @type {(method: string, type: string, ...values: unknown[]) => Promise<any>} */
+    const inTurn = (method, type, ...values) => turns.send(type, () => make(method, type, ...values));
+    /** @type {typeof inTurn} */
+    const writeNow = (method, type, ...values) => make(method, operation(), type, ...values);
+    /** @type {typeof inTurn} */
+    const write = (method, type, ...values) => turns.send(type, () => writeNow(method, type, ...values));
+
+    const saves = new Saves(turns);
+    const { noteRead } = saves;
+
     // Fails only if the database is closed, which ends the watch, too.
     const end = (/** @type {string} */ id) => void make("endWatch", id).catch(() => {});
     /** @type {(next: (id: string) => Promise<unknown>, options?: StreamOptions) => ReturnType<typeof stream>} */
@@ -38,31 +51,35 @@ export function database(calls, persistent) {
         return stream({ next: async (id) => asList(await next(id)), end }, options);
     };
 
-    /** @type {(type: unknown, key: unknown) => Promise<any>} */
-    const get = async (type, key) => make("get", named(type), encode(key, "key"));
-
     /** @type {(type: unknown, query?: unknown, options?: StreamOptions) => ReturnType<typeof stream>} */
-    const live = (type, query = {}, options) => results((id) => make("nextList", id, named(type), encodeQuery(query)), options);
+    const live = (type, query = {}, options) =>
+        results(async (id) => (await make("nextList", id, named(type), encodeQuery(query)))?.map(noteRead), options);
 
     /** @type {Record<string, ((...values: any[]) => unknown) | Promise<boolean>>} */
     const members = {
         persistent,
-        get,
         live,
-        query: async (type, query = {}) => make("query", named(type), encodeQuery(query)),
-        count: async (type, query = {}) => make("count", named(type), encodeQuery(query)),
-        countBy: async (type, query, fields = 1) => make("countBy", named(type), encodeQuery(query), encode(fields, "fields")),
+        get: async (type, key) => noteRead(await inTurn("get", named(type), encode(key, "key"))),
+        query: async (type, query = {}) => (await inTurn("query", named(type), encodeQuery(query))).map(noteRead),
+        count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
+        countBy: async (type, query, fields = 1) => inTurn("countBy", named(type), encodeQuery(query), encode(fields, "fields")),
 
-        put: async (type, record, before = null) =>
-            make("put", operation(), named(type), encode(record, "record"), encode(before, "before")),
-        putAll: async (type, records) => make("putAll", named(type), encode(records, "records")),
-        update: async (type, key, patch) => make("update", operation(), named(type), encode(key, "key"), encode(patch, "patch")),
-        remove: async (type, key) => make("remove", operation(), named(type), encode(key, "key")),
+        async put(type, record, before = null) {
+            const hasObjects = [record, before].every((value) => value && typeof value === "object");
+            if (hasObjects) return saves.put(named(type), record, before, (...values) => writeNow("put", type, ...values));
+            return write("put", named(type), encode(record, "record"), encode(before, "before"));
+        },
+
+        putAll: async (type, records) => inTurn("putAll", named(type), encode(records, "records")),
+        update: async (type, key, patch) => write("update", named(type), encode(key, "key"), encode(patch, "patch")),
+        remove: async (type, key) => write("remove", named(type), encode(key, "key")),
 
         async create(type, record) {
-            const created = await make("withNewKey", named(type), encode(record, "record"));
-            await make("insert", operation(), type, created);
-            return created;
+            // With two calls, the next owner repeats the write with the same key.
+            const withKey = make("withNewKey", named(type), encode(record, "record"));
+            const stored = await turns.sendWith(type, withKey, (record) => writeNow("insert", type, record));
+            // An owner of 0.1.3 returns nothing.
+            return noteRead(stored ?? (await withKey));
         },
 
         async removeAll(type, query) {
@@ -71,7 +88,7 @@ export function database(calls, persistent) {
             if (query.limit !== undefined) throw failure("InvalidCall", "`removeAll` takes no `limit`: select a range instead");
             if (query.offset !== undefined) throw failure("InvalidCall", "`removeAll` takes no `offset`: select a range instead");
             if ("after" in query && !query.after) throw failure("InvalidCall", "`removeAll` needs a value for `after`");
-            return make("removeAll", named(type), encoded);
+            return inTurn("removeAll", named(type), encoded);
         },
 
         watch(type, query = {}, after = null, options) {
@@ -80,6 +97,7 @@ export function database(calls, persistent) {
             const next = async (/** @type {string} */ id) => {
                 const changes = await make("nextChanges", id, named(type), encodeQuery(query), last);
                 if (changes) last = changes.at(-1).missed ? null : changes.at(-1);
+                for (const { record } of changes ?? []) noteRead(record);
                 return changes;
             };
             return stream({ next, end }, options);
@@ -89,12 +107,14 @@ export function database(calls, persistent) {
             const place = [named(type), encode(key, "key"), text(field, "the name of the field")];
             const binding = new AbortController();
             const { signal } = binding;
+            /** @type {import("./text_binding.js").TextField} */
             const source = {
-                read: () => make("getText", ...place).then((text) => text ?? undefined),
-                edit: (/** @type {string[]} */ ...texts) => make("editText", operation(), ...place, encode(texts, field)),
+                read: () => make("getText", ...place),
+                write: (before, after, edits) => make("editText", operation(), ...place, encode([before, after], field), edits),
+                delayCalls: (written) => turns.delay(type, written),
                 changes: live(type, { equals: key }, { signal }),
             };
-            bind(element, source, signal, onError);
+            new TextBinding(element, source, signal, onError).follow().catch(onError);
             return () => binding.abort();
         },
 

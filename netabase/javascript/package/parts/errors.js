@@ -1,6 +1,14 @@
 // @ts-check
 // Each error of the package has a `code`. index.d.ts lists them.
 
+/** The pause after an error that passes. */
+export const RETRY_MS = 500;
+
+/** @param {any} error Returns whether it passes without a change to the page, or with a new token. */
+export function isPassing({ code }) {
+    return ["Unavailable", "OutcomeUnknown", "LoginRefused", "UpgradePending", "ShutDown"].includes(code);
+}
+
 /**
  * @param {string} code
  * @param {string} message

@@ -1,9 +1,7 @@
 // @ts-check
 // The values of a watch or a live query. An async generator would queue `return` behind a waiting `next`, and end at the first error.
 
-/** These pass without a change to the page, or with a new token. */
-const PASSING = ["Unavailable", "OutcomeUnknown", "LoginRefused", "UpgradePending", "ShutDown"];
-const RESTART_MS = 500;
+import { isPassing, RETRY_MS } from "./errors.js";
 
 /**
  * @typedef {object} StreamOptions
@@ -51,13 +49,13 @@ export function stream({ next, end }, { signal, onError } = {}) {
                 if (values) arrived = values.reverse();
                 else finish();
             } catch (/** @type {any} */ error) {
-                if (!PASSING.includes(error.code)) {
+                if (!isPassing(error)) {
                     finish();
                     throw error;
                 }
                 end(id);
                 onError?.(error);
-                if (!hasEnded) await untilEnd(new Promise((retry) => setTimeout(retry, RESTART_MS)));
+                if (!hasEnded) await untilEnd(new Promise((retry) => setTimeout(retry, RETRY_MS)));
             }
         }
         return hasEnded ? { done: true, value: undefined } : { done: false, value: /** @type {T} */ (arrived.pop()) };

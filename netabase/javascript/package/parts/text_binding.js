@@ -1,86 +1,143 @@
 // @ts-check
-// Keeps a text area and a field of the type `Text` equal, while this user and others type.
+// Keeps an element and a field of the type `Text` equal, while this user and others type.
 //
-// Each edit is sent as the difference to the previous content of the element. The edits of others are shown only while no own one is
-// under way, so that the element never returns to an earlier text.
+//     element ◀─▶ TextEditor ◀─▶ TextDraft ◀─▶ TextBinding ◀─▶ field
+//
+// One exchange runs at a time: it writes the unsent edits, and then reads the field. So each write names a text that the field has
+// really had, and the database finds the exact characters. The keys that the user types meanwhile share the next write.
+
+import { isPassing, RETRY_MS } from "./errors.js";
+import { TextDraft } from "./text_draft.js";
+import { TextEditor } from "./text_editor.js";
+import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
 
 /**
  * @typedef {object} TextField
- * @property {() => Promise<string | undefined>} read `undefined` if there is no record.
- * @property {(before: string, after: string) => Promise<unknown>} edit
+ * @property {() => Promise<string | null>} read `null` if there is no record.
+ * @property {(before: string, after: string, edits: import("./text_edits.js").Edit[]) => Promise<unknown>} write
+ * @property {(written: Promise<void>) => void} delayCalls Lets the later calls of the page wait for an edit.
  * @property {AsyncIterable<unknown>} changes Has a value at the start and after each change. It ends with the signal.
  */
 
-/**
- * @param {HTMLTextAreaElement | HTMLInputElement} element
- * @param {TextField} field
- * @param {AbortSignal} signal
- * @param {(error: unknown) => void} onError
- */
-export function bind(element, { read, edit, changes }, signal, onError) {
-    /** The text that the field has, as far as the element shows it. `undefined` until it has shown the record. */
-    let shown = /** @type {string | undefined} */ (undefined);
-    let edits = 0;
-    let unfinished = 0;
-    let isComposing = false;
-    const wasReadOnly = element.readOnly;
+export class TextBinding {
+    #element;
+    #field;
+    #signal;
+    #onError;
+    #lineBreak;
+    #wasReadOnly;
+    /** @type {{draft: TextDraft, editor: TextEditor, stored: string, end: AbortController} | undefined} While there is a record. */
+    #editing;
+    /** @type {string | undefined} The result of the last read, if it waits for the end of a composition. */
+    #deferred;
+    #lastExchange = Promise.resolve();
+    #isExchangeQueued = false;
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    #retry;
 
-    async function refresh() {
-        const editsBefore = edits;
-        if (unfinished > 0 || isComposing) return;
-        const text = await read();
-        if (signal.aborted || edits !== editsBefore || isComposing) return;
+    /**
+     * @param {HTMLTextAreaElement | HTMLInputElement} element
+     * @param {TextField} field
+     * @param {AbortSignal} signal Releases the element. The unsent edits are still written.
+     * @param {(error: unknown) => void} onError
+     */
+    constructor(element, field, signal, onError) {
+        this.#element = element;
+        this.#field = field;
+        this.#signal = signal;
+        // An exception in the callback must not end the exchanges.
+        this.#onError = (/** @type {unknown} */ error) => queueMicrotask(() => onError(error));
+        this.#lineBreak = element.type === "textarea" ? "\n" : "";
+        this.#wasReadOnly = element.readOnly;
 
-        element.readOnly = wasReadOnly || text === undefined;
-        // An element cannot show each kind of line break. Those stay in the field, since only the edits are sent.
-        replace(element, (text ?? "").replace(/\r\n?|\n/g, element.type === "textarea" ? "\n" : ""));
-        shown = text === undefined ? text : element.value;
+        // Until the text is there, the user would type into the wrong one.
+        element.readOnly = true;
+        signal.addEventListener("abort", () => {
+            this.#editing?.end.abort();
+            element.readOnly = this.#wasReadOnly;
+        });
     }
 
-    async function send() {
-        const before = shown;
-        if (before === undefined || isComposing || element.value === before) return refresh();
-
-        shown = element.value;
-        edits++;
-        unfinished++;
-        await edit(before, shown).catch(onError);
-        unfinished--;
-        await refresh();
+    /** Shows the field and its changes, until the signal aborts. */
+    async follow() {
+        const changes = this.#field.changes[Symbol.asyncIterator]();
+        while (!(await changes.next()).done) await this.#queueExchange();
     }
 
-    /** @type {(type: string, listener: () => void) => void} */
-    const on = (type, listener) => element.addEventListener(type, listener, { signal });
-    on("input", () => send().catch(onError));
-    on("compositionstart", () => (isComposing = true));
-    on("compositionend", () => {
-        isComposing = false;
-        send().catch(onError);
-    });
+    #onEdit() {
+        if (this.#deferred !== undefined) this.#receive(this.#deferred);
+        this.#field.delayCalls(this.#queueExchange());
+    }
 
-    // Until the text is there, the user would type into the wrong one.
-    element.readOnly = true;
-    signal.addEventListener("abort", () => (element.readOnly = wasReadOnly));
-    (async () => {
-        const iterator = changes[Symbol.asyncIterator]();
-        while (!(await iterator.next()).done) await refresh().catch(onError);
-    })().catch(onError);
-}
+    #queueExchange() {
+        if (!this.#isExchangeQueued) this.#lastExchange = this.#lastExchange.then(() => this.#exchange());
+        this.#isExchangeQueued = true;
+        return this.#lastExchange;
+    }
 
-/**
- * Replaces only the part that differs, so that the caret stays at its place in the text.
- *
- * @param {HTMLTextAreaElement | HTMLInputElement} element
- * @param {string} text
- */
-function replace(element, text) {
-    const old = element.value;
-    if (old === text) return;
+    async #exchange() {
+        this.#isExchangeQueued = false;
+        clearTimeout(this.#retry);
+        try {
+            await this.#write();
+            if (!this.#signal.aborted || this.#isExchangeQueued) this.#receive(await this.#field.read());
+        } catch (error) {
+            if (isPassing(error)) this.#retry = setTimeout(() => this.#queueExchange(), RETRY_MS);
+            this.#onError(error);
+        }
+    }
 
-    const common = Math.min(old.length, text.length);
-    let start = 0;
-    while (start < common && old[start] === text[start]) start++;
-    let end = 0;
-    while (end < common - start && old.at(-1 - end) === text.at(-1 - end)) end++;
-    element.setRangeText(text.slice(start, text.length - end), start, old.length - end, "preserve");
+    async #write() {
+        const editing = this.#editing;
+        if (!editing || this.#deferred !== undefined) return;
+        const { draft, stored } = editing;
+        const unsent = draft.beginWrite();
+        if (unsent.length === 0) return;
+
+        const edits = editsOfStored(stored, this.#lineBreak, unsent);
+        const edited = applyEdits(stored, edits);
+        try {
+            await this.#field.write(stored, edited, edits);
+        } catch (/** @type {any} */ error) {
+            if (isPassing(error) && error.code !== "OutcomeUnknown") throw error;
+            // A second write would fail again, or might count twice. If the field lacks the edits, the next read reverts them.
+            this.#onError(Object.assign(error, { text: draft.shown }));
+        }
+        draft.finishWrite();
+        editing.stored = edited;
+    }
+
+    /** @param {string | null} stored */
+    #receive(stored) {
+        this.#deferred = undefined;
+        if (stored === null) return this.#endEditing();
+        const editing = this.#editing ?? this.#beginEditing();
+        if (!editing) return;
+        if (editing.editor.isComposing) {
+            if (stored !== editing.stored) this.#deferred = stored;
+            return;
+        }
+
+        editing.stored = stored;
+        const edits = editing.draft.receive(withLineBreaks(stored, this.#lineBreak));
+        if (!this.#signal.aborted) editing.editor.show(edits);
+    }
+
+    #beginEditing() {
+        if (this.#signal.aborted) return undefined;
+        const stored = this.#element.value;
+        const draft = new TextDraft();
+        draft.receive(stored);
+
+        const end = new AbortController();
+        const editor = new TextEditor(this.#element, draft, end.signal, () => this.#onEdit());
+        this.#element.readOnly = this.#wasReadOnly;
+        return (this.#editing = { draft, editor, stored, end });
+    }
+
+    #endEditing() {
+        this.#editing?.end.abort();
+        this.#editing = undefined;
+        if (!this.#signal.aborted) Object.assign(this.#element, { value: "", readOnly: true });
+    }
 }

@@ -1,0 +1,181 @@
+// @ts-check
+// The text of one editor, as pieces. The stored text, the shown one and those after each undo are selections of the same pieces:
+//
+//     pieces    "Buy "   "oat "   "milk"   " now"
+//     stored     Buy               milk      now
+//     shown      Buy      oat      milk              step 1 has inserted "oat ", and step 2 has removed " now"
+//
+// So the edits of others need no adjustment of the unsent edits or of the history, and an undo cannot reach their pieces.
+
+import { differences } from "./text_difference.js";
+import { pushEdit } from "./text_edits.js";
+
+/** @typedef {import("./text_edits.js").Edit} Edit */
+/** @typedef {{isDone: boolean}} Step What one undo reverts. */
+
+/**
+ * @typedef {object} Piece
+ * @property {string} text
+ * @property {boolean} isStored
+ * @property {boolean} isSent Whether it is stored after the write in progress.
+ * @property {Step} insertion
+ * @property {Step} removal
+ */
+
+/** @typedef {(piece: Piece) => boolean} Version Selects the pieces of a text. */
+
+const UNDO_STEPS_MAX = 500;
+/** These stand for the steps that are not in the history. */
+const ALWAYS = { isDone: true };
+const NEVER = { isDone: false };
+
+/** @type {Version} */
+const SHOWN = ({ insertion, removal }) => insertion.isDone && !removal.isDone;
+/** @type {Version} */
+const STORED = ({ isStored }) => isStored;
+
+export class TextDraft {
+    /** @type {Piece[]} */
+    #pieces = [];
+    /** @type {Step[]} The oldest one first. The undone ones are at the end. */
+    #history = [];
+
+    get shown() {
+        return this.#text(SHOWN);
+    }
+
+    /**
+     * Makes edits of this user in the shown text.
+     *
+     * @param {Edit[]} edits
+     * @param {boolean} continuesStep Whether one undo reverts them together with the previous ones.
+     */
+    edit(edits, continuesStep) {
+        this.#history = this.#history.filter(({ isDone }) => isDone).slice(-UNDO_STEPS_MAX);
+        if (!continuesStep) this.#history.push({ isDone: true });
+        const step = this.#history[this.#history.length - 1];
+
+        for (const { start, end, text } of edits.toReversed()) {
+            const first = this.#cut(SHOWN, start);
+            const next = this.#cut(SHOWN, end);
+            for (const piece of this.#pieces.slice(first, next).filter(SHOWN)) piece.removal = step;
+            this.#pieces.splice(next, 0, { text, isStored: false, isSent: false, insertion: step, removal: NEVER });
+        }
+        this.#compact();
+    }
+
+    /** Returns the edits of the shown text. */
+    undo() {
+        return this.#toggleFirst(this.#history.filter(({ isDone }) => isDone).reverse());
+    }
+
+    /** Returns the edits of the shown text. */
+    redo() {
+        return this.#toggleFirst(this.#history.filter(({ isDone }) => !isDone));
+    }
+
+    /** Returns the edits from the stored text to the shown one. Without `finishWrite`, the next call returns them again. */
+    beginWrite() {
+        for (const piece of this.#pieces) piece.isSent = SHOWN(piece);
+        return this.#edits(STORED, SHOWN);
+    }
+
+    finishWrite() {
+        for (const piece of this.#pieces) piece.isStored = piece.isSent;
+    }
+
+    /**
+     * Takes over the edits of others, while no write is in progress. Returns the edits of the shown text.
+     *
+     * @param {string} stored
+     */
+    receive(stored) {
+        const inserted = new Set();
+        const removed = new Set();
+        for (const { start, end, text } of differences(this.#text(STORED), stored).reverse()) {
+            const first = this.#cut(STORED, start);
+            const next = this.#cut(STORED, end);
+            for (const piece of this.#pieces.slice(first, next).filter(STORED)) removed.add(piece);
+
+            const piece = { text, isStored: true, isSent: true, insertion: ALWAYS, removal: NEVER };
+            inserted.add(piece);
+            this.#pieces.splice(first, 0, piece);
+        }
+
+        const edits = this.#edits((piece) => SHOWN(piece) && !inserted.has(piece), (piece) => SHOWN(piece) && !removed.has(piece));
+        this.#pieces = this.#pieces.filter((piece) => !removed.has(piece));
+        this.#compact();
+        return edits;
+    }
+
+    /** @param {Step[]} steps Toggles them until the text changes: others may have removed all that a step has inserted. */
+    #toggleFirst(steps) {
+        const shown = new Set(this.#pieces.filter(SHOWN));
+        for (const step of steps) {
+            step.isDone = !step.isDone;
+            const edits = this.#edits((piece) => shown.has(piece), SHOWN);
+            if (edits.length > 0) return edits;
+        }
+        return [];
+    }
+
+    /** @param {Version} version */
+    #text(version) {
+        return this.#pieces.filter(version).map(({ text }) => text).join("");
+    }
+
+    /**
+     * @param {Version} from
+     * @param {Version} to
+     */
+    #edits(from, to) {
+        /** @type {Edit[]} */
+        const edits = [];
+        let start = 0;
+        for (const piece of this.#pieces) {
+            const end = from(piece) ? start + piece.text.length : start;
+            if (from(piece) !== to(piece)) pushEdit(edits, { start, end, text: to(piece) ? piece.text : "" });
+            start = end;
+        }
+        return edits;
+    }
+
+    /**
+     * Makes a piece of this version start at the position, and returns its index.
+     *
+     * @param {Version} version
+     * @param {number} position
+     */
+    #cut(version, position) {
+        for (const [index, piece] of this.#pieces.entries()) {
+            if (!version(piece)) continue;
+            if (position === 0) return index;
+
+            const { text } = piece;
+            if (position < text.length) {
+                this.#pieces.splice(index, 1, { ...piece, text: text.slice(0, position) }, { ...piece, text: text.slice(position) });
+                return index + 1;
+            }
+            position -= text.length;
+        }
+        return this.#pieces.length;
+    }
+
+    /** Drops the pieces that no text can have again, and joins neighbours that are alike. */
+    #compact() {
+        const history = new Set(this.#history);
+        const settled = (/** @type {Step} */ step) => (history.has(step) ? step : step.isDone ? ALWAYS : NEVER);
+        const states = /** @type {const} */ (["isStored", "isSent", "insertion", "removal"]);
+
+        for (const piece of this.#pieces.splice(0)) {
+            piece.insertion = settled(piece.insertion);
+            piece.removal = settled(piece.removal);
+            const mayBeShown = piece.insertion !== NEVER && piece.removal !== ALWAYS;
+            if (!piece.text || !(mayBeShown || piece.isStored || piece.isSent)) continue;
+
+            const last = this.#pieces.at(-1);
+            if (last && states.every((state) => last[state] === piece[state])) last.text += piece.text;
+            else this.#pieces.push(piece);
+        }
+    }
+}
