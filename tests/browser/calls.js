@@ -56,6 +56,74 @@ export async function aChangeKeepsTheOtherFieldsAndARemoval(db) {
     equal(await db.get("post", 2), null);
 }
 
+export async function aFormSavesSeveralTimesFromOneRead(db) {
+    const states = [
+        { title: "new" },
+        {},
+        { likes: 1, tags: ["a"], body: "tea, milk" },
+        { likes: 1, tags: ["a"], body: "tea, milk" },
+        { likes: 2, tags: ["b"], body: "tea, oat milk" },
+        { likes: 2 },
+    ];
+    for (const [id, recordOf] of [[10, (form) => form], [11, (form) => ({ ...form })]]) {
+        await db.put("post", post(id, { body: "tea" }));
+        const read = await db.get("post", id);
+        await db.update("post", id, { likes: 10, body: "Buy tea" });
+
+        const form = {};
+        const save = (state) => db.put("post", recordOf(Object.assign(form, read, state)), read);
+        const check = async () => equal(await db.get("post", id), { ...form, likes: form.likes + 10, body: `Buy ${form.body}` });
+        for (const state of states) await save(state).then(check);
+        await Promise.all([fails(() => save({ likes: 3, title: 0 }), /`title`/), save({ likes: 3 }), save({ likes: 4 })]);
+        await check();
+    }
+}
+
+export async function separateChangesFromOneReadAllCount(db) {
+    await db.put("post", post(12));
+    const read = await db.get("post", 12);
+    const changes = [{ likes: 1 }, { likes: 1 }, { title: "new" }, { tags: ["a"] }, { tags: ["b"] }, { body: "x" }];
+    await Promise.all(changes.map((change) => db.put("post", { ...read, ...change }, read)));
+    equal(await db.get("post", 12), post(12, { likes: 2, title: "new", tags: ["a", "b"], body: "x" }));
+}
+
+export async function aRecordAsItsOwnBeforeIsStoredOrRefused(db) {
+    await db.put("post", post(13));
+    for (const [field, value] of Object.entries({ title: "new", likes: 1, tags: ["a"], body: "x" })) {
+        const read = Object.assign(await db.get("post", 13), { [field]: value });
+        for (const it of [read, new Proxy(read, {})]) await fails(() => db.put("post", it, it), RegExp(`^InvalidCall.*${field}.*update`));
+    }
+
+    const unchanged = await db.get("post", 13);
+    await db.update("post", 13, { likes: 1 });
+    await db.put("post", unchanged, unchanged);
+    equal(await db.get("post", 13), post(13, { likes: 1 }));
+
+    const plain = account(13);
+    await db.put("account", plain, plain);
+    equal((await db.get("account", 13)).owner, plain.owner);
+}
+
+export async function createReturnsWhatAReadReturns(db) {
+    const records = {
+        account: { owner: "created", balance: "5", avatar: new Uint8Array([1, 2]) },
+        message: {},
+        reply: { likes: "2", tags: ["b", "a", "b"], body: "hello" },
+    };
+    for (const [type, record] of Object.entries(records)) {
+        const created = await db.create(type, record);
+        equal(created, await db.get(type, created.id));
+    }
+}
+
+export async function noCallOvertakesACreate(db) {
+    await db.removeAll("message", {});
+    const create = () => db.create("message", {}).then(() => "created");
+    const refused = () => db.create("message", 1).catch(() => "refused");
+    const calls = [create(), db.count("message"), refused(), create(), db.removeAll("message", {}), create(), db.count("message")];
+    equal(await Promise.all(calls), ["created", 1, "refused", "created", 2, "created", 1]);
+}
+
 export async function aPatchChangesOnlyWhatItNames(db) {
     await db.put("account", account(2, { score: 1, limits: { a: 1, b: 2 } }));
     await db.update("account", 2, { score: null, limits: { a: null, c: 3 } });
@@ -102,6 +170,32 @@ export async function aBoundElementHasWhatWasTypedAndTheEditsOfOthers(db) {
     equal(left.readOnly, false);
 }
 
+export async function twoBoundElementsKeepEqualEdits(db) {
+    await db.put("post", post(14, { body: "votes: " }));
+    const areas = range(2).map(() => document.createElement("textarea"));
+    const ends = areas.map((area) => db.bindText(area, "post", 14, "body"));
+    await until(() => areas.every(({ value }) => value));
+
+    for (const area of areas) Object.assign(area, { value: "votes: I" }).dispatchEvent(new Event("input"));
+    ends.forEach((end) => end());
+    equal((await db.get("post", 14)).body, "votes: II");
+}
+
+export async function aBoundElementHandsBackARefusedText(db) {
+    await db.put("post", post(15));
+    const element = document.createElement("input");
+    const refused = [];
+    const end = db.bindText(element, "post", 15, "title", { onError: ({ text }) => refused.push(text) });
+    await until(() => element.value);
+
+    for (const value of ["older", "older \ud83d"]) {
+        Object.assign(element, { value }).dispatchEvent(new Event("input"));
+        equal((await db.get("post", 15)).title, "older");
+    }
+    equal([refused, element.value], [["older \ud83d"], "older"]);
+    end();
+}
+
 export async function aBoundElementKeepsTheLineBreaksThatItCannotShow(db) {
     for (const [id, tag] of [[6, "input"], [7, "textarea"]]) {
         await db.put("post", post(id, { body: "one\r\ntwo" }));
@@ -128,7 +222,7 @@ export async function aWaitingLiveQueryEndsAtOnce(db) {
     }
 }
 
-export async function anInterruptedRemovalIsNotRepeated(db) {
+export async function anInterruptedWriteIsRepeatedOnlyIfItCountsOnce(db, { offline }) {
     // The test plays an owner that gets the calls, and ends before it answers.
     const tabs = new BroadcastChannel("netabase/netabase");
     const methods = [];
@@ -138,11 +232,13 @@ export async function anInterruptedRemovalIsNotRepeated(db) {
     await until(() => methods.includes("open"));
 
     const removal = fails(() => db.removeAll("task", { index: "list", equals: 77 }), /may still take effect/);
-    const put = db.put("task", task(7_002, { list: 77 }));
+    const put = db.put("task", task(7_002, { list: 77 })).then(() => "stored", ({ name }) => name);
+    const agreed = db.put("account", account(7_003));
     await until(() => methods.includes("put"));
     tabs.postMessage({ isQuestion: true });
-    await Promise.all([removal, put]);
-    equal(await db.removeAll("task", { index: "list", equals: 77 }), 2);
+    await Promise.all([removal, agreed]);
+    equal(await put, offline ? "stored" : "TimeoutError");
+    equal(await db.removeAll("task", { index: "list", equals: 77 }), offline ? 2 : 1);
     tabs.close();
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use wasm_bindgen::prelude::*;
 
 use super::Note;
-use super::records::{Account, Card, Message, Post, Tally};
+use super::records::{Account, Card, Message, Post, Reply, Tally};
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
@@ -28,6 +28,7 @@ enum Records {
     Post(Post),
     Card(Card),
     Message(Message),
+    Reply(Reply),
     Account(Account),
 }
 

@@ -64,6 +64,20 @@ pub struct Message {
     extra: Option<serde_json::Value>,
 }
 
+/// A record with a generated key and merged fields.
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+pub struct Reply {
+    #[netabase(key, generated)]
+    id: uuid::Uuid,
+    #[netabase(merge)]
+    likes: Counter,
+    #[netabase(merge)]
+    tags: Set<String>,
+    #[netabase(merge)]
+    body: Text,
+}
+
 /// An agreed record with values that `JSON.stringify` does not write.
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 pub struct Account {
@@ -100,6 +114,8 @@ pub enum Records {
     Card(Card),
     /// A message.
     Message(Message),
+    /// A reply.
+    Reply(Reply),
     /// An account.
     Account(Account),
 }

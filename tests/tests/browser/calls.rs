@@ -16,7 +16,7 @@ async fn each_call_has_its_result_with_a_copy_and_without_one() -> Result<(), Te
         let checks: Vec<String> = serde_json::from_value(site.run(&tab, "Object.keys(calls)")?).map_err(failed)?;
         assert!(!checks.is_empty());
         for check in checks {
-            site.run(&tab, &format!("calls.{check}(db) // offline: {offline}"))?;
+            site.run(&tab, &format!("calls.{check}(db, {{ offline: {offline} }})"))?;
         }
         site.stop().await?;
     }
@@ -35,13 +35,17 @@ async fn a_large_integer_in_untyped_json_keeps_its_digits() -> Result<(), TestEr
 
     let tab = site.open_tab()?;
     site.run(&tab, "start()")?;
-    site.run(
-        &tab,
-        "db.query('message').then(([it]) => db.put('message', { ...it, extra: { ...it.extra, seen: 1 } }))",
-    )?;
     let key = records.key_of("message", &message).await.map_err(failed)?;
-    let stored = records.get_record("message", &key).await.map_err(failed)?.unwrap_or_default();
-    assert_eq!(stored["extra"], json!({ "large": large, "seen": 1 }));
+    for (write, extra) in [
+        ("put('message', { ...it, extra: { ...it.extra, seen: 1 } })", json!({ "large": large, "seen": 1 })),
+        ("putAll('message', [it])", json!({ "large": large, "seen": 1 })),
+        ("update('message', it.id, { extra: { ...it.extra, seen: 2 } })", json!({ "large": large, "seen": 2 })),
+        ("put('message', { ...it, extra: [0, it.extra.large] }, it)", json!([0, large])),
+    ] {
+        site.run(&tab, &format!("db.query('message').then(([it]) => db.{write})"))?;
+        let stored = records.get_record("message", &key).await.map_err(failed)?.unwrap_or_default();
+        assert_eq!(stored["extra"], extra, "{write}");
+    }
     site.stop().await
 }
 

@@ -29,6 +29,30 @@ pub(crate) struct Tab {
     session: Value,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) enum Key {
+    Character(char),
+    Backspace,
+    Undo,
+    Redo,
+}
+
+impl Key {
+    fn event(self) -> Value {
+        const COMMAND: u8 = if cfg!(target_os = "macos") { 4 } else { 2 };
+        const SHIFT: u8 = 8;
+
+        let mut event = match self {
+            Key::Character(character) => json!({ "key": character, "text": character }),
+            Key::Backspace => json!({ "key": "Backspace", "windowsVirtualKeyCode": 8 }),
+            Key::Undo => json!({ "key": "z", "windowsVirtualKeyCode": b'Z', "modifiers": COMMAND }),
+            Key::Redo => json!({ "key": "Z", "windowsVirtualKeyCode": b'Z', "modifiers": COMMAND | SHIFT }),
+        };
+        event["type"] = "keyDown".into();
+        event
+    }
+}
+
 impl Chromium {
     /// Starts a browser with one page. The browser stores its files in `dir`.
     pub(crate) fn open(url: &str, dir: &Path) -> Result<Self, TestError> {
@@ -105,6 +129,27 @@ impl Chromium {
         }
     }
 
+    /// Sends keys to the element with the focus, and waits for the last one.
+    pub(crate) fn press(&mut self, tab: &Tab, keys: &[Key]) -> Result<(), TestError> {
+        let command =
+            |key: &Key| json!({ "method": "Input.dispatchKeyEvent", "params": key.event(), "sessionId": tab.session });
+        let Some((last, earlier)) = keys.split_last() else { return Ok(()) };
+        for key in earlier {
+            self.send(command(key))?;
+        }
+        self.call(command(last)).map(drop)
+    }
+
+    /// Starts or changes a composition, as an input method does.
+    pub(crate) fn compose(&mut self, tab: &Tab, text: &str) -> Result<(), TestError> {
+        let end = text.encode_utf16().count();
+        self.tell(tab, "Input.imeSetComposition", &json!({ "text": text, "selectionStart": end, "selectionEnd": end }))
+    }
+
+    pub(crate) fn end_composition(&mut self, tab: &Tab, text: &str) -> Result<(), TestError> {
+        self.tell(tab, "Input.insertText", &json!({ "text": text }))
+    }
+
     /// Closes a tab, as a user does.
     pub(crate) fn close(&mut self, tab: Tab) -> Result<(), TestError> {
         self.ask("Target.closeTarget", &json!({ "targetId": tab.id })).map(drop)
@@ -126,9 +171,7 @@ impl Chromium {
     }
 
     fn set_lifecycle(&mut self, tab: &Tab, state: &str) -> Result<(), TestError> {
-        let parameters = json!({ "state": state });
-        self.call(json!({ "method": "Page.setWebLifecycleState", "params": parameters, "sessionId": tab.session }))
-            .map(drop)
+        self.tell(tab, "Page.setWebLifecycleState", &json!({ "state": state }))
     }
 
     pub(crate) fn set_quota(&mut self, tab: &Tab, bytes: u64) -> Result<(), TestError> {
@@ -142,6 +185,11 @@ impl Chromium {
 
     fn change_storage(&mut self, tab: &Tab, method: &str, mut parameters: Value) -> Result<(), TestError> {
         parameters["origin"] = self.evaluate(tab, "location.origin")?;
+        self.tell(tab, method, &parameters)
+    }
+
+    /// Makes a call of the DevTools protocol in a tab.
+    fn tell(&mut self, tab: &Tab, method: &str, parameters: &Value) -> Result<(), TestError> {
         self.call(json!({ "method": method, "params": parameters, "sessionId": tab.session })).map(drop)
     }
 

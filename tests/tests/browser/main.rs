@@ -8,6 +8,7 @@ mod chromium;
 mod connection;
 mod console;
 mod copy;
+mod editors;
 mod lifecycle;
 #[path = "../../browser/src/memo.rs"]
 pub mod memo;

@@ -46,6 +46,8 @@ async fn no_write_goes_to_a_deleted_file() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let tab = site.open_tab()?;
     site.run(&tab, "start({ offline: true })")?;
+    // The check of the file for this write once counted for all writes of the next second.
+    site.run(&tab, "db.put('task', task(0))")?;
     site.chromium.clear_data(&tab)?;
     let error = site.error_of(&tab, "db.put('task', task(1))")?;
     assert!(error.contains("deleted the copy"), "{error}");
