@@ -10,17 +10,10 @@ struct Entry {
     device: Option<usize>,
     write: Write,
     record: Shown,
-    copies: Copies,
-}
-
-/// Who can still have a write that the members have accepted.
-#[derive(Debug, PartialEq)]
-enum Copies {
-    OnDevice,
-    /// The device must remove a scope that its user may no longer read.
-    OnlyOnMembers,
-    /// The members have lost writes after that.
-    PerhapsNone,
+    /// Whether its user has lost the scope since. The device must then remove it.
+    was_denied: bool,
+    /// Whether the members may have lost it at a time at which a denied device cannot notice that.
+    was_at_risk: bool,
 }
 
 /// What a later write replaces.
@@ -73,30 +66,33 @@ pub(super) struct Ledger(Vec<Entry>);
 
 impl Ledger {
     pub(super) fn add(&mut self, number: u64, device: Option<usize>, write: Write, record: Shown) {
-        self.0.push(Entry { number, device, write, record, copies: Copies::OnDevice });
+        self.0.push(Entry { number, device, write, record, was_denied: false, was_at_risk: false });
     }
 
     pub(super) fn note_denial(&mut self, device: usize, team: u64) {
-        for entry in self.0.iter_mut().filter(|entry| entry.copies == Copies::OnDevice) {
-            if entry.device == Some(device) && entry.write.key().0 == team {
-                entry.copies = Copies::OnlyOnMembers;
-            }
+        for entry in &mut self.0 {
+            entry.was_denied |= entry.device == Some(device) && entry.write.key().0 == team;
         }
     }
 
-    pub(super) fn note_loss(&mut self) {
-        for entry in self.0.iter_mut().filter(|entry| entry.copies == Copies::OnlyOnMembers) {
-            entry.copies = Copies::PerhapsNone;
+    /// A member tells a denied user nothing about the scope. So only a new cluster id shows the loss to a device that is denied later.
+    pub(super) fn note_loss(&mut self, changes_cluster: bool) {
+        for entry in &mut self.0 {
+            entry.was_at_risk |= entry.was_denied || !changes_cluster;
         }
     }
 
     /// `handed_back` has the refused writes of each device.
     pub(super) fn check(&self, on_members: &Records, handed_back: &[HandedBack]) -> Checked {
         for (at, entry) in self.0.iter().enumerate() {
-            let Some(device) = entry.device.filter(|_| entry.copies != Copies::PerhapsNone) else { continue };
+            let Some(device) = entry.device.filter(|_| !(entry.was_denied && entry.was_at_risk)) else { continue };
             let replaces = |later: &&Entry| entry.register().is_some() && later.register() == entry.register();
             let mut successors = [entry].into_iter().chain(self.0[at + 1..].iter().filter(replaces));
-            if !successors.any(|write| write.is_stored(on_members) || write.is_handed_back(&handed_back[device])) {
+            // A device repeats no removal of others, so a restore may undo one together with the write that it has removed.
+            let is_removed = |by: &Entry| matches!(by.write, Write::RemoveNote(_)) && by.device != entry.device;
+            if !successors.any(|write| {
+                is_removed(write) || write.is_stored(on_members) || write.is_handed_back(&handed_back[device])
+            }) {
                 return Err(format!(
                     "{entry:?} is lost: the members have {on_members:?}, and the apps {handed_back:?}"
                 )

@@ -110,6 +110,8 @@ pub(super) trait Program {
     fn write(&self, write: Write, number: u64) -> LocalBoxFuture<'_, Result<Option<Shown>>>;
     fn create_card(&self, key: Key) -> LocalBoxFuture<'_, Result<()>>;
     fn records(&self) -> LocalBoxFuture<'_, Result<Records>>;
+    /// Holds only after a sync: until then, a text can wait for the characters next to which it was typed.
+    fn assert_counts(&self) -> LocalBoxFuture<'_, Result<()>>;
     fn handed_back(&self) -> LocalBoxFuture<'_, Result<HandedBack>>;
     fn states(&self) -> LocalBoxFuture<'_, Result<Vec<ScopeStatus<u64>>>>;
     fn stop(&self) -> LocalBoxFuture<'_, Result<()>>;
@@ -234,14 +236,20 @@ macro_rules! release {
                     Box::pin(async {
                         let notes = self.query(Note::all()).await?;
                         let cards = self.query(Card::all()).await?;
-                        for card in &cards {
-                            let counts = [card.count.value() as usize, card.text.len()];
-                            assert_eq!(counts, [card.marks.len(); 2], "each change must count once: {card:?}");
-                        }
                         Ok(Records {
                             notes: notes.iter().map(|note| ((note.team, note.id), note.shown())).collect(),
                             cards: cards.iter().map(|card| ((card.team, card.id), card.shown())).collect(),
                         })
+                    })
+                }
+
+                fn assert_counts(&self) -> LocalBoxFuture<'_, Result<()>> {
+                    Box::pin(async {
+                        for card in self.query(Card::all()).await? {
+                            let counts = [card.count.value() as usize, card.text.len()];
+                            assert_eq!(counts, [card.marks.len(); 2], "each change must count once: {card:?}");
+                        }
+                        Ok(())
                     })
                 }
 

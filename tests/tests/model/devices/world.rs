@@ -139,7 +139,7 @@ impl World {
         }
         if matches!(step, Step::Restore | Step::LoseDisk(_) | Step::RecoverAlone(_)) {
             self.note_denials().await?;
-            self.ledger.note_loss();
+            self.ledger.note_loss(matches!(step, Step::RecoverAlone(_)));
         }
 
         match step {
@@ -318,8 +318,11 @@ impl World {
         let records = Box::pin(self.settle()).await?;
         let mut handed_back = Vec::new();
         for (_, app) in &self.devices {
+            app.assert_counts().await?;
             handed_back.push(app.handed_back().await?);
         }
+        self.node(self.members[0]).assert_counts().await?;
+        self.note_denials().await?;
         self.ledger.check(&records, &handed_back)
     }
 
@@ -352,6 +355,10 @@ impl World {
         }
         note("all links return");
         self.cluster.heal();
+        // A refusal for lack of rights waits until a majority confirms them within three seconds.
+        if self.has_rules && self.members.len() > 1 {
+            self.delay_messages(self.round_trip.min(Duration::from_millis(600)));
+        }
 
         let deadline = Instant::now() + PATIENCE;
         while let Some(difference) = self.difference().await? {
