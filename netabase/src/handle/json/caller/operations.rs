@@ -120,7 +120,7 @@ impl Caller {
     async fn run_once(&self, operations: &[Operation], idempotency_key: Option<&str>) -> Result<Vec<Written>> {
         let mut encoded = Vec::with_capacity(operations.len());
         for (position, operation) in operations.iter().enumerate() {
-            encoded.push(self.encode(operation).await.map_err(|error| match error {
+            encoded.push(self.encode_after(&encoded, operation).await.map_err(|error| match error {
                 Error::Aborted(_) => error,
                 error => Error::abort(Rejection::Invalid(position, error)),
             })?);
@@ -140,6 +140,18 @@ impl Caller {
             Ok(Written { key: encoded.record_type.key_to_json(generated.as_ref().unwrap_or(&encoded.key))?, tag })
         });
         written.collect()
+    }
+
+    /// Skips the generated keys that earlier operations name. The cluster counts those as used only with the commit.
+    async fn encode_after<'o>(&'o self, earlier: &[Encoded<'_>], operation: &'o Operation) -> Result<Encoded<'o>> {
+        loop {
+            let encoded = self.encode(operation).await?;
+            let is_taken =
+                earlier.iter().any(|it| it.record_type.id == encoded.record_type.id && it.key == encoded.key);
+            if !is_taken || !self.generates_key(std::slice::from_ref(operation), &operation.record_type) {
+                return Ok(encoded);
+            }
+        }
     }
 
     async fn encode<'o>(&'o self, operation: &'o Operation) -> Result<Encoded<'o>> {

@@ -17,6 +17,7 @@ test_in_simulation!(
     a_write_needs_its_condition,
     a_transaction_writes_all_or_nothing,
     a_repetition_writes_nothing,
+    a_transaction_generates_no_number_that_it_has_used,
     eventual_records_are_written_alone,
     bad_requests_get_a_short_problem
 );
@@ -201,5 +202,17 @@ async fn a_node_without_a_majority_says_what_may_have_happened() -> Result<()> {
     assert_eq!(read.problem(), (503, "unavailable"));
     assert_eq!(user.get("records/project/1?stale=true").await.ok(), json!({"id": 1}));
     cluster.heal();
+    cluster.shutdown().await
+}
+
+async fn a_transaction_generates_no_number_that_it_has_used(kind: HandleKind) -> Result<()> {
+    let (cluster, user) = started(kind).await?;
+    let operations = json!([
+        {"op": "put", "type": "project", "record": {"id": 2}},
+        {"op": "remove", "type": "project", "key": 2},
+        {"op": "create", "type": "project", "record": {}},
+    ]);
+    let answer = user.send("POST", "transaction", json!({"operations": operations})).await.ok();
+    assert_eq!(answer["results"][2]["key"], 3);
     cluster.shutdown().await
 }
