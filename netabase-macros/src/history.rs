@@ -89,6 +89,7 @@ impl<'a> History<'a> {
         if mistakes.count() == before {
             let ttl = self.container.ttl.as_ref().map(LitStr::value);
             self.fields.iter().for_each(|field| field.check(ttl == Some(field.name()), next, mistakes));
+            field::check_merged(&self.fields, mistakes);
         }
     }
 

@@ -28,6 +28,7 @@ mod origin;
 mod pipeline;
 mod read;
 mod removal;
+mod save;
 mod status;
 mod stream;
 mod typed;

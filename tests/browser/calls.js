@@ -63,7 +63,7 @@ export async function aFormSavesSeveralTimesFromOneRead(db) {
         { likes: 1, tags: ["a"], body: "tea, milk" },
         { likes: 1, tags: ["a"], body: "tea, milk" },
         { likes: 2, tags: ["b"], body: "tea, oat milk" },
-        { likes: 2 },
+        {},
     ];
     for (const [id, recordOf] of [[10, (form) => form], [11, (form) => ({ ...form })]]) {
         await db.put("post", post(id, { body: "tea" }));
@@ -85,6 +85,11 @@ export async function separateChangesFromOneReadAllCount(db) {
     const changes = [{ likes: 1 }, { likes: 1 }, { title: "new" }, { tags: ["a"] }, { tags: ["b"] }, { body: "x" }];
     await Promise.all(changes.map((change) => db.put("post", { ...read, ...change }, read)));
     equal(await db.get("post", 12), post(12, { likes: 2, title: "new", tags: ["a", "b"], body: "x" }));
+
+    const stamped = await db.get("post", 12);
+    await db.put("post", { ...stamped, title: "first", body: "x y" }, stamped);
+    await db.put("post", { ...stamped, title: "second" }, stamped);
+    equal(await db.get("post", 12), { ...stamped, title: "second", body: "x y" });
 }
 
 export async function aRecordAsItsOwnBeforeIsStoredOrRefused(db) {

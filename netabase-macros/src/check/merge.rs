@@ -15,8 +15,8 @@ pub(super) fn is_merged(written: &attr::Field, attributes: &attr::Container, mis
         "a key does not change, so it cannot be merged: remove `merge`"
     } else if written.is_indexed() {
         "a merged field cannot have an index: remove one of the two"
-    } else if written.since.is_some() || written.retired.is_some() {
-        "all versions of a record have the same merged fields: put this one into another record type"
+    } else if written.retired.is_some() {
+        "a merged field cannot be retired: keep it, and stop using it"
     } else if attributes.from.as_ref().is_some_and(|from| !from.is_generated) {
         "`merge` does not work with `from`: declare changes of the other fields with `since`, `retired` and `renamed`"
     } else {

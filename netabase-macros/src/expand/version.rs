@@ -17,6 +17,8 @@ pub(super) fn decode(record: &Record) -> TokenStream {
     let made_from = quote_spanned!(place(path)=> <Self as #here::UpgradeFrom<#path>>::__made_from);
     let converted = quote!(#made_from(__before, <Self as #private::Record>::NAME));
     let converted = if *is_generated { converted } else { quote!(#private::with_same_key(#converted, __bytes)) };
+    let converted =
+        if record.merged.is_empty() { converted } else { quote!(#private::with_merged_fields(#converted, __bytes)) };
     quote! {
         if #private::is_version(__bytes, #number) {
             #own

@@ -81,3 +81,18 @@ impl VersionedField<'_> {
         }
     }
 }
+
+/// Reports a new merged field that would take the position of a stored one, or change the format of the stored records.
+pub(super) fn check_merged(fields: &[VersionedField<'_>], mistakes: &mut Mistakes) {
+    let merged: Vec<_> = fields.iter().filter(|field| field.attributes.merge.is_some()).collect();
+    for (position, field) in merged.iter().enumerate() {
+        let Some(attr::VersionNumber { word, value }) = &field.attributes.since else { continue };
+        if let Some(older) = merged[position..].iter().rfind(|other| other.exists_in(value - 1)) {
+            mistakes
+                .at(word, format!("a new merged field must follow the older ones: move it below `{}`", older.name()));
+        } else if position == 0 {
+            let message = "only a record with a merged field can get another one: put this field into a new record type with the same key";
+            mistakes.at(word, message);
+        }
+    }
+}

@@ -18,7 +18,7 @@ use super::vtables::{record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
 use crate::command::{Refusal, RequestId, Write};
 use crate::error::Error;
-use crate::eventual::{EventualRecords, REMOVAL_KEYS_MAX};
+use crate::eventual::{EventualRecords, READ_EARLIER, REMOVAL_KEYS_MAX};
 use crate::schema::{Plan, merge};
 use crate::storage::{RowsExt, as_written};
 use crate::tasks::time::Instant;
@@ -117,6 +117,7 @@ impl ClientRequestHandler {
         }
         let replaced = match replaces {
             None => None,
+            Some(seen) if seen == hash(&READ_EARLIER) => Some(READ_EARLIER),
             // The answer must not confirm a guess of a value that the client may not read.
             Some(seen) => match self.value_behind(records, &write, seen, older_version)? {
                 Some(value) if access.may_read(record, &value) => Some(value),

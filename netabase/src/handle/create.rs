@@ -16,7 +16,7 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::new_uuid::new_uuid;
 use crate::read::StoredType;
-use crate::schema::{Generated, Generator, Key, RecordId, RecordOf, Schema, with_key};
+use crate::schema::{Generated, Generator, Key, RecordId, RecordOf, Schema, merge, with_key};
 
 impl<S: Schema> Netabase<S> {
     /// Stores a record under a new key, and returns it with that key. The key that you pass is ignored.
@@ -55,6 +55,9 @@ impl<S: Schema> Netabase<S> {
                 Ok(Write::Insert { record: stored.id, value: encode::<S, R>(&origin, &record)? })
             };
             let receipt = create(&origin, stored, R::__NAME, Generator::of(&R::Key::form()), &mut insert).await?;
+            if const { R::__VTABLE.merged.is_some() } {
+                merge::mark_stored(&mut record);
+            }
             Ok((receipt, record))
         })
     }

@@ -9,7 +9,11 @@ use crate::schema::{RecordId, RecordOf, Schema, merge};
 /// Returns the stored value of a record. Fails if it is too large.
 pub(super) fn encode<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
     let copy = merge::to_write(record);
-    let record = copy.as_ref().unwrap_or(record);
+    encode_unmarked::<S, R>(origin, copy.as_ref().unwrap_or(record))
+}
+
+/// Does the same without marking the texts of the record as written.
+pub(super) fn encode_unmarked<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
     let value = match R::__VTABLE.before {
         None => record.__encode()?,
         Some(_) => encode_as_active::<S, R>(origin, record)?,

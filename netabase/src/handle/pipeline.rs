@@ -10,8 +10,9 @@ use tokio::sync::mpsc;
 use tokio::task::coop;
 
 use super::Receipt;
-use super::encode::encode;
+use super::encode::{encode, encode_unmarked};
 use super::origin::Origin;
+use super::save::{IfExists, save};
 use super::write::submit;
 use crate::batch_size::batch_size;
 use crate::collections::HashSet;
@@ -41,6 +42,12 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
     origin: &Origin,
     records: impl Iterator<Item = R> + Send,
 ) -> Result<Receipt> {
+    if const { R::__VTABLE.merged.is_some() } {
+        let sized = records
+            .map(|record| Ok((record.key().to_bytes(), encode_unmarked::<S, R>(origin, &record)?.len(), record)));
+        return run_all(sized, |record| save::<S, R>(origin.clone(), record, IfExists::Merge)).await;
+    }
+
     let record_id = RecordId::of_member::<S, R>();
     let writes = records.map(|record| {
         let value = encode::<S, R>(origin, &record)?;

@@ -7,7 +7,7 @@ use super::origin::Origin;
 use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::{Device, Refused, ScopeState};
-use crate::schema::{IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
+use crate::schema::{IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all, merge};
 
 /// A scope to which a device subscribes. Returned by [`Netabase::scopes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,15 +86,16 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy.
     pub async fn refused_writes<R: RecordOf<S>>(&self) -> Result<Vec<RefusedWrite<R>>> {
         let typed = |Refused { id, key, value, reason, .. }| {
-            let record = value.map(|value| R::__decode(&value)).transpose()?;
+            let mut record = value.map(|value| R::__decode(&value)).transpose()?;
+            record.iter_mut().for_each(merge::mark_unstored);
             Ok(RefusedWrite { id, key: decode(R::__NAME, &key)?, record, reason })
         };
         let refused = device(&self.origin, "refused_writes")?.refused()?.into_iter();
         refused.filter(|refused| refused.record == RecordId::of_member::<S, R>()).map(typed).collect()
     }
 
-    /// Makes a refused write again, as a new write of this device, and dismisses it. The record then equals
-    /// [`RefusedWrite::record`], so this undoes what others have changed in it since. If the members refuse it again, it gets a
+    /// Makes a refused write again, as a new write of this device, and dismisses it. The plain fields then equal those of
+    /// [`RefusedWrite::record`], and the merged fields keep what others have changed since. If the members refuse it again, it gets a
     /// new id. Does nothing if the write is no longer in the list.
     ///
     /// # Cancel safety

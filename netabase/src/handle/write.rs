@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::encode::{check_size, encode};
 use super::origin::Origin;
 use super::pipeline::put_all;
+use super::save::{IfExists, save};
 use super::{Answer, Netabase, Receipt};
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
@@ -58,6 +59,9 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::may_have_happened`] tells the two groups apart. To repeat a call safely, use
     /// [`request_id`](Self::request_id).
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
+        if const { R::__VTABLE.merged.is_some() } {
+            return save::<S, R>(self.origin.clone(), record, IfExists::Merge);
+        }
         let record_id = RecordId::of_member::<S, R>();
         self.write::<R>(encode::<S, R>(&self.origin, &record).map(|value| Write::Put { record: record_id, value }))
     }
@@ -87,6 +91,9 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::AlreadyExists`] if there is one: nothing was written. Otherwise as for
     /// [`put_record`](Self::put_record).
     pub fn insert_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
+        if const { R::__VTABLE.merged.is_some() } {
+            return save::<S, R>(self.origin.clone(), record, IfExists::Fail);
+        }
         let record_id = RecordId::of_member::<S, R>();
         self.write::<R>(encode::<S, R>(&self.origin, &record).map(|value| Write::Insert { record: record_id, value }))
     }

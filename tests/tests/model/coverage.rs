@@ -25,6 +25,8 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("Netabase", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "set_token set_invite sync_progress"),
+    // They exist only in web pages. The test `browser` checks them.
+    ("JsonRecords", "detects_repetitions is_merged edit_text skip_saved_changes field_needing_before"),
     // They use the DHT, which needs real sockets.
     ("Netabase", "publisher_id published_by start_providing stop_providing providers"),
     // Locks and sequences are built on updates and transactions. The simulation `locks` checks them.

@@ -1,6 +1,9 @@
 //! The life of an app: records that are stored again, a server that loses writes, and the cost of a sync.
 
+mod added_field;
 mod losses;
+mod removals;
+mod saves;
 mod shown;
 mod traffic;
 

@@ -50,7 +50,7 @@ export class Saves {
         // The changes of a put that fails belong to the next one, so that one waits for the result.
         const previous = this.#lastSaves.get(read) ?? Promise.resolve(undefined);
         const result = this.#turns.sendWith(type, previous, (last) => {
-            const saved = last?.type === type && continuesSave(last, save) ? last.record : undefined;
+            const saved = last?.type === type && continuesSave(last, save) ? replacedBy(last, save) : undefined;
             return send(record, save.before, { saved, overwritten });
         });
         this.#lastSaves.set(read, result.then(() => save, () => previous));
@@ -77,6 +77,20 @@ function continuesSave(last, next) {
     if (isSameJson(last.record, next.record) && changes.every((name) => typeof next.record[name] === "number")) return false;
     const earlier = new Set(changesOf(last));
     return changes.some((change) => earlier.has(change));
+}
+
+/**
+ * Returns the saved state that the next one replaces. `{ ...read, title, at }` after `{ ...read, body, at }` must not erase the body. So a
+ * new object with changes replaces only the fields that it changes.
+ *
+ * @param {Save} last
+ * @param {Save} next
+ * @returns {Fields}
+ */
+function replacedBy(last, next) {
+    if (last.object === next.object || changesOf(next).length === 0) return last.record;
+    const unchanged = Object.entries(next.before).filter(([name, value]) => isSameJson(value, next.record[name]));
+    return { ...last.record, ...Object.fromEntries(unchanged) };
 }
 
 /** @param {Save} save Returns a name for each changed field, or for each element that an array has gained or lost. */

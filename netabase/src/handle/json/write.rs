@@ -180,11 +180,16 @@ impl JsonRecords {
         key: &[u8],
         commit: impl Fn(Option<Bytes>, Write) -> Fut,
     ) -> Result<Applied> {
+        // A new record with a text counts as read: it can undo a removal, and equal templates count once. Two first likes must add up.
+        let has_text =
+            record_type.newest()?.merged_names().any(|name| record[name].as_str().is_some_and(|text| !text.is_empty()));
+        let as_read = has_text.then_some(record);
+
         let mut was_insert_refused = false;
         loop {
             let before = self.stored(record_type, key.to_vec()).await?;
             let json = before.as_ref().map(|before| record_type.to_json(before));
-            let (_, value) = self.checked(record_type, record, json.as_ref()).await?;
+            let (_, value) = self.checked(record_type, record, json.as_ref().or(as_read)).await?;
 
             // Two puts of a new record with 2 likes would store 4, so the second one must fail and read again. If it still
             // finds nothing, the rules hide the record, and no insert would ever succeed.

@@ -64,10 +64,29 @@ pub(crate) async fn type_in_turn(db: &Netabase<Page>) -> Result<()> {
         }
     }
 
+    // Only this release makes these calls, and both must show their result.
+    if cfg!(test) {
+        remove_undo_and_copy(db).await?;
+    }
+    for (id, body) in [(3, "undone"), (1, "undone"), (2, "new")] {
+        until(async || Ok(db.get_record::<Page>((0, id)).await?.is_some_and(|page| page.body == body))).await?;
+    }
+
     // A member has no scopes of its own.
     let is_synced =
         async || db.scopes::<u64>().await.unwrap_or_default().iter().all(|it| it.state == ScopeState::Synced);
     until(async || Ok(is_synced().await)).await
+}
+
+async fn remove_undo_and_copy(db: &Netabase<Page>) -> Result<()> {
+    let page = |id, body: &str| Page { team: 0, id, body: body.into(), keystrokes: Counter::default() };
+    db.put_records([page(1, "undone"), page(2, "removed")]).await?;
+    let read = db.get_record::<Page>((0, 1)).await?.expect("it was just stored");
+    for id in [1, 2] {
+        db.remove_record::<Page>((0, id)).await?;
+    }
+    db.put_records([read.clone(), page(2, "new")]).await?;
+    db.put_record(Page { id: 3, ..read }).await.map(drop)
 }
 
 async fn until(condition: impl AsyncFn() -> Result<bool>) -> Result<()> {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Device};
-use netabase::{Record as _, ScopeState, WriteRefusal};
+use netabase::testing::{Cluster, Device, DirectoryCopy};
+use netabase::{Record as _, Result, ScopeState, WriteRefusal};
 use netabase_tests::boards::{Boards, Card, Grant, Note, rules};
 use netabase_tests::wait_until;
 use tokio::time::sleep;
@@ -46,7 +46,7 @@ fn a_device_uploads_again_what_a_member_has_lost_with_its_disk() {
 }
 
 #[test]
-fn a_device_reports_the_lost_writes_of_others_and_then_returns_to_the_records_of_the_member() {
+fn a_device_hands_the_lost_writes_of_others_to_its_app_and_then_returns_to_the_records_of_the_member() {
     simulate(async |_| {
         let mut cluster = Cluster::<Boards>::start(2).await?;
         let device = Device::default();
@@ -82,8 +82,10 @@ fn a_device_reports_the_lost_writes_of_others_and_then_returns_to_the_records_of
         synced(&db, &cluster.node(0), 60).await?;
         assert_eq!(db.query(Note::all()).await?, [Note::of(TEAM, 0, "in the backup"), Note::of(TEAM, 2_000, "unsent")]);
         let refused = db.refused_writes::<Card>().await?.into_iter().map(|write| write.record);
-        assert_eq!(refused.collect::<Vec<_>>(), [Some(card(1, "lost with a change"))]);
-        assert_eq!(db.refused_writes::<Note>().await?, []);
+        assert_eq!(refused.collect::<Vec<_>>(), [Some(card(1, "lost with a change")), Some(card(1, "lost"))]);
+        let last_copies = db.refused_writes::<Note>().await?;
+        assert_eq!(last_copies.len(), 1_100);
+        assert!(last_copies.iter().all(|write| write.record == Some(Note::of(TEAM, write.key.id, "lost"))));
         Ok(())
     });
 }
@@ -170,6 +172,70 @@ fn the_app_gets_its_writes_back_if_the_cluster_has_also_lost_its_right() {
         cluster.node(0).remove_record::<Grant>(("ada", TEAM)).await?;
         wait_until(async || db.count(Card::all()).await.is_ok_and(|count| count == 0)).await;
         assert_eq!(db.refused_writes::<Card>().await?, []);
+        Ok(())
+    });
+}
+
+async fn back_up(cluster: &mut Cluster<Boards>) -> Result<DirectoryCopy> {
+    cluster.stop(0).await?;
+    let backup = cluster.copy_directory(0);
+    cluster.restart(0).await.map(|()| backup)
+}
+
+async fn restore(cluster: &mut Cluster<Boards>, backup: DirectoryCopy) -> Result<()> {
+    cluster.stop(0).await?;
+    cluster.put_back(0, backup);
+    cluster.restart(0).await
+}
+
+#[test]
+fn a_retried_change_counts_once_however_late_its_author_returns() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        cluster.node(0).put_record(card(1, "")).await?;
+        let away = Device::default();
+        let late = start(&cluster, &away).await?;
+        let early = start(&cluster, &Device::default()).await?;
+        let backup = back_up(&mut cluster).await?;
+        for (db, mark) in [(&late, 3), (&early, 4)] {
+            synced(db, &cluster.node(0), 30).await?;
+            db.update_record::<Card>((TEAM, 1), move |card| card.mark(mark)).await?;
+            synced(db, &cluster.node(0), 30).await?;
+        }
+        let before = stored(&early, 1).await?;
+
+        late.shutdown().await?;
+        restore(&mut cluster, backup).await?;
+        sleep(Duration::from_secs(400)).await;
+        for write in early.refused_writes::<Card>().await? {
+            early.retry_refused_write(write.id).await?;
+        }
+        synced(&early, &cluster.node(0), 30).await?;
+        assert_eq!(stored(&early, 1).await?, before);
+
+        let late = start(&cluster, &away).await?;
+        synced(&late, &cluster.node(0), 60).await?;
+        assert_eq!(stored(&late, 1).await?, before);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_device_does_not_repeat_the_removal_of_a_node() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        cluster.node(0).put_record(card(1, "kept")).await?;
+        let db = start(&cluster, &Device::default()).await?;
+        let backup = back_up(&mut cluster).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        db.update_record::<Card>((TEAM, 1), |card| card.rank = 1).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        cluster.node(0).remove_records(Card::all()).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+
+        restore(&mut cluster, backup).await?;
+        synced(&db, &cluster.node(0), 400).await?;
+        assert_eq!(db.query(Card::all()).await?, [card(1, "kept")]);
         Ok(())
     });
 }

@@ -104,9 +104,9 @@ fn a_refused_write_is_stored_as_it_is_shown_by_a_retry_or_a_put() {
     });
 }
 
-/// Regression test: the second contribution of a writer replaced its first one, so the revived card had no text.
+/// Regression test: the later write to a plain field hid the new text, and brought the removed one back.
 #[test]
-fn a_card_that_returns_has_its_text_although_its_author_has_created_it_again() {
+fn a_write_to_a_plain_field_does_not_decide_which_text_exists() {
     simulate(async |_| {
         let mut cluster = Cluster::<Boards>::start(1).await?;
         let (node, phone) = (cluster.node(0), Device::default());
@@ -129,7 +129,7 @@ fn a_card_that_returns_has_its_text_although_its_author_has_created_it_again() {
             offline.update_record::<Card>((TEAM, id), |card| card.rank = 1).await?;
             cluster.heal();
             synced(&offline, &node, 30).await?;
-            assert_eq!(stored(&node, id).await?, Card { rank: 1, ..card(id, "first") });
+            assert_eq!(stored(&node, id).await?, Card { rank: 1, ..card(id, "third") });
         }
         synced(&laptop, &node, 30).await
     });

@@ -162,7 +162,7 @@ async fn each_start_can_replace_a_large_text() -> Result {
 
 /// Regression: the texts of removed records reached new devices for ever.
 #[tokio::test(flavor = "multi_thread")]
-async fn removed_texts_are_dropped_unless_a_device_that_was_away_has_kept_the_record() -> Result {
+async fn removed_texts_are_dropped_unless_a_device_that_was_away_undoes_a_removal() -> Result {
     if !in_own_process() {
         return Ok(());
     }
@@ -190,7 +190,9 @@ async fn removed_texts_are_dropped_unless_a_device_that_was_away_has_kept_the_re
     assert!(link.bytes() < 20_000 && !String::from_utf8_lossy(&file).contains("a removed"), "{} bytes", link.bytes());
 
     let phone = start("phone").await?;
-    phone.update_record::<Note>(3, |note| note.title = "needed".into()).await?;
+    let read = phone.get_record::<Note>(3).await?.expect("the removal has not arrived");
+    phone.remove_record::<Note>(3).await?;
+    phone.put_record(Note { title: "needed".into(), ..read }).await?;
     meet(&phone, &desk).await?;
     let revived = Some(Note { title: "needed".into(), ..note(3, &text) });
     wait_until(|| async { new.get_record::<Note>(3).await.is_ok_and(|found| found == revived) }).await;

@@ -117,11 +117,15 @@ impl Catalog {
         self.records().find_map(|(_, vtable)| vtable.scope)
     }
 
-    /// Contributions have no version, so all versions of a record type must read them alike.
+    /// Contributions have no version, so all versions of a record type must read them alike. A later one may add fields at the end.
     fn keeps_merged_fields(&self, vtable: &RecordVtable) -> bool {
         let merged =
-            |known: &RecordVtable| Some(self.descriptor().version(vtable.name, known.version)?.shape.merged_part());
-        vtable.versions().skip(1).all(|known| merged(known) == merged(vtable))
+            |known: &RecordVtable| Some(self.descriptor().version(vtable.name, known.version)?.shape.merged_parts());
+        let newest = merged(vtable).unwrap_or_default();
+        vtable
+            .versions()
+            .filter_map(merged)
+            .all(|earlier| newest.starts_with(&earlier) && earlier.is_empty() == newest.is_empty())
     }
 
     /// Returns the record type to which a reference leads.

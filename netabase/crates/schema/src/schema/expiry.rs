@@ -19,7 +19,6 @@ pub const EXPIRY: &str = "(expiry)";
 /// Returns the key layout of the expiry index. It includes the field name, since all nodes must use the same field.
 #[doc(hidden)]
 #[must_use]
-#[expect(clippy::disallowed_methods, reason = "only the type of a field, whose value comes from the user")]
 pub fn expiry_form(field: &str) -> KeyForm {
     KeyForm::Fields(vec![(field.to_owned(), u64::form())])
 }

@@ -14,6 +14,8 @@
 mod counter;
 mod joined;
 mod parts;
+mod provenance;
+mod save;
 mod separate;
 mod set;
 mod shown;
@@ -33,17 +35,19 @@ pub use self::counter::Counter;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};
 pub use self::joined::{JoinedFields, OwnWrite};
-pub use self::parts::plain;
 pub(super) use self::parts::split;
-use self::parts::{decode, encode};
+use self::parts::{decode_field, encode};
+pub use self::parts::{has_later_fields, plain};
+use self::provenance::Provenance;
+pub use self::save::{Save, check_assigned, mark_stored, mark_unstored};
 pub use self::separate::separate;
 pub use self::set::Set;
-pub use self::shown::{as_changes, has_read_part};
+pub use self::shown::{as_changes, has_read_part, missing_in, missing_words, read_part};
 pub use self::text::Text;
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
 pub(super) use self::value::check_places;
-pub use self::value::{decode_merged, encode_merged};
+pub use self::value::{decode_merged, encode_merged, with_merged_fields};
 pub use self::value::{to_write, update};
 
 #[cfg(feature = "json")]
@@ -62,9 +66,15 @@ pub(super) const TYPE_NAMES: [&str; 3] = [COUNTER, "netabase::Set", TEXT];
     note = "if two nodes read 10 and both store 11, a plain number does not show that each of them has added 1: a \
             `netabase::Counter` does; to let the last write win instead, remove `merge`"
 )]
-pub trait Merge: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
+pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     #[doc(hidden)]
     type Joined: Joined<Self>;
+
+    #[doc(hidden)]
+    const __IS_TEXT: bool = false;
+
+    #[doc(hidden)]
+    fn __provenance(&mut self) -> &mut Provenance;
 
     /// Whether the value was changed since it was read.
     #[doc(hidden)]
@@ -73,9 +83,19 @@ pub trait Merge: Default + Serialize + DeserializeOwned + Send + Sync + 'static 
     #[doc(hidden)]
     fn __forget_changes(&mut self);
 
-    /// Whether the value has more than its changes: a part that was read, and that a write does not store again.
+    /// Returns the value before its changes.
     #[doc(hidden)]
-    fn __has_read_part(&self) -> bool;
+    fn __read_part(&self) -> Self;
+
+    /// Returns how much of this value the other one lacks: bytes, elements, or 1 for a counter.
+    #[doc(hidden)]
+    fn __missing_in(&self, other: &Self) -> usize;
+
+    /// Returns the words of a text that the other one lacks. Other types return their default.
+    #[doc(hidden)]
+    fn __missing_words(&self, _other: &Self) -> Self {
+        Self::default()
+    }
 
     /// Makes the changes after which this value equals the other one.
     #[doc(hidden)]
@@ -100,7 +120,22 @@ pub trait Merge: Default + Serialize + DeserializeOwned + Send + Sync + 'static 
 
 /// A merged field, for code that does not know its type.
 #[doc(hidden)]
-pub trait MergedField {
+pub trait MergedField: Send {
+    fn is_text(&self) -> bool;
+
+    fn provenance(&mut self) -> &mut Provenance;
+
+    /// Returns the encoded value, as if it had just been read.
+    fn shown(&self) -> Result<Bytes, String>;
+
+    /// Returns the encoded value before its changes.
+    fn read_part(&self) -> Result<Bytes, String>;
+
+    fn missing_in(&self, other: &[u8]) -> Result<usize, String>;
+
+    /// Replaces the changes by those since the value `saved`. If it `may_repeat`, an earlier write had the same ones.
+    fn rebase(&mut self, saved: &[u8], may_repeat: bool) -> Result<(), String>;
+
     fn forget_changes(&mut self);
 
     fn begin_write(&mut self);
@@ -112,6 +147,37 @@ pub trait MergedField {
 }
 
 impl<F: Merge> MergedField for F {
+    fn is_text(&self) -> bool {
+        F::__IS_TEXT
+    }
+
+    fn provenance(&mut self) -> &mut Provenance {
+        self.__provenance()
+    }
+
+    fn shown(&self) -> Result<Bytes, String> {
+        let mut shown = self.clone();
+        shown.__forget_changes();
+        encode(&shown)
+    }
+
+    fn read_part(&self) -> Result<Bytes, String> {
+        encode(&self.__read_part())
+    }
+
+    fn missing_in(&self, other: &[u8]) -> Result<usize, String> {
+        Ok(self.__missing_in(&decode_field(other)?))
+    }
+
+    fn rebase(&mut self, saved: &[u8], may_repeat: bool) -> Result<(), String> {
+        let shown = std::mem::replace(self, decode_field(saved)?);
+        self.__change_to(&shown);
+        if may_repeat {
+            self.__begin_write();
+        }
+        Ok(())
+    }
+
     fn forget_changes(&mut self) {
         self.__forget_changes();
     }
@@ -125,7 +191,7 @@ impl<F: Merge> MergedField for F {
     }
 
     fn decode(&mut self, bytes: &[u8]) -> Result<(), String> {
-        *self = decode(bytes)?;
+        *self = decode_field(bytes)?;
         Ok(())
     }
 }

@@ -75,6 +75,7 @@ pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};
 pub use self::lookup::{LazyKeys, Lookup};
 pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
+    with_merged_fields,
 };
 pub use self::plan::{After, Condition, Plan, Target};
 pub use self::query::{Query, QueryInternal};

@@ -105,14 +105,14 @@ impl Shape {
         shape
     }
 
-    /// Returns the shape of the merged fields alone, without their names.
-    pub(crate) fn merged_part(&self) -> Shape {
+    /// Returns the shape of each merged field, without its name.
+    pub(crate) fn merged_parts(&self) -> Vec<Shape> {
         let is_merged = |form: &&Form| match form {
             Form::Type(id) => self.types.get(*id as usize).is_some_and(|it| merge::TYPE_NAMES.contains(&&*it.name)),
             _ => false,
         };
-        let merged = self.types.iter().flat_map(|known| known.kind.forms()).filter(is_merged).cloned().collect();
-        Shape { root: Form::Tuple(merged), types: self.types.clone() }.numbered().canonical()
+        let merged = self.types.iter().flat_map(|known| known.kind.forms()).filter(is_merged).cloned();
+        merged.map(|root| Shape { root, types: self.types.clone() }.numbered().canonical()).collect()
     }
 
     /// Numbers the types in the order of a walk from the root, and drops those that it does not reach.

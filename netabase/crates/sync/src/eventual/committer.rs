@@ -119,7 +119,19 @@ impl EventualRecords {
         author: Author,
         request: Option<RequestId>,
         replaced: Option<Bytes>,
+        write: Write,
+    ) -> Result<Option<Outcome>> {
+        self.write_after(author, request, replaced, write, |_, write| Ok(write)).await
+    }
+
+    /// Lets `prepare` change the copy and the write first, in the same batch.
+    pub(super) async fn write_after(
+        &self,
+        author: Author,
+        request: Option<RequestId>,
+        replaced: Option<Bytes>,
         mut write: Write,
+        prepare: impl FnOnce(&mut Batch<'_>, Write) -> Result<Write> + Send + 'static,
     ) -> Result<Option<Outcome>> {
         let _timer = self.writes.start();
         let converted = self.catalog.record(write.record()).map(|vtable| self.rollouts.convert(vtable, &mut write));
@@ -134,9 +146,12 @@ impl EventualRecords {
             if let Some(error) = batch.scope_error(&write)? {
                 return Ok(Err(error));
             }
-            let apply = |batch: &mut Batch<'_>| match view {
-                Some(view) => batch.write_in_part(view, replaced.as_ref(), &write),
-                None => batch.write_or_replace(replaced.as_ref(), &write),
+            let apply = |batch: &mut Batch<'_>| {
+                let write = prepare(batch, write)?;
+                match view {
+                    Some(view) => batch.write_in_part(view, replaced.as_ref(), &write),
+                    None => batch.write_or_replace(replaced.as_ref(), &write),
+                }
             };
             if let Some(request) = request { batch.once(request, apply) } else { apply(batch) }.map(Ok)
         };

@@ -24,11 +24,13 @@
 //! refused      [0x1a][id BE8]                        -> codec(Refused)              only on a device
 //! checksum     [0x1b][writer BE8][sequence BE8]      -> [kind][hash BE8]            of the write, see `local_copy/checksums.rs`
 //! uploaded     [0x1c][writer BE8][sequence BE8]      -> codec(Mark)                 this device has made that write
-//! since        [0x1c]                                -> [round BE8]                 earlier uploads have no such row
+//! since        [0x1c]                                -> [round BE8]                 only 0.1.3 reads and writes it
 //! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
 //! later write  [0x1f][RecordId BE4][key]             -> codec(LaterWrite)           only on a device with an old app
 //! cluster      [0x20]                                -> codec(ClusterId)            with which this device has synced last
 //! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
+//! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
+//! saved        [0x22][RecordId BE4][key]             -> [time BE8]                  see `local_copy/late_saves.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -65,6 +67,8 @@ const SPACE_UPLOADED: u8 = 0x1c;
 const SPACE_STUCK: u8 = 0x1e;
 const SPACE_LATER_WRITE: u8 = 0x1f;
 const SPACE_DOUBT: u8 = 0x20;
+const SPACE_KEPT: u8 = 0x21;
+const SPACE_SAVED: u8 = 0x22;
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]
@@ -145,10 +149,6 @@ pub(super) fn checksum_key((writer, sequence): WritePosition) -> Bytes {
 
 pub(super) fn uploaded_key((writer, sequence): WritePosition) -> Bytes {
     position_key(SPACE_UPLOADED, writer, sequence)
-}
-
-pub(super) fn uploads_since_key() -> Bytes {
-    Bytes::from_static(&[SPACE_UPLOADED])
 }
 
 pub(super) fn synced_cluster_key() -> Bytes {
@@ -292,6 +292,10 @@ pub(super) fn patched_prefixes(catalog: &Catalog) -> Vec<Bytes> {
     records.chain([Bytes::from_static(&[SPACE_CONTRIBUTION])]).collect()
 }
 
+pub(super) fn contributions_prefix() -> [u8; 1] {
+    [SPACE_CONTRIBUTION]
+}
+
 /// The common prefix of all contributions to a record. No key is a prefix of another one.
 pub(super) fn contribution_prefix(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_CONTRIBUTION, record, &[key])
@@ -361,6 +365,14 @@ pub(super) fn subscription_key(scope: ScopeId) -> Bytes {
 
 pub(super) fn refused_key(id: u64) -> Bytes {
     [&[SPACE_REFUSED][..], &id.to_be_bytes()].concat().into()
+}
+
+pub(super) fn saved_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_SAVED, record, &[key])
+}
+
+pub(super) fn kept_key(id: u64) -> Bytes {
+    [&[SPACE_KEPT][..], &id.to_be_bytes()].concat().into()
 }
 
 /// Returns the key of the timestamp row or of the contribution that this write has, without its first byte.

@@ -22,11 +22,14 @@
 
 mod authors;
 mod batch;
+mod beginning;
 mod checksums;
+mod contributions;
 mod convert;
 mod device;
 mod draft;
 mod effect;
+mod fate;
 mod fetch;
 mod fields;
 mod finish;
@@ -35,9 +38,12 @@ mod gap;
 mod generations;
 mod in_order;
 mod join;
+mod late_saves;
 #[cfg(any(test, feature = "testing"))]
 mod lost;
 mod merged;
+mod merged_write;
+mod own_fates;
 mod own_writers;
 mod own_writes;
 mod pages;
@@ -71,7 +77,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub(super) use self::batch::Batch;
-use self::convert::{Conversion, begin_conversion, convert_rows, remove_index_rows, retry_next};
+use self::convert::{Conversion, apply_next_fates, begin_conversion, convert_rows, remove_index_rows, retry_next};
 pub(super) use self::device::doubts::doubted_since_ms;
 pub(super) use self::device::recovery::Recovery;
 pub(super) use self::device::refused::{refused_after, to_store_again};
@@ -86,6 +92,7 @@ pub use self::lost::lose_records;
 pub use self::merged::MERGED_BYTES_MAX;
 use self::merged::Merges;
 use self::own_writers::OwnWriters;
+pub use self::own_writes::READ_EARLIER;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 use self::parts::Parts;
 use self::program::Program;
@@ -124,6 +131,8 @@ const FLUSH_BYTES_MAX: usize = 8 << 20;
 
 /// The name of the meta row with the id of the copy.
 const META_ID: &str = "copy";
+/// The name of the meta row that exists once the stored records follow their fates.
+const META_FATES: &str = "fates";
 
 pub(super) struct LocalCopy {
     id: ClusterId,
@@ -179,7 +188,22 @@ impl LocalCopy {
         };
         copy.convert(&stored_versions)?;
         copy.retry_stuck()?;
+        copy.apply_fates()?;
         Ok(copy)
+    }
+
+    /// A copy of 0.1.3 has stored the fates of newer peers without applying them.
+    fn apply_fates(&mut self) -> Result<()> {
+        let has_merged_fields = self.program.catalog().records().any(|(_, vtable)| vtable.merged.is_some());
+        if !has_merged_fields || self.store.meta(META_FATES)?.is_some() {
+            return Ok(());
+        }
+
+        let mut after = None;
+        while let Some(last) = self.step(|draft, writes| apply_next_fates(draft, writes, after.as_ref()))? {
+            after = Some(last);
+        }
+        self.store.set_meta(META_FATES, Bytes::new())
     }
 
     /// Converts the record types whose stored version is not the one of this program.

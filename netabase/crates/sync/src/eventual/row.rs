@@ -68,8 +68,8 @@ impl HybridTime {
     }
 }
 
-/// The removal after which a record was created again, the write that has stored it whole, or else the default. Only contributions
-/// that were made for the same generation count, so a removed record does not pass its counters on to the next one.
+/// The removal after which a record was created again, or else the default. Up to 0.1.3, a record that was stored whole got the
+/// time of that write. `local_copy/fate.rs` decides which generations count.
 pub type Generation = Timestamp;
 
 /// A write, as nodes exchange it.
@@ -117,6 +117,10 @@ impl Content {
             Content::Record(value) | Content::PlainFields { value, .. } => Some(value),
             Content::Removal | Content::Contribution(_) => None,
         }
+    }
+
+    pub(super) fn contribution(&self) -> Option<&Contribution> {
+        if let Content::Contribution(contribution) = self { Some(contribution) } else { None }
     }
 
     /// Returns the generation of plain fields.

@@ -67,6 +67,11 @@ impl WriterSecret {
         WriterSecret(entropy::bytes())
     }
 
+    /// Returns the secret that all copies use for a base with this content.
+    pub(super) fn of_base(content: &[u8]) -> Self {
+        WriterSecret(hash(b"base", content))
+    }
+
     pub fn writer(self, scope: ScopeId) -> WriterId {
         WriterId(u64::from_be_bytes(hash(b"writer", &[self.0, scope.0].concat())))
     }

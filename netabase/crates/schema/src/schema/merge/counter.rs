@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::provenance::{Origin, Provenance};
 use super::{Joined, Merge, OwnWrite};
 
 /// A number to which all nodes can add at the same time, in a record with `consistency = "eventual"`.
@@ -36,19 +37,25 @@ use super::{Joined, Merge, OwnWrite};
 /// ```
 ///
 /// A write stores what was added since the record was read, not the value. So a record with `Counter::default()` adds
-/// nothing and resets nothing. If you store clones of a changed record, each of them adds the same amount again. To
-/// avoid that, use `update_record`. A write to a key without a record stores the whole value.
+/// nothing and resets nothing. If you store clones of a changed record, each addition counts once.
+/// A write to a key without a record stores the whole value.
 ///
 /// In JSON and other text formats, a counter is its value. A counter that is read from there adds nothing to a stored one, so
-/// that a record can be sent to a browser and back. To start with a value, use `Counter::from(5)`.
+/// that a record can be sent to a browser and back. If the values differ, the write logs a warning.
+/// To start with a value, use `Counter::from(5)`.
 #[derive(Clone, Default)]
 pub struct Counter {
     value: i64,
     /// The part of the value that was added since the record was read.
     added: i64,
+    provenance: Provenance,
 }
 
 impl Counter {
+    fn new(value: i64, added: i64) -> Self {
+        Counter { value, added, provenance: Provenance::default() }
+    }
+
     /// Returns the sum of what all nodes have added, as far as this node has received it.
     #[must_use]
     pub fn value(&self) -> i64 {
@@ -57,6 +64,7 @@ impl Counter {
 
     /// Adds an amount, which may be negative. The value stays within the range of an `i64`.
     pub fn add(&mut self, amount: i64) {
+        self.provenance.note_edit();
         self.value = self.value.saturating_add(amount);
         self.added = self.added.saturating_add(amount);
     }
@@ -66,7 +74,7 @@ impl Counter {
 impl Counter {
     /// Returns a counter that was read with one value, and then changed to another one.
     pub(in crate::schema) fn changed(before: i64, value: i64) -> Self {
-        Counter { value, added: value.saturating_sub(before) }
+        Counter::new(value, value.saturating_sub(before))
     }
 }
 
@@ -81,8 +89,16 @@ impl Merge for Counter {
         self.added = 0;
     }
 
-    fn __has_read_part(&self) -> bool {
-        self.value != self.added
+    fn __provenance(&mut self) -> &mut Provenance {
+        &mut self.provenance
+    }
+
+    fn __read_part(&self) -> Self {
+        Counter::new(self.value.saturating_sub(self.added), 0)
+    }
+
+    fn __missing_in(&self, other: &Self) -> usize {
+        usize::from(self.value.unsigned_abs() > other.value.unsigned_abs())
     }
 
     fn __change_to(&mut self, shown: &Self) {
@@ -114,7 +130,7 @@ impl Joined<Counter> for JoinedCounter {
 
     fn value(&mut self) -> Counter {
         let value = i64::try_from(self.sum).unwrap_or(if self.sum < 0 { i64::MIN } else { i64::MAX });
-        Counter { value, added: 0 }
+        Counter::new(value, 0)
     }
 
     fn fold(&mut self, _writers: &[u64]) -> i128 {
@@ -133,7 +149,9 @@ impl Joined<Counter> for JoinedCounter {
 /// Returns a counter to which this amount was added.
 impl From<i64> for Counter {
     fn from(amount: i64) -> Self {
-        Counter { value: amount, added: amount }
+        let mut counter = Counter::default();
+        counter.add(amount);
+        counter
     }
 }
 
@@ -162,7 +180,7 @@ struct Binary {
 
 impl Serialize for Counter {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Counter { value, added } = *self;
+        let Counter { value, added, .. } = *self;
         if serializer.is_human_readable() {
             value.serialize(serializer)
         } else {
@@ -174,9 +192,13 @@ impl Serialize for Counter {
 impl<'de> Deserialize<'de> for Counter {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return Ok(Counter { value: i64::deserialize(deserializer)?, added: 0 });
+            return Ok(Counter {
+                value: i64::deserialize(deserializer)?,
+                added: 0,
+                provenance: Provenance::of(Origin::TextFormat),
+            });
         }
         let Binary { value, added } = Binary::deserialize(deserializer)?;
-        Ok(Counter { value, added })
+        Ok(Counter::new(value, added))
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::parts::{decode, encode};
+use super::parts::{decode, decode_field, encode};
 use super::{Merge, NewMergedFields, catch_panic, parts};
 
 /// A write of this node.
@@ -85,7 +85,11 @@ pub trait JoinedField: Send {
 
     fn is_changed(&self, written: &[u8]) -> Result<bool, String>;
 
-    fn has_read_part(&self, written: &[u8]) -> Result<bool, String>;
+    fn read_part(&self, written: &[u8]) -> Result<Bytes, String>;
+
+    fn missing_in(&self, value: &[u8], other: &[u8]) -> Result<usize, String>;
+
+    fn missing_words(&self, value: &[u8], other: &[u8]) -> Result<Bytes, String>;
 
     /// Returns the stored value, or the default one, with the changes that make it equal to `shown`.
     fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String>;
@@ -110,7 +114,10 @@ pub(super) struct Encoded<F: Merge>(pub(super) F::Joined);
 
 impl<F: Merge> JoinedField for Encoded<F> {
     fn receive(&mut self, writer: u64, contribution: &[u8]) -> Result<(), String> {
-        self.0.decode(writer, contribution).map(|contribution| self.0.receive(writer, contribution))
+        let contribution =
+            if contribution.is_empty() { Default::default() } else { self.0.decode(writer, contribution)? };
+        self.0.receive(writer, contribution);
+        Ok(())
     }
 
     fn exclude(&mut self, writer: u64, sequence: u64) {
@@ -118,21 +125,29 @@ impl<F: Merge> JoinedField for Encoded<F> {
     }
 
     fn is_changed(&self, written: &[u8]) -> Result<bool, String> {
-        Ok(decode::<F>(written)?.__is_changed())
+        Ok(decode_field::<F>(written)?.__is_changed())
     }
 
-    fn has_read_part(&self, written: &[u8]) -> Result<bool, String> {
-        Ok(decode::<F>(written)?.__has_read_part())
+    fn read_part(&self, written: &[u8]) -> Result<Bytes, String> {
+        encode(&decode_field::<F>(written)?.__read_part())
+    }
+
+    fn missing_in(&self, value: &[u8], other: &[u8]) -> Result<usize, String> {
+        Ok(decode_field::<F>(value)?.__missing_in(&decode_field(other)?))
+    }
+
+    fn missing_words(&self, value: &[u8], other: &[u8]) -> Result<Bytes, String> {
+        encode(&decode_field::<F>(value)?.__missing_words(&decode_field(other)?))
     }
 
     fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String> {
-        let mut changed = stored.map(decode::<F>).transpose()?.unwrap_or_default();
-        changed.__change_to(&decode(shown)?);
+        let mut changed = stored.map(decode_field::<F>).transpose()?.unwrap_or_default();
+        changed.__change_to(&decode_field(shown)?);
         encode(&changed)
     }
 
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String> {
-        let mut contribution = self.0.contribute(&decode(written)?, write);
+        let mut contribution = self.0.contribute(&decode_field(written)?, write);
         let encoded = F::Joined::encode(&mut contribution)?;
         self.0.receive(write.writer, contribution);
         Ok(encoded)

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::{Merge, NewMergedFields};
 use crate::error::Result;
 use crate::schema::codec;
 
@@ -42,13 +43,25 @@ pub(super) fn merged_parts(value: &[u8], fields: usize) -> Result<Vec<Bytes>, St
     decode_parts(split(value).ok_or("the value has no merged fields")?.1, fields)
 }
 
-/// Decodes a list with a part for each merged field.
+/// Decodes a list with a part for each merged field. Later versions add fields at the end, so this drops their parts, and adds empty
+/// ones for the fields that the writer has lacked.
 pub(super) fn decode_parts(encoded: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
-    let parts: Vec<Bytes> = decode(encoded)?;
-    if parts.len() != fields {
-        return Err(format!("the value has {} merged fields instead of {fields}", parts.len()));
+    let mut parts: Vec<Bytes> = decode(encoded)?;
+    if parts.is_empty() || parts.iter().any(Bytes::is_empty) {
+        return Err("the value lacks a merged field".to_owned());
     }
+    parts.resize(fields, Bytes::new());
     Ok(parts)
+}
+
+/// Returns whether a contribution has parts for fields of a later version.
+pub fn has_later_fields(fields: NewMergedFields, contribution: &[u8]) -> bool {
+    decode::<Vec<Bytes>>(contribution).is_ok_and(|parts| parts.len() > fields().len())
+}
+
+/// Decodes the value of a field. An empty part has the default.
+pub(super) fn decode_field<F: Merge>(part: &[u8]) -> Result<F, String> {
+    if part.is_empty() { Ok(F::default()) } else { decode(part) }
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Result<Bytes, String> {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::joined::JoinedSet;
 use super::Merge;
+use super::provenance::{Origin, Provenance};
 
 /// A set that all nodes can change at the same time, in a record with `consistency = "eventual"`.
 ///
@@ -49,12 +50,14 @@ use super::Merge;
 /// `Set::default()` removes nothing. A write to a key without a record stores all elements.
 ///
 /// In JSON and other text formats, a set is a list of its elements. A set that is read from there does not change a stored
-/// one, so that a record can be sent to a browser and back. To add its elements, insert them into the set of the record.
+/// one, so that a record can be sent to a browser and back. If the elements differ, the write logs a warning.
+/// To add its elements, insert them into the set of the record.
 #[derive(Clone)]
 pub struct Set<T> {
     elements: BTreeSet<T>,
     /// The elements that were inserted (`true`) or removed since the record was read.
     changes: BTreeMap<T, bool>,
+    provenance: Provenance,
 }
 
 impl<T: Ord> Set<T> {
@@ -74,6 +77,7 @@ impl<T: Ord> Set<T> {
         T: Borrow<Q>,
     {
         let Some(element) = self.elements.take(element) else { return false };
+        self.provenance.note_edit();
         self.changes.insert(element, false);
         true
     }
@@ -84,12 +88,21 @@ impl<T: Ord + Clone> Set<T> {
     ///
     /// An element that the set already has is inserted again: it then stays if another node removes it at the same time.
     pub fn insert(&mut self, element: T) -> bool {
+        self.provenance.note_edit();
         self.changes.insert(element.clone(), true);
         self.elements.insert(element)
     }
 }
 
 impl<T> Set<T> {
+    fn unchanged(elements: BTreeSet<T>) -> Self {
+        Set { elements, changes: BTreeMap::new(), provenance: Provenance::default() }
+    }
+
+    fn removed(&self) -> impl Iterator<Item = &T> {
+        self.changes.iter().filter(|(_, is_inserted)| !**is_inserted).map(|(element, _)| element)
+    }
+
     /// Returns the elements in ascending order.
     pub fn iter(&self) -> btree_set::Iter<'_, T> {
         self.elements.iter()
@@ -139,8 +152,18 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
         self.changes.clear();
     }
 
-    fn __has_read_part(&self) -> bool {
-        self.elements.iter().any(|element| !self.changes.contains_key(element))
+    fn __provenance(&mut self) -> &mut Provenance {
+        &mut self.provenance
+    }
+
+    fn __read_part(&self) -> Self {
+        Set::unchanged(
+            self.iter().filter(|element| !self.changes.contains_key(element)).chain(self.removed()).cloned().collect(),
+        )
+    }
+
+    fn __missing_in(&self, other: &Self) -> usize {
+        self.elements.difference(&other.elements).count()
     }
 
     fn __change_to(&mut self, shown: &Self) {
@@ -153,7 +176,7 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
 
 impl<T> Default for Set<T> {
     fn default() -> Self {
-        Set { elements: BTreeSet::new(), changes: BTreeMap::new() }
+        Set::unchanged(BTreeSet::new())
     }
 }
 
@@ -182,7 +205,7 @@ struct Binary<E, C> {
 
 impl<T: Serialize> Serialize for Set<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Set { elements, changes } = self;
+        let Set { elements, changes, .. } = self;
         if serializer.is_human_readable() {
             elements.serialize(serializer)
         } else {
@@ -194,9 +217,10 @@ impl<T: Serialize> Serialize for Set<T> {
 impl<'de, T: Ord + Deserialize<'de>> Deserialize<'de> for Set<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return Ok(Set { elements: BTreeSet::deserialize(deserializer)?, changes: BTreeMap::new() });
+            let elements = BTreeSet::deserialize(deserializer)?;
+            return Ok(Set { provenance: Provenance::of(Origin::TextFormat), ..Set::unchanged(elements) });
         }
         let Binary { elements, changes } = Binary::deserialize(deserializer)?;
-        Ok(Set { elements, changes })
+        Ok(Set { changes, ..Set::unchanged(elements) })
     }
 }

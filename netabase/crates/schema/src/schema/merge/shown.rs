@@ -4,18 +4,38 @@
 use bytes::Bytes;
 
 use super::parts::{joined, merged_parts, split};
-use super::{NewMergedFields, catch_panic};
+use super::{JoinedFields, NewMergedFields, catch_panic};
 
 /// Returns whether the merged fields of a value have more than their changes.
 pub fn has_read_part(fields: NewMergedFields, value: &[u8]) -> Result<bool, String> {
+    Ok(read_part(fields, value)? != JoinedFields::new(fields).value(&[])?)
+}
+
+/// Returns the merged fields of a value before their changes, as a value without plain fields.
+pub fn read_part(fields: NewMergedFields, value: &[u8]) -> Result<Bytes, String> {
     catch_panic(|| {
         let fields = fields();
-        for (field, written) in fields.iter().zip(merged_parts(value, fields.len())?) {
-            if field.has_read_part(&written)? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let parts = fields.iter().zip(merged_parts(value, fields.len())?).map(|(field, part)| field.read_part(&part));
+        joined(&[], &parts.collect::<Result<Vec<_>, _>>()?).map(Bytes::from)
+    })
+}
+
+/// Returns how much of the merged fields of a value the other one lacks.
+pub fn missing_in(fields: NewMergedFields, value: &[u8], other: &[u8]) -> Result<usize, String> {
+    catch_panic(|| {
+        let fields = fields();
+        let pairs = merged_parts(value, fields.len())?.into_iter().zip(merged_parts(other, fields.len())?);
+        fields.iter().zip(pairs).map(|(field, (part, other))| field.missing_in(&part, &other)).sum()
+    })
+}
+
+/// Returns the words in the texts of a value that the other one lacks, as a value without plain fields.
+pub fn missing_words(fields: NewMergedFields, value: &[u8], other: &[u8]) -> Result<Bytes, String> {
+    catch_panic(|| {
+        let fields = fields();
+        let pairs = merged_parts(value, fields.len())?.into_iter().zip(merged_parts(other, fields.len())?);
+        let parts = fields.iter().zip(pairs).map(|(field, (part, other))| field.missing_words(&part, &other));
+        joined(&[], &parts.collect::<Result<Vec<_>, _>>()?).map(Bytes::from)
     })
 }
 

@@ -128,7 +128,7 @@ impl Replica {
         let is_later =
             |(sequence, _): &&(u64, Bytes)| self.contributions.get(&writer).is_none_or(|it| it.0 < *sequence);
         if let Some(later) = from.get(&writer).filter(is_later) {
-            self.joined.receive(writer, super::decode(&later.1).expect("it was encoded here"));
+            self.joined.receive(writer, super::parts::decode(&later.1).expect("it was encoded here"));
             self.contributions.insert(writer, later.clone());
         }
     }
@@ -300,7 +300,7 @@ fn a_set_with_many_writers_is_joined() {
     for writer in 1..=WRITERS {
         let removed = BTreeMap::from([(writer - 1, BTreeMap::from([(writer - 1, 1_u64)]))]);
         let encoded = super::encode(&(BTreeMap::from([(writer, 1_u64)]), removed)).expect("it can be encoded");
-        joined.receive(writer, super::decode(&encoded).expect("it has the same fields"));
+        joined.receive(writer, super::parts::decode(&encoded).expect("it has the same fields"));
     }
     assert!(joined.value().iter().eq([&WRITERS]));
 }

@@ -27,6 +27,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use self::edit::Edit;
 use self::joined::JoinedText;
 use super::Merge;
+use super::provenance::{Origin, Provenance};
 
 /// A text that several nodes can edit at the same time, in a record with `consistency = "eventual"`.
 ///
@@ -70,12 +71,11 @@ use super::Merge;
 /// than the length or within a character.
 ///
 /// A write stores the changes since the record was read, not the text. So a record with `Text::default()` removes
-/// nothing, and `Text::from("…")` adds its text to the stored one. Read a record again after you have stored it, before
-/// you make more changes: the changes in a text that is stored twice can only be found by comparing strings. A write to a
-/// key without a record stores the whole text.
+/// nothing, and `Text::from("…")` adds its text to the stored one. An editor can keep its record, and store a clone after each
+/// change. A write to a key without a record stores the whole text.
 ///
-/// In JSON and other text formats, it is a string. A text that is read from there does not change a stored one, so that a
-/// record can be sent to a browser and back. To store such a text, [`set`](Text::set) it in the record that was sent.
+/// In JSON and other text formats, it is a string. A write fails if the field was assigned a text from there, or from another
+/// record, whose words it would lose. To store such a text, [`set`](Text::set) it in the record that was read.
 #[derive(Clone, Default)]
 pub struct Text {
     text: String,
@@ -86,6 +86,7 @@ pub struct Text {
     /// Whether a clone was written with changes since the text was read. `None` if it was not read from a record.
     was_written: Option<Arc<AtomicBool>>,
     attempt: Attempt,
+    provenance: Provenance,
 }
 
 /// Whether an earlier write may have had the same edits. Its number is that of the empty edits before the others in an encoded
@@ -137,6 +138,7 @@ impl Text {
     /// Call this on the text with which an editor started. In a text that was read later, it would remove what others have
     /// inserted since then.
     pub fn set(&mut self, text: &str) {
+        self.provenance.note_edit();
         for Edit { range, text } in edit::of_words(&self.text, text).into_iter().rev() {
             self.replace(range, &text);
         }
@@ -152,6 +154,7 @@ impl Text {
 
     #[track_caller]
     fn replace(&mut self, range: Range<usize>, text: &str) {
+        self.provenance.note_edit();
         let before = self.before.is_none().then(|| self.text.clone());
         self.text.replace_range(range.clone(), text);
         self.before = self.before.take().or(before);
@@ -162,6 +165,8 @@ impl Text {
 impl Merge for Text {
     type Joined = JoinedText;
 
+    const __IS_TEXT: bool = true;
+
     fn __is_changed(&self) -> bool {
         !self.edits.is_empty()
     }
@@ -170,8 +175,20 @@ impl Merge for Text {
         *self = Text::read(std::mem::take(&mut self.text));
     }
 
-    fn __has_read_part(&self) -> bool {
-        !self.before.as_ref().unwrap_or(&self.text).is_empty()
+    fn __provenance(&mut self) -> &mut Provenance {
+        &mut self.provenance
+    }
+
+    fn __read_part(&self) -> Self {
+        Text::unchanged(self.before.as_ref().unwrap_or(&self.text).clone())
+    }
+
+    fn __missing_in(&self, other: &Self) -> usize {
+        edit::of_words(self, other).iter().map(|edit| edit.range.len()).sum()
+    }
+
+    fn __missing_words(&self, other: &Self) -> Self {
+        Text::unchanged(edit::removed_words(self, other))
     }
 
     fn __change_to(&mut self, shown: &Self) {
@@ -284,7 +301,8 @@ impl Serialize for Text {
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return String::deserialize(deserializer).map(Text::unchanged);
+            let text = String::deserialize(deserializer)?;
+            return Ok(Text { text, provenance: Provenance::of(Origin::TextFormat), ..Text::default() });
         }
         let Binary::<String, Vec<Edit>> { before, mut edits } = Binary::deserialize(deserializer)?;
         let attempt = match edits.iter().take_while(|edit| **edit == EMPTY_EDIT).count() {
@@ -297,6 +315,6 @@ impl<'de> Deserialize<'de> for Text {
             return Ok(Text::read(before));
         }
         let text = edit::apply(&before, &edits).ok_or_else(|| D::Error::custom("the edits do not fit the text"))?;
-        Ok(Text { text, before: Some(before), edits, was_written: None, attempt })
+        Ok(Text { text, before: Some(before), edits, attempt, ..Text::default() })
     }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::parts::{joined, merged_parts, split};
+use super::save::{check_assigned, mark_read, mark_stored};
 use super::{MergedField, TYPE_NAMES};
 use crate::error::Result;
 use crate::schema::codec::Encoding;
@@ -49,8 +50,15 @@ pub fn encode_merged<R: Record>(record: &R) -> Result<Vec<u8>> {
 #[doc(hidden)]
 pub fn decode_merged<R: Record>(value: &[u8]) -> Result<R> {
     let (plain, _) = split(value).unwrap_or_default();
-    let mut record = value::decode::<R>(plain)?;
+    with_merged_fields(value::decode::<R>(plain), value)
+}
+
+/// Gives a record the merged fields of a stored value. Those have no version: plain fields of an earlier one can come with all of them.
+#[doc(hidden)]
+pub fn with_merged_fields<R: Record>(record: Result<R>, value: &[u8]) -> Result<R> {
+    let mut record = record?;
     decode_fields(value, record.__merged_fields()).map_err(|reason| codec_error(R::NAME, reason))?;
+    mark_read(&mut record);
     Ok(record)
 }
 
@@ -71,14 +79,14 @@ pub fn update<R: Record>(
     }
     let before = record.__encode()?;
     let mut record = change(record)?;
+    check_assigned(&mut record, stored, true)?;
     let mut value = to_value(&record)?;
     if let (Some((before, _)), Some((after, _)), Some((stored, _))) = (split(&before), split(&value), split(stored))
         && before == after
     {
         value = [stored, &value[after.len()..]].concat().into();
     }
-    // The caller may store the returned record again.
-    record.__merged_fields().into_iter().for_each(|field| field.forget_changes());
+    mark_stored(&mut record);
     Ok((record, value))
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::device::decisions::settle;
 use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
+use super::device::kept::restore_kept;
 use super::device::later_writes::fetch_unknown_forms;
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
@@ -238,6 +239,11 @@ impl<'c> Batch<'c> {
 
     pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {
         self.parts.draft.set_row(layout::refused_key(id), None);
+        self.parts.draft.set_row(layout::kept_key(id), None);
+    }
+
+    pub(in crate::eventual) fn restore_refused(&mut self, id: u64, write: Write) -> Result<Write> {
+        restore_kept(&mut self.parts, id, write)
     }
 
     // Maintenance.

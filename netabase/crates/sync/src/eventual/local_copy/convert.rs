@@ -13,6 +13,8 @@ use bytes::Bytes;
 use super::device::later_writes::change_program;
 use super::draft::CopyDraft;
 use super::effect::Effect;
+use super::fate::FATE;
+use super::merged::Merges;
 use super::pages::read_content;
 use super::stored::{STEP_BYTES, damaged, next_rows, stored_value};
 use super::unread::count_unread;
@@ -115,6 +117,25 @@ pub(super) fn convert_rows(
             return Ok(Some(row_key));
         }
     }
+    Ok(next)
+}
+
+/// Joins the records of the next fates again. Returns the row after which the next call must start.
+pub(super) fn apply_next_fates(
+    draft: &mut CopyDraft<'_>,
+    writes: &mut Writes,
+    after: Option<&Bytes>,
+) -> Result<Option<Bytes>> {
+    let (rows, next) = next_rows(draft.rows(), &layout::contributions_prefix(), after)?;
+    let mut merges = Merges::default();
+    for (row_key, row) in rows {
+        let is_fate = layout::split_contribution_row(&row_key, &row).is_some_and(|(_, _, it)| it.generation == FATE);
+        if let Some((record, key)) = layout::split_contribution_key(&row_key).filter(|_| is_fate) {
+            draft.set_row(layout::fold_key(record, &key), None);
+            merges.join_later(record, &key);
+        }
+    }
+    merges.join_changed(draft, writes)?;
     Ok(next)
 }
 

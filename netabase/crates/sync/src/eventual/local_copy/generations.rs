@@ -1,20 +1,20 @@
 //! Drops the contributions to records that were removed long ago, and gets them back if such a record returns.
 //!
-//! A write to the plain fields that is later than a concurrent removal *revives* the old generation. The node that made the
+//! An undo *revives* the old generation, however late it arrives. The node that made the
 //! write still has its contributions. No fetch sends them, since the vectors cover them, so audits of that record do
 //! (`audit/revivals.rs`).
 //!
 //! Invariants:
-//! - The tombstone stays. It gives the next record with this key a new generation, in which no late contribution to the old one
-//!   counts.
+//! - The tombstone stays. So does the fate, which keeps a late copy of a dropped contribution from counting.
 //! - If a node has dropped contributions, `dropped.until` has reached the removal, there and on each node that fetched from it.
 
 use bytes::Bytes;
 
+use super::contributions::Contributions;
 use super::draft::CopyDraft;
 use super::merged::Merges;
 use super::scope_writers::CopyRole;
-use super::stored::{contribution_rows, damaged, stored_contribution};
+use super::stored::{contribution_rows, damaged};
 use super::writes::Writes;
 use crate::error::Result;
 use crate::eventual::layout;
@@ -39,7 +39,7 @@ pub(in crate::eventual) fn revived_records(rows: &dyn Rows) -> Result<(Vec<KeyRa
     Ok((ranges, last))
 }
 
-/// Drops the contributions to the generations before that of the current write to a record.
+/// Drops the contributions to the generations before that of the current write to a record, if they have ended before this time.
 pub(super) fn drop_contributions(
     draft: &mut CopyDraft<'_>,
     writes: &mut Writes,
@@ -47,11 +47,17 @@ pub(super) fn drop_contributions(
     record: RecordId,
     key: &Bytes,
     write: &CurrentWrite,
+    before: HybridTime,
 ) -> Result<()> {
+    let verdict = Contributions::load(draft.rows(), record, key)?.fate().verdict();
     let generation = write.next_generation();
     let mut has_dropped = false;
     for row in contribution_rows(draft.rows(), record, key)? {
-        let is_old = matches!(&row.content, Content::Contribution(stored) if stored.generation < generation);
+        let Content::Contribution(stored) = &row.content else { continue };
+        let (author, _) = row.author();
+        let has_ended = !verdict.counts(generation, stored.generation, author)
+            && verdict.ended_at(stored.generation, author) < Some(before);
+        let is_old = stored.generation < generation && has_ended;
         // The next fetch would bring back a contribution that the vector does not cover.
         if is_old && writes.covers(&row) {
             merges.remove_contribution(draft, &row);
@@ -74,8 +80,14 @@ pub(super) fn drop_contributions(
 pub(super) fn is_dropped_contribution(draft: &CopyDraft<'_>, dropped: &DroppedTombstones, row: &Row) -> Result<bool> {
     let Content::Contribution(contribution) = &row.content else { return Ok(false) };
     let current = draft.current(row.record, &row.key)?.map(|write| write.next_generation());
-    let may_be_dropped = current.is_some_and(|current| may_be_dropped(dropped, contribution.generation, current));
-    Ok(may_be_dropped && stored_contribution(draft.rows(), row.record, &row.key, row.author().0)?.is_none())
+    let Some(current) = current.filter(|it| may_be_dropped(dropped, contribution.generation, *it)) else {
+        return Ok(false);
+    };
+
+    let (author, _) = row.author();
+    let stored = Contributions::load(draft.rows(), row.record, &row.key)?;
+    Ok(stored.sequence_of(author).is_none()
+        && !stored.fate().verdict().counts(current, contribution.generation, author))
 }
 
 /// Asks for audits if the later one of a received write and the stored one revives a generation.

@@ -1,4 +1,4 @@
-//! The contributions to one generation of a record, joined in memory.
+//! The contributions that count for a record, joined in memory.
 //!
 //! A join that was read from a fold (`folds.rs`) has only the sum of the contributions in it. It must get them back before one
 //! of them is replaced, and when a text needs its tree.
@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::contributions::Contributions;
+use super::fate::Verdict;
 use super::stored::contributions_to;
 use crate::error::Result;
 use crate::eventual::row::{Contribution, Generation, WriterId};
@@ -24,7 +26,9 @@ const CHANGE_BYTES: usize = 128;
 const HISTORY_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Join {
+    /// That of the plain fields.
     pub(super) generation: Generation,
+    pub(super) verdict: Verdict,
     pub(super) fields: JoinedFields,
     /// The writers whose contributions are folded, in ascending order.
     folded: Vec<u64>,
@@ -49,6 +53,7 @@ impl Join {
     fn new(fields: NewMergedFields, generation: Generation) -> Self {
         Join {
             generation,
+            verdict: Verdict::default(),
             fields: JoinedFields::new(fields),
             folded: Vec::new(),
             sizes: BTreeMap::new(),
@@ -66,11 +71,16 @@ impl Join {
         join.fields.read_fold(&fold.fields).ok().map(|()| join)
     }
 
-    /// Returns whether the contribution counts: it is valid, and for this generation.
+    /// Returns whether the contribution counts, and is valid.
     pub(super) fn receive(&mut self, writer: WriterId, sequence: u64, contribution: &Contribution) -> bool {
+        if sequence < self.verdict.stand_in(writer) {
+            return false;
+        }
+
         self.note_change(writer, contribution.changes.len());
-        if contribution.generation != self.generation {
-            self.fields.exclude(writer.0, sequence);
+        if !self.verdict.counts(self.generation, contribution.generation, writer) {
+            let is_ended = self.verdict.ended_at(contribution.generation, writer).is_some();
+            self.fields.exclude(writer.0, if is_ended { u64::MAX } else { sequence });
             return false;
         }
         let is_valid = self.fields.receive(writer.0, &contribution.changes);
@@ -109,7 +119,9 @@ impl Join {
 
     /// Returns the number of writers that a new fold would have. Zero if there is no need for one.
     pub(super) fn writers_to_fold(&self) -> usize {
-        if self.is_stored || self.has_invalid { 0 } else { self.folded.len() + self.sizes.len() }
+        // A fold has no room for fates.
+        let has_fate = self.verdict != Verdict::default();
+        if self.is_stored || self.has_invalid || has_fate { 0 } else { self.folded.len() + self.sizes.len() }
     }
 
     /// Returns the fold of all contributions. The caller must store it.
@@ -132,11 +144,17 @@ impl Join {
         key: &[u8],
         generation: Generation,
     ) -> Result<Join> {
-        let mut join = Join::new(fields, generation);
-        for (writer, sequence, contribution) in contributions_to(rows, record, key)? {
-            join.receive(writer, sequence, &contribution);
+        Ok(Join::of(&Contributions::load(rows, record, key)?, fields, generation))
+    }
+
+    pub(super) fn of(contributions: &Contributions, fields: NewMergedFields, generation: Generation) -> Join {
+        let mut join = Join { verdict: contributions.fate().verdict(), ..Join::new(fields, generation) };
+        // The text next to their characters must not wait for them, whether or not this copy has dropped their contributions.
+        join.verdict.ended_authors().for_each(|author| join.fields.exclude(author.0, u64::MAX));
+        for (author, sequence, contribution) in contributions.iter() {
+            join.receive(author, sequence, contribution);
         }
-        Ok(join)
+        join
     }
 
     /// Changes the contribution of a writer. Reads the folded contributions to the record if that needs them.

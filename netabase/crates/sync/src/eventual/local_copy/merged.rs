@@ -4,8 +4,8 @@
 //! Invariants:
 //! - An update replaces the plain fields only if it changes them. So an update of a merged field does not undo a
 //!   concurrent change to a plain one.
-//! - A contribution counts only for its generation. It may arrive before the record, and stays for 30 days after a removal,
-//!   because a concurrent write to the plain fields can bring that generation back (`generations.rs`).
+//! - `fate.rs` decides whether a contribution counts. It may arrive before the record, and stays for 30 days after a removal,
+//!   because an undo can bring it back (`generations.rs`).
 //! - Each record is stored once per batch, however many contributions to it arrive. Until then, its timestamp row has the plain
 //!   fields as they were written.
 //! - An invalid contribution does not count, but is stored and passed on.
@@ -15,13 +15,16 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::device::kept::LastRefused;
 use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
 use super::effect::Effect;
+use super::fate::{FATE, is_fate};
 use super::folds::Folds;
 use super::join::Join;
 use super::pages::read_content;
 use super::recent_joins::RecentJoins;
+use super::stored::stored_contribution;
 use super::unread::count_unread;
 use super::writes::Writes;
 use crate::command::Write;
@@ -47,6 +50,7 @@ pub(super) struct Merges {
     recent_joins: RecentJoins,
     /// The records that other nodes have changed since they were last joined. Empty between two batches.
     unjoined: BTreeSet<(RecordId, Bytes)>,
+    pub(super) last_refused: LastRefused,
 }
 
 impl Merges {
@@ -79,6 +83,11 @@ impl Merges {
         self.recent_joins.put(record, key, join);
     }
 
+    /// Discards the join of a record. A change to its fates needs a new one.
+    pub(super) fn forget(&mut self, record: RecordId, key: &Bytes) {
+        self.recent_joins.take(record, key, None);
+    }
+
     /// Records that the stored value of a record is out of date.
     pub(super) fn join_later(&mut self, record: RecordId, key: &Bytes) {
         self.unjoined.insert((record, key.clone()));
@@ -94,8 +103,10 @@ impl Merges {
     ) -> Result<()> {
         let Row { record, ref key, .. } = *row;
         let Some(fields) = draft.program().merged_fields(record) else { return Ok(()) };
-        let Some(generation) = draft.current(record, key)?.and_then(|write| write.generation) else {
-            self.recent_joins.take(record, key, None);
+        let Some(generation) =
+            draft.current(record, key)?.and_then(|write| write.generation).filter(|_| !changes_fates(draft, row))
+        else {
+            self.forget(record, key);
             return Ok(());
         };
 
@@ -120,7 +131,7 @@ impl Merges {
         changes.remove(layout::fold_key(row.record, &row.key));
         draft.write(changes);
 
-        self.recent_joins.take(row.record, &row.key, None);
+        self.forget(row.record, &row.key);
         self.join_later(row.record, &row.key);
     }
 
@@ -191,6 +202,12 @@ impl Merges {
             folds.store(draft, record, &key, &fold);
         }
     }
+}
+
+/// Returns whether a contribution is a fate, or replaces one.
+pub(super) fn changes_fates(draft: &CopyDraft<'_>, row: &Row) -> bool {
+    let replaced = || stored_contribution(draft.rows(), row.record, &row.key, row.author().0);
+    is_fate(row) || matches!(replaced(), Ok(Some((_, replaced))) if replaced.generation == FATE)
 }
 
 pub(super) fn check_size(contribution: Option<&Bytes>) -> Result<(), String> {

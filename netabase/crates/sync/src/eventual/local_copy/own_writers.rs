@@ -69,6 +69,10 @@ impl OwnWriters {
         std::mem::take(&mut self.new_rows)
     }
 
+    pub(super) fn active_writer(&self, scope: ScopeId) -> Option<WriterId> {
+        self.by_scope.get(&scope).copied()
+    }
+
     /// Lets the next write to a scope begin a new writer.
     pub(super) fn retire(&mut self, scope: ScopeId) {
         if let Some(writer) = self.by_scope.remove(&scope) {

@@ -8,6 +8,7 @@ use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fields::combination;
 use super::generations::note_revival;
+use super::late_saves::undo_earlier_removals;
 use super::merged::{Merges, check_size};
 use super::own_writers::OwnWriters;
 use super::parts::Parts;
@@ -41,10 +42,12 @@ pub(in crate::eventual) enum RowOutcome {
 
 /// Stores a row of another node, unless this node has a later one in its place.
 pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> {
-    let Parts { draft, writes, merges, own } = parts;
-    if writes.covers(row) {
+    if parts.writes.covers(row) {
         return Ok(RowOutcome::Skipped);
     }
+    undo_earlier_removals(parts, row)?;
+
+    let Parts { draft, writes, merges, own } = parts;
     if own.contains(writes.scopes(), row.timestamp.writer) {
         return Ok(RowOutcome::Refused(RefusedRow::Invalid("this node has not made this write".to_owned())));
     }

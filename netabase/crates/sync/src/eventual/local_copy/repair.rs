@@ -7,6 +7,7 @@
 
 use super::draft::CopyDraft;
 use super::effect::Effect;
+use super::fate::Fate;
 use super::fetch::Fetching;
 use super::generations::{continues_revival, is_dropped_contribution};
 use super::merged::Merges;
@@ -70,7 +71,8 @@ fn is_lost(draft: &CopyDraft<'_>, writes: &Writes, row: &Row) -> Result<bool> {
 fn preference(draft: &CopyDraft<'_>, row: &Row) -> Result<(bool, bool, Vec<u8>)> {
     let is_readable = match (&row.content, draft.program().merged_fields(row.record)) {
         (Content::Contribution(contribution), Some(fields)) => {
-            JoinedFields::new(fields).receive(row.author().0.0, &contribution.changes)
+            Fate::of(contribution).is_some()
+                || JoinedFields::new(fields).receive(row.author().0.0, &contribution.changes)
         }
         _ => Effect::of_first(draft, row)?.shows_record(),
     };

@@ -35,6 +35,10 @@ impl User {
         User { rights }
     }
 
+    pub(super) fn is_trusted(&self) -> bool {
+        self.rights.is_none()
+    }
+
     pub(super) fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
         self.rights.as_ref().is_none_or(|rights| rights.may_read(record, value))
     }
@@ -49,7 +53,7 @@ impl User {
 
     /// Returns whether the user may make a write whose value needs no merge.
     pub(super) fn may_write(&self, draft: &CopyDraft<'_>, write: &Write) -> Result<bool> {
-        if self.rights.is_none() {
+        if self.is_trusted() {
             return Ok(true);
         }
 

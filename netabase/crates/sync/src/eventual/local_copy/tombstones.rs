@@ -28,6 +28,11 @@ pub(in crate::eventual) fn tombstones_kept() -> Duration {
     Duration::from_millis(KEPT_MS.load(Ordering::Relaxed))
 }
 
+/// Returns whether all copies still have the contributions that a removal at this time has ended.
+pub(super) fn is_recent(draft: &CopyDraft<'_>, removal: HybridTime) -> bool {
+    removal >= HybridTime::of_clock(draft.now_ms().saturating_sub(KEPT_MS.load(Ordering::Relaxed)))
+}
+
 /// Changes for how long all nodes in this process keep the tombstones of eventually consistent records. Without this call,
 /// it is 30 days. A node that was away for longer compares all its records with those of another node.
 #[cfg(any(test, feature = "testing"))]
@@ -59,7 +64,7 @@ pub(super) fn drop_tombstones(
             draft.program().merged_fields(record).is_some() && writes.scopes().role() != CopyRole::Device;
         let generation = write.next_generation();
         if drops_contributions && generation != Generation::default() && generation.time < before {
-            drop_contributions(draft, writes, merges, record, &key, &write)?;
+            drop_contributions(draft, writes, merges, record, &key, &write, before)?;
         }
 
         // No vector covers a write whose predecessors were lost with their disk. Others could never receive it.

@@ -5,8 +5,9 @@
 //! ```
 //! Invariants:
 //! - The rows of a record are accepted or refused together, and a refusal changes nothing.
-//! - The rule sees every change that is stored. So nothing is stored for later: no contribution that would not count now or
-//!   that refers to future changes, and no removal under a key that has no write.
+//! - The rule sees every change that is shown. So nothing is stored for later: no contribution that would not count now or that
+//!   refers to future changes, and no removal under a key that has no write. Changes that arrive together with a removal are kept
+//!   for its undo, if the rule allows both.
 //! - No number that a device has chosen enters a vector. So it cannot make the members differ, whatever it sends to each.
 //! - Accepting the same rows again changes no record, also at another member. The exception is a row without a time.
 
@@ -17,7 +18,9 @@ use bytes::Bytes;
 
 use super::draft::CopyDraft;
 use super::effect::Effect;
+use super::fate::is_fate;
 use super::fields::combination;
+use super::late_saves::undo_earlier_removals;
 use super::merged::check_size;
 use super::own_writers::next_time;
 use super::pages::{read_content, written_row};
@@ -36,7 +39,7 @@ use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
-use crate::schema::{Catalog, RecordId};
+use crate::schema::{Catalog, RecordId, merge};
 use crate::storage::Rows;
 
 /// The size of the values that one request may make the member read and send. The last record may exceed it. A small change to a
@@ -89,7 +92,10 @@ fn decide_upload(
         let is_too_new =
             parts.draft.current(record, key)?.is_some_and(|write| parts.draft.program().is_too_new(record, &write));
         let awaits_upgrade =
-            |row: &Row| row.content.value().and_then(|value| value.first()) > rules.accepted_versions.get(&row.record);
+            |row: &Row| match row.content.contribution().zip(parts.draft.program().merged_fields(record)) {
+                Some((contribution, fields)) => !is_fate(row) && merge::has_later_fields(fields, &contribution.changes),
+                None => row.content.value().and_then(|value| value.first()) > rules.accepted_versions.get(&record),
+            };
         if rows.iter().any(|row| row.timestamp.time > future || awaits_upgrade(row)) || is_too_new {
             decisions.push(None);
             continue;
@@ -170,7 +176,9 @@ fn accept(
     }
 
     let mut accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref())?;
-    if accepted.write.is_none() && accepted.contributions.is_empty() {
+    let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref() };
+    accepted.sort_out_hidden(parts, user, rows, &current)?;
+    if accepted.rows().next().is_none() {
         return Ok(());
     }
     if rules.is_read_only {
@@ -182,7 +190,6 @@ fn accept(
         keep_unseen_fields(&parts.draft, row, PartialView::OlderProgram(version))?;
     }
 
-    let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref() };
     let (after, others) = preview_with_waiting(parts, &mut accepted, &current)?;
     let allows = |user: &User| {
         user.may_write_key(record, key) && user.may_change(record, before.as_deref(), after.value.as_deref())
@@ -197,10 +204,12 @@ fn accept(
         return Err(WriteRefusal::NotAllowed.into());
     }
 
-    if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some()) {
-        let added_bytes: u64 = accepted.write.iter().chain(&accepted.contributions).map(|row| row.bytes() as u64).sum();
+    if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some() || !accepted.hidden.is_empty()) {
+        let added_bytes: u64 = accepted.rows().map(|row| row.bytes() as u64).sum();
         match parts.writes.scopes_mut().sizes_mut().room(&parts.draft, scope, added_bytes, bytes_max)? {
             Room::Enough => {}
+            // A full scope takes removals, but keeps nothing more for their undo.
+            _ if after.value.is_none() => accepted.hidden.clear(),
             Room::Full => return Err(WriteRefusal::ScopeFull { bytes_max }.into()),
             Room::FullOfRemoved => {
                 let reason = format!(
@@ -217,10 +226,15 @@ fn accept(
     {
         return Err(invalid(refused).into());
     }
-    for row in accepted.contributions {
+    let join = after.join.filter(|_| accepted.hidden.is_empty());
+    for row in &accepted.hidden {
+        undo_earlier_removals(parts, row)?;
+        parts.merges.join_later(record, key);
+    }
+    for row in accepted.contributions.into_iter().chain(accepted.hidden) {
         parts.own.relay(&mut parts.draft, parts.writes, row)?;
     }
-    if let Some(join) = after.join {
+    if let Some(join) = join {
         parts.merges.put_join(record, key, join);
         parts.merges.join_later(record, key);
     }
@@ -307,21 +321,13 @@ fn changing_rows(
     }
 
     let mut contributions = Vec::new();
-    for row in rows {
-        let Content::Contribution(contribution) = &row.content else { continue };
+    for row in rows.iter().filter(|row| matches!(row.content, Content::Contribution(_))) {
         let known = stored_contribution(draft.rows(), row.record, &row.key, row.timestamp.writer)?;
-        if known.is_some_and(|(sequence, _)| sequence >= row.sequence) {
-            continue;
-        }
-
-        if generation == Some(contribution.generation) {
+        if known.is_none_or(|(sequence, _)| sequence < row.sequence) {
             contributions.push(row.clone());
-        } else if sent.is_none_or(|sent| sent.content.generation() == Some(contribution.generation)) {
-            // Otherwise the device has removed the record itself, after this change.
-            return Err(WriteRefusal::Removed.into());
         }
     }
-    Ok(Accepted { write, contributions })
+    Ok(Accepted { write, contributions, hidden: Vec::new() })
 }
 
 /// Returns the write that replaces the stored one: this row at its time, or their combination. `None` if that one stays.

@@ -227,6 +227,9 @@ impl Writes {
         self.gap.fill(&row_key);
         effect.changes.put(row_key, layout::timestamp_value(&write));
 
+        if write.generation.is_none() && replaced.is_some_and(|replaced| replaced.generation.is_some()) {
+            effect.changes.remove(layout::saved_key(record, key));
+        }
         if let Some(mark) = effect.stuck.take() {
             effect.changes.put(layout::stuck_key(record, key), mark);
         } else if replaced.is_some_and(|write| write.original.is_some()) && may_have_mark(program, record) {
@@ -301,6 +304,9 @@ pub(super) fn erase_record(
     let mut changes = without_write(hide(draft, record, key)?, record, key, write);
     changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
     changes.remove(layout::later_write_key(record, key));
+    if write.generation.is_some() {
+        changes.remove(layout::saved_key(record, key));
+    }
     if may_have_mark(draft.program(), record) {
         changes.remove(layout::stuck_key(record, key));
     }

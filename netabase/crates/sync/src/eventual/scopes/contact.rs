@@ -24,7 +24,7 @@ const RECOVERY_DELAY: Duration = Duration::from_secs(5);
 /// The patience outlasts a restart. But each new member gets at least this time.
 const PATIENCE_WITH_MEMBER: Duration = Duration::from_secs(10);
 const MEMBER_LACKS_WRITES: &str = "the member lacks writes that this device has: wait. The device uploads its own ones again, and \
-                                   drops those of others after 5 minutes";
+                                   hands those of others to the app after 5 minutes";
 const MEMBER_CANNOT_CONVERT: &str = "a newer program has written records that neither this app nor its member can read: update \
                                      the nodes. The other records still sync";
 

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::ScopeId;
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, refused_after, subscriptions, to_store_again};
 use crate::eventual::progress::{Progress, SyncProgress};
 use crate::eventual::row::Vector;
+use crate::eventual::{Author, EventualRecords};
 use crate::eventual::{SyncEvent, SyncEvents, WriteRefusal};
 use crate::schema::RecordId;
 use crate::sync::lock;
@@ -197,7 +197,10 @@ impl Device {
         let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
         // Overlapping calls have computed the same changes, which must count once.
         let request = RequestId(super::hash(b"retry", &id.to_be_bytes()));
-        if let Some(Err(refusal)) = self.records.write(Some(request), None, write).await? {
+        let restore = move |batch: &mut Batch<'_>, write| batch.restore_refused(id, write);
+        if let Some(Err(refusal)) =
+            self.records.write_after(Author::default(), Some(request), None, write, restore).await?
+        {
             return Err(refusal.into_error(self.records.catalog()));
         }
         self.dismiss(id).await

@@ -1,11 +1,11 @@
 //! The contributions to removed records.
 
-use super::merged::{self, all_rows, exchange, new_post, shown};
+use super::merged::{self, Post, all_rows, exchange, new_post, shown};
 use super::{Node, fetch};
 use crate::error::Result;
 use crate::eventual::audit::Repaired;
 use crate::eventual::local_copy::{revived_records, tombstones_kept};
-use crate::eventual::row::Content;
+use crate::eventual::row::HybridTime;
 
 /// Makes the audits that the nodes would make after a revival, if all were connected. Returns their number.
 pub(super) fn audit_revivals(nodes: &mut [Node]) -> Result<usize> {
@@ -22,8 +22,19 @@ pub(super) fn audit_revivals(nodes: &mut [Node]) -> Result<usize> {
     }
 }
 
+/// Removes the post, and stores it again with another text.
+fn remove_and_undo(node: &mut Node) -> Result<()> {
+    let post = node.post().expect("the node has missed the removal");
+    node.write(&merged::remove())?;
+    node.put(&Post { text: "kept".to_owned(), ..post }).map(drop)
+}
+
+/// Fates do not count.
 fn contributions(node: &Node) -> Result<usize> {
-    Ok(all_rows(node)?.iter().filter(|row| matches!(row.content, Content::Contribution(_))).count())
+    Ok(all_rows(node)?
+        .iter()
+        .filter(|row| row.content.contribution().is_some_and(|it| it.generation.time < HybridTime::MAX))
+        .count())
 }
 
 /// Returns nodes that have all liked a post. The first one has removed it, and only the second one has received that.
@@ -100,12 +111,12 @@ fn a_late_contribution_does_not_count_for_the_next_record() -> Result<()> {
 }
 
 #[test]
-fn a_later_edit_of_a_device_that_was_away_brings_the_whole_record_back() -> Result<()> {
+fn an_undo_of_a_device_that_was_away_brings_the_whole_record_back() -> Result<()> {
     for (from, to) in [(2, 0), (0, 2)] {
         let mut nodes = after_removal()?;
         nodes[..2].iter_mut().try_for_each(Node::drop_tombstones)?;
         assert_eq!(contributions(&nodes[0])?, 0);
-        nodes[2].update(|post| post.text = "kept".to_owned())?;
+        remove_and_undo(&mut nodes[2])?;
         fetch(&mut nodes, from, to, usize::MAX)?;
         exchange(&mut nodes)?;
         nodes.iter_mut().for_each(Node::restart);
@@ -128,7 +139,7 @@ fn a_record_is_also_revived_after_a_second_removal() -> Result<()> {
     nodes[0].put(&new_post("again", 5))?;
     nodes[0].write(&merged::remove())?;
     exchange(&mut nodes[..2])?;
-    nodes[2].update(|post| post.text = "kept".to_owned())?;
+    remove_and_undo(&mut nodes[2])?;
     exchange(&mut nodes)?;
     audit_revivals(&mut nodes)?;
     // The first node has replaced its like by those for the second record.

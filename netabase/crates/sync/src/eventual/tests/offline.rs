@@ -13,8 +13,8 @@ use super::merged::{self, Post, all_rows, exchange, new_post};
 use super::{Node, fetch, put, record, remove};
 use crate::error::Result;
 use crate::eventual::local_copy::tombstones_kept;
-use crate::eventual::row::{Content, Generation, Row, Timestamp};
-use crate::schema::{Key as _, Record as _, RecordId};
+use crate::eventual::row::{Content, Row, Timestamp};
+use crate::schema::Key as _;
 use crate::testing::Random;
 
 const DEVICES: usize = 4;
@@ -34,15 +34,8 @@ struct History {
     notes: BTreeMap<u64, bool>,
     /// Each like also inserts a tag of its own.
     tags: BTreeSet<String>,
-    /// The generation for which each device has last changed the post.
-    generations: [Option<Generation>; DEVICES],
-}
-
-/// Returns the generation of the post, or the one that it would have.
-fn generation(node: &Node) -> Result<Generation> {
-    let of_row = |row: Row| row.content.generation().or((row.content == Content::Removal).then_some(row.timestamp));
-    let rows = all_rows(node)?.into_iter().filter(|row| row.record == RecordId::named(Post::NAME));
-    Ok(rows.filter_map(of_row).next().unwrap_or_default())
+    /// The tags that a device has shown when it removed the post.
+    removed_tags: BTreeSet<String>,
 }
 
 /// What the devices have acknowledged in the card. No two of its characters or values are equal.
@@ -104,12 +97,7 @@ impl History {
     }
 
     /// Likes the post, and creates it if necessary. With a title, also changes the plain fields.
-    fn like(&mut self, (node, device): (&mut Node, usize), title: Option<&str>, may_mix: bool) -> Result<Vec<Row>> {
-        let generation = Some(generation(node)?);
-        if std::mem::replace(&mut self.generations[device], generation) != generation && !may_mix {
-            // A contribution for one generation would replace that of the same writer for another one.
-            node.restart();
-        }
+    fn like(&mut self, node: &mut Node, title: Option<&str>) -> Result<Vec<Row>> {
         let tag = self.tags.len().to_string();
         self.tags.insert(tag.clone());
         let like = |post: &mut Post| {
@@ -128,7 +116,7 @@ impl History {
 
 fn run(seed: u64) -> Result<()> {
     let (mut random, mut history) = (Random::new(seed), History::default());
-    let (removes_post, may_mix) = (!seed.is_multiple_of(3), seed % 3 == 1);
+    let removes_post = !seed.is_multiple_of(3);
     let skew =
         |random: &mut Random| [-60 * YEAR_S, -3 * YEAR_S, -300, 0, 0, 300, 3 * YEAR_S, 80 * YEAR_S][random.index(8)];
     let mut nodes = [(); DEVICES].map(|()| Node::new(skew(&mut random)));
@@ -141,15 +129,14 @@ fn run(seed: u64) -> Result<()> {
         let other = (device + 1 + random.index(DEVICES - 1)) % DEVICES;
         let (node, mut rows) = (&mut nodes[device], Vec::new());
         let action = random.index(36);
-        if (13..=14).contains(&action) {
-            // The next contribution of its writer would replace one that is dropped here.
-            history.generations[device] = None;
-        }
         match action {
             0..4 => rows = history.write_note(node, random.below(3), random.index(3) == 0)?,
-            4..6 => rows = history.like((node, device), None, may_mix)?,
-            6..8 => rows = history.like((node, device), Some(&step.to_string()), may_mix)?,
-            8..10 if removes_post => rows = node.write(&merged::remove())?,
+            4..6 => rows = history.like(node, None)?,
+            6..8 => rows = history.like(node, Some(&step.to_string()))?,
+            8..10 if removes_post => {
+                history.removed_tags.extend(node.post().iter().flat_map(|post| post.tags.iter().cloned()));
+                rows = node.write(&merged::remove())?;
+            }
             10..12 => {
                 if random.index(4) > 0 {
                     node.store_folds()?;
@@ -179,7 +166,6 @@ fn run(seed: u64) -> Result<()> {
         }
         pushes.extend((0..DEVICES).filter(|to| *to != device && !rows.is_empty()).map(|to| (to, rows.clone())));
     }
-    let shown = nodes.iter().map(|node| Ok((generation(node)?, node.post()))).collect::<Result<Vec<_>>>()?;
     for _ in 0..2 {
         exchange(&mut nodes)?;
     }
@@ -201,11 +187,7 @@ fn run(seed: u64) -> Result<()> {
     assert_eq!(post.as_ref().map_or(0, |post| post.likes.value()), tags.len() as i64, "seed {seed}");
     if !removes_post {
         assert_eq!(tags, history.tags, "seed {seed}");
-    } else if post.is_some() && !may_mix {
-        let living = generation(&nodes[0])?;
-        for before in shown.into_iter().filter(|(generation, _)| *generation == living).filter_map(|(_, post)| post) {
-            assert!(before.tags.iter().all(|tag| tags.contains(tag)), "seed {seed}: {before:?} became {post:?}");
-        }
     }
+    assert!(tags.is_disjoint(&history.removed_tags), "seed {seed}: a removed like has returned in {post:?}");
     Ok(())
 }

@@ -176,7 +176,7 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<
         }
         // Not earlier: after a panic of the user's `Ord`, the next call must fail, too.
         self.touched.clear();
-        Set { elements: self.elements.clone(), changes: BTreeMap::new() }
+        Set::unchanged(self.elements.clone())
     }
 
     fn fold(&mut self, writers: &[u64]) -> Self::Fold {

@@ -82,6 +82,10 @@ pub(super) fn of_words(old: &str, new: &str) -> Vec<Edit> {
     differences(&words(old), &words(new)).into_iter().map(edit).collect()
 }
 
+pub(super) fn removed_words(old: &str, new: &str) -> String {
+    differences(&words(old), &words(new)).into_iter().map(|(removed, _)| &old[removed]).collect()
+}
+
 /// Returns the single insertion or removal that turns the words at this position into the new ones, if there is one. If a
 /// keystroke replaced its word, two people who type in one word would double it.
 fn typed(at: usize, old: &str, new: &str) -> Option<Edit> {
@@ -94,7 +98,16 @@ fn typed(at: usize, old: &str, new: &str) -> Option<Edit> {
 
 /// Turns edits of `before` into edits of the stored text, by comparing both.
 pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str, may_repeat: bool) -> Vec<Edit> {
-    let others = between(before, stored);
+    // Say others have turned "red tea" into "rum", and an edit inserts "hot " before "tea". Common letters would put it inside "rum".
+    let inserts_words = |Edit { range, text }: &Edit| {
+        range.is_empty() && text.ends_with(char::is_whitespace) && !before[..range.start].ends_with(is_in_word)
+    };
+    let stays_whole = |words: &Range<usize>| {
+        let first = edits.partition_point(|edit| edit.range.end < words.start);
+        let inside = &edits[first..edits.partition_point(|edit| edit.range.start <= words.end).max(first)];
+        !may_repeat && !inside.is_empty() && inside.iter().all(inserts_words)
+    };
+    let others = refined(before, stored, stays_whole);
     let touches_other = |edit: &Edit| {
         let next = others.partition_point(|other| other.range.end < edit.range.start);
         others.get(next).is_some_and(|other| other.range.start <= edit.range.end)
@@ -110,11 +123,17 @@ pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str, may_repeat:
 ///
 /// Words are compared first. A comparison by characters alone would find single letters in common.
 pub(super) fn between(old: &str, new: &str) -> Vec<Edit> {
+    refined(old, new, |_| false)
+}
+
+/// Compares the words, and then the characters of each replaced range of them, unless it `stays_whole`.
+fn refined(old: &str, new: &str, stays_whole: impl Fn(&Range<usize>) -> bool) -> Vec<Edit> {
     let mut edits = Vec::new();
     for (old_range, new_range) in differences(&words(old), &words(new)) {
+        let is_refined = old_range.len().max(new_range.len()) <= REFINED_BYTES_MAX && !stays_whole(&old_range);
         let (at, old, new) = (old_range.start, &old[old_range], &new[new_range]);
         let mut parts = vec![(0..old.len(), 0..new.len())];
-        if old.len().max(new.len()) <= REFINED_BYTES_MAX {
+        if is_refined {
             parts = differences(&chars(old), &chars(new));
         }
         let removed_bytes: usize = parts.iter().map(|(removed, _)| removed.len()).sum();

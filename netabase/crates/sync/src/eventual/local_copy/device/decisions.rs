@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
 use super::later_writes;
 use super::refused::{hand_over, hand_over_if_hidden};
 use super::subscriber::{Subscriber, erase_write};
@@ -9,9 +11,12 @@ use super::subscription::Subscription;
 use super::unsent::{first_part, unsent_rows};
 use super::uploaded::mark_uploaded;
 use crate::error::Result;
+use crate::eventual::WriteRefusal;
+use crate::eventual::local_copy::fate::Fate;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{Replaced, check_row_size, prepare_row};
-use crate::eventual::row::Row;
+use crate::eventual::local_copy::stored::stored_value;
+use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::{Decided, Decision, EarlierForms, ScopeId, Slot, Upload};
 
 /// Applies the decisions of a member about an upload.
@@ -34,13 +39,18 @@ pub(in crate::eventual::local_copy) fn settle(
         let Row { record, ref key, .. } = sent[0];
         let unsent = unsent_rows(parts.draft.rows(), record, key, &own)?;
 
+        let refusal = refusal.or_else(|| discarded_stand_ins(sent, &slots));
         let is_refused = refusal.is_some();
+        let has_changed = !first_part(unsent.clone()).iter().map(Row::position).eq(sent.iter().map(Row::position));
         if let Some(reason) = refusal {
             // A later write contains the refused one. The member decides about both with the next upload.
-            if !first_part(unsent.clone()).iter().map(Row::position).eq(sent.iter().map(Row::position)) {
+            if has_changed {
                 continue;
             }
-            if sent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
+            // Without a record, the app would take the write for a removal, and its retry would be one.
+            let has_write = sent.iter().any(|row| row.content.contribution().is_none());
+            let is_shown = has_write || stored_value(parts.draft.rows(), record, key)?.is_some();
+            if is_shown && sent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
                 hand_over(parts, record, key, reason)?;
                 // The app has also got the changes in the later parts.
                 subscription.handed_over.extend(unsent.iter().map(Row::position));
@@ -52,13 +62,23 @@ pub(in crate::eventual::local_copy) fn settle(
         for (row, slot) in sent.iter().zip(slots) {
             let is_unsent = unsent.iter().any(|unsent| unsent.position() == row.position());
             // Another row has the changes of the sent one, or has overruled it. So it must return if the members lose it.
-            let is_own = matches!(slot, Slot::Sent(_)) || !is_refused;
+            let is_own = match &slot {
+                Slot::Sent(_) => true,
+                Slot::Other(other) if other.content == Content::Removal => {
+                    !is_refused && row.content == Content::Removal
+                }
+                _ => !is_refused,
+            };
             let replacement = match slot {
                 Slot::Sent(position) => {
-                    accepted.insert(position);
+                    // After a return to an earlier app, only a page brings the form that this one can read.
+                    let is_too_new = |value: &Bytes| parts.draft.program().has_later_version(record, value);
+                    accepted.extend(Some(position).filter(|_| !row.content.value().is_some_and(is_too_new)));
                     Some(row.accepted_as(position))
                 }
                 _ if !is_unsent => continue,
+                // The member may have discarded it together with a removal, which the app has undone since.
+                _ if has_changed && row.content.contribution().is_some() => continue,
                 other => {
                     // The unsent row may have replaced one that this member lacks.
                     subscription.lower_vector(parts, &decided.vector);
@@ -74,7 +94,7 @@ pub(in crate::eventual::local_copy) fn settle(
             if is_unsent {
                 subscription.handed_over.remove(&row.position());
                 if let Some(replacement) = replacement.as_ref().filter(|_| !is_refused) {
-                    hand_over_if_hidden(parts, &mut subscription, replacement, forms)?;
+                    hand_over_if_hidden(parts, &mut subscription, replacement, &[], forms)?;
                 }
                 replace_row(parts, row, replacement, forms)?;
             }
@@ -92,6 +112,14 @@ pub(in crate::eventual::local_copy) fn settle(
         }
     }
     subscriber.store(parts, subscription)
+}
+
+/// A member of 0.1.3 discards a fate without a refusal. The app must get the text in it back.
+fn discarded_stand_ins(sent: &[Row], slots: &[Slot]) -> Option<WriteRefusal> {
+    let discarded = sent.iter().zip(slots).filter(|(_, slot)| matches!(slot, Slot::Empty));
+    let mut fates = discarded.filter_map(|(row, _)| Fate::of(row.content.contribution()?));
+    let reason = "it takes no lost changes of others: update the nodes, and retry the write";
+    fates.any(|fate| !fate.stand_ins.is_empty()).then(|| WriteRefusal::Invalid { reason: reason.to_owned() })
 }
 
 /// Replaces what is stored in the place of a row, also by one with a lower rank.

@@ -7,9 +7,11 @@ use super::later_writes::note_received;
 use super::refused::hand_over_if_hidden;
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
-use super::uploaded::mark_uploaded;
+use super::uploaded::{is_other_removal, mark_uploaded};
 use crate::error::Result;
 use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::fate::is_fate;
+use crate::eventual::local_copy::late_saves::undo_earlier_removals;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{RefusedRow, RowOutcome, adopt, merge_row};
 use crate::eventual::local_copy::spans::{Span, find_unnamed};
@@ -31,14 +33,20 @@ pub(in crate::eventual::local_copy) fn receive_scope(
         return Ok(Ok(()));
     }
 
+    // First, so that the app gets nothing back that stays. An undo can add a writer to the subscription.
+    for row in page.rows.iter().filter(|row| is_fate(row)) {
+        undo_earlier_removals(parts, row)?;
+        subscription = Subscription::load(parts.draft.rows(), scope)?.unwrap_or(subscription);
+    }
+
     // A device without rows of the scope needs none of its tombstones.
     if !subscription.writers.is_empty() {
         subscription.missed.raise_all(&page.dropped);
     }
     subscription.writers.extend(page.covered.iter().map(|(writer, _)| writer));
     for row in &page.rows {
-        if !parts.writes.covers(row) && is_later(&parts.draft, row)? {
-            hand_over_if_hidden(parts, &mut subscription, row, forms)?;
+        if !parts.writes.covers(row) && (is_fate(row) || is_later(&parts.draft, row)?) {
+            hand_over_if_hidden(parts, &mut subscription, row, &page.rows, forms)?;
         }
         if !parts.writes.covers(row) {
             renumber(parts, &mut subscription, row, forms)?;
@@ -52,6 +60,7 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     for row in &page.rows {
         note_received(parts, row, forms)?;
         let replaced = if secrets.is_empty() { None } else { parts.writes.replaced_by(&parts.draft, row)? };
+        let replaced = replaced.filter(|write| !is_other_removal(row, write.timestamp.time));
         match (merge_row(parts, row)?, replaced.and_then(|write| secrets.get(&write.timestamp.writer))) {
             (RowOutcome::Refused(refused), _) => return Ok(Err(refused)),
             // No answer to an upload will mark this row, although it has taken the place of an unsent write.

@@ -2,28 +2,28 @@
 //!
 //! ```text
 //! own writes ─▶ unsent again ─▶ upload ─────────────────────────────────────────┬─▶ the vector is lowered to that of the member
-//! writes of others ─▶ stay for a while ─▶ removed, and the scope fetched again ─┘
+//! writes of others ─▶ stay for a while ─▶ handed to the app, and removed ───────┘
 //! ```
 //! The member may only be behind. Both steps are safe then: a repeated upload counts once, and a removed row comes back with
 //! a later page.
 
-use std::collections::BTreeSet;
-
 use super::doubts::begin_doubt;
 use super::refused::hand_over;
 use super::subscriber::{Subscriber, erase_write};
-use super::subscription::Subscription;
-use super::uploaded::{predates_marks, uploaded_from};
+use super::subscription::{Subscription, store_unsent};
+use super::uploaded::{Mark, uploaded_from};
 use crate::error::Result;
-use crate::eventual::local_copy::effect::Effect;
+use crate::eventual::local_copy::pages::{read_content, written_row};
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::stored::{STEP_BYTES, STEP_ROWS, StoredWrite, contribution_at, damaged, writes_from};
-use crate::eventual::row::{Row, Timestamp, Vector, WritePosition};
-use crate::eventual::scopes::{ScopeId, WriterSecret};
+use crate::eventual::local_copy::stored::{
+    STEP_BYTES, STEP_ROWS, StoredWrite, contribution_at, contribution_rows, damaged, stored_value, writes_from,
+};
+use crate::eventual::row::{Content, Row, Timestamp, Vector, WritePosition};
+use crate::eventual::scopes::ScopeId;
 use crate::eventual::{WriteRefusal, layout};
 use crate::storage::Rows;
 
-const LOST: &str = "the cluster has lost this version of the record";
+const LOST: &str = "the cluster has lost this version of the record: retry the write to store it again";
 
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +45,7 @@ pub(in crate::eventual::local_copy) fn recover(
 ) -> Result<Recovery> {
     let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(Recovery::Done) };
     begin_doubt(&mut parts.draft, scope)?;
-    if upload_again(parts, &mut subscription, theirs)? {
-        subscriber.store(parts, subscription)?;
+    if upload_again(parts, &subscription, theirs)? {
         return Ok(Recovery::Continues);
     }
 
@@ -65,13 +64,13 @@ pub(in crate::eventual::local_copy) fn recover(
     }
     // The member still has the rows that these writes have replaced here, and the vector covers them.
     subscription.lower_vector(parts, &Vector::default());
-    remove(parts, lacking)?;
+    remove(parts, lacking, theirs)?;
     subscriber.store(parts, subscription)?;
     Ok(Recovery::Continues)
 }
 
 /// Turns the first own writes that the member lacks into unsent ones. Returns whether there were any.
-fn upload_again(parts: &mut Parts<'_>, subscription: &mut Subscription, theirs: &Vector) -> Result<bool> {
+fn upload_again(parts: &mut Parts<'_>, subscription: &Subscription, theirs: &Vector) -> Result<bool> {
     let mut lost = Vec::new();
     for writer in &subscription.writers {
         let marks = uploaded_from(parts.draft.rows(), (*writer, theirs.get(*writer).saturating_add(1)))?;
@@ -86,40 +85,31 @@ fn upload_again(parts: &mut Parts<'_>, subscription: &mut Subscription, theirs: 
         parts.draft.set_row(layout::uploaded_key(*position), None);
         // Otherwise the member has the write of this device, and lacks only a later one.
         if !theirs.covers(mark.accepted_as.0, mark.accepted_as.1) {
-            bytes += make_unsent(parts, subscription, *position, mark.secret)?;
+            bytes += make_unsent(parts, *position, mark)?;
         }
     }
     Ok(!lost.is_empty())
 }
 
 /// Returns the size of the row.
-fn make_unsent(
-    parts: &mut Parts<'_>,
-    subscription: &mut Subscription,
-    position: WritePosition,
-    secret: WriterSecret,
-) -> Result<usize> {
+fn make_unsent(parts: &mut Parts<'_>, position: WritePosition, mark: &Mark) -> Result<usize> {
     let Parts { draft, writes, own, .. } = parts;
     let Some(target) = draft.rows().get(&layout::write_key(position.0, position.1))? else { return Ok(0) };
     let (record, key) = layout::split_write_value(&target).ok_or_else(damaged)?;
 
     if let Some(write) = draft.current(record, &key)?.filter(|write| write.position() == position) {
-        // The first write of a start adds its secret to the stored subscription.
-        subscription.save(draft)?;
-        let bytes = own.repeat_at_its_time(draft, writes, record, &key, write)?;
-        *subscription = Subscription::load(draft.rows(), subscription.id())?.ok_or_else(damaged)?;
-        return Ok(bytes);
+        // Undoing the removals of others is a common reason for a restore.
+        if mark.accepted_as != position && read_content(draft.rows(), record, &key, &write)? == Content::Removal {
+            return Ok(0);
+        }
+        return own.repeat_at_its_time(draft, writes, record, &key, write);
     }
 
     // A contribution keeps its author and its sequence, so it counts once.
     let Some(relayed) = contribution_at(draft.rows(), position, record, &key)? else { return Ok(0) };
     let (writer, sequence) = relayed.author();
     let unsent = Row { timestamp: Timestamp { writer, ..relayed.timestamp }, sequence, author: None, ..relayed };
-    let replaced = writes.replaced_by(draft, &unsent)?;
-    writes.store(draft, &unsent, replaced, Effect::default())?;
-    if !subscription.secrets.contains(&secret) {
-        subscription.secrets.insert(0, secret);
-    }
+    store_unsent(parts, &unsent, mark.secret)?;
     Ok(unsent.bytes())
 }
 
@@ -132,17 +122,24 @@ fn first_lacking(rows: &dyn Rows, subscription: &Subscription, theirs: &Vector) 
     Ok(lacking)
 }
 
-fn remove(parts: &mut Parts<'_>, lost: Vec<StoredWrite>) -> Result<()> {
-    let mut seen = BTreeSet::new();
+/// Removes all writes to these records that the member lacks. This device may have their last copy, so the app gets each record first.
+fn remove(parts: &mut Parts<'_>, lost: Vec<StoredWrite>, theirs: &Vector) -> Result<()> {
     let mut bytes = 0;
     for (position, record, key) in lost {
         if bytes >= STEP_BYTES {
             break;
         }
-        if seen.insert((record, key.clone())) && predates_marks(parts.draft.rows(), record, &key)? {
+
+        let rows = parts.draft.rows();
+        let mut lacking = contribution_rows(rows, record, &key)?;
+        lacking.extend(written_row(rows, record, &key)?);
+        lacking.retain(|row| !theirs.covers(row.timestamp.writer, row.sequence));
+        if !lacking.is_empty() && stored_value(rows, record, &key)?.is_some() {
             bytes += hand_over(parts, record, &key, WriteRefusal::Invalid { reason: LOST.to_owned() })?;
         }
-        bytes += erase_write(&mut parts.draft, parts.merges, position, record, &key)?;
+        for position in lacking.iter().map(Row::position).chain([position]) {
+            bytes += erase_write(&mut parts.draft, parts.merges, position, record, &key)?;
+        }
     }
     Ok(())
 }

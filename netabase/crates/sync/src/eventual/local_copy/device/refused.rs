@@ -4,16 +4,19 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::kept::keep;
 use super::later_writes::hides_record;
 use super::subscription::Subscription;
 use super::unsent::unsent_rows;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
+use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::fate::{Verdict, is_fate};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
-use crate::eventual::row::{Content, Row};
+use crate::eventual::row::{Generation, Row};
 use crate::eventual::scopes::{EarlierForms, Refused};
 use crate::schema::{Catalog, RecordId, codec, merge};
 use crate::storage::Rows;
@@ -55,7 +58,7 @@ pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, re
     let row = codec::encode(&Refused { id, record, key: key.clone(), value, reason }).map_err(|_| damaged())?;
     let bytes = row.len();
     draft.set_row(layout::refused_key(id), Some(row.into()));
-    Ok(bytes)
+    Ok(bytes + keep(parts, id, record, key)?)
 }
 
 fn next_id(draft: &CopyDraft<'_>) -> Result<u64> {
@@ -68,31 +71,48 @@ fn next_id(draft: &CopyDraft<'_>) -> Result<u64> {
     Ok(last_id.map_or(first_id, |last_id| last_id + 1))
 }
 
-/// Hands the unsent contributions to a record to the app if this row, which is stored next, ends their generation or cannot be read.
+/// Hands the unsent contributions to a record to the app if this row, which is stored next, ends them or cannot be read.
 /// Afterwards they could not be shown. They stay unsent: the answer of a member restores the contributions that they have replaced.
 pub(super) fn hand_over_if_hidden(
     parts: &mut Parts<'_>,
     subscription: &mut Subscription,
     row: &Row,
+    page: &[Row],
     forms: &EarlierForms,
 ) -> Result<()> {
-    let shown = parts.draft.current(row.record, &row.key)?.and_then(|write| write.generation);
-    let Some(ended) = shown.filter(|_| row.author.is_none()) else { return Ok(()) };
-    let reason = if shown != row.content.generation() {
-        WriteRefusal::Removed
-    } else if hides_record(&parts.draft, row, forms)? {
-        WriteRefusal::Invalid { reason: UNREADABLE.to_owned() }
-    } else {
+    let Row { record, ref key, .. } = *row;
+    let Some(shown) = parts.draft.current(record, key)?.and_then(|write| write.generation) else { return Ok(()) };
+    let next = if row.content.contribution().is_some() { Some(shown) } else { row.content.generation() };
+    let is_unreadable = hides_record(&parts.draft, row, forms)?;
+    if next == Some(shown) && !is_fate(row) && !is_unreadable {
         return Ok(());
+    }
+
+    let rows = parts.draft.rows();
+    let mut unsent = unsent_rows(rows, record, key, &subscription.writers_of(&subscription.secrets))?;
+    if unsent.is_empty() {
+        return Ok(());
+    }
+
+    // The same page may undo the removal.
+    let fates: Vec<Row> =
+        page.iter().filter(|it| is_fate(it) && (it.record, &it.key) == (record, key)).cloned().collect();
+    let before = Contributions::load(rows, record, key)?.fate().verdict();
+    let after = Contributions::load_with(rows, record, key, &fates)?.fate().verdict();
+    let counts = |verdict: &Verdict, shown: Option<Generation>, row: &Row| {
+        let (author, sequence) = row.position();
+        let is_open = shown
+            .zip(row.content.contribution())
+            .is_some_and(|(shown, it)| verdict.counts(shown, it.generation, author));
+        is_open && sequence >= verdict.stand_in(author)
     };
+    let plain = unsent.iter().find(|row| row.content.value().is_some()).map(Row::position);
+    unsent.retain(|row| counts(&before, Some(shown), row) && (is_unreadable || !counts(&after, next, row)));
 
-    let own = subscription.writers_of(&subscription.secrets);
-    let mut unsent = unsent_rows(parts.draft.rows(), row.record, &row.key, &own)?;
-    unsent
-        .retain(|row| matches!(&row.content, Content::Contribution(contribution) if contribution.generation == ended));
-
+    let reason =
+        if is_unreadable { WriteRefusal::Invalid { reason: UNREADABLE.to_owned() } } else { WriteRefusal::Removed };
     if unsent.iter().any(|unsent| !subscription.handed_over.contains(&unsent.position())) {
-        subscription.handed_over.extend(unsent.iter().map(Row::position));
+        subscription.handed_over.extend(unsent.iter().map(Row::position).chain(plain));
         hand_over(parts, row.record, &row.key, reason)?;
     }
     Ok(())

@@ -9,7 +9,6 @@ use super::doubts::{end_doubt, hand_over_uploads};
 use super::refused::hand_over;
 use super::subscription::{Subscription, subscriptions};
 use super::unsent::unsent_rows;
-use super::uploaded::begin_marks;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
@@ -50,7 +49,6 @@ impl Subscriber {
             return Ok(false);
         }
 
-        begin_marks(&mut parts.draft)?;
         self.store(parts, Subscription { scope, is_leaving: false, ..known.unwrap_or_default() })?;
         Ok(true)
     }

@@ -9,11 +9,12 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::scope_pages::sequences;
 use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::{StoredWrite, damaged, writes_from};
-use crate::eventual::row::{CurrentWrite, Vector, WritePosition, WriterId};
+use crate::eventual::row::{CurrentWrite, Row, Vector, WritePosition, WriterId};
 use crate::eventual::scopes::{ScopeId, WriterSecret};
 use crate::schema::{RecordId, codec};
 use crate::storage::Rows;
@@ -112,6 +113,28 @@ impl Subscription {
         Ok(writes.collect::<Result<Vec<_>>>()?.into_iter().flatten())
     }
 
+    /// Returns how many writers of this copy have unsent writes to a scope.
+    pub(in crate::eventual::local_copy) fn unsent_writers(rows: &dyn Rows, scope: ScopeId) -> Result<usize> {
+        let mut subscription = Subscription::load(rows, scope)?.unwrap_or_default();
+        subscription.drop_idle_writers(rows, None)?;
+        Ok(subscription.secrets.len())
+    }
+
+    /// Discards the writers without unsent writes, apart from the one that makes the next write.
+    fn drop_idle_writers(&mut self, rows: &dyn Rows, active: Option<WriterId>) -> Result<()> {
+        let scope = self.id();
+        for secret in std::mem::take(&mut self.secrets) {
+            let writer = secret.writer(scope);
+            if Some(writer) == active || writes_from(rows, (writer, 0))?.next().is_some() {
+                self.secrets.push(secret);
+            }
+        }
+
+        let writers = self.writers_of(&self.secrets);
+        self.handed_over.retain(|(writer, _)| writers.contains(writer));
+        Ok(())
+    }
+
     /// Writes the row, if it has changed.
     pub(super) fn save(&self, draft: &mut CopyDraft<'_>) -> Result<()> {
         if Subscription::load(draft.rows(), self.id())?.as_ref() != Some(self) {
@@ -152,16 +175,30 @@ pub(in crate::eventual::local_copy) fn add_secret(
     secret: WriterSecret,
 ) -> Result<()> {
     let mut subscription = Subscription::load(draft.rows(), scope)?.ok_or_else(damaged)?;
-    for earlier in std::mem::take(&mut subscription.secrets) {
-        if writes_from(draft.rows(), (earlier.writer(scope), 0))?.next().is_some() {
-            subscription.secrets.push(earlier);
-        }
-    }
-    let writers = subscription.writers_of(&subscription.secrets);
-    subscription.handed_over.retain(|(writer, _)| writers.contains(writer));
+    subscription.drop_idle_writers(draft.rows(), None)?;
 
     // A device makes no write to a scope that it is leaving, so this change cannot end the subscription.
     subscription.secrets.push(secret);
+    subscription.save(draft)
+}
+
+/// Stores a contribution of an earlier or a shared writer as unsent. The caller must update the join and the stored record.
+pub(in crate::eventual::local_copy) fn store_unsent(
+    parts: &mut Parts<'_>,
+    row: &Row,
+    secret: WriterSecret,
+) -> Result<()> {
+    let Parts { draft, writes, own, .. } = parts;
+    let replaced = writes.replaced_by(draft, row)?;
+    writes.store(draft, row, replaced, Effect::default())?;
+
+    let scope = draft.program().scope_of(row.record, &row.key).ok_or_else(damaged)?;
+    let mut subscription = Subscription::load(draft.rows(), scope)?.ok_or_else(damaged)?;
+    subscription.handed_over.remove(&row.position());
+    if !subscription.secrets.contains(&secret) {
+        subscription.drop_idle_writers(draft.rows(), own.active_writer(scope))?;
+        subscription.secrets.insert(0, secret);
+    }
     subscription.save(draft)
 }
 

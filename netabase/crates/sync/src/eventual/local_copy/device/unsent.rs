@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::subscription::Subscription;
 use crate::error::Result;
+use crate::eventual::local_copy::fate::is_fate;
 use crate::eventual::local_copy::pages::written_row;
 use crate::eventual::local_copy::stored::contribution_by;
 use crate::eventual::row::{Content, HybridTime, Row, WriterId};
@@ -33,8 +34,9 @@ pub(super) fn first_part(mut unsent: Vec<Row>) -> Vec<Row> {
         Content::Contribution(contribution) => Some(contribution.generation),
         _ => None,
     };
-    // Changes to a removed generation are refused, which must not undo those to the current one.
-    let first_generation = unsent.first().and_then(generation);
+    // Changes to a removed generation are refused, which must not undo those to the current one. But a fate decides
+    // about the others.
+    let first_generation = unsent.first().and_then(generation).filter(|_| !unsent.iter().any(is_fate));
     let count_min = if first_generation.is_some() { 1 } else { 2 };
 
     let (mut count, mut bytes) = (0, 0);

@@ -1,7 +1,7 @@
 //! Which writes of the members this device has made. After an upload, a write has the number of the member.
 //!
 //! A write that replaces a marked one inherits the mark. If the members lose both, it is the only row that still has the change
-//! of this device, or that has overruled it.
+//! of this device, or that has overruled it. But a device repeats no removal of others.
 //!
 //! Invariant: a mark is removed together with its write.
 
@@ -13,10 +13,10 @@ use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::stored::damaged;
-use crate::eventual::row::{Content, Row, WritePosition};
+use crate::eventual::row::{Content, HybridTime, Row, WritePosition};
 use crate::eventual::scopes::WriterSecret;
-use crate::schema::{RecordId, codec};
-use crate::storage::{Rows, WriteSet, layout as store_layout};
+use crate::schema::codec;
+use crate::storage::{Rows, WriteSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Mark {
@@ -28,7 +28,6 @@ pub(super) struct Mark {
 
 /// Marks a write as that of a writer of this device, unless a later one has replaced it.
 pub(super) fn mark_uploaded(draft: &mut CopyDraft<'_>, position: WritePosition, secret: WriterSecret) -> Result<()> {
-    begin_marks(draft)?;
     if draft.rows().get(&layout::write_key(position.0, position.1))?.is_some() {
         let mark = codec::encode(&Mark { secret, accepted_as: position }).map_err(|_| damaged())?;
         draft.set_row(layout::uploaded_key(position), Some(mark.into()));
@@ -56,14 +55,6 @@ pub(in crate::eventual::local_copy) fn pass_mark_on(
     Ok(())
 }
 
-/// Records that all uploads from now on have a mark. Those of 0.1.2 have none.
-pub(super) fn begin_marks(draft: &mut CopyDraft<'_>) -> Result<()> {
-    if draft.rows().get(&layout::uploads_since_key())?.is_none() {
-        draft.set_row(layout::uploads_since_key(), Some(layout::number_value(draft.round())));
-    }
-    Ok(())
-}
-
 /// Returns the marked writes of a writer, from this one on.
 pub(super) fn uploaded_from(
     rows: &dyn Rows,
@@ -77,12 +68,9 @@ pub(super) fn uploaded_from(
     }))
 }
 
-/// Returns whether a record was last changed before the marks began. Then this device may have written it.
-pub(super) fn predates_marks(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<bool> {
-    let Some(row) = rows.get(&store_layout::record_key(record, key))? else { return Ok(false) };
-    let (round, _) = store_layout::split_record_value(&row).ok_or_else(damaged)?;
-    let since = rows.get(&layout::uploads_since_key())?.and_then(|row| layout::split_number_value(&row));
-    Ok(since.is_none_or(|since| round < since))
+/// Returns whether a row of a member that takes the place of an unsent write at this time is the removal of someone else.
+pub(super) fn is_other_removal(row: &Row, unsent: HybridTime) -> bool {
+    row.content == Content::Removal && row.timestamp.time != unsent
 }
 
 #[cfg(test)]

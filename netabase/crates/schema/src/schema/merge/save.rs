@@ -1,0 +1,148 @@
+//! Makes a put store what its record shows, or fail.
+//!
+//! | The value of a merged field | The put |
+//! | --- | --- |
+//! | has a clone that was stored under this key | stores the changes since then |
+//! | was read under this key, or built by the program | stores its changes |
+//! | was read under another key, or from JSON | stores it whole if there is no record. Otherwise it must have begun as the stored value |
+
+use std::hash::{Hash as _, Hasher as _};
+
+use bytes::Bytes;
+use siphasher::sip::SipHasher13;
+
+use super::provenance::{Origin, Place, Provenance, Turn};
+use crate::error::{Error, Result};
+use crate::schema::Key as _;
+use crate::schema::record::Record;
+use crate::schema::value::codec_error;
+
+const LOG_TARGET: &str = "netabase::schema::merge::save";
+
+/// Returns the places of the merged fields of a record, in their order.
+fn places<R: Record>(record: &R) -> impl Iterator<Item = Place> + use<R> {
+    let mut hasher = SipHasher13::new();
+    (R::NAME, record.key().to_bytes()).hash(&mut hasher);
+    let record = hasher.finish();
+    (0..).map(move |field| Place { record, field })
+}
+
+pub(super) fn mark_read<R: Record>(record: &mut R) {
+    for (place, field) in places(record).zip(record.__merged_fields()) {
+        *field.provenance() = Provenance::of(Origin::Read(place));
+    }
+}
+
+/// Lets a record that a call returns count as read, since the caller may store it again.
+pub fn mark_stored<R: Record>(record: &mut R) {
+    record.__merged_fields().into_iter().for_each(|field| field.forget_changes());
+    mark_read(record);
+}
+
+/// Marks a decoded record that differs from the stored one, such as that of a refused write.
+pub fn mark_unstored<R: Record>(record: &mut R) {
+    record.__merged_fields().into_iter().for_each(|field| *field.provenance() = Provenance::of(Origin::Program));
+}
+
+/// A put in progress. If it is dropped between `on_send` and `on_outcome`, its outcome counts as unknown.
+pub struct Save {
+    turns: Vec<Turn>,
+    was_read_here: bool,
+    has_foreign_value: bool,
+}
+
+impl Save {
+    /// Removes the changes from a record that its clones have stored.
+    pub async fn begin<R: Record>(record: &mut R) -> Result<Save> {
+        let codec_error = |reason| codec_error(R::NAME, reason);
+        let mut save = Save { turns: Vec::new(), was_read_here: true, has_foreign_value: false };
+        let mut continues_save = false;
+        for (place, field) in places(record).zip(record.__merged_fields()) {
+            let provenance = field.provenance().clone();
+            save.was_read_here &= provenance.origin() == Origin::Read(place);
+            let Some(turn) = provenance.take_turn(place).await else { continue };
+            if turn.builds_on_doubt() {
+                return Err(refusal::<R>(
+                    "was changed after a put that was dropped or timed out, and may have stored a part of its changes: read it again, \
+                     and repeat the missing ones with `update_record`",
+                ));
+            }
+
+            let shown = field.shown().map_err(codec_error)?;
+            match turn.saved_value(shown.clone()) {
+                Some(saved) => {
+                    continues_save |= *saved != shown;
+                    field.rebase(saved, turn.may_repeat()).map_err(codec_error)?;
+                }
+                None => {
+                    save.has_foreign_value |= ![Origin::Program, Origin::Read(place)].contains(&provenance.origin())
+                }
+            }
+            save.turns.push(turn);
+        }
+        save.was_read_here |= continues_save;
+        Ok(save)
+    }
+
+    /// Returns whether the record was read under its key, or was stored there and changed since. If it was removed since, the put is an undo.
+    pub fn was_read_here(&self) -> bool {
+        self.was_read_here
+    }
+
+    /// Returns whether the record needs [`check_assigned`] if its key has one.
+    pub fn has_foreign_value(&self) -> bool {
+        self.has_foreign_value
+    }
+
+    pub fn on_send(&self) {
+        self.turns.iter().for_each(Turn::on_send);
+    }
+
+    pub fn on_outcome<T>(&self, outcome: &Result<T>) {
+        match outcome {
+            Ok(_) => self.turns.iter().for_each(Turn::on_stored),
+            Err(error) if error.may_have_happened() => {}
+            Err(_) => self.turns.iter().for_each(Turn::on_refused),
+        }
+    }
+}
+
+/// Fails if a write would ignore a value that was assigned to a merged field. In an update, that includes a new text.
+pub fn check_assigned<R: Record>(record: &mut R, stored: &Bytes, is_update: bool) -> Result<()> {
+    let codec_error = |reason| codec_error(R::NAME, reason);
+    for (place, field) in places(record).zip(record.__merged_fields()) {
+        let provenance = field.provenance().clone();
+        let is_assigned = match provenance.origin() {
+            Origin::Read(origin) => origin != place,
+            Origin::TextFormat => true,
+            Origin::Program => is_update && field.is_text() && provenance.is_edited(),
+        };
+        if !is_assigned {
+            continue;
+        }
+
+        let stored = R::__decode(stored)?.__merged_fields()[place.field].shown().map_err(codec_error)?;
+        if field.read_part().map_err(codec_error)? == stored {
+            continue;
+        }
+        // A value from JSON may be merely stale. But a text with words that the stored one lacks may have been typed.
+        if provenance.origin() != Origin::TextFormat
+            || (field.is_text() && !provenance.is_edited() && field.missing_in(&stored).map_err(codec_error)? > 0)
+        {
+            return Err(refusal::<R>(
+                "has a merged field whose value was not read from the stored record, and cannot replace it: call `set`, `add` or \
+                 `insert` on that field in `update_record`. For JSON, pass both versions to `put_changed_record`",
+            ));
+        }
+        tracing::warn!(
+            target: LOG_TARGET,
+            record = R::NAME,
+            "a deserialized merged field differs from the stored one, and the write ignores that difference: use `update_record`"
+        );
+    }
+    Ok(())
+}
+
+fn refusal<R: Record>(reason: &str) -> Error {
+    Error::InvalidCall { call: "write", reason: format!("this `{}` {reason}", R::NAME) }
+}

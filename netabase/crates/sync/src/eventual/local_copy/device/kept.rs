@@ -1,0 +1,226 @@
+//! Keeps the contributions of a refused write, so that its retry stores the same changes under the same authors.
+//!
+//! A retry that typed the text again would undo what others have typed since. After a restore, it would also double the text of
+//! each author who returns later.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::doubts::doubted_since_ms;
+use super::subscription::{Subscription, store_unsent};
+use crate::command::Write;
+use crate::error::Result;
+use crate::eventual::layout;
+use crate::eventual::local_copy::contributions::Contributions;
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::fate::{FATE, Fate};
+use crate::eventual::local_copy::join::Join;
+use crate::eventual::local_copy::merged::check_size;
+use crate::eventual::local_copy::own_fates::store_fate;
+use crate::eventual::local_copy::own_writers::next_time;
+use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::received::store_as_own;
+use crate::eventual::local_copy::stored::{damaged, stored_contribution, stored_value};
+use crate::eventual::local_copy::tombstones::is_recent;
+use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};
+use crate::eventual::scopes::WriterSecret;
+use crate::schema::merge::NewMergedFields;
+use crate::schema::{RecordId, codec, merge};
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Kept {
+    author: WriterId,
+    sequence: u64,
+    contribution: Contribution,
+    /// Only for a writer of this device.
+    secret: Option<WriterSecret>,
+}
+
+/// How many refused records a device keeps in memory for open editors.
+const LAST_REFUSED_MAX: usize = 16;
+
+/// The newest one first. They stay after the app has dismissed them, since its editor may still show one.
+#[derive(Default)]
+pub(in crate::eventual::local_copy) struct LastRefused(VecDeque<RefusedRecord>);
+
+struct RefusedRecord {
+    record: RecordId,
+    key: Bytes,
+    value: Bytes,
+    kept: Vec<Kept>,
+}
+
+/// Keeps what a record shows now, and the unsent fates, for the refused write with this id. Returns their size.
+pub(super) fn keep(parts: &mut Parts<'_>, id: u64, record: RecordId, key: &Bytes) -> Result<usize> {
+    let draft = &mut parts.draft;
+    let shown = draft.current(record, key)?.and_then(|write| write.generation);
+    let Some((shown, scope)) = shown.zip(draft.program().scope_of(record, key)) else { return Ok(0) };
+    let subscription = Subscription::load(draft.rows(), scope)?.unwrap_or_default();
+
+    let mut kept = Vec::new();
+    for (author, sequence, contribution) in Contributions::load(draft.rows(), record, key)?.counting(shown) {
+        kept.push(Kept { author, sequence, contribution: contribution.clone(), secret: None });
+    }
+    for &secret in subscription.secrets.iter().chain(&subscription.cleared_secrets) {
+        let author = secret.writer(scope);
+        kept.iter_mut().filter(|it| it.author == author).for_each(|it| it.secret = Some(secret));
+        let fate = stored_contribution(draft.rows(), record, key, author)?.filter(|(_, it)| it.generation == FATE);
+        kept.extend(fate.map(|(sequence, contribution)| Kept { author, sequence, contribution, secret: Some(secret) }));
+    }
+
+    let row = codec::encode(&kept).map_err(|_| damaged())?;
+    let bytes = row.len();
+    draft.set_row(layout::kept_key(id), Some(row.into()));
+
+    let last = &mut parts.merges.last_refused.0;
+    last.truncate(LAST_REFUSED_MAX - 1);
+    last.push_front(RefusedRecord {
+        record,
+        key: key.clone(),
+        value: stored_value(draft.rows(), record, key)?.unwrap_or_default(),
+        kept,
+    });
+    Ok(bytes)
+}
+
+/// Stores the changes of a refused write again if this put builds on them. An editor that has corrected "good BAD" to "good fine"
+/// sends only the last word.
+pub(in crate::eventual::local_copy) fn continue_refused(
+    parts: &mut Parts<'_>,
+    fields: NewMergedFields,
+    put: &Write,
+) -> Result<()> {
+    let last = &mut parts.merges.last_refused.0;
+    let key = last.front().and_then(|_| parts.draft.program().key_of(put));
+    let is_same = |refused: &RefusedRecord| refused.record == put.record() && Some(&refused.key) == key.as_ref();
+    let Some(key) = key.as_ref().filter(|_| last.iter().any(is_same)) else { return Ok(()) };
+
+    let read = merge::read_part(fields, put.payload()).unwrap_or_default();
+    let missing_in = |value: &Bytes| merge::missing_in(fields, &read, value).unwrap_or(usize::MAX);
+    let missing_now = last_value(&parts.draft, fields, put.record(), key)?.map_or(0, |value| missing_in(&value));
+    let best = last.iter().enumerate().filter(|(_, it)| is_same(it)).map(|(at, it)| (missing_in(&it.value), at)).min();
+
+    if let Some(refused) = best.filter(|(missing, _)| *missing < missing_now).and_then(|(_, at)| last.remove(at)) {
+        restore(parts, &refused.kept, put.clone())?;
+        parts.merges.join_changed(&mut parts.draft, parts.writes)?;
+    }
+    Ok(())
+}
+
+/// Returns a record, or else its merged fields before the last removal.
+fn last_value(draft: &CopyDraft<'_>, fields: NewMergedFields, record: RecordId, key: &Bytes) -> Result<Option<Bytes>> {
+    if let Some(stored) = stored_value(draft.rows(), record, key)? {
+        return Ok(Some(stored));
+    }
+
+    let mut stored = Contributions::load(draft.rows(), record, key)?;
+    let undo = stored.fate().standing_removals().next_back().map(|(time, removal)| stored.undo(time, removal, time));
+    stored.add_fate(&undo.unwrap_or_default());
+    let generation = draft.current(record, key)?.map(|write| write.next_generation()).unwrap_or_default();
+    Ok(Join::of(&stored, fields, generation).fields.value(&[]).ok())
+}
+
+/// Stores the kept contributions of a refused write again, and returns the write of its plain fields. If it has none, or if they can no
+/// longer count, returns the write as it is: that types the shown values again.
+pub(in crate::eventual::local_copy) fn restore_kept(parts: &mut Parts<'_>, id: u64, write: Write) -> Result<Write> {
+    let Some(row) = parts.draft.rows().get(&layout::kept_key(id))? else { return Ok(write) };
+    restore(parts, &codec::decode::<Vec<Kept>>(&row).map_err(|_| damaged())?, write)
+}
+
+fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Result<Write> {
+    let record = write.record();
+    let program = parts.draft.program();
+    let Some(key) = program.key_of(&write) else { return Ok(write) };
+    let Some(plain) = write.value().and_then(|_| merge::plain(write.payload())) else { return Ok(write) };
+
+    let current = parts.draft.current(record, &key)?;
+    let next_generation = current.as_ref().map(|write| write.next_generation()).unwrap_or_default();
+    let time = next_time(&parts.draft, parts.writes, record, current.as_ref());
+    let stored = Contributions::load(parts.draft.rows(), record, &key)?;
+    let Some(mut fate) = revival(&parts.draft, &stored, kept, next_generation, time) else { return Ok(write) };
+
+    // During a doubt, this device may still have a contribution that the members have lost.
+    let is_doubted =
+        doubted_since_ms(parts.draft.rows(), program.scope_of(record, &key).ok_or_else(damaged)?)?.is_some();
+    let is_missing = |it: &Kept| stored.sequence_of(it.author) < Some(it.sequence);
+    for lost in kept.iter().filter(|it| it.secret.is_none() && (is_doubted || is_missing(it))) {
+        fate.stand_ins.insert(lost.author, (lost.sequence, lost.contribution.clone()));
+    }
+    if check_size(Some(&codec::encode(&fate).map_err(|_| damaged())?.into())).is_err() {
+        return Ok(write);
+    }
+
+    for own in kept.iter().filter(|it| is_missing(it)) {
+        let Some(secret) = own.secret else { continue };
+        let timestamp = Timestamp { time: HybridTime::default(), writer: own.author };
+        store_unsent(
+            parts,
+            &Row::new(record, key.clone(), timestamp, own.sequence, Content::Contribution(own.contribution.clone())),
+            secret,
+        )?;
+    }
+    store_fate(parts, record, &key, fate)?;
+    parts.merges.forget(record, &key);
+    parts.merges.join_later(record, &key);
+
+    // The write would begin a new record otherwise.
+    if current.as_ref().is_none_or(|write| write.generation.is_none()) {
+        let generation = shown_generations(kept).map(|(generation, _)| generation).max().unwrap_or(next_generation);
+        let content = Content::PlainFields { generation, value: plain.clone() };
+        store_as_own(
+            parts,
+            Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content),
+            current.as_ref(),
+        )?;
+    }
+    Ok(Write::Put { record, value: program.with_merged_fields(record, &plain).ok_or_else(damaged)? })
+}
+
+fn shown_generations(kept: &[Kept]) -> impl Iterator<Item = (Generation, WriterId)> {
+    kept.iter().map(|it| (it.contribution.generation, it.author)).filter(|(generation, _)| *generation != FATE)
+}
+
+/// Returns the fate with which the kept contributions count. `None` if the members may have dropped some that they build on.
+fn revival(
+    draft: &CopyDraft<'_>,
+    stored: &Contributions,
+    kept: &[Kept],
+    shown: Generation,
+    now: HybridTime,
+) -> Option<Fate> {
+    let verdict = stored.fate().verdict();
+    let mut fate = Fate::default();
+    for (generation, author) in shown_generations(kept).filter(|(it, author)| !verdict.counts(shown, *it, *author)) {
+        let ended_at = verdict.ended_at(generation, author).unwrap_or(shown.max(generation).time);
+        let is_replaced = stored.generation_of(author).is_some_and(|other| other > generation);
+        if !is_recent(draft, ended_at) || is_replaced {
+            return None;
+        }
+
+        fate.opened.extend([shown.time, generation.time]);
+        for (time, removal) in stored.fate().standing_removals() {
+            if removal.ended.contains(&(generation.time, author)) && !fate.removals.contains_key(&time) {
+                fate.join(&stored.undo(time, removal, now));
+            }
+        }
+    }
+    Some(fate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of these rows.
+    #[test]
+    fn kept_contributions_stay_valid() {
+        assert_eq!(layout::kept_key(3)[..], [0x21, 0, 0, 0, 0, 0, 0, 0, 3]);
+
+        let contribution = Contribution { generation: Generation::default(), changes: vec![42].into() };
+        let expected = Kept { author: WriterId(8), sequence: 3, contribution, secret: codec::decode(&[7; 16]).ok() };
+        let row = [&[1, 8, 3, 0, 0, 1, 42, 1][..], &[7; 16]].concat();
+        assert_eq!(codec::decode::<Vec<Kept>>(&row).expect("a list"), [expected]);
+    }
+}

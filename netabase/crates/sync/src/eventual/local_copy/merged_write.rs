@@ -1,0 +1,156 @@
+//! Stores a record with merged fields as writes of this node: a contribution, and the plain fields.
+
+use super::authors::{next_author, store_contribution};
+use super::beginning::{Beginning, Creation};
+use super::device::kept::continue_refused;
+use super::effect::Effect;
+use super::fields::times_after;
+use super::join::Join;
+use super::late_saves::note_save;
+use super::merged::{check_growth, check_size};
+use super::own_writers::next_time;
+use super::parts::Parts;
+use super::rights::User;
+use super::stored::{damaged, stored_value};
+use super::stuck::stuck_mark;
+use super::unread::{count_unread, refuse_unread};
+use crate::command::{Outcome, Refusal, Write};
+use crate::error::Result;
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
+use crate::schema::merge::{self, NewMergedFields, OwnWrite};
+
+/// On what the changes in a write build.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Basis {
+    Unknown,
+    /// A read under the same key.
+    EarlierRead,
+    /// The write is an update.
+    StoredValue,
+}
+
+/// Applies a write of this node that stores a record with merged fields. An update does not write plain fields that
+/// it has not changed.
+pub(super) fn write_merged(
+    parts: &mut Parts<'_>,
+    user: &User,
+    fields: NewMergedFields,
+    write: &Write,
+    basis: Basis,
+) -> Result<Outcome> {
+    if basis != Basis::StoredValue && matches!(write, Write::Put { .. }) {
+        continue_refused(parts, fields, write)?;
+    }
+
+    let draft = &parts.draft;
+    let record = write.record();
+    let key = draft.program().key_of(write);
+    let before = key.as_ref().map(|key| stored_value(draft.rows(), record, key)).transpose()?.flatten();
+    let Some(key) = key.filter(|_| before.is_none() || matches!(write, Write::Put { .. })) else {
+        if !user.may_write(draft, write)? {
+            return Ok(Err(Refusal::NotAllowed { record }));
+        }
+        // The rules have the reason for the refusal.
+        return Ok(draft.changes_of(write)?.1);
+    };
+
+    // Before the merge, which adds a writer to the scope.
+    if !user.may_write_key(record, &key) {
+        return Ok(Err(Refusal::NotAllowed { record }));
+    }
+    let replaced = draft.current(record, &key)?;
+    if let Some(refusal) = refuse_unread(draft, record, &key, replaced.as_ref())? {
+        return Ok(Err(refusal));
+    }
+    if matches!(write, Write::Insert { .. }) && stuck_mark(draft, record, &key)?.is_some() {
+        return Ok(Err(Refusal::AlreadyExists { record }));
+    }
+
+    // Other nodes get the plain fields in the version in which they were written.
+    let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
+    let time = next_time(draft, parts.writes, record, replaced.as_ref());
+
+    // An undo can show more than its writer has sent. Only a scope guarantees that a user was allowed to read that.
+    let was_read_here =
+        basis == Basis::EarlierRead && (user.is_trusted() || draft.program().scope_of(record, &key).is_some());
+    let creation = || {
+        let read = merge::read_part(fields, write.payload()).unwrap_or_default();
+        Creation { fields, record, key: &key, replaced: replaced.as_ref(), time, read, was_read_here }
+    };
+
+    // Each refusal below drops the join, since it then has a contribution that is not stored.
+    let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
+    let join = parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?;
+    let beginning = match &before {
+        None => Some(creation().begin(parts)?),
+        Some(stored) if was_read_here && join.verdict.ended_authors().next().is_some() => {
+            creation().refill(parts, stored)?
+        }
+        Some(_) => None,
+    };
+    let whole = beginning
+        .as_ref()
+        .filter(|it| it.lacks_read_part)
+        .and_then(|_| merge::as_changes(fields, write.payload(), None).ok());
+    let mut join = beginning.as_ref().map_or(join, |beginning| beginning.join(fields));
+    let generation = join.generation;
+    let (writer, sequence) = next_author(parts, record, &key, generation, &join.verdict)?;
+    let draft = &parts.draft;
+    let is_update = basis == Basis::StoredValue;
+    let own_write = OwnWrite { writer: writer.0, sequence, is_update };
+    let contribute = |join: &mut Join| join.fields.contribute(whole.as_ref().unwrap_or(write.payload()), own_write);
+    let joined = join.change(draft.rows(), record, &key, writer, contribute)?.and_then(|contribution| {
+        check_size(contribution.as_ref())?;
+        let value = join.fields.value(&plain)?;
+        if contribution.is_some() {
+            check_growth(before.as_ref(), &value)?;
+        }
+        Ok((contribution, value))
+    });
+    let (contribution, value) = match joined {
+        Ok(joined) => joined,
+        Err(reason) => return Ok(Err(Refusal::undecodable(record, reason))),
+    };
+
+    if !user.may_change(record, before.as_deref(), Some(&value)) {
+        return Ok(Err(Refusal::NotAllowed { record }));
+    }
+    let (changes, outcome) = draft.changes_of(&Write::Put { record, value })?;
+    let Some(after) = changes.change.as_ref().and_then(|change| change.after.as_ref()) else { return Ok(outcome) };
+
+    // The stored value lacks the retired fields, so it does not show a change to them.
+    let has_retired = draft.program().catalog().record(record).is_some_and(|vtable| vtable.has_retired_fields);
+    let original = replaced.as_ref().and_then(|write| write.original.as_ref()).filter(|_| has_retired);
+    let changes_retired = original.is_some_and(|original| original.first() == plain.first() && *original != plain);
+    // If the disk has damaged the record, it is written again.
+    let keeps_plain = is_update
+        && replaced.is_some()
+        && !changes_retired
+        && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
+    let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
+    let mut effect = Effect::of_plain(changes, &plain);
+
+    if (was_read_here && contribution.is_some()) || beginning.as_ref().is_some_and(Beginning::has_base) {
+        note_save(&mut parts.draft, record, &key, time);
+    }
+
+    // First the contribution: other nodes then show a new record with its merged fields.
+    if let Some(changes) = contribution {
+        join.note_change(writer, changes.len());
+        let effect =
+            Effect { changes: std::mem::take(&mut effect.changes), original: effect.original.clone(), stuck: None };
+        store_contribution(parts, record, &key, (writer, sequence), Contribution { generation, changes }, effect)?;
+    }
+    if let Some(beginning) = beginning {
+        beginning.store(parts, record, &key)?;
+    }
+    parts.merges.put_join(record, &key, join);
+
+    if !keeps_plain {
+        let Parts { draft, writes, own, .. } = parts;
+        let row = own.next_row(draft, writes, record, key, time, Content::PlainFields { generation, value: plain })?;
+        count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
+        own.store(draft, writes, Row { field_times, ..row }, effect)?;
+    }
+    Ok(outcome)
+}

@@ -1,0 +1,41 @@
+//! Stores the fates of this copy (`fate.rs`).
+
+use bytes::Bytes;
+
+use super::authors::{next_author, store_contribution};
+use super::effect::Effect;
+use super::fate::{FATE, Fate, Verdict};
+use super::parts::Parts;
+use super::stored::{damaged, stored_contribution};
+use crate::error::Result;
+use crate::eventual::row::Contribution;
+use crate::schema::{RecordId, codec};
+
+/// A larger fate is left as it is, and the next decision begins another one. So a removal never rewrites much.
+pub(super) const FATE_BYTES_MAX: usize = 4 << 10;
+
+/// Adds decisions to the fate that this start has written for a record. The caller must update the stored record.
+pub(super) fn store_fate(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, mut fate: Fate) -> Result<()> {
+    if fate == Fate::default() {
+        return Ok(());
+    }
+
+    let author = next_author(parts, record, key, FATE, &Verdict::default())?;
+    let rows = parts.draft.rows();
+    if let Some(mut earlier) = stored_contribution(rows, record, key, author.0)?.and_then(|(_, it)| Fate::of(&it)) {
+        // A contribution that its author has replaced needs no end. Otherwise a key that is created again every second would grow forever.
+        let is_replaced = |&(time, author): &_| matches!(stored_contribution(rows, record, key, author), Ok(Some((_, it))) if it.generation.time > time);
+        for (time, removal) in std::mem::take(&mut earlier.removals) {
+            if removal.ended.is_empty() || !removal.ended.iter().all(is_replaced) {
+                earlier.removals.insert(time, removal);
+            } else {
+                earlier.opened.retain(|opened| removal.ended.iter().all(|(time, _)| time != opened));
+            }
+        }
+        fate.join(&earlier);
+    }
+
+    let changes = codec::encode(&fate).map_err(|_| damaged())?.into();
+    parts.merges.forget(record, key);
+    store_contribution(parts, record, key, author, Contribution { generation: FATE, changes }, Effect::default())
+}

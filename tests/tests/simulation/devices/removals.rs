@@ -1,0 +1,274 @@
+//! Removals, undos and creations of one record at the same time.
+
+use std::time::Duration;
+
+use netabase::testing::{Cluster, Device};
+use netabase::{ClientRules, Netabase, NetabaseSchema, Result, ScopeAccess, Text};
+use netabase_tests::boards::{Boards, Card};
+use netabase_tests::wait_until;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::{TEAM, card, simulate, start, stored, synced};
+
+/// Makes calls on a device and on a node that are apart. Both begin with card 1. Then checks the card `id`.
+fn while_apart(
+    calls: impl AsyncFn(&Netabase<Boards>, &Netabase<Boards>) -> Result<()>,
+    id: u64,
+    words: &[&str],
+    count: i64,
+) {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        let node = cluster.node(0);
+        let phone = Device::default();
+        let device = start(&cluster, &phone).await?;
+        node.put_record(card(1, "agenda ")).await?;
+        synced(&device, &node, 30).await?;
+
+        cluster.take_offline(&phone);
+        calls(&device, &node).await?;
+        cluster.heal();
+        synced(&device, &node, 30).await?;
+
+        let card = stored(&node, id).await?;
+        let mut found: Vec<_> = card.text.split_whitespace().collect();
+        found.sort_unstable();
+        assert_eq!((&found[..], card.count.value()), (words, count));
+        Ok(())
+    });
+}
+
+async fn append(db: &Netabase<Boards>, id: u64, word: &'static str) -> Result<()> {
+    db.update_record::<Card>((TEAM, id), move |card| card.text.push_str(word)).await.map(drop)
+}
+
+async fn replace(db: &Netabase<Boards>, card: Card) -> Result<()> {
+    sleep(Duration::from_secs(1)).await;
+    db.remove_record::<Card>((TEAM, card.id)).await?;
+    db.put_record(card).await.map(drop)
+}
+
+#[test]
+fn an_undo_keeps_what_was_typed_since_its_read() {
+    let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
+        let read = stored(device, 1).await?;
+        append(device, 1, "here ").await?;
+        replace(device, read).await?;
+        append(node, 1, "there ").await
+    };
+    while_apart(calls, 1, &["agenda", "here", "there"], 5);
+}
+
+#[test]
+fn an_undo_keeps_both_versions_of_a_rewritten_text() {
+    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
+        let read = stored(node, 1).await?;
+        node.update_record::<Card>((TEAM, 1), |card| card.text.set("minutes ")).await?;
+        replace(node, read).await
+    };
+    while_apart(calls, 1, &["agenda", "minutes"], 5);
+}
+
+#[test]
+fn an_insert_after_a_removal_returns_to_what_was_read() {
+    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
+        let read = stored(node, 1).await?;
+        append(node, 1, "spam ").await?;
+        node.remove_record::<Card>((TEAM, 1)).await?;
+        node.insert_record(read).await.map(drop)
+    };
+    while_apart(calls, 1, &["agenda"], 5);
+}
+
+#[test]
+fn two_copies_of_a_template_have_it_once() {
+    let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
+        for (db, word) in [(node, "there "), (device, "here ")] {
+            db.insert_record(Card { id: 2, ..stored(db, 1).await? }).await?;
+            append(db, 2, word).await?;
+        }
+        Ok(())
+    };
+    while_apart(calls, 2, &["agenda", "here", "there"], 5);
+}
+
+#[test]
+fn two_creations_after_two_removals_merge() {
+    let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
+        replace(node, card(1, "there ")).await?;
+        replace(device, card(1, "here ")).await
+    };
+    while_apart(calls, 1, &["here", "there"], 10);
+}
+
+#[test]
+fn an_undo_finds_its_record_among_those_of_the_key() {
+    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
+        let read = stored(node, 1).await?;
+        append(node, 1, "more ").await?;
+        replace(node, card(1, "other ")).await?;
+        replace(node, read).await
+    };
+    while_apart(calls, 1, &["agenda", "more"], 5);
+}
+
+#[test]
+fn an_undo_of_a_forgotten_record_stores_a_copy() {
+    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
+        append(node, 1, "a ").await?;
+        let read = stored(node, 1).await?;
+        for _ in 0..8 {
+            replace(node, card(1, "agenda ")).await?;
+        }
+        replace(node, read).await
+    };
+    while_apart(calls, 1, &["a", "agenda"], 5);
+}
+
+#[test]
+fn an_undo_brings_back_no_forbidden_text() {
+    for is_offline in [true, false] {
+        simulate(async |_| {
+            let rules = ClientRules::new(|_: &str| Some(()))
+                .allow_scopes(|(), _: &String, _: &_| Ok(ScopeAccess::Write))
+                .allow_writes::<Card>(|(), _, after| after.is_none_or(|card| !card.text.contains("spam")));
+            let mut cluster = Cluster::<Boards>::start(1).client_rules(rules).await?;
+            let node = cluster.node(0);
+            node.put_record(card(1, "kept ")).await?;
+            let phone = Device::default();
+            let db = start(&cluster, &phone).await?;
+            synced(&db, &node, 30).await?;
+            let read = stored(&db, 1).await?;
+
+            if is_offline {
+                cluster.take_offline(&phone);
+            }
+            append(&db, 1, "spam").await?;
+            sleep(Duration::from_secs(5)).await;
+            db.remove_record::<Card>((TEAM, 1)).await?;
+            cluster.heal();
+            synced(&db, &node, 30).await?;
+
+            let undoer = if is_offline { &node } else { &db };
+            undoer.put_record(read.clone()).await?;
+            synced(&db, &node, 30).await?;
+            assert_eq!(stored(&node, 1).await?, read);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_save_undoes_an_earlier_removal_that_arrives_later() {
+    for saves_on_device in [true, false] {
+        let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
+            let (editor, remover) = if saves_on_device { (device, node) } else { (node, device) };
+            remover.remove_record::<Card>((TEAM, 1)).await?;
+            sleep(Duration::from_secs(1)).await;
+            let mut shown = stored(editor, 1).await?;
+            shown.text.push_str("minutes");
+            editor.put_record(shown).await.map(drop)
+        };
+        while_apart(calls, 1, &["agenda", "minutes"], 5);
+    }
+}
+
+#[test]
+fn a_copy_keeps_its_template_although_an_equal_one_was_removed() {
+    let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
+        node.insert_record(Card { id: 2, ..stored(node, 1).await? }).await?;
+        append(node, 2, "removed ").await?;
+        node.remove_record::<Card>((TEAM, 2)).await?;
+        sleep(Duration::from_secs(1)).await;
+        device.insert_record(Card { id: 2, ..stored(device, 1).await? }).await.map(drop)
+    };
+    while_apart(calls, 2, &["agenda"], 5);
+}
+
+#[test]
+fn a_forbidden_removal_that_loses_against_a_later_write_ends_nothing() {
+    simulate(async |_| {
+        let rules = ClientRules::new(|_: &str| Some(()))
+            .allow_scopes(|(), _: &String, _: &_| Ok(ScopeAccess::Write))
+            .allow_writes::<Card>(|(), _, after| after.is_some());
+        let mut cluster = Cluster::<Boards>::start(1).client_rules(rules).await?;
+        let node = cluster.node(0);
+        node.put_record(card(1, "kept")).await?;
+        let phone = Device::default();
+        let db = start(&cluster, &phone).await?;
+        synced(&db, &node, 30).await?;
+
+        cluster.take_offline(&phone);
+        db.remove_record::<Card>((TEAM, 1)).await?;
+        sleep(Duration::from_secs(1)).await;
+        node.update_record::<Card>((TEAM, 1), |card| card.rank = 1).await?;
+        cluster.heal();
+        synced(&db, &node, 30).await?;
+        assert_eq!(stored(&db, 1).await?, Card { rank: 1, ..card(1, "kept") });
+        Ok(())
+    });
+}
+
+#[test]
+fn an_undo_shows_no_text_that_the_rules_have_hidden() {
+    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(consistency = "eventual")]
+    struct Memo {
+        #[netabase(key)]
+        id: u64,
+        is_public: bool,
+        #[netabase(merge)]
+        text: Text,
+    }
+
+    simulate(async |_| {
+        let rules = ClientRules::new(|_: &str| Some(()))
+            .allow_reads(|(), memo: &Memo| memo.is_public)
+            .allow_writes::<Memo>(|(), _, _| true);
+        let cluster = Cluster::<Memo>::start(1).client_rules(rules).await?;
+        let node = cluster.node(0);
+        let user = cluster.client().await?;
+        node.put_record(Memo { id: 1, is_public: true, text: "public".into() }).await?;
+        let read = user.get_record::<Memo>(1).await?.expect("it is public");
+
+        let hide = |memo: &mut Memo| {
+            memo.is_public = false;
+            memo.text.push_str(" secret");
+        };
+        node.update_record(1, hide).await?;
+        node.remove_record::<Memo>(1).await?;
+        user.put_record(read).await?;
+        assert_eq!(user.get_record::<Memo>(1).await?.expect("it is back").text, "public");
+        Ok(())
+    });
+}
+
+/// Regression test: the member discards a record that arrives together with its removal. Its answer erased the text of the undo.
+#[test]
+fn an_undo_overtakes_the_answer_to_its_removal() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        let phone = Device::default();
+        let db = start(&cluster, &phone).await?;
+        cluster.take_offline(&phone);
+        db.put_record(card(1, "kept")).await?;
+        let read = stored(&db, 1).await?;
+        // This record shows when the upload has arrived.
+        db.put_record(card(2, "")).await?;
+        db.remove_record::<Card>((TEAM, 1)).await?;
+
+        let has_arrived = async |cluster: &Cluster<Boards>| {
+            cluster.node(0).get_record::<Card>((TEAM, 2)).await.is_ok_and(|it| it.is_some())
+        };
+        cluster.heal();
+        cluster.delay_messages(Duration::from_secs(1)..Duration::from_secs(1));
+        cluster.reorder_messages(1_000);
+        wait_until(|| has_arrived(&cluster)).await;
+        db.put_record(read.clone()).await?;
+
+        synced(&db, &cluster.node(0), 60).await?;
+        assert_eq!(stored(&db, 1).await?, read);
+        Ok(())
+    });
+}
