@@ -17,6 +17,7 @@ mod call;
 mod checker;
 mod coverage;
 mod devices;
+mod edits;
 mod generate;
 mod observers;
 mod reference;

@@ -1,0 +1,143 @@
+//! What the users have done, and what they must see at the end.
+
+use std::collections::BTreeSet;
+
+use super::card::{Card, HEADING};
+use crate::Checked;
+
+/// Who has made a call, and when.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Call {
+    pub(super) step: u64,
+    pub(super) app: usize,
+    /// Whether only the members store its result.
+    pub(super) is_on_member: bool,
+}
+
+#[derive(Debug)]
+struct Edit {
+    call: Call,
+    card: u64,
+    number: u64,
+}
+
+#[derive(Debug)]
+struct Removal {
+    call: Call,
+    shown: Card,
+    undo: Option<Call>,
+}
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    edits: Vec<Edit>,
+    erased: BTreeSet<u64>,
+    removals: Vec<Removal>,
+    /// The cards that an app has stored as it had kept or copied them. That may undo any removal.
+    stored_again: BTreeSet<u64>,
+    /// The steps at which all apps have shown the same.
+    syncs: Vec<u64>,
+    /// How many removals came before the last restore.
+    restored_after: Option<usize>,
+}
+
+impl Ledger {
+    pub(super) fn note_edit(&mut self, call: Call, card: u64, number: u64) {
+        self.edits.push(Edit { call, card, number });
+    }
+
+    pub(super) fn note_erasure(&mut self, number: u64) {
+        self.erased.insert(number);
+    }
+
+    pub(super) fn note_removal(&mut self, call: Call, shown: Card) {
+        self.removals.push(Removal { call, shown, undo: None });
+    }
+
+    /// Returns the record with which an app can undo its last removal.
+    pub(super) fn undoable(&self, app: usize) -> Option<Card> {
+        let (at, last) = self.removals.iter().enumerate().rfind(|(_, removal)| removal.call.app == app)?;
+        let has_restarted = last.call.is_on_member && Some(at) < self.restored_after;
+        (last.undo.is_none() && !has_restarted).then(|| last.shown.clone())
+    }
+
+    pub(super) fn note_undo(&mut self, call: Call) {
+        let last = self.removals.iter_mut().rfind(|removal| removal.call.app == call.app).expect("it was undoable");
+        last.undo = Some(call);
+    }
+
+    pub(super) fn note_stored_again(&mut self, card: u64) {
+        self.stored_again.insert(card);
+    }
+
+    pub(super) fn note_sync(&mut self, step: u64) {
+        self.syncs.push(step);
+    }
+
+    /// The operator removes the calls on members since the backup, unless they have reached the other apps.
+    pub(super) fn note_restore(&mut self, backup_step: u64) {
+        let safe_step = self.syncs.last().map_or(backup_step, |sync| backup_step.max(*sync));
+        let stays = |call: &Call| !call.is_on_member || call.step < safe_step;
+        self.edits.retain(|edit| stays(&edit.call));
+        self.removals.iter_mut().for_each(|removal| removal.undo = removal.undo.filter(stays));
+        self.restored_after = Some(self.removals.len());
+    }
+
+    pub(super) fn check(&self, stored: &[Card], handed_back: &[Card]) -> Checked {
+        for card in stored {
+            // Each new beginning of a card can add the template.
+            let headings_max = 1 + self.removals.iter().filter(|removal| removal.shown.id == card.id).count();
+            if !card.counts_each_edit_once()
+                || (self.has_own_heading(card) && card.body.matches(HEADING).count() > headings_max)
+            {
+                return Err(format!("{card:?} has doubled or garbled an edit").into());
+            }
+            if let Some(removal) = self.removals.iter().find(|removal| self.has_returned(removal, card)) {
+                return Err(format!("{card:?} has returned after {removal:?}").into());
+            }
+        }
+
+        for edit in self.edits.iter().filter(|edit| !self.removals.iter().any(|removal| self.may_remove(removal, edit)))
+        {
+            let has_it = |card: &Card| {
+                card.id == edit.card
+                    && card.edits.contains(&edit.number)
+                    && (card.has_word(edit.number) || self.erased.contains(&edit.number))
+            };
+            if !stored.iter().chain(handed_back).any(has_it) {
+                return Err(
+                    format!("{edit:?} is lost: all apps show {stored:?}, and have got back {handed_back:?}").into()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// A moved card has the headings of its origin.
+    fn has_own_heading(&self, card: &Card) -> bool {
+        card.id < super::steps::FIRST_MOVED
+    }
+
+    fn may_remove(&self, removal: &Removal, edit: &Edit) -> bool {
+        let between = removal.call.step..edit.call.step;
+        let was_seen = (removal.call.app == edit.call.app && !between.is_empty())
+            || self.syncs.iter().any(|sync| between.contains(sync));
+        removal.shown.id == edit.card && removal.undo.is_none() && !was_seen
+    }
+
+    fn has_returned(&self, removal: &Removal, card: &Card) -> bool {
+        let is_final =
+            removal.shown.id == card.id && !self.stored_again.contains(&card.id) && self.restored_after.is_none();
+        // A node stores no removal of a record that it has never had. So the edit must have left its own app.
+        let has_spread = |edit: &&Edit| {
+            edit.call.app != removal.call.app
+                || self.syncs.iter().any(|sync| (edit.call.step..removal.call.step).contains(sync))
+        };
+        let mut removed = self
+            .edits
+            .iter()
+            .filter(|edit| edit.card == card.id && removal.shown.edits.contains(&edit.number))
+            .filter(has_spread);
+        is_final && removed.any(|edit| card.edits.contains(&edit.number))
+    }
+}
