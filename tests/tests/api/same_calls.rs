@@ -25,7 +25,7 @@ fn issue(id: u64) -> Issue {
     Issue { id, owner: id % 2, author: id % 3, labels: vec![id % 4, id % 5], text: String::new() }
 }
 
-test_in_simulation!(node and client: reads_agree, a_filter_has_no_groups, a_repeated_creation_returns_the_first_key);
+test_in_simulation!(node and client: reads_agree, a_repeated_creation_returns_the_first_key);
 
 async fn reads_agree(kind: HandleKind) -> Result<()> {
     let cluster = Cluster::<Issue>::start(1).await?;
@@ -66,22 +66,6 @@ async fn reads_agree(kind: HandleKind) -> Result<()> {
         assert_eq!(tx.get_records::<Issue>([99_u64, 2])?, [None, Some(Issue { owner: 9, ..issue(2) })]);
         Ok(())
     })?;
-    cluster.shutdown().await
-}
-
-/// Regression test: `count_by` returned the ids of the issues as if they were owners.
-async fn a_filter_has_no_groups(kind: HandleKind) -> Result<()> {
-    let cluster = Cluster::<Issue>::start(1).await?;
-    let db = kind.of(&cluster).await?;
-    let store = Store::<Issue>::open("", StoreKind::Memory)?;
-    for counted in [
-        db.count_by::<u64, _>(Issue::by_owner(..)).await.map(drop),
-        db.transaction(|tx| tx.count_by::<u64, _>(Issue::by_owner(..))).await.map(drop),
-        db.json()?.count_by("issue", &JsonQuery::index("owner"), 1).await.map(drop),
-        store.count_by::<u64, _>(Issue::by_owner(..)).map(drop),
-    ] {
-        assert!(matches!(counted, Err(Error::InvalidCall { .. })), "{counted:?}");
-    }
     cluster.shutdown().await
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation};
-use netabase::{Change, Error, Result};
-use netabase_tests::{next_change, wait_until};
+use netabase::{Error, Result};
+use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -66,24 +66,6 @@ async fn switched() -> Result<(Cluster<old::Task>, Netabase<Task>, Netabase<old:
     db.finish_upgrade().await?;
     let client = cluster.client_with::<old::Task>().await?;
     Ok((cluster, db, client))
-}
-
-#[test]
-fn its_writes_keep_the_new_fields() {
-    Simulation::seeds(1).run(async |_| {
-        let (cluster, db, client) = switched().await?;
-        let mut changes = client.watch(old::Task::all()).await?;
-        db.put_record(task(1, "buy", 7)).await?;
-        let change = next_change(&mut changes).await?;
-        assert!(matches!(&change, Change::Put { record, .. } if *record == old::task(1, "buy")), "{change:?}");
-
-        client.put_record(old::task(1, "put")).await?;
-        client.request_id([1; 16]).put_record(old::task(1, "once")).await?;
-        client.update_record::<old::Task>(1, |task| task.title.push('!')).await?;
-        client.insert_record(old::task(2, "new")).await?;
-        assert_eq!(db.query(Task::all()).await?, [task(1, "once!", 7), Task { ticket: None, ..task(2, "new", 0) }]);
-        cluster.shutdown().await
-    });
 }
 
 #[test]

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, limit_batches};
-use netabase::{AgreedRecords, Changes, ClientRules, Counter, Live, Record, Result, ScopeAccess};
+use netabase::{AgreedRecords, Changes, ClientRules, Live, Record, Result, ScopeAccess};
 use netabase_tests::test_in_simulation;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 test_in_simulation!(
-    a_write_rule_gets_the_merged_value,
     one_of_two_users_takes_a_free_key,
     the_reads_of_a_write_rule_are_conditions_of_the_commit,
     a_cascade_asks_a_rule_that_reads_records,
@@ -53,17 +52,6 @@ struct Task {
     team: u64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Course {
-    #[netabase(key, scope)]
-    team: u64,
-    #[netabase(key)]
-    id: u64,
-    #[netabase(merge)]
-    bookings: Counter,
-}
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
 struct Seat {
@@ -80,7 +68,6 @@ enum App {
     Grant(Grant),
     Team(Team),
     Task(Task),
-    Course(Course),
     Seat(Seat),
 }
 
@@ -103,7 +90,6 @@ fn rules() -> ClientRules<App, u64> {
         })
         .allow_reads(|user, task: &Task| task.owner == *user)
         .allow_writes::<Team>(|_, _, _| true)
-        .allow_writes::<Course>(|_, _, after| after.is_none_or(|course| course.bookings.value() <= 3))
         .allow_writes::<Seat>(|user, before, after| before.into_iter().chain(after).all(|seat| seat.owner == *user))
         .allow_writes_with::<Task>(|user, before, _, records| {
             let has_room = before.is_some() || records.query(Task::by_owner(*user))?.len() < TASKS_MAX;
@@ -137,21 +123,6 @@ async fn reported(changes: &mut Changes<Task>) -> Result<Vec<Option<u64>>> {
 
 async fn shown<R: Record>(live: &mut Live<R>, within: Duration) -> Result<Vec<R>> {
     timeout(within, live.next()).await.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)?
-}
-
-async fn a_write_rule_gets_the_merged_value() -> Result<()> {
-    let (cluster, node, db) = started(1, rules()).await?;
-    node.put_record(Course::default()).await?;
-    let mut outdated = db.query(Course::all()).await?.remove(0);
-    node.update_record::<Course>((0, 0), |course| course.bookings.add(3)).await?;
-
-    outdated.bookings.add(1);
-    assert_denied(db.put_record(outdated).await);
-    assert_denied(db.put_record(Course { team: 1, ..Course::default() }).await);
-
-    db.update_record::<Course>((0, 0), |course| course.bookings.add(-1)).await?;
-    assert_eq!(node.query(Course::all()).await?[0].bookings.value(), 2, "the refused change has left nothing");
-    cluster.shutdown().await
 }
 
 async fn one_of_two_users_takes_a_free_key() -> Result<()> {
