@@ -17,7 +17,7 @@ use crate::testing::Random;
 #[netabase(crate = "crate", consistency = "eventual")]
 pub(super) struct Post {
     #[netabase(key)]
-    id: u64,
+    pub(super) id: u64,
     #[netabase(index)]
     pub(super) text: String,
     #[netabase(merge)]
