@@ -33,10 +33,16 @@ fn play(shape: Shape, scenes: &[&[Step]]) {
 /// The member accepts the upload, but its answer is lost. So the device first sees its change in a page.
 #[test]
 fn a_change_that_has_returned_in_a_page_survives_a_restore() {
-    for flight_ms in [400, 700, 1_000] {
-        let upload =
-            [SetRoundTrip(Duration::from_millis(600)), on(0, Mark(KEY)), Pause(Duration::from_millis(flight_ms))];
-        play(ONE_MEMBER, &[&[Backup, SYNC], &upload, &[CutPowerOfDevice(0), SYNC, Restore]]);
+    for flight in [200, 350, 500].map(Duration::from_millis) {
+        super::check(1, async |_| {
+            let mut world = Box::pin(World::start(ONE_MEMBER)).await?;
+            let backup = [on_member(Mark(KEY)), SYNC, Backup, SYNC];
+            let upload = [SetRoundTrip(Duration::from_millis(600)), on(0, Mark(KEY)), Pause(flight), TakeOffline(0)];
+            for step in [backup, upload, [SYNC, Heal, SYNC, Restore]].concat() {
+                Box::pin(world.apply(step)).await?;
+            }
+            world.finish_without_refusals().await
+        });
     }
 }
 

@@ -68,7 +68,7 @@ impl Records {
 }
 
 /// The refused writes of a device. `None` is a removal.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct HandedBack {
     pub(super) notes: Vec<(Key, Option<Shown>)>,
     pub(super) cards: Vec<(Key, Option<Shown>)>,

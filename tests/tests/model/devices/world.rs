@@ -326,6 +326,13 @@ impl World {
         self.ledger.check(&records, &handed_back)
     }
 
+    /// Lets all copies settle. The members must then have each write, even if its app has got it back.
+    pub(super) async fn finish_without_refusals(mut self) -> Checked {
+        let records = Box::pin(self.settle()).await?;
+        let nothing: Vec<_> = self.devices.iter().map(|_| Default::default()).collect();
+        self.ledger.check(&records, &nothing)
+    }
+
     /// Checks what must hold at any time.
     pub(super) async fn check_rules(&self) -> Checked {
         if !self.has_rules {
