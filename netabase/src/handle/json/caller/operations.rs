@@ -147,8 +147,8 @@ impl Caller {
         loop {
             let encoded = self.encode(operation).await?;
             let is_taken =
-                earlier.iter().any(|it| it.record_type.id == encoded.record_type.id && it.key == encoded.key);
-            if !is_taken || !self.generates_key(std::slice::from_ref(operation), &operation.record_type) {
+                || earlier.iter().any(|it| it.record_type.id == encoded.record_type.id && it.key == encoded.key);
+            if !self.generates_key(std::slice::from_ref(operation), &operation.record_type) || !is_taken() {
                 return Ok(encoded);
             }
         }
