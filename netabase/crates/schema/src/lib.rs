@@ -13,9 +13,7 @@
 pub mod __private;
 pub mod schema;
 
-#[cfg(feature = "json")]
-use netabase_base::sync;
-use netabase_base::{collections, error};
+use netabase_base::{collections, error, sync};
 #[cfg(test)]
 use {
     netabase_base::testing,
