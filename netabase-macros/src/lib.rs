@@ -26,45 +26,8 @@ use syn::{DeriveInput, parse_macro_input};
 /// On an enum, each variant holds one record, and at most 1,024 variants are allowed. `#[netabase(name = "…")]` on a
 /// variant stores its record under another name. `#[netabase(retired)]` on a variant **removes all its records**, see below.
 ///
-/// On a struct, with or without field names (`struct Point(#[netabase(key)] u64, String);`):
-///
-/// | attribute | on | meaning |
-/// | --- | --- | --- |
-/// | `key` | one or more fields | the primary key, `AccountKey`; several fields form a composite key |
-/// | `index` | a field | an index, searched with `Account::by_city(…)`; its key type is `AccountByCityKey` |
-/// | `unique` | a field | an index in which no two records have the same value |
-/// | `index(lowercase)`, `unique(lowercase)` | a text field | an index that ignores the case |
-/// | `index(words)` | a text field | a search for its words; needs netabase's feature `search` |
-/// | `index(each)` | a collection | an index on its elements; a `Vec`, `VecDeque` or set needs no `each` |
-/// | `filter` | a field, the struct | like `index`, but without rows: a condition for `query.and(…)` |
-/// | `generated` | the key field | `create_record` assigns the key: a `u64` or a `Uuid` |
-/// | `scope` | the first key field | a device can store only the records with some values of it; only with `consistency = "eventual"` |
-/// | `references(Project)` | a field | it holds keys of existing records, which cannot be removed meanwhile |
-/// | `references(Project, cascade)` | a field | the same, but removing that record also removes this one |
-/// | `references(Project, clear)` | an `Option`, a list or a set | the same, but removing that record takes its key out of this field |
-/// | `merge` | a `Counter`, `Set` or `Text` field | the changes of all nodes count; only with `consistency = "eventual"` |
-/// | `since = 2` | a field | version 2 of the record has added this field, see below |
-/// | `retired = 3` | a field | version 3 no longer stores this field, see below |
-/// | `renamed(2, from = "town")` | a field | version 2 has given the field its name |
-/// | `store` | a field | stores the field although serde skips it |
-/// | `index(since = 2)`, `index(retired = 3)` | a field, the struct | version 2 has added the index, or version 3 has removed it |
-/// | `index(retired = 2), index(lowercase, since = 2)` | a field, the struct | version 2 has changed the index; also `unique` and `references` |
-/// | `since(2, "State::Refunded")` | the struct | version 2 has added this variant, or this field of a nested struct |
-/// | `json`, `json(since = 2)` | the struct | stores the record as JSON, see `netabase::docs::types` |
-/// | `index(name = "by_town")`, `unique(name = "by_town")` | a field | the same with another name |
-/// | `index(name = "by_city_balance", fields(city, balance))` | the struct | an index over several fields; also `unique` |
-/// | `index(name = "by_title", fields(project, words(title)))` | the struct | the same with `words`, `lowercase` or `each` |
-/// | `index(name = "by_due", with = due, key_type = u64)` | the struct | a function of the record returns any number of keys |
-/// | `name = "accounts"` | the struct | the stored name; by default the name of the struct in snake case |
-/// | `version = 2` | the struct | the version of the record, 1 to 255; by default 1 |
-/// | `from = AccountV1` | the struct | the struct of the previous version, see below |
-/// | `into = AccountV1` | the struct | also writes records in the previous version, see below |
-/// | `oldest` | the struct | no earlier versions are stored any more; replaces `from` |
-/// | `ttl = "expires"` | the struct | the field with the expiry time; `"1"` for the second field of a tuple struct |
-/// | `consistency = "eventual"` | the struct | writes without consensus, see below; by default `"linearizable"` |
-/// | `merge_fields` | the struct | the last change to each field wins, not the last write; only with `consistency = "eventual"` |
-/// | `publish` | the struct | the records are public, see below |
-/// | `crate = "path"` | the struct, an enum | the path of `netabase`, if it is renamed or re-exported |
+/// A struct may have field names or not: `struct Point(#[netabase(key)] u64, String);`. The page
+/// `netabase::docs::attributes` has **the table of all attributes**.
 ///
 /// The derive also generates `AccountKey` and, for an enum `Bank`, `BankKey` with the key of any of its records.
 /// `BankLogEntry` is a write to any of them: convert the changes that watches report to it, to handle several record

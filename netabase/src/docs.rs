@@ -21,6 +21,7 @@ for (const link of document.querySelectorAll('.docblock a[href]')) {
 
 pages! {
     tutorial: "tutorial.md",
+    ways_to_run: "ways-to-run.md",
     everyday: "everyday.md",
     transactions: "transactions.md" needs "coordination",
     watches: "watches.md",
@@ -55,6 +56,10 @@ pages! {
     encryption: "encryption.md",
     sizing: "sizing.md",
     scaling: "scaling.md",
+    attributes: "attributes.md",
+    features: "features.md",
+    errors: "errors.md",
+    schema_upgrade: "schema-upgrade.md",
     failures: "failures.md",
     guarantees: "guarantees.md",
     limits: "limits.md",

@@ -32,7 +32,7 @@
 //! # Concepts
 //!
 //! - **Record**: a value of a struct with `#[derive(NetabaseSchema)]`. Netabase stores and returns whole records. A
-//!   *schema* is one such struct, or an enum with one variant for each record type. [`NetabaseSchema`] lists all
+//!   *schema* is one such struct, or an enum with one variant for each record type. [`docs::attributes`] lists all
 //!   attributes.
 //! - **Key**: the field, or fields, with `#[netabase(key)]`. It identifies a record: storing another record with the
 //!   same key replaces the first one.
@@ -78,7 +78,7 @@
 //! ```
 //!
 //! Reads and writes return a [`Result`]. If a write fails, [`Error::may_have_happened`] tells whether it may have taken
-//! effect.
+//! effect. [`docs::errors`] says what to do about each error.
 //!
 //! # Three nodes
 //!
@@ -129,32 +129,7 @@
 //!
 //! `Store::open_in_browser` keeps records in a file of the browser, also without a network.
 //!
-//! # Cargo features
-//!
-//! | feature | default | adds |
-//! | --- | --- | --- |
-//! | `native` | yes | [`Netabase`] for [private networks](Start::private_network), with eventually consistent records |
-//! | `browser` | no | [`Netabase::connect`] in a web page. Only for the target `wasm32-unknown-unknown`, and without the default features |
-//! | `paxos` | yes | clusters: records on which the nodes agree, invites, transactions, clients and backups. Includes `native` |
-//! | `coordination` | no | `netabase::coordination`: locks with fencing tokens, leader election and sequences |
-//! | `quic` | no | QUIC addresses such as `/ip4/10.0.0.1/udp/4001/quic-v1`, next to TCP |
-//! | `websocket` | no | WebSocket addresses such as `/ip4/10.0.0.1/tcp/8080/ws`, through which browsers connect |
-//! | `discovery` | no | `start().discover(Discovery::local())`: nodes find each other on the local network |
-//! | `dht` | no | `start().discover(Discovery::global(..))`: nodes also find each other beyond it, and publish records. Includes `discovery` |
-//! | `nat` | no | nodes behind NATs connect to each other, if another node of their network is reachable |
-//! | `json` | no | [`Netabase::json`](Netabase#method.json): records as JSON, for web servers, web pages and tools |
-//! | `console` | no | `netabase::console`: web pages that show the cluster and its records, and health probes, for axum. Includes `tools` |
-//! | `http` | no | `netabase::http`: an HTTP API for the records with an OpenAPI document, for axum. Includes `json` |
-//! | `tools` | no | `netabase::tools`: the functions of the command line, for your own tools. Includes `json` |
-//! | `metrics` | no | `db.metrics(&mut registry)`, for prometheus-client |
-//! | `fjall` | no | `StoreKind::Fjall`: stores records with fjall instead of redb. Faster for writes with random keys |
-//! | `sled` | no | `StoreKind::Sled`: stores records with sled instead of redb |
-//! | `search` | no | `index(words)`: search for the words of a text |
-//! | `uuid`, `time`, `chrono`, `jiff`, `rust_decimal`, `url` | no | keys and indexes with the types of these crates |
-//! | `testing` | no | `netabase::testing`: a cluster in one process, with crashes and partitions on demand |
-//!
-//! A program whose nodes only form private networks builds faster with `default-features = false, features =
-//! ["native"]`. Without any feature, only [`store::Store`] remains.
+#![doc = include_str!("../docs/features.md")]
 //!
 //! # Guides
 //!
