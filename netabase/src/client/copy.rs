@@ -224,6 +224,7 @@ impl CopyFiles {
             cluster: client.target().cluster,
             catalog,
             record_bytes_max: RECORD_BYTES_CEILING,
+            read_rules: Default::default(),
             engine: self.engine,
             #[cfg(feature = "native")]
             disk: self.disk,

@@ -126,6 +126,7 @@ async fn open(
         cluster: key.network_id(),
         catalog: catalog.clone(),
         record_bytes_max: RECORD_BYTES_CEILING,
+        read_rules: Default::default(),
         engine: disk.open_eventual_store()?,
         disk: Arc::clone(&disk),
         network: network.clone(),

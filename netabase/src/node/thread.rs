@@ -417,6 +417,7 @@ async fn run(
             cluster,
             catalog,
             record_bytes_max: limits.passed_on_bytes(),
+            read_rules: rules.iter().flat_map(|rules| rules.reads.keys().copied()).collect(),
             engine: volume.open_eventual_store()?,
             disk: volume.clone(),
             network: network.clone(),

@@ -19,6 +19,7 @@ struct Edit {
     call: Call,
     card: u64,
     number: u64,
+    is_creation: bool,
 }
 
 #[derive(Debug)]
@@ -26,6 +27,8 @@ struct Removal {
     call: Call,
     shown: Card,
     undo: Option<Call>,
+    /// The steps of the restores that may have taken it from the members. Its device or a copy can bring it back.
+    lost_at: Vec<u64>,
 }
 
 #[derive(Default)]
@@ -43,7 +46,11 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub(super) fn note_edit(&mut self, call: Call, card: u64, number: u64) {
-        self.edits.push(Edit { call, card, number });
+        self.edits.push(Edit { call, card, number, is_creation: false });
+    }
+
+    pub(super) fn note_creation(&mut self, call: Call, card: u64) {
+        self.edits.push(Edit { call, card, number: call.step, is_creation: true });
     }
 
     pub(super) fn note_erasure(&mut self, number: u64) {
@@ -51,7 +58,7 @@ impl Ledger {
     }
 
     pub(super) fn note_removal(&mut self, call: Call, shown: Card) {
-        self.removals.push(Removal { call, shown, undo: None });
+        self.removals.push(Removal { call, shown, undo: None, lost_at: Vec::new() });
     }
 
     /// Returns the record with which an app can undo its last removal.
@@ -75,11 +82,15 @@ impl Ledger {
     }
 
     /// The operator removes the calls on members since the backup, unless they have reached the other apps.
-    pub(super) fn note_restore(&mut self, backup_step: u64) {
+    pub(super) fn note_restore(&mut self, backup_step: u64, step: u64) {
         let safe_step = self.syncs.last().map_or(backup_step, |sync| backup_step.max(*sync));
         let stays = |call: &Call| !call.is_on_member || call.step < safe_step;
         self.edits.retain(|edit| stays(&edit.call));
         self.removals.iter_mut().for_each(|removal| removal.undo = removal.undo.filter(stays));
+        let last_sync_in_backup = self.syncs.iter().copied().rfind(|sync| *sync < backup_step);
+        for removal in self.removals.iter_mut().filter(|removal| Some(removal.call.step) > last_sync_in_backup) {
+            removal.lost_at.push(step);
+        }
         self.restored_after = Some(self.removals.len());
     }
 
@@ -119,8 +130,14 @@ impl Ledger {
     }
 
     fn may_remove(&self, removal: &Removal, edit: &Edit) -> bool {
-        let between = removal.call.step..edit.call.step;
-        let was_seen = (removal.call.app == edit.call.app && !between.is_empty())
+        // A restored member shows the removed record until the removal returns. An edit of that record is concurrent with it.
+        let lost_at = removal
+            .lost_at
+            .iter()
+            .copied()
+            .rfind(|step| edit.call.is_on_member && !edit.is_creation && *step < edit.call.step);
+        let between = lost_at.unwrap_or(removal.call.step)..edit.call.step;
+        let was_seen = (removal.call.app == edit.call.app && !between.is_empty() && lost_at.is_none())
             || self.syncs.iter().any(|sync| between.contains(sync));
         removal.shown.id == edit.card && removal.undo.is_none() && !was_seen
     }

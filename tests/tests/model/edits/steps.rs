@@ -164,7 +164,7 @@ impl Run {
                     self.world.restart_node(Some(backup)).await?;
                     // The apps on the node have restarted with it.
                     self.editors.retain(|app, _| matches!(self.world.apps[*app].kind, Kind::Copy | Kind::Device));
-                    self.ledger.note_restore(made_at);
+                    self.ledger.note_restore(made_at, step);
                 }
             },
             _ => {}
@@ -175,7 +175,7 @@ impl Run {
     async fn create(&mut self, call: Call, db: &Netabase<Card>, mut card: Card, gap: usize) -> Result<()> {
         card.edit(call.step, gap);
         match db.insert_record(card.clone()).await {
-            Ok(_) => self.ledger.note_edit(call, card.id, call.step),
+            Ok(_) => self.ledger.note_creation(call, card.id),
             Err(Error::AlreadyExists { .. }) => {}
             Err(error) => return Err(error),
         }

@@ -239,3 +239,52 @@ fn a_device_does_not_repeat_the_removal_of_a_node() {
         Ok(())
     });
 }
+
+#[test]
+fn a_lost_change_is_handed_back_if_the_restored_node_removes_its_record() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        cluster.node(0).put_record(card(1, "old")).await?;
+        let phone = Device::default();
+        let db = start(&cluster, &phone).await?;
+        let backup = back_up(&mut cluster).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        db.update_record::<Card>((TEAM, 1), |card| card.text.push_str(" new")).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+
+        cluster.take_offline(&phone);
+        restore(&mut cluster, backup).await?;
+        cluster.node(0).remove_record::<Card>((TEAM, 1)).await?;
+        cluster.heal();
+        synced(&db, &cluster.node(0), 400).await?;
+        let refused = db.refused_writes::<Card>().await?.into_iter().map(|write| write.record);
+        assert_eq!(refused.collect::<Vec<_>>(), [Some(card(1, "old new"))]);
+        Ok(())
+    });
+}
+
+#[test]
+fn an_undo_after_a_restore_brings_back_what_only_its_device_has_had() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        let db = start(&cluster, &Device::default()).await?;
+        let other = start(&cluster, &Device::default()).await?;
+        let backup = back_up(&mut cluster).await?;
+        cluster.node(0).put_record(card(1, "lost")).await?;
+        synced(&db, &cluster.node(0), 30).await?;
+        synced(&other, &cluster.node(0), 30).await?;
+
+        restore(&mut cluster, backup).await?;
+        let read = stored(&db, 1).await?;
+        db.remove_record::<Card>((TEAM, 1)).await?;
+        sleep(Duration::from_secs(400)).await;
+        db.put_record(read.clone()).await?;
+        for write in other.refused_writes::<Card>().await? {
+            other.retry_refused_write(write.id).await?;
+        }
+        synced(&other, &cluster.node(0), 60).await?;
+        synced(&db, &cluster.node(0), 60).await?;
+        assert_eq!(stored(&db, 1).await?, read);
+        Ok(())
+    });
+}

@@ -3,13 +3,29 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device};
-use netabase::{ClientRules, Netabase, NetabaseSchema, Result, ScopeAccess, Text};
+use netabase::{ClientRules, Netabase, NetabaseSchema, Record as _, Result, ScopeAccess, Text};
 use netabase_tests::boards::{Boards, Card};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::{TEAM, card, simulate, start, stored, synced};
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual")]
+struct Memo {
+    #[netabase(key)]
+    id: u64,
+    is_public: bool,
+    #[netabase(merge)]
+    text: Text,
+}
+
+fn public_memos() -> ClientRules<Memo, ()> {
+    ClientRules::new(|_: &str| Some(()))
+        .allow_reads(|(), memo: &Memo| memo.is_public)
+        .allow_writes::<Memo>(|(), _, _| true)
+}
 
 /// Makes calls on a device and on a node that are apart. Both begin with card 1. Then checks the card `id`.
 fn while_apart(
@@ -212,21 +228,8 @@ fn a_forbidden_removal_that_loses_against_a_later_write_ends_nothing() {
 
 #[test]
 fn an_undo_shows_no_text_that_the_rules_have_hidden() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(consistency = "eventual")]
-    struct Memo {
-        #[netabase(key)]
-        id: u64,
-        is_public: bool,
-        #[netabase(merge)]
-        text: Text,
-    }
-
     simulate(async |_| {
-        let rules = ClientRules::new(|_: &str| Some(()))
-            .allow_reads(|(), memo: &Memo| memo.is_public)
-            .allow_writes::<Memo>(|(), _, _| true);
-        let cluster = Cluster::<Memo>::start(1).client_rules(rules).await?;
+        let cluster = Cluster::<Memo>::start(1).client_rules(public_memos()).await?;
         let node = cluster.node(0);
         let user = cluster.client().await?;
         node.put_record(Memo { id: 1, is_public: true, text: "public".into() }).await?;
@@ -269,6 +272,36 @@ fn an_undo_overtakes_the_answer_to_its_removal() {
 
         synced(&db, &cluster.node(0), 60).await?;
         assert_eq!(stored(&db, 1).await?, read);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_key_with_new_readers_shows_nothing_of_its_removed_record() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Memo>::start(3).client_rules(public_memos()).await?;
+        let [node, apart] = [0, 2].map(|host| cluster.node(host));
+        let secret = |id| Memo { id, is_public: false, text: "secret".into() };
+        node.put_records([0, 1, 2].map(secret)).await?;
+        wait_until(async || apart.count(Memo::all()).await.is_ok_and(|count| count == 3)).await;
+
+        cluster.partition([&[0, 1], &[2]]);
+        apart.update_record::<Memo>(0, |memo| memo.text.push_str(" edit")).await?;
+        for again in [apart.get_record::<Memo>(1).await?.expect("it has arrived"), secret(2)] {
+            node.remove_record::<Memo>(again.id).await?;
+            sleep(Duration::from_secs(1)).await;
+            apart.remove_record::<Memo>(again.id).await?;
+            apart.put_record(again).await?;
+        }
+        sleep(Duration::from_secs(1)).await;
+        node.remove_record::<Memo>(0).await?;
+        node.put_records([0, 1, 2].map(|id| Memo { id, is_public: true, text: "public".into() })).await?;
+
+        cluster.heal();
+        wait_until(async || apart.query(Memo::all()).await.is_ok_and(|all| all.iter().all(|it| it.is_public))).await;
+        for id in 0..3 {
+            assert_eq!(apart.get_record::<Memo>(id).await?.expect("it exists").text, "public", "memo {id}");
+        }
         Ok(())
     });
 }

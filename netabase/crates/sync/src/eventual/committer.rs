@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
-use super::local_copy::{Batch, CopyRole, LocalCopy, PartialView, PushOutcome, Received, Rights, load_unread};
+use super::local_copy::{Batch, LocalCopy, PartialView, PushOutcome, Received, Rights, load_unread};
 use super::message::Page;
 use super::rollout::{Rollout, Rollouts};
 use super::row::{Row, Vector};
@@ -299,13 +299,10 @@ pub(super) struct Committer {
 impl Committer {
     /// Opens the copy and starts the thread. The receiver gets the writes of this copy, once they are durable.
     pub(super) fn open(
-        engine: Arc<dyn Engine>,
+        copy: LocalCopy,
         refusal: DiskRefusal,
         catalog: Catalog,
-        record_bytes_max: usize,
-        role: CopyRole,
     ) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
-        let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role);
         let (views, id) = (copy.views(), copy.id());
         let scrubbed = copy.scrubbed();
         let durable = Views::new(copy.durable_view());

@@ -31,6 +31,7 @@
 //! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
 //! saved        [0x22][RecordId BE4][key]             -> [time BE8]                  see `local_copy/late_saves.rs`
+//! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -69,6 +70,7 @@ const SPACE_LATER_WRITE: u8 = 0x1f;
 const SPACE_DOUBT: u8 = 0x20;
 const SPACE_KEPT: u8 = 0x21;
 const SPACE_SAVED: u8 = 0x22;
+const SPACE_ERASED: u8 = 0x23;
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]
@@ -373,6 +375,14 @@ pub(super) fn saved_key(record: RecordId, key: &[u8]) -> Bytes {
 
 pub(super) fn kept_key(id: u64) -> Bytes {
     [&[SPACE_KEPT][..], &id.to_be_bytes()].concat().into()
+}
+
+pub(super) fn erased_key(id: u64) -> Bytes {
+    [&[SPACE_ERASED][..], &id.to_be_bytes()].concat().into()
+}
+
+pub(super) fn erased_prefix() -> [u8; 1] {
+    [SPACE_ERASED]
 }
 
 /// Returns the key of the timestamp row or of the contribution that this write has, without its first byte.

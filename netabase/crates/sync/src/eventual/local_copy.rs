@@ -120,7 +120,7 @@ use super::scopes::ScopeId;
 use crate::error::Result;
 use crate::machine::{RoundSource, Versions, bind_schema};
 use crate::network::ClusterId;
-use crate::schema::Catalog;
+use crate::schema::{Catalog, RecordId};
 use crate::storage::{Engine, Flush, FlushDone, PatchedEngine, Store, StoreError, View, Views, layout as store_layout};
 use crate::{clock, entropy};
 
@@ -180,7 +180,7 @@ impl LocalCopy {
             program: Program::new(catalog, record_bytes_max),
             rounds: Rounds::after(store.applied()),
             writes: Writes::load(&store, writer)?,
-            merges: Merges::default(),
+            merges: Merges::load(&view)?,
             own: OwnWriters::new(writer),
             fetching: Fetching::load(&view)?,
             subscriber: Subscriber::load(&view)?,
@@ -268,6 +268,11 @@ impl LocalCopy {
     pub(super) fn with_role(mut self, role: CopyRole) -> Self {
         self.writes.scopes_mut().set_role(role);
         self
+    }
+
+    /// Sets the record types whose readers depend on the values of a record.
+    pub(super) fn with_read_rules(self, records: BTreeSet<RecordId>) -> Self {
+        LocalCopy { program: self.program.with_read_rules(records), ..self }
     }
 
     /// Returns the random id of this copy.

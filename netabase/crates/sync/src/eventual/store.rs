@@ -4,6 +4,7 @@
 //! open ─▶ running ── stop ─▶ readable ── release ─▶ closed
 //! ```
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use super::audit::{Audit, AuditQueue, AuditedRevivals};
 use super::committer::{Committer, EventualRecords};
 use super::exchange::{Exchange, ExchangeParts};
-use super::local_copy::{CopyRole, load_vector, revived_records};
+use super::local_copy::{CopyRole, LocalCopy, load_vector, revived_records};
 use super::peers::Peers;
 use super::progress::{Progress, SyncProgress};
 use super::row::Row;
@@ -26,7 +27,7 @@ use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::eventual::SyncEvents;
 use crate::network::{ClusterId, Network};
-use crate::schema::{Catalog, RecordVtable};
+use crate::schema::{Catalog, RecordId, RecordVtable};
 #[cfg(feature = "native")]
 use crate::storage::DiskFullPolicy;
 use crate::storage::{Engine, View};
@@ -43,6 +44,8 @@ pub struct EventualParts {
     pub catalog: Catalog,
     /// The largest record of a peer that fits into the messages of this node. Its own writes may have a lower limit.
     pub record_bytes_max: usize,
+    /// The record types that have a read rule for clients.
+    pub read_rules: BTreeSet<RecordId>,
     pub engine: Arc<dyn Engine>,
     /// The disk that has the engine's file.
     #[cfg(feature = "native")]
@@ -175,7 +178,7 @@ impl EventualStore {
             mpsc::Receiver<oneshot::Sender<Audit>>,
         ) -> Result<Exchange>,
     ) -> Result<Arc<Self>> {
-        let EventualParts { catalog, record_bytes_max, engine, peers, .. } = parts;
+        let EventualParts { catalog, record_bytes_max, read_rules, engine, peers, .. } = parts;
         #[cfg(feature = "native")]
         let disk_full_policy = parts.disk.disk_full_policy();
         #[cfg(feature = "native")]
@@ -184,7 +187,8 @@ impl EventualStore {
         let refusal = Box::new(|| None);
         // The next request waits until the running audit ends.
         let (audits, audit_requests) = mpsc::channel(1);
-        let (committer, own_rows) = Committer::open(engine, refusal, catalog, record_bytes_max, role)?;
+        let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role).with_read_rules(read_rules);
+        let (committer, own_rows) = Committer::open(copy, refusal, catalog)?;
         let mut exchanged = ExchangedRecords {
             records: committer.records().clone(),
             peers: Arc::new(peers),

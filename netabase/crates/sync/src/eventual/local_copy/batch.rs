@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::device::decisions::settle;
 use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
+use super::device::erased::drop_erased_rows;
 use super::device::kept::restore_kept;
 use super::device::later_writes::fetch_unknown_forms;
 use super::device::recovery::{Recovery, recover};
@@ -240,6 +241,7 @@ impl<'c> Batch<'c> {
     pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {
         self.parts.draft.set_row(layout::refused_key(id), None);
         self.parts.draft.set_row(layout::kept_key(id), None);
+        drop_erased_rows(&mut self.parts);
     }
 
     pub(in crate::eventual) fn restore_refused(&mut self, id: u64, write: Write) -> Result<Write> {

@@ -74,6 +74,13 @@ impl Creation<'_> {
             }
         }
 
+        // The removed record may have had other readers. No fate has opened this generation, so it hides all earlier ones, also
+        // the edits and the undos that have not arrived yet.
+        let follows_removal = self.replaced.is_some_and(|write| write.generation.is_none());
+        if follows_removal && parts.draft.program().has_read_rule(self.record) {
+            beginning.generation.time = beginning.generation.time.next(0);
+        }
+
         if merge::has_read_part(self.fields, &self.read) == Ok(true) {
             beginning.lacks_read_part =
                 !self.has_room_for_base(parts)? || self.add_base(parts, &mut beginning, &self.read).is_none();
@@ -153,6 +160,8 @@ impl Creation<'_> {
 
         let mut fate = contributions.undo(removed_at, removal, self.time);
         fate.opened.insert(generation.time);
+        // The members may have lost the fates that have opened these.
+        fate.opened.extend(contributions.counting(empty.generation).map(|(_, _, it)| it.generation.time));
         fate.join(&empty.fate);
         contributions.add_fate(&fate);
         Some(Beginning { generation, contributions, fate, base: None, lacks_read_part: false })

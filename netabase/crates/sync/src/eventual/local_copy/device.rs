@@ -9,6 +9,7 @@
 pub(super) mod decisions;
 pub(super) mod doubts;
 pub(super) mod download;
+pub(super) mod erased;
 pub(super) mod kept;
 pub(super) mod later_writes;
 pub(super) mod recovery;

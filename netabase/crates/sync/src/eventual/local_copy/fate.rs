@@ -88,6 +88,20 @@ impl Fate {
         })
     }
 
+    pub(super) fn ends_with_removal(&self) -> bool {
+        let last = self.standing_removals().next_back().filter(|_| self.stand_ins.is_empty());
+        last.is_some_and(|(time, _)| self.removals.values().all(|removal| removal.undone_at < time))
+    }
+
+    /// Drops each undo that the last one repeats. Otherwise a record would get slower with each removal that is undone.
+    pub(super) fn drop_repeated_undos(&mut self) {
+        let Some(last) = self.removals.values().max_by_key(|removal| removal.undone_at).cloned() else { return };
+        self.removals.retain(|time, removal| {
+            let is_earlier_undo = *time < removal.undone_at && removal.undone_at < last.undone_at;
+            !is_earlier_undo || !removal.ended.is_subset(&last.ended)
+        });
+    }
+
     /// Returns a time for the next removal or undo: `now`, but later than all others, whatever the clocks say.
     pub(super) fn next_time(&self, now: HybridTime) -> HybridTime {
         let last = self.removals.iter().map(|(time, removal)| removal.undone_at.max(*time)).max();

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::device::kept::LastRefused;
+use super::device::erased::LastErased;
 use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
 use super::effect::Effect;
@@ -33,7 +33,7 @@ use crate::eventual::layout;
 use crate::eventual::row::{Contribution, Generation, Row};
 use crate::schema::merge::NewMergedFields;
 use crate::schema::{RecordId, merge};
-use crate::storage::WriteSet;
+use crate::storage::{Rows, WriteSet};
 
 /// The maximum size of a contribution, which must fit into a message.
 const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
@@ -50,10 +50,14 @@ pub(super) struct Merges {
     recent_joins: RecentJoins,
     /// The records that other nodes have changed since they were last joined. Empty between two batches.
     unjoined: BTreeSet<(RecordId, Bytes)>,
-    pub(super) last_refused: LastRefused,
+    pub(super) last_erased: LastErased,
 }
 
 impl Merges {
+    pub(super) fn load(rows: &dyn Rows) -> Result<Self> {
+        Ok(Merges { last_erased: LastErased::load(rows)?, ..Merges::default() })
+    }
+
     /// Returns the join of a record for a change.
     pub(super) fn take_join(
         &mut self,

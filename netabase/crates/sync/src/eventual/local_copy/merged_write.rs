@@ -2,7 +2,7 @@
 
 use super::authors::{next_author, store_contribution};
 use super::beginning::{Beginning, Creation};
-use super::device::kept::continue_refused;
+use super::device::erased::restore_erased;
 use super::effect::Effect;
 use super::fields::times_after;
 use super::join::Join;
@@ -39,7 +39,7 @@ pub(super) fn write_merged(
     basis: Basis,
 ) -> Result<Outcome> {
     if basis != Basis::StoredValue && matches!(write, Write::Put { .. }) {
-        continue_refused(parts, fields, write)?;
+        restore_erased(parts, fields, write)?;
     }
 
     let draft = &parts.draft;
@@ -71,8 +71,8 @@ pub(super) fn write_merged(
     let time = next_time(draft, parts.writes, record, replaced.as_ref());
 
     // An undo can show more than its writer has sent. Only a scope guarantees that a user was allowed to read that.
-    let was_read_here =
-        basis == Basis::EarlierRead && (user.is_trusted() || draft.program().scope_of(record, &key).is_some());
+    let has_same_readers = draft.program().scope_of(record, &key).is_some() && !draft.program().has_read_rule(record);
+    let was_read_here = basis == Basis::EarlierRead && (user.is_trusted() || has_same_readers);
     let creation = || {
         let read = merge::read_part(fields, write.payload()).unwrap_or_default();
         Creation { fields, record, key: &key, replaced: replaced.as_ref(), time, read, was_read_here }

@@ -33,6 +33,7 @@ pub(super) fn store_fate(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, m
             }
         }
         fate.join(&earlier);
+        fate.drop_repeated_undos();
     }
 
     let changes = codec::encode(&fate).map_err(|_| damaged())?.into();

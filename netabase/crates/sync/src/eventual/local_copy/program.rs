@@ -1,5 +1,7 @@
 //! The record types of this program, and what follows from them for a copy. Nothing here changes while the copy is open.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use crate::command::{Outcome, Write};
@@ -16,6 +18,7 @@ pub(super) struct Program {
     write_rules: WriteRules,
     versions: Versions,
     record_bytes_max: usize,
+    read_rules: BTreeSet<RecordId>,
 }
 
 impl Program {
@@ -25,7 +28,17 @@ impl Program {
             write_rules: WriteRules::new(catalog),
             versions: Versions::of_program(catalog),
             record_bytes_max,
+            read_rules: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn with_read_rules(self, read_rules: BTreeSet<RecordId>) -> Self {
+        Program { read_rules, ..self }
+    }
+
+    /// Returns whether two records with the same key can have different readers.
+    pub(super) fn has_read_rule(&self, record: RecordId) -> bool {
+        self.read_rules.contains(&record)
     }
 
     pub(super) fn catalog(&self) -> &Catalog {

@@ -8,12 +8,13 @@ use super::{RECORD_BYTES_MAX, catalog, put};
 use crate::command::RequestId;
 use crate::error::Result;
 use crate::eventual::committer::Committer;
+use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::row::Row;
 use crate::storage::{Engine, MemoryEngine};
 
 /// Opens the copy on this disk. Also returns the receiver of its own writes.
 fn open(disk: &Arc<dyn Engine>) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
-    Committer::open(Arc::clone(disk), Box::new(|| None), catalog(), RECORD_BYTES_MAX, Default::default())
+    Committer::open(LocalCopy::open(Arc::clone(disk), &catalog(), RECORD_BYTES_MAX)?, Box::new(|| None), catalog())
 }
 
 #[tokio::test]

@@ -179,8 +179,9 @@ fn a_fold_does_not_count_if_it_is_damaged_or_an_earlier_release_has_written() ->
 async fn folds_are_stored_in_a_pause_and_at_the_end() -> Result<()> {
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let has_fold = || disk.snapshot().and_then(|rows| rows.get(&fold_key())).expect("a row").is_some();
+    let catalog = Catalog::of::<Diary>()?;
     let (committer, _rows) =
-        Committer::open(disk.clone(), Box::new(|| None), Catalog::of::<Diary>()?, usize::MAX, Default::default())?;
+        Committer::open(LocalCopy::open(disk.clone(), &catalog, usize::MAX)?, Box::new(|| None), catalog)?;
     let value = Diary { opened: 1.into(), ..Diary::default() }.__encode()?.into();
     let write = Write::Put { record: RecordId::named(Diary::NAME), value };
     committer.records().write(None, None, write.clone()).await?;

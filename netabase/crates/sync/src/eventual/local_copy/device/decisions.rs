@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::erased::remember;
 use super::later_writes;
-use super::refused::{hand_over, hand_over_if_hidden};
+use super::refused::{hand_over, hand_over_if_hidden, hand_over_removal};
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
 use super::unsent::{first_part, unsent_rows};
 use super::uploaded::mark_uploaded;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
+use crate::eventual::local_copy::contributions::Contributions;
+use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::fate::Fate;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::{Replaced, check_row_size, prepare_row};
@@ -39,7 +42,13 @@ pub(in crate::eventual::local_copy) fn settle(
         let Row { record, ref key, .. } = sent[0];
         let unsent = unsent_rows(parts.draft.rows(), record, key, &own)?;
 
-        let refusal = refusal.or_else(|| discarded_stand_ins(sent, &slots));
+        let discarded = discarded_contributions(sent, &slots);
+        let has_record = stored_value(parts.draft.rows(), record, key)?.is_some();
+        if !discarded.is_empty() && !has_record {
+            remember(parts, record, key)?;
+        }
+
+        let refusal = refusal.or(silent_refusal(&parts.draft, &discarded)?);
         let is_refused = refusal.is_some();
         let has_changed = !first_part(unsent.clone()).iter().map(Row::position).eq(sent.iter().map(Row::position));
         if let Some(reason) = refusal {
@@ -49,9 +58,14 @@ pub(in crate::eventual::local_copy) fn settle(
             }
             // Without a record, the app would take the write for a removal, and its retry would be one.
             let has_write = sent.iter().any(|row| row.content.contribution().is_none());
-            let is_shown = has_write || stored_value(parts.draft.rows(), record, key)?.is_some();
+            let is_shown = has_write || has_record;
             if is_shown && sent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
-                hand_over(parts, record, key, reason)?;
+                // The tombstone has lost against a later write, so the device shows the record without its merged fields.
+                if reason == WriteRefusal::NotAllowed && unsent.iter().all(is_only_removal) {
+                    hand_over_removal(&mut parts.draft, record, key, reason)?;
+                } else {
+                    hand_over(parts, record, key, reason)?;
+                }
                 // The app has also got the changes in the later parts.
                 subscription.handed_over.extend(unsent.iter().map(Row::position));
             }
@@ -94,7 +108,7 @@ pub(in crate::eventual::local_copy) fn settle(
             if is_unsent {
                 subscription.handed_over.remove(&row.position());
                 if let Some(replacement) = replacement.as_ref().filter(|_| !is_refused) {
-                    hand_over_if_hidden(parts, &mut subscription, replacement, &[], forms)?;
+                    hand_over_if_hidden(parts, &mut subscription, replacement, None, forms)?;
                 }
                 replace_row(parts, row, replacement, forms)?;
             }
@@ -114,12 +128,31 @@ pub(in crate::eventual::local_copy) fn settle(
     subscriber.store(parts, subscription)
 }
 
-/// A member of 0.1.3 discards a fate without a refusal. The app must get the text in it back.
-fn discarded_stand_ins(sent: &[Row], slots: &[Slot]) -> Option<WriteRefusal> {
+fn discarded_contributions<'r>(sent: &'r [Row], slots: &[Slot]) -> Vec<&'r Row> {
     let discarded = sent.iter().zip(slots).filter(|(_, slot)| matches!(slot, Slot::Empty));
-    let mut fates = discarded.filter_map(|(row, _)| Fate::of(row.content.contribution()?));
-    let reason = "it takes no lost changes of others: update the nodes, and retry the write";
-    fates.any(|fate| !fate.stand_ins.is_empty()).then(|| WriteRefusal::Invalid { reason: reason.to_owned() })
+    discarded.map(|(row, _)| row).filter(|row| row.content.contribution().is_some()).collect()
+}
+
+/// Returns whether a row is a fate whose last decision is a removal.
+fn is_only_removal(row: &Row) -> bool {
+    row.content.contribution().and_then(Fate::of).is_some_and(|fate| fate.ends_with_removal())
+}
+
+/// A member discards the contributions that do not count there. If this device shows their text, the app must get it back.
+fn silent_refusal(draft: &CopyDraft<'_>, discarded: &[&Row]) -> Result<Option<WriteRefusal>> {
+    let Some(Row { record, key, .. }) = discarded.first() else { return Ok(None) };
+    let mut fates = discarded.iter().filter_map(|row| Fate::of(row.content.contribution()?));
+    if fates.any(|fate| !fate.stand_ins.is_empty()) {
+        let reason = "it takes no lost changes of others: update the nodes, and retry the write";
+        return Ok(Some(WriteRefusal::Invalid { reason: reason.to_owned() }));
+    }
+
+    let Some(shown) = draft.current(*record, key)?.and_then(|write| write.generation) else { return Ok(None) };
+    let stored = Contributions::load(draft.rows(), *record, key)?;
+    let is_shown = stored
+        .counting(shown)
+        .any(|(author, sequence, _)| discarded.iter().any(|row| row.position() == (author, sequence)));
+    Ok(is_shown.then_some(WriteRefusal::Removed))
 }
 
 /// Replaces what is stored in the place of a row, also by one with a lower rank.

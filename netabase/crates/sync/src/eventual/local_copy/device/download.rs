@@ -46,7 +46,7 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     subscription.writers.extend(page.covered.iter().map(|(writer, _)| writer));
     for row in &page.rows {
         if !parts.writes.covers(row) && (is_fate(row) || is_later(&parts.draft, row)?) {
-            hand_over_if_hidden(parts, &mut subscription, row, &page.rows, forms)?;
+            hand_over_if_hidden(parts, &mut subscription, row, Some(&page), forms)?;
         }
         if !parts.writes.covers(row) {
             renumber(parts, &mut subscription, row, forms)?;

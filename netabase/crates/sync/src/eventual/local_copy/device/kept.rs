@@ -3,12 +3,11 @@
 //! A retry that typed the text again would undo what others have typed since. After a restore, it would also double the text of
 //! each author who returns later.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::doubts::doubted_since_ms;
+use super::erased::remember;
 use super::subscription::{Subscription, store_unsent};
 use crate::command::Write;
 use crate::error::Result;
@@ -16,21 +15,19 @@ use crate::eventual::layout;
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::fate::{FATE, Fate};
-use crate::eventual::local_copy::join::Join;
 use crate::eventual::local_copy::merged::check_size;
 use crate::eventual::local_copy::own_fates::store_fate;
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::store_as_own;
-use crate::eventual::local_copy::stored::{damaged, stored_contribution, stored_value};
+use crate::eventual::local_copy::stored::{damaged, stored_contribution};
 use crate::eventual::local_copy::tombstones::is_recent;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::eventual::scopes::WriterSecret;
-use crate::schema::merge::NewMergedFields;
 use crate::schema::{RecordId, codec, merge};
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Kept {
+pub(super) struct Kept {
     author: WriterId,
     sequence: u64,
     contribution: Contribution,
@@ -38,29 +35,32 @@ struct Kept {
     secret: Option<WriterSecret>,
 }
 
-/// How many refused records a device keeps in memory for open editors.
-const LAST_REFUSED_MAX: usize = 16;
-
-/// The newest one first. They stay after the app has dismissed them, since its editor may still show one.
-#[derive(Default)]
-pub(in crate::eventual::local_copy) struct LastRefused(VecDeque<RefusedRecord>);
-
-struct RefusedRecord {
-    record: RecordId,
-    key: Bytes,
-    value: Bytes,
-    kept: Vec<Kept>,
-}
-
 /// Keeps what a record shows now, and the unsent fates, for the refused write with this id. Returns their size.
 pub(super) fn keep(parts: &mut Parts<'_>, id: u64, record: RecordId, key: &Bytes) -> Result<usize> {
+    remember(parts, record, key)?;
+
     let draft = &mut parts.draft;
-    let shown = draft.current(record, key)?.and_then(|write| write.generation);
-    let Some((shown, scope)) = shown.zip(draft.program().scope_of(record, key)) else { return Ok(0) };
+    let Some(shown) = draft.current(record, key)?.and_then(|write| write.generation) else { return Ok(0) };
+    let kept = select(draft, record, key, &Contributions::load(draft.rows(), record, key)?, shown)?;
+    let row = codec::encode(&kept).map_err(|_| damaged())?;
+    let bytes = row.len();
+    draft.set_row(layout::kept_key(id), Some(row.into()));
+    Ok(bytes)
+}
+
+/// Returns the contributions that count with the generation `shown`, and the unsent fates.
+pub(super) fn select(
+    draft: &CopyDraft<'_>,
+    record: RecordId,
+    key: &Bytes,
+    contributions: &Contributions,
+    shown: Generation,
+) -> Result<Vec<Kept>> {
+    let Some(scope) = draft.program().scope_of(record, key) else { return Ok(Vec::new()) };
     let subscription = Subscription::load(draft.rows(), scope)?.unwrap_or_default();
 
     let mut kept = Vec::new();
-    for (author, sequence, contribution) in Contributions::load(draft.rows(), record, key)?.counting(shown) {
+    for (author, sequence, contribution) in contributions.counting(shown) {
         kept.push(Kept { author, sequence, contribution: contribution.clone(), secret: None });
     }
     for &secret in subscription.secrets.iter().chain(&subscription.cleared_secrets) {
@@ -69,57 +69,7 @@ pub(super) fn keep(parts: &mut Parts<'_>, id: u64, record: RecordId, key: &Bytes
         let fate = stored_contribution(draft.rows(), record, key, author)?.filter(|(_, it)| it.generation == FATE);
         kept.extend(fate.map(|(sequence, contribution)| Kept { author, sequence, contribution, secret: Some(secret) }));
     }
-
-    let row = codec::encode(&kept).map_err(|_| damaged())?;
-    let bytes = row.len();
-    draft.set_row(layout::kept_key(id), Some(row.into()));
-
-    let last = &mut parts.merges.last_refused.0;
-    last.truncate(LAST_REFUSED_MAX - 1);
-    last.push_front(RefusedRecord {
-        record,
-        key: key.clone(),
-        value: stored_value(draft.rows(), record, key)?.unwrap_or_default(),
-        kept,
-    });
-    Ok(bytes)
-}
-
-/// Stores the changes of a refused write again if this put builds on them. An editor that has corrected "good BAD" to "good fine"
-/// sends only the last word.
-pub(in crate::eventual::local_copy) fn continue_refused(
-    parts: &mut Parts<'_>,
-    fields: NewMergedFields,
-    put: &Write,
-) -> Result<()> {
-    let last = &mut parts.merges.last_refused.0;
-    let key = last.front().and_then(|_| parts.draft.program().key_of(put));
-    let is_same = |refused: &RefusedRecord| refused.record == put.record() && Some(&refused.key) == key.as_ref();
-    let Some(key) = key.as_ref().filter(|_| last.iter().any(is_same)) else { return Ok(()) };
-
-    let read = merge::read_part(fields, put.payload()).unwrap_or_default();
-    let missing_in = |value: &Bytes| merge::missing_in(fields, &read, value).unwrap_or(usize::MAX);
-    let missing_now = last_value(&parts.draft, fields, put.record(), key)?.map_or(0, |value| missing_in(&value));
-    let best = last.iter().enumerate().filter(|(_, it)| is_same(it)).map(|(at, it)| (missing_in(&it.value), at)).min();
-
-    if let Some(refused) = best.filter(|(missing, _)| *missing < missing_now).and_then(|(_, at)| last.remove(at)) {
-        restore(parts, &refused.kept, put.clone())?;
-        parts.merges.join_changed(&mut parts.draft, parts.writes)?;
-    }
-    Ok(())
-}
-
-/// Returns a record, or else its merged fields before the last removal.
-fn last_value(draft: &CopyDraft<'_>, fields: NewMergedFields, record: RecordId, key: &Bytes) -> Result<Option<Bytes>> {
-    if let Some(stored) = stored_value(draft.rows(), record, key)? {
-        return Ok(Some(stored));
-    }
-
-    let mut stored = Contributions::load(draft.rows(), record, key)?;
-    let undo = stored.fate().standing_removals().next_back().map(|(time, removal)| stored.undo(time, removal, time));
-    stored.add_fate(&undo.unwrap_or_default());
-    let generation = draft.current(record, key)?.map(|write| write.next_generation()).unwrap_or_default();
-    Ok(Join::of(&stored, fields, generation).fields.value(&[]).ok())
+    Ok(kept)
 }
 
 /// Stores the kept contributions of a refused write again, and returns the write of its plain fields. If it has none, or if they can no
@@ -129,7 +79,7 @@ pub(in crate::eventual::local_copy) fn restore_kept(parts: &mut Parts<'_>, id: u
     restore(parts, &codec::decode::<Vec<Kept>>(&row).map_err(|_| damaged())?, write)
 }
 
-fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Result<Write> {
+pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Result<Write> {
     let record = write.record();
     let program = parts.draft.program();
     let Some(key) = program.key_of(&write) else { return Ok(write) };

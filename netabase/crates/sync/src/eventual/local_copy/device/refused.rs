@@ -15,9 +15,9 @@ use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::fate::{Verdict, is_fate};
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::stored::{damaged, stored_value};
+use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_value};
 use crate::eventual::row::{Generation, Row};
-use crate::eventual::scopes::{EarlierForms, Refused};
+use crate::eventual::scopes::{EarlierForms, Refused, ScopePage};
 use crate::schema::{Catalog, RecordId, codec, merge};
 use crate::storage::Rows;
 
@@ -55,10 +55,24 @@ pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, re
 
     let id = next_id(draft)?;
     let value = stored_value(draft.rows(), record, key)?;
-    let row = codec::encode(&Refused { id, record, key: key.clone(), value, reason }).map_err(|_| damaged())?;
-    let bytes = row.len();
-    draft.set_row(layout::refused_key(id), Some(row.into()));
+    let bytes = store(draft, &Refused { id, record, key: key.clone(), value, reason })?;
     Ok(bytes + keep(parts, id, record, key)?)
+}
+
+pub(super) fn hand_over_removal(
+    draft: &mut CopyDraft<'_>,
+    record: RecordId,
+    key: &Bytes,
+    reason: WriteRefusal,
+) -> Result<usize> {
+    store(draft, &Refused { id: next_id(draft)?, record, key: key.clone(), value: None, reason })
+}
+
+fn store(draft: &mut CopyDraft<'_>, refused: &Refused) -> Result<usize> {
+    let row = codec::encode(refused).map_err(|_| damaged())?;
+    let bytes = row.len();
+    draft.set_row(layout::refused_key(refused.id), Some(row.into()));
+    Ok(bytes)
 }
 
 fn next_id(draft: &CopyDraft<'_>) -> Result<u64> {
@@ -77,7 +91,7 @@ pub(super) fn hand_over_if_hidden(
     parts: &mut Parts<'_>,
     subscription: &mut Subscription,
     row: &Row,
-    page: &[Row],
+    page: Option<&ScopePage>,
     forms: &EarlierForms,
 ) -> Result<()> {
     let Row { record, ref key, .. } = *row;
@@ -90,17 +104,29 @@ pub(super) fn hand_over_if_hidden(
 
     let rows = parts.draft.rows();
     let mut unsent = unsent_rows(rows, record, key, &subscription.writers_of(&subscription.secrets))?;
+    // After a restore, this device may also have the last copy of a contribution that was accepted.
+    if let Some(page) = page.filter(|page| page.is_last) {
+        let is_lost = |it: &Row| {
+            subscription.writers.contains(&it.timestamp.writer)
+                && !page.covered.covers(it.timestamp.writer, it.sequence)
+        };
+        unsent.extend(contribution_rows(rows, record, key)?.into_iter().filter(is_lost));
+    }
     if unsent.is_empty() {
         return Ok(());
     }
 
     // The same page may undo the removal.
-    let fates: Vec<Row> =
-        page.iter().filter(|it| is_fate(it) && (it.record, &it.key) == (record, key)).cloned().collect();
+    let fates: Vec<Row> = page
+        .iter()
+        .flat_map(|page| &page.rows)
+        .filter(|it| is_fate(it) && (it.record, &it.key) == (record, key))
+        .cloned()
+        .collect();
     let before = Contributions::load(rows, record, key)?.fate().verdict();
     let after = Contributions::load_with(rows, record, key, &fates)?.fate().verdict();
     let counts = |verdict: &Verdict, shown: Option<Generation>, row: &Row| {
-        let (author, sequence) = row.position();
+        let (author, sequence) = row.author();
         let is_open = shown
             .zip(row.content.contribution())
             .is_some_and(|(shown, it)| verdict.counts(shown, it.generation, author));

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use super::doubts::{end_doubt, hand_over_uploads};
+use super::erased::drop_erased_rows;
 use super::refused::hand_over;
 use super::subscription::{Subscription, subscriptions};
 use super::unsent::unsent_rows;
@@ -139,6 +140,7 @@ impl Subscriber {
         if is_last && writes.len() == 0 {
             subscription.cleared_writers.clear();
             subscription.cleared_secrets.clear();
+            drop_erased_rows(parts);
             end_doubt(&mut parts.draft, subscription.id());
         }
         self.store(parts, subscription)
